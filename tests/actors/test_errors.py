@@ -215,7 +215,7 @@ def test_flat_handles_nesting_beyond_the_recursion_limit() -> None:
     assert [str(cause) for cause in flat.exceptions] == ["deep"]
 
 
-def test_flat_is_bounded_and_counts_what_it_leaves_out() -> None:
+def test_flattened_error_group_is_bounded_and_counts_omitted_errors() -> None:
     causes = [ValueError(number) for number in range(MAX_CAUSES + 10)]
     inner = RestartLimitExceeded.flat("/a/b", 3, 5.0, causes)
     assert inner.exceptions == tuple(causes[10:])

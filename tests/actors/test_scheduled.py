@@ -102,7 +102,7 @@ async def test_a_pause_outlives_a_restart() -> None:
 
 
 @virtual
-async def test_a_failed_run_is_no_crash_unless_the_schedule_says_so() -> None:
+async def test_failed_run_crashes_the_actor_only_if_configured() -> None:
     quiet, loud = Job(0, fails=(1, 2)), Job(0, fails=(1, 2))
     causes: list[BaseException] = []
 
@@ -121,7 +121,7 @@ async def test_a_failed_run_is_no_crash_unless_the_schedule_says_so() -> None:
 
 
 @virtual
-async def test_the_messages_do_what_their_methods_do() -> None:
+async def test_control_messages_match_the_schedule_methods() -> None:
     job = Job(4)
     schedule = Schedule("job", job, FixedRate(10))
     async with small_system() as system:

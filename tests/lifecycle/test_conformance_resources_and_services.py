@@ -122,7 +122,7 @@ async def test_unclaimed_slot_passes_to_the_next_waiter(gate: Gate, how: str) ->
 
 
 @pytest.mark.row("runtime:R82")
-async def test_a_long_running_call_is_refused_by_every_way_in() -> None:
+async def test_long_running_call_is_rejected_by_every_entry_point() -> None:
     ran: list[int] = []
     async with runtime() as (context, _):
         lane, isolated = context.lanes.cpu, context.lanes.isolated("own", ONE)
@@ -154,7 +154,7 @@ async def test_base_exception_reaches_the_caller_and_lane_stays_usable(kind: typ
 
 
 @pytest.mark.row("runtime:R84")
-async def test_the_close_of_a_parent_wakes_those_that_wait_below_it(gate: Gate) -> None:
+async def test_closing_a_parent_wakes_lane_waiters_in_descendants(gate: Gate) -> None:
     ran: list[str] = []
     refused: list[LaneClosed] = []
     async with runtime(gate) as (context, nursery):
@@ -179,7 +179,7 @@ async def test_the_close_of_a_parent_wakes_those_that_wait_below_it(gate: Gate) 
 
 
 @pytest.mark.row("runtime:R86")
-async def test_calls_from_a_thread_and_from_another_program_take_the_slots_of_the_owner(gate: Gate) -> None:
+async def test_cross_thread_calls_use_the_slots_of_the_owning_runtime(gate: Gate) -> None:
     order: list[str] = []
     async with runtime(gate) as (context, nursery):
         lane = context.lanes.storage_io
@@ -203,7 +203,7 @@ async def test_calls_from_a_thread_and_from_another_program_take_the_slots_of_th
 
 
 @pytest.mark.row("runtime:R86")
-async def test_when_the_owners_program_has_ended_neither_a_program_nor_a_thread_runs_anything() -> None:
+async def test_cross_thread_calls_are_rejected_after_the_owning_trio_run_ends() -> None:
     left: list[Any] = []
     ran: list[int] = []
 
@@ -225,7 +225,7 @@ async def test_when_the_owners_program_has_ended_neither_a_program_nor_a_thread_
 
 
 @pytest.mark.row("runtime:R86")
-async def test_a_call_that_waits_when_its_owner_goes_never_runs(gate: Gate) -> None:
+async def test_queued_call_never_runs_after_its_owner_exits(gate: Gate) -> None:
     ran: list[int] = []
     ends: list[Exception] = []
     lanes: list[Lane] = []
@@ -257,7 +257,7 @@ async def test_a_call_that_waits_when_its_owner_goes_never_runs(gate: Gate) -> N
 
 
 @pytest.mark.row("runtime:R87")
-async def test_the_shutdown_of_an_isolated_lane_waits_for_the_real_closure_and_may_be_repeated(gate: Gate) -> None:
+async def test_isolated_lane_shutdown_waits_for_the_thread_and_is_repeatable(gate: Gate) -> None:
     ends: list[bool] = []
     async with runtime(gate) as (context, nursery):
         lane = context.lanes.isolated("own", ONE)
@@ -286,7 +286,7 @@ async def test_the_shutdown_of_an_isolated_lane_waits_for_the_real_closure_and_m
 
 
 @pytest.mark.row("runtime:R87")
-async def test_no_lane_of_the_runtime_can_be_closed_by_a_handle() -> None:
+async def test_handle_cannot_close_a_shared_runtime_lane() -> None:
     async with runtime() as (context, _):
         for lane in (context.lanes.storage_io, context.lanes.metadata_io, context.lanes.cpu):
             for _ in range(2):
@@ -301,7 +301,7 @@ async def test_no_lane_of_the_runtime_can_be_closed_by_a_handle() -> None:
 
 @pytest.mark.row("runtime:R90")
 @pytest.mark.parametrize("why", ["count", "bytes", "data count", "data bytes", "rate", "data rate", "closed"])
-def test_a_refusal_at_a_leaf_takes_no_token_whatever_it_was_for(why: str) -> None:
+def test_rejection_at_a_leaf_never_consumes_a_rate_token(why: str) -> None:
     limits: dict[str, dict[str, Any]] = {
         "count": {"count": 1},
         "bytes": {"bytes": 5},
@@ -339,7 +339,7 @@ def test_a_refusal_at_a_leaf_takes_no_token_whatever_it_was_for(why: str) -> Non
 
 
 @pytest.mark.row("runtime:R93")
-async def test_no_instant_of_a_rebind_or_a_promotion_is_one_in_which_another_could_get_in() -> None:
+async def test_rebind_and_promotion_are_atomic_for_other_waiters() -> None:
     root = Budget.root("root", count=2, bytes=20, control_reserve=Reserve(count=1))
     both = root.child("both", bytes=10)
     one, other = both.child("one"), both.child("other", bytes=10)
@@ -423,9 +423,7 @@ async def test_failed_blocking_push_returns_the_same_item(autojump_clock: MockCl
 
 @pytest.mark.row("runtime:R99")
 @pytest.mark.parametrize("policy", ["reject", "wait"])
-async def test_a_full_queue_keeps_what_is_older_than_the_age_of_its_budget(
-    autojump_clock: MockClock, policy: Any
-) -> None:
+async def test_full_queue_keeps_items_older_than_the_budget_max_age(autojump_clock: MockClock, policy: Any) -> None:
     budget = Budget.root("root", count=2, max_age=5)
     queue: BudgetedQueue[Item] = BudgetedQueue(budget, policy=policy)
     old = [Item(), Item()]
@@ -455,7 +453,7 @@ def brief() -> RuntimeConfig:
 
 
 @pytest.mark.row("runtime:R116")
-async def test_a_closure_that_the_lane_of_a_runtime_has_given_up_holds_all_of_its_write() -> None:
+async def test_write_abandoned_by_a_runtime_lane_keeps_its_resources() -> None:
     store = Store()
     store.hold("a")
     async with open_runtime(brief()) as context:
@@ -485,7 +483,7 @@ async def test_a_closure_that_the_lane_of_a_runtime_has_given_up_holds_all_of_it
 
 
 @pytest.mark.row("runtime:R114")
-async def test_a_conflict_is_seen_by_every_writer_of_a_runtime_and_by_none_of_another() -> None:
+async def test_target_conflicts_are_scoped_to_one_runtime() -> None:
     store = Store()
     async with open_runtime(CONFIG) as context, open_runtime(CONFIG) as stranger:
         one = MetadataWriter.of(context.component("one"), "one", store=store)
@@ -533,7 +531,7 @@ async def test_writer_drains_on_every_kind_of_group_stop(how: str) -> None:
 
 @pytest.mark.row("runtime:R122")
 @pytest.mark.parametrize("state_", ["starting", "ready", "maintenance", "draining", "stopped", "failed"])
-async def test_a_service_starts_in_the_states_before_its_drain_only(autojump_clock: MockClock, state_: str) -> None:
+async def test_service_can_start_only_before_draining(autojump_clock: MockClock, state_: str) -> None:
     calls: dict[str, list[str]] = {
         "starting": [],
         "ready": ["mark_ready"],
@@ -583,7 +581,7 @@ def labels(metrics: RuntimeMetrics) -> set[tuple[str, tuple[tuple[str, str], ...
 
 
 @pytest.mark.row("runtime:R130")
-async def test_no_name_of_what_else_there_is_gets_into_a_page_that_anybody_may_read(tmp_path: Path, gate: Gate) -> None:
+async def test_public_diagnostics_contain_no_resource_names(tmp_path: Path, gate: Gate) -> None:
     def thread(stop: ThreadStop) -> None:
         stop.wait(LONG)
 
@@ -632,7 +630,7 @@ async def test_no_name_of_what_else_there_is_gets_into_a_page_that_anybody_may_r
 
 
 @pytest.mark.row("runtime:R131")
-async def test_metadata_and_all_else_that_is_shared_say_so_from_wherever_they_are_seen() -> None:
+async def test_shared_sections_report_their_scope_from_every_component() -> None:
     async with open_runtime(CONFIG) as context:
         part = context.component("part")
         writer = MetadataWriter.of(part, "writer", store=Store())
@@ -653,7 +651,7 @@ async def test_metadata_and_all_else_that_is_shared_say_so_from_wherever_they_ar
 
 
 @pytest.mark.row("runtime:R132")
-async def test_with_no_budget_nothing_is_looked_at_in_whatever_tree() -> None:
+async def test_zero_scan_budget_scans_no_tasks() -> None:
     async with open_runtime(CONFIG) as context:
         part = context.component("part")
         for scan, most in ((0, 0), (0, 5)):
@@ -668,7 +666,7 @@ async def test_with_no_budget_nothing_is_looked_at_in_whatever_tree() -> None:
 
 
 @pytest.mark.row("runtime:R135")
-async def test_names_of_all_else_that_has_one_add_no_series_either() -> None:
+async def test_resource_names_add_no_metric_series() -> None:
     async with open_runtime(CONFIG) as context:
         store, service = Store(), ServiceLifecycle()
         writer = MetadataWriter.of(context, "writer", store=store)

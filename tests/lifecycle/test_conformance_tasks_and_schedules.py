@@ -77,7 +77,7 @@ async def nothing(context: ServiceContext) -> None:
 
 
 @pytest.mark.row("runtime:R3")
-def test_a_plan_enters_no_trio_program_and_starts_no_thread(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_plan_starts_no_trio_run_or_thread(monkeypatch: pytest.MonkeyPatch) -> None:
     begun: list[str] = []
     monkeypatch.setattr(trio, "run", lambda *_, **__: begun.append("trio"))
     monkeypatch.setattr(threading.Thread, "start", lambda _: begun.append("thread"))
@@ -96,7 +96,7 @@ def test_a_plan_enters_no_trio_program_and_starts_no_thread(monkeypatch: pytest.
 
 
 @pytest.mark.row("runtime:R4")
-def test_the_build_itself_detects_and_the_run_not_once_more() -> None:
+def test_detection_happens_in_build_and_not_again_in_run() -> None:
     calls: list[int] = []
 
     def detect() -> MemoryLimit:
@@ -119,7 +119,7 @@ def reports_logged(caplog: pytest.LogCaptureFixture) -> list[str]:
 
 @pytest.mark.row("runtime:R8")
 @pytest.mark.parametrize(("how", "outcome"), [("never run", "never run"), ("raises", "failed"), ("ends", "completed")])
-def test_however_a_runtime_is_left_there_is_one_report_in_the_log_and_its_groups_are_closed(
+def test_every_runtime_exit_path_logs_one_report_and_closes_its_groups(
     how: str, outcome: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     groups: list[TaskGroup] = []
@@ -148,7 +148,7 @@ def test_however_a_runtime_is_left_there_is_one_report_in_the_log_and_its_groups
 
 @pytest.mark.row("runtime:R10")
 @pytest.mark.parametrize("field", [field.name for field in attrs.fields(RuntimeConfig)])
-def test_no_field_of_a_configuration_shows_its_value_in_the_error(field: str) -> None:
+def test_config_errors_omit_field_values(field: str) -> None:
     wrong: Any = {"name": ["hunter2"]}.get(field, "hunter2")
     with pytest.raises(ConfigInvalid) as caught:
         Runtime.plan(attrs.evolve(QUIET, **{field: wrong}))
@@ -158,7 +158,7 @@ def test_no_field_of_a_configuration_shows_its_value_in_the_error(field: str) ->
 
 
 @pytest.mark.row("runtime:R10")
-def test_the_text_of_an_operational_error_does_not_show_what_the_environment_holds(
+def test_operational_errors_omit_environment_values(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setenv("TENURE_PROCESS_MEMORY_LIMIT_BYTES", "hunter2")
@@ -172,7 +172,7 @@ def test_the_text_of_an_operational_error_does_not_show_what_the_environment_hol
 
 
 @pytest.mark.row("runtime:R7")
-async def test_a_runtime_refused_inside_a_trio_program_leaves_one_report_and_can_be_run_outside() -> None:
+async def test_runtime_rejected_inside_trio_logs_one_report_and_can_run_outside() -> None:
     reports: list[ShutdownReport] = []
     runtime = Runtime.plan(attrs.evolve(QUIET, report_sink=reports.append)).build()
     with pytest.raises(AlreadyInTrio):
@@ -192,7 +192,7 @@ async def test_a_runtime_refused_inside_a_trio_program_leaves_one_report_and_can
 
 
 @pytest.mark.row("runtime:R11")
-async def test_the_tasks_of_parent_and_sibling_run_on_when_a_child_is_cancelled() -> None:
+async def test_cancelling_a_child_leaves_parent_and_sibling_tasks_running() -> None:
     async with open_runtime() as context:
         parent = context.component("parent")
         child, sibling = parent.component("child"), parent.component("sibling")
@@ -239,7 +239,7 @@ async def test_components_share_the_slots_of_one_lane() -> None:
 
 
 @pytest.mark.row("runtime:R21")
-async def test_a_group_that_closes_stays_closed_when_a_task_of_it_fails(autojump_clock: MockClock) -> None:
+async def test_task_failure_does_not_reopen_a_closing_group(autojump_clock: MockClock) -> None:
     async with part_of_a_runtime() as part:
         group = part.group
 
@@ -298,7 +298,7 @@ async def test_wait_task_returns_after_permits_are_freed_and_the_record_is_gone(
 
 
 @pytest.mark.row("runtime:R29")
-async def test_the_call_of_a_shutdown_closes_the_gate_while_it_still_waits(autojump_clock: MockClock) -> None:
+async def test_shutdown_closes_admission_before_it_returns(autojump_clock: MockClock) -> None:
     async with part_of_a_runtime() as part:
         group, below = part.group, part.component("below").group
         group.spawn(deaf, 3)
@@ -316,7 +316,7 @@ async def test_the_call_of_a_shutdown_closes_the_gate_while_it_still_waits(autoj
 
 
 @pytest.mark.row("runtime:R29")
-async def test_a_shutdown_that_is_cancelled_before_it_can_wait_has_closed_the_gate(autojump_clock: MockClock) -> None:
+async def test_immediately_cancelled_shutdown_still_closes_admission(autojump_clock: MockClock) -> None:
     async with part_of_a_runtime() as part:
         part.group.spawn(deaf, 3)
         await wait_all_tasks_blocked()
@@ -330,7 +330,7 @@ async def test_a_shutdown_that_is_cancelled_before_it_can_wait_has_closed_the_ga
 
 
 @pytest.mark.row("runtime:R30")
-async def test_a_shutdown_of_a_part_in_the_middle_wakes_who_waits_below_and_a_later_one_lengthens_nothing(
+async def test_subtree_shutdown_wakes_descendants_and_cannot_be_extended(
     autojump_clock: MockClock,
 ) -> None:
     async with part_of_a_runtime() as part:
@@ -418,7 +418,9 @@ async def test_a_plain_task_is_ended_by_a_shutdown_only(style: str, event: str, 
 
 
 @pytest.mark.row("runtime:R44")
-async def test_submissions_refused_by_a_poisoned_or_another_group_touch_no_counter(autojump_clock: MockClock) -> None:
+async def test_submissions_rejected_by_a_poisoned_or_foreign_group_change_no_counters(
+    autojump_clock: MockClock,
+) -> None:
     seen: list[object] = []
     async with part_of_a_runtime() as part:
         other = part.component("other").group
@@ -489,7 +491,9 @@ async def test_finished_plus_running_always_equals_accepted(seed: int, autojump_
 
 
 @pytest.mark.row("runtime:R49")
-async def test_an_earlier_confirmation_bounds_the_grace_and_says_what_is_left(autojump_clock: MockClock) -> None:
+async def test_earlier_confirmation_deadline_limits_grace_and_reports_remaining_tasks(
+    autojump_clock: MockClock,
+) -> None:
     async with part_of_a_runtime() as part:
         operation = Operation()
         tasks = [part.group.spawn_operation(operation, deaf, 30) for _ in range(2)]
@@ -505,7 +509,7 @@ async def test_an_earlier_confirmation_bounds_the_grace_and_says_what_is_left(au
 
 
 @pytest.mark.row("runtime:R69")
-async def test_a_name_that_was_rolled_back_is_in_no_observer_and_frees_its_place(autojump_clock: MockClock) -> None:
+async def test_rolled_back_schedule_is_hidden_from_observers_and_frees_capacity(autojump_clock: MockClock) -> None:
     async with part_of_a_runtime() as part:
         schedules = Schedules(part.group, capacity=1)
         observer = schedules.observer(["job"])

@@ -28,7 +28,7 @@ def configured() -> Generator[list[dict[str, object]], None, None]:
         structlog.reset_defaults()
 
 
-async def test_without_structlog_an_event_is_a_record_with_its_fields(caplog: pytest.LogCaptureFixture) -> None:
+async def test_events_use_standard_log_records_without_structlog(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.INFO, "tenure.events")
     async with open_runtime() as context:
         log = context.component("store").log
@@ -50,14 +50,14 @@ def test_an_error_is_logged_with_its_traceback(caplog: pytest.LogCaptureFixture)
 
 
 @pytest.mark.parametrize("level", ["debug", "info", "warning", "error", "critical"])
-def test_with_structlog_configured_an_event_is_one_of_its_own(level: str, caplog: pytest.LogCaptureFixture) -> None:
+def test_events_use_structlog_when_it_is_configured(level: str, caplog: pytest.LogCaptureFixture) -> None:
     with configured() as seen:
         getattr(EventLog("/store"), level)("compacted", files=3)
     assert seen == [{"event": "compacted", "files": 3, "component": "/store", "trace_id": None, "level": level}]
     assert caplog.records == []
 
 
-def test_an_event_says_in_which_trace_it_happened() -> None:
+def test_event_includes_its_trace_context() -> None:
     tracer = TracerProvider().get_tracer("test")
     assert current_trace_id() is None
     with configured() as seen, tracer.start_as_current_span("request") as span:
@@ -66,7 +66,7 @@ def test_an_event_says_in_which_trace_it_happened() -> None:
     assert seen[0]["trace_id"] == f"{span.get_span_context().trace_id:032x}"
 
 
-async def test_the_failure_of_a_task_is_logged_with_the_component_it_was_in(caplog: pytest.LogCaptureFixture) -> None:
+async def test_task_failure_log_names_the_component(caplog: pytest.LogCaptureFixture) -> None:
     async def fail() -> None:
         raise ValueError("planted")
 

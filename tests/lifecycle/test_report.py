@@ -59,7 +59,7 @@ def test_totals_are_the_sum_over_the_tree() -> None:
 
 
 @given(reports)
-def test_totals_and_health_agree_with_a_walk(report: ShutdownReport) -> None:
+def test_totals_and_health_match_a_reference_traversal(report: ShutdownReport) -> None:
     total = Outcomes()
     for node in report.walk():
         total += node.outcomes
@@ -69,7 +69,7 @@ def test_totals_and_health_agree_with_a_walk(report: ShutdownReport) -> None:
 
 
 @pytest.mark.parametrize("count", ["leaked", "failed", "panicked", "timed_out"])
-def test_one_bad_task_anywhere_below_makes_the_report_unhealthy(count: str) -> None:
+def test_one_failed_descendant_task_makes_the_report_unhealthy(count: str) -> None:
     leaf = ShutdownReport("leaf", outcomes=attrs.evolve(Outcomes(), **{count: 1}))
     assert not chain(5, leaf).is_healthy()
 
@@ -86,7 +86,7 @@ def test_a_node_lists_at_most_64_remaining_tasks_and_counts_the_others() -> None
 
 
 @given(reports)
-def test_a_report_comes_back_from_its_json(report: ShutdownReport) -> None:
+def test_report_round_trips_through_json(report: ShutdownReport) -> None:
     text = report.to_json()
     again = ShutdownReport.from_json(text)
     assert again == report
@@ -99,7 +99,7 @@ def test_reports_are_equal_exactly_when_their_json_is(one: ShutdownReport, two: 
     assert (one == two) == (one.to_json() == two.to_json())
 
 
-def test_the_json_says_format_health_and_totals_before_the_nodes() -> None:
+def test_json_puts_format_health_and_totals_before_nodes() -> None:
     data = json.loads(ShutdownReport("root", children=(LEAK,)).to_json())
     assert list(data) == ["format", "healthy", "totals", "nodes"]
     assert data["format"] == 1
@@ -108,7 +108,7 @@ def test_the_json_says_format_health_and_totals_before_the_nodes() -> None:
     assert [node["parent"] for node in data["nodes"]] == [None, 0]
 
 
-def test_a_newer_format_is_refused_with_both_numbers() -> None:
+def test_newer_report_format_error_includes_both_versions() -> None:
     data = json.loads(LEAK.to_json())
     data["format"] = 2
     with pytest.raises(FormatTooNew) as caught:
@@ -118,7 +118,7 @@ def test_a_newer_format_is_refused_with_both_numbers() -> None:
     assert "up to 1" in str(caught.value)
 
 
-def test_fields_that_are_not_known_are_passed_over() -> None:
+def test_unknown_json_fields_are_ignored() -> None:
     data = json.loads(LEAK.to_json())
     data["later"] = data["nodes"][0]["later"] = [1]
     assert ShutdownReport.from_json(json.dumps(data)) == LEAK
@@ -183,7 +183,7 @@ def test_a_tree_4096_deep_is_summed_compared_written_read_and_rendered() -> None
     assert len(text.splitlines()) < 100
 
 
-def test_the_rendering_says_what_was_still_running_and_where() -> None:
+def test_text_report_lists_remaining_tasks_and_their_locations() -> None:
     report = ShutdownReport(
         "shop",
         reason="signal",
@@ -209,14 +209,14 @@ def test_the_rendering_says_what_was_still_running_and_where() -> None:
     assert str(report) == report.render()
 
 
-def test_a_healthy_rendering_says_so() -> None:
+def test_text_report_shows_healthy_status() -> None:
     text = ShutdownReport("shop", outcomes=Outcomes(cancelled=2), children_omitted=5).render()
     assert "shop: healthy" in text
     assert "nothing was still running" in text
     assert "└── (5 more, counted above)" in text
 
 
-def test_a_wide_tree_shows_the_unhealthy_parts_and_says_what_it_leaves_out() -> None:
+def test_wide_report_shows_unhealthy_components_and_counts_omitted_ones() -> None:
     many = tuple(ShutdownReport(f"worker{i}") for i in range(10_000))
     text = ShutdownReport("shop", children=(*many[:5000], LEAK, *many[5000:])).render(max_lines=50)
     assert "(10000 healthy)" in text
@@ -227,7 +227,7 @@ def test_a_wide_tree_shows_the_unhealthy_parts_and_says_what_it_leaves_out() -> 
     assert healthy[-1] == "(more components omitted; see the JSON report)"
 
 
-def test_thousands_of_remaining_tasks_leave_room_for_the_tree() -> None:
+def test_thousands_of_remaining_tasks_do_not_crowd_out_the_tree() -> None:
     each = tuple(RemainingTask("/t", "x", ("a", "b")) for _ in range(64))
     parts = tuple(ShutdownReport(f"part{i}", remaining=each, remaining_omitted=6) for i in range(50))
     lines = ShutdownReport("shop", children=parts).render(max_lines=200).splitlines()
@@ -237,11 +237,11 @@ def test_thousands_of_remaining_tasks_leave_room_for_the_tree() -> None:
 
 
 @given(reports)
-def test_no_name_or_detail_can_steer_the_terminal(report: ShutdownReport) -> None:
+def test_terminal_control_characters_are_sanitized(report: ShutdownReport) -> None:
     assert all(line.isprintable() for line in report.render().split("\n"))
 
 
-def test_a_long_detail_and_a_long_stack_are_cut() -> None:
+def test_long_details_and_stacks_are_truncated() -> None:
     task = RemainingTask("/t", "x" * 10_000, tuple(f"frame{i}" for i in range(1000)))
     text = ShutdownReport("shop", remaining=(task,)).render()
     assert len(text) < 2000

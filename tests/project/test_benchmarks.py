@@ -160,7 +160,7 @@ class TestRatios:
 
 
 class TestCases:
-    def test_a_trio_case_times_only_what_is_inside_its_watch(self) -> None:
+    def test_trio_benchmark_times_only_the_measured_block(self) -> None:
         async def body(watch: Stopwatch, n: int) -> int:
             await trio.sleep(0.02)
             with watch:

@@ -55,7 +55,7 @@ def test_label_cardinality_is_bounded() -> None:
 # ---------------------------------------------------------------- the dashboard
 
 
-def test_the_dashboard_has_what_grafana_needs() -> None:
+def test_dashboard_has_the_fields_required_by_grafana() -> None:
     board = json.loads(DASHBOARD.read_text())
     assert {"title", "uid", "schemaVersion", "version", "panels", "templating", "time", "annotations"} <= board.keys()
     assert "id" not in board  # an id would overwrite an existing dashboard on import

@@ -175,7 +175,7 @@ def conformance(place: Path, *options: str) -> subprocess.CompletedProcess[str]:
         pytest.mark.row("runtime:R1", why="so"),
     ],
 )
-def test_a_malformed_row_says_how_to_write_it(mark: pytest.MarkDecorator) -> None:
+def test_malformed_row_marker_error_shows_the_syntax(mark: pytest.MarkDecorator) -> None:
     with pytest.raises(MalformedRow, match=r'write row\("suite:ID"\)'):
         row_of(mark.mark)
 

@@ -115,7 +115,7 @@ def test_usage_error_is_one_line(capsys: pytest.CaptureFixture[str], arguments: 
     assert "--help`\n" in errors
 
 
-def test_a_command_without_its_extra_says_which_one_to_install() -> None:
+def test_missing_extra_error_has_an_install_hint() -> None:
     for arguments in (["top", "1"], ["completion", "bash"]):
         program = (
             "import sys\nsys.modules['cyclopts'] = sys.modules['rich'] = None\n"

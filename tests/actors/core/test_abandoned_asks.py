@@ -238,7 +238,7 @@ class Link(Actor[Down]):
         return 0
 
 
-async def test_abandonment_goes_down_a_chain_of_asks(system: System) -> None:
+async def test_abandonment_propagates_through_nested_asks(system: System) -> None:
     gone: list[int] = []
     ref: Ref[Down] | None = None
     for _ in range(1000):

@@ -149,7 +149,7 @@ async def test_a_message_without_a_handler_is_refused(system: System) -> None:
     }
 
 
-async def test_a_function_actor_refuses_what_its_annotation_does_not_name(system: System) -> None:
+async def test_function_actor_rejects_messages_outside_its_annotation(system: System) -> None:
     seen: list[object] = []
 
     async def body(inbox: Inbox[Ask]) -> None:
@@ -239,7 +239,7 @@ class Nosy(Actor[Who | WhoSlowly]):
         return self.context.sender
 
 
-async def test_sender_is_who_sent_the_message(system: System) -> None:
+async def test_sender_identifies_the_sending_actor(system: System) -> None:
     target = await system.spawn(Nosy)
     asker = await system.spawn(Doer)
     for message in (Who(), WhoSlowly()):

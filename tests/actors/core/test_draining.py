@@ -9,7 +9,7 @@ from tests.actors._systems import Crash, Doer, supervised
 from tests.actors._trees import Member, calls, crash, raises, settled, sleeps, small_system, until_ended, virtual
 
 
-async def test_a_drain_goes_on_after_an_abandoned_ask(actor_system: System) -> None:
+async def test_drain_continues_after_an_abandoned_ask(actor_system: System) -> None:
     journal: list[str] = []
     ref = await actor_system.spawn(Member, journal, name="a")
     exits: list[tuple[float, Exit]] = []

@@ -104,7 +104,7 @@ async def test_tell_does_not_overtake_blocked_senders(system: System) -> None:
     assert log == [0, 1, 2, 3]
 
 
-async def test_control_goes_before_data(system: System) -> None:
+async def test_control_messages_have_priority_over_data(system: System) -> None:
     log: list[int] = []
     target = await system.spawn(Recorder, log)
     release = await busy(target)

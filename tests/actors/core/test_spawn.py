@@ -116,7 +116,7 @@ async def test_a_cancelled_spawn_leaves_nothing() -> None:
     assert kinds(system) == {"completed": 1, "cancelled": 4}
 
 
-async def test_a_failed_start_ends_what_it_had_spawned(actor_system: System) -> None:
+async def test_failed_start_stops_spawned_children(actor_system: System) -> None:
     journal: list[str] = []
     with pytest.raises(StartFailed):
         await actor_system.spawn(Slow, True, journal)

@@ -68,7 +68,7 @@ def unstash(actor: StashingActor) -> int:
     return actor.context.unstash_all()
 
 
-async def test_a_stashed_ask_goes_on_waiting_for_its_answer(system: System) -> None:
+async def test_stashed_ask_stays_pending(system: System) -> None:
     log: list[int] = []
     target = await system.spawn(StashingActor, log)
     answers: list[int] = []
@@ -152,7 +152,7 @@ async def test_stashed_messages_are_discarded_at_termination(system: System, mod
     assert system.dead_letters.recent == (DeadLetter(Note(1), None, "/target", "stopped"),)
 
 
-async def test_a_drain_handles_what_is_unstashed_in_it(system: System) -> None:
+async def test_drain_handles_messages_unstashed_while_draining(system: System) -> None:
     log: list[int] = []
     target = await system.spawn(StashingActor, log)
     answers: list[object] = []
@@ -241,7 +241,7 @@ async def test_a_behaviour_takes_over_from_the_next_message_on(system: System) -
     assert await target.ask(DoNow(lambda actor: type(actor))) is Unlocked
 
 
-async def test_unbecome_goes_back_one_behaviour(system: System) -> None:
+async def test_unbecome_restores_the_previous_behavior(system: System) -> None:
     target = await system.spawn(Locked)
     await target.ask(DoNow(lambda actor: actor.context.become(Unlocked())))
     await target.ask(DoNow(lambda actor: actor.context.become(Locked())))
@@ -253,7 +253,7 @@ async def test_unbecome_goes_back_one_behaviour(system: System) -> None:
     assert not await target.ask(DoNow(lambda actor: actor.context.unbecome()))
 
 
-async def test_a_restart_goes_back_to_the_first_behaviour(system: System) -> None:
+async def test_restart_restores_the_initial_behavior(system: System) -> None:
     target = await supervised(system, Locked)
 
     def become_and_crash(actor: Locked) -> None:

@@ -231,7 +231,7 @@ async def test_children_stop_after_the_parent_finishes(actor_system: System) -> 
     assert not child.alive
 
 
-async def test_kill_goes_to_the_whole_subtree_at_once(actor_system: System) -> None:
+async def test_kill_stops_the_whole_subtree_immediately(actor_system: System) -> None:
     journal: list[str] = []
     ref = await actor_system.spawn(Member, journal, name="top")
     middle = await ref.ask(spawns(Member, journal, name="middle"))

@@ -75,7 +75,7 @@ async def test_trees_may_be_4096_levels_deep(end: str) -> None:
 
 
 @virtual
-async def test_a_failure_goes_up_through_4096_levels() -> None:
+async def test_failure_escalates_through_4096_levels() -> None:
     error = Crash()
     with pytest.raises(ExceptionGroup) as raised:
         async with small_system() as system:

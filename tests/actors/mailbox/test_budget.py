@@ -171,7 +171,7 @@ async def test_mailboxes_that_share_a_budget_wait_for_each_other(system: System)
     assert nothing_left(root)
 
 
-async def test_a_message_does_not_pass_one_that_waits_for_the_same_budget_elsewhere(system: System) -> None:
+async def test_message_does_not_overtake_other_waiters_on_a_shared_budget(system: System) -> None:
     root = Budget.root("root", bytes=10)
     log: list[int] = []
     refs = [await system.spawn(Recorder, log, mailbox=Mailbox(budget=root, size=size)) for _ in range(2)]
@@ -592,7 +592,7 @@ async def become(actor: Doer, other: Any) -> None:
     actor.context.become(other)
 
 
-async def test_a_topic_counts_what_the_budget_refused_as_missed(system: System) -> None:
+async def test_topic_counts_budget_rejections_as_missed(system: System) -> None:
     budget = Budget.root("root", count=3)
     target, log, release = await recorder(system, budget, "drop_oldest")
     topic: Topic[Any] = Topic("news")

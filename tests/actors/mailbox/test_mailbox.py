@@ -232,7 +232,7 @@ async def test_send_to_oneself_never_waits(system: System) -> None:
         {"policy": None},
     ],
 )
-def test_an_invalid_mailbox_is_refused_when_it_is_made(settings: dict[str, Any]) -> None:
+def test_invalid_mailbox_is_rejected_at_construction(settings: dict[str, Any]) -> None:
     with pytest.raises(InvalidMailbox):
         Mailbox(**settings)
     for age in (0, -1, math.inf, math.nan, "1", None):

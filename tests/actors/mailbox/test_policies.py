@@ -155,7 +155,7 @@ async def test_a_message_without_a_key_coalesces_with_nothing(system: System) ->
     assert log == [1, 1, ([], 1)]
 
 
-async def test_drop_stale_drops_what_has_waited_too_long(system: System) -> None:
+async def test_drop_stale_drops_expired_messages(system: System) -> None:
     log: list[int] = []
     target = await system.spawn(Recorder, log, name="target", mailbox=Mailbox(limit=3, policy=drop_stale(5)))
     release = await busy(target)

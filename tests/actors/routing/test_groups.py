@@ -152,7 +152,7 @@ async def test_least_loaded_prefers_members_that_are_running(system: System) -> 
     assert [router.pick(None) for _ in range(4)] == [running] * 4
 
 
-async def test_hash_by_sends_a_key_to_the_same_member_as_long_as_it_is_one(system: System) -> None:
+async def test_hash_by_is_stable_while_the_member_stays_in_the_group(system: System) -> None:
     group, refs, _ = await members(system, 4)
     router = group.hash_by(lambda msg: msg.n)  # type: ignore[union-attr]
     before = {n: router.pick(Note(n)) for n in range(100)}

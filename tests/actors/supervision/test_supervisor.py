@@ -50,7 +50,7 @@ async def three(system: System, strategy: Any, journal: list[str], **options: An
     return supervision
 
 
-async def test_one_for_one_restarts_only_the_one_that_failed(actor_system: System) -> None:
+async def test_one_for_one_restarts_only_the_failed_child(actor_system: System) -> None:
     journal: list[str] = []
     supervision = await three(actor_system, one_for_one(), journal)
     await crash(supervision.child("b", Member))
@@ -288,7 +288,7 @@ def test_a_child_that_fails_while_its_parent_is_resumed_fails_it(seed: int) -> N
     run_virtual(main, seed=seed)
 
 
-async def test_what_cannot_be_resumed_is_restarted(actor_system: System) -> None:
+async def test_child_that_cannot_resume_is_restarted(actor_system: System) -> None:
     starts = 0
 
     async def function(inbox: Inbox[Ask]) -> None:

@@ -117,7 +117,7 @@ async def _told(ref: Any, _: Doer) -> None:
 
 
 @virtual
-async def test_a_tracer_sees_what_a_handler_raises() -> None:
+async def test_tracer_receives_handler_exceptions() -> None:
     tracer = Notes()
     async with small_system(tracer=tracer) as system:
         for body, message in ((Doer, raises()), (echo, Ask(-1))):
@@ -298,7 +298,7 @@ except ExtraMissing as error:
 """
 
 
-def test_without_the_package_the_tracer_says_what_to_install() -> None:
+def test_missing_tracing_dependency_error_has_an_install_hint() -> None:
     done = subprocess.run([sys.executable, "-c", PROGRAM], cwd=ROOT, capture_output=True, text=True, check=True)
     assert "pip install opentelemetry-api" in done.stdout
 

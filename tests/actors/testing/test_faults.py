@@ -282,7 +282,7 @@ async def test_the_original_is_not_changed(actor_system: System) -> None:
     assert plan.log == ()
 
 
-async def test_function_actors_still_refuse_what_they_do_not_take(actor_system: System) -> None:
+async def test_wrapped_function_actors_still_reject_unsupported_messages(actor_system: System) -> None:
     ref: Ref[Any] = await actor_system.spawn(FaultPlan(1).wrap(counting), [])
     ref.tell("nonsense")
     await trio.sleep(1)

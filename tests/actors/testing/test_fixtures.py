@@ -242,7 +242,7 @@ def test_options_that_do_not_exist_are_refused(tmp_path: Path, options: str, wha
     assert f"does not accept {what}" in result.stdout + result.stderr
 
 
-def test_without_pytest_trio_the_fixture_says_what_it_needs(tmp_path: Path) -> None:
+def test_fixture_reports_missing_pytest_trio(tmp_path: Path) -> None:
     (tmp_path / "test_it.py").write_text("async def test_it(actor_system): pass\n")
     result = run_pytest(tmp_path, "-p", "no:trio", ini="")
     assert result.returncode == pytest.ExitCode.USAGE_ERROR

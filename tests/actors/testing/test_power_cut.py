@@ -152,7 +152,7 @@ def test_cross_directory_rename_needs_both_synced() -> None:
     assert places[2] == {(other,)}
 
 
-def test_what_a_lost_directory_held_is_lost_with_it() -> None:
+def test_losing_a_directory_loses_its_contents() -> None:
     cut = PowerCut()
     cut.layer().make_directory(DATA / "d")
     durable(cut.layer(), DATA / "d" / "a", b"a").close()
@@ -352,7 +352,7 @@ def test_small_limit_still_covers_the_last_crash_point() -> None:
 # -- acknowledged values
 
 
-def test_a_state_knows_what_was_begun_and_acknowledged() -> None:
+def test_crash_state_records_started_and_acknowledged_writes() -> None:
     cut = PowerCut()
     assert [(state.begun, state.acknowledged, state.possible) for state in cut.states()] == [((), (), (None,))]
     cut.begin(1)
@@ -365,7 +365,7 @@ def test_a_state_knows_what_was_begun_and_acknowledged() -> None:
     assert [state.possible for state in states] == [(None,), (None, 1), (None, 1, 2), (2,), (2, 3), (3,)]
 
 
-def test_a_state_says_what_was_lost_and_when() -> None:
+def test_crash_state_describes_the_lost_writes_and_the_crash_point() -> None:
     cut = PowerCut()
     file = durable(cut.layer(), A, b"old")
     file.write(b"new", 0)
@@ -437,7 +437,7 @@ def test_a_state_is_written_to_a_real_directory(tmp_path: Path) -> None:
     assert place.stat().st_mode & 0o777 == 0o640
 
 
-def test_a_kill_closes_what_was_open_and_keeps_what_was_written() -> None:
+def test_kill_closes_open_files_and_keeps_written_data() -> None:
     cut = PowerCut()
     file = cut.layer().create(A)
     assert file.lock()

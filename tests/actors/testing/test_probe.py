@@ -62,7 +62,7 @@ async def test_expect_takes_the_next_message_by_class_or_by_value(actor_system_b
     await probe.expect_none()
 
 
-async def test_expect_fails_with_what_came_instead(actor_system: System) -> None:
+async def test_expect_failure_shows_the_unexpected_message(actor_system: System) -> None:
     probe = await open_probe(actor_system, Price, Quote, name="ear")
     probe.ref.tell(Price(1))
     probe.ref.tell(Price(2))
@@ -84,7 +84,7 @@ async def test_expect_waits_on_the_clock_of_trio(actor_system: System) -> None:
     assert trio.current_time() == 50
 
 
-async def test_expect_none_shows_what_came(actor_system: System) -> None:
+async def test_expect_none_failure_shows_the_received_message(actor_system: System) -> None:
     probe = await open_probe(actor_system, Price)
     await probe.expect_none(within=5)
     assert trio.current_time() == 5

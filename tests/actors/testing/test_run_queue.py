@@ -27,7 +27,7 @@ def run(order: RunQueue, *tasks: str) -> str:
     return "".join(step.task for step in order.steps[done:])
 
 
-def test_without_moves_it_is_first_come_first_served() -> None:
+def test_run_queue_is_fifo_by_default() -> None:
     order = opened()
     assert [run(order, *tasks) for tasks in ("abc", "cab")] == ["abc", "cab"]
 

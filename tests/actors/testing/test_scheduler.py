@@ -139,7 +139,7 @@ async def waiting(_: System) -> None:
     await trio.sleep_forever()
 
 
-def test_a_deadlock_on_the_virtual_clock_ends_and_shows_who_waits(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_virtual_clock_deadlock_fails_and_lists_blocked_tasks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("actors.testing._watchdog.GRACE", 0.01)
 
     async def main() -> None:

@@ -212,7 +212,7 @@ async def test_exactly_one_concurrent_try_hold_succeeds(autojump_clock: trio.tes
         assert await keys(store) == []
 
 
-async def test_others_see_the_holder_and_what_it_publishes(autojump_clock: trio.testing.MockClock) -> None:
+async def test_other_clients_see_the_holder_and_its_published_value(autojump_clock: trio.testing.MockClock) -> None:
     store = MemoryStore()
     async with process(store) as a, process(store, "b") as b:
         watching = b.claim()

@@ -232,7 +232,7 @@ async def test_missed_watch_event_is_detected_within_a_ttl(autojump_clock: trio.
             await entered.wait()
 
 
-async def test_a_holder_whose_watch_was_lost_still_learns_that_it_is_unseated(
+async def test_holder_detects_eviction_after_losing_its_watch(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     store = MemoryStore()

@@ -629,7 +629,7 @@ async def test_a_server_that_hangs_takes_no_thread_from_other_calls() -> None:
                 server.resume()
 
 
-async def test_a_server_that_is_killed_and_comes_back() -> None:
+async def test_client_recovers_after_a_server_restart() -> None:
     with EtcdServer() as server:
         async with client(at(server)) as talker, trio.open_nursery() as nursery:
             async with talker.stream(b'{"create_request":{"key":"aw=="}}') as chunks:

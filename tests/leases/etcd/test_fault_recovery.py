@@ -181,7 +181,7 @@ async def test_store_opens_without_permission_to_read_the_version(monkeypatch: p
 # ---------------------------------------------------------------- much, and too much
 
 
-async def test_more_views_than_there_are_connections_for_calls(etcd_alternate: EtcdServer) -> None:
+async def test_views_can_outnumber_rpc_connections(etcd_alternate: EtcdServer) -> None:
     async with open_leases(etcd_alternate.url("many", rpc="gateway")) as leases, trio.open_nursery() as nursery:
         entered = 0
 

@@ -140,7 +140,7 @@ async def test_missing_lease_is_reported_as_gone(autojump_clock: object) -> None
     assert lessor.bodies == [LEASES[:4], [LEASES[1], LEASES[3]]]  # it was asked twice
 
 
-async def test_a_lease_that_a_new_leader_had_not_heard_of_yet_is_not_gone(autojump_clock: object) -> None:
+async def test_lease_unknown_to_a_new_leader_is_not_reported_lost(autojump_clock: object) -> None:
     lessor = Lessor(LEASES[:2])
 
     async def behave(request: Request, stream: trio.abc.Stream) -> None:

@@ -341,7 +341,7 @@ async def test_endpoint_warnings_are_rate_limited(autojump_clock: object, caplog
 # ---------------------------------------------------------------- one endpoint, streams
 
 
-async def test_a_call_to_one_endpoint_is_tried_there_only(autojump_clock: object) -> None:
+async def test_call_pinned_to_an_endpoint_does_not_fail_over(autojump_clock: object) -> None:
     transport = Scripted(a=NotSent("refused"), b=b"ok")
     calls = calls_over(transport, A, B)
     with pytest.raises(_errors.StoreUnavailable) as caught:
@@ -488,7 +488,7 @@ async def test_a_cluster_without_a_quorum_is_unavailable_within_the_limit() -> N
                     await put(calls, b"k")
 
 
-async def test_a_server_without_the_gateway_is_no_store() -> None:
+async def test_server_without_the_json_gateway_is_rejected() -> None:
     with EtcdServer("default", "--enable-grpc-gateway=false") as server:
         async with calling(endpoint_of(server)) as calls:
             for call in (get, put):

@@ -117,7 +117,7 @@ async def test_compaction_leases_and_logins(server: EtcdServer) -> None:
         await server.call("/v3/kv/put", {"key": "eg==", "value": KEY}, token=own)
 
 
-def test_a_server_that_does_not_start_says_why() -> None:
+def test_server_startup_failure_reports_its_cause() -> None:
     with pytest.raises(EtcdFailed, match="no-such-flag"):
         EtcdServer("default", "--no-such-flag").start()
 

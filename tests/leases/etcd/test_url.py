@@ -33,7 +33,7 @@ def test_all_components_are_parsed() -> None:
     assert str(url) == "etcd://app@h1:1,[::1]:2,10.0.0.3:2379/a/b é"
 
 
-def test_tls_without_files_trusts_what_the_system_trusts() -> None:
+def test_tls_defaults_to_the_system_trust_store() -> None:
     assert EtcdUrl.parse("etcd://h?tls=true").tls == TlsFiles()
     assert EtcdUrl.parse("etcd://h?tls=false").tls is None
     assert EtcdUrl.parse("etcd://h?tls=true").endpoints[0].url == "https://h:2379"

@@ -454,7 +454,7 @@ async def test_a_connection_that_is_cut_right_after_the_watch_was_created(
     assert seen == ["1", "2", "3", "4", "5", "6"]
 
 
-async def test_opening_goes_past_members_that_are_down_or_have_no_quorum() -> None:
+async def test_watch_skips_members_that_are_down_or_lack_quorum() -> None:
     with EtcdCluster(3) as cluster:
         async with calling_servers(*cluster.endpoints, attempt=1) as calls:
             after = await put(cluster.members[2], b"p/a")

@@ -362,7 +362,7 @@ whatever_happens = settings(max_examples=200, suppress_health_check=[HealthCheck
 
 @whatever_happens
 @given(seed=st.integers(0, 2**32), steps=st.integers(1, 400))
-def test_no_id_is_given_twice_as_long_as_the_counter_is_there(most_marks: int, seed: int, steps: int) -> None:
+def test_ids_are_unique_while_the_counter_exists(most_marks: int, seed: int, steps: int) -> None:
     world = World(seed, most_marks)
     for _ in range(steps):
         world.step()

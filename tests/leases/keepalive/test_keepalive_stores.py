@@ -34,7 +34,7 @@ async def recorder(store: CoordinationStore) -> Recorder:
 
 @pytest.mark.row("channels:A71")
 @pytest.mark.row("channels:A72")
-async def test_a_lease_lives_as_long_as_there_is_a_handle_of_it(
+async def test_lease_is_renewed_while_any_handle_exists(
     store: CoordinationStore, recorder: Recorder, manager: LeaseManager
 ) -> None:
     grant = await store.grant(TTL)
@@ -63,7 +63,7 @@ async def _is_gone(store: CoordinationStore, key: str) -> bool:
 
 
 @pytest.mark.row("channels:A74")
-async def test_a_lease_that_is_not_there_cannot_be_registered(store: CoordinationStore, manager: LeaseManager) -> None:
+async def test_nonexistent_lease_cannot_be_registered(store: CoordinationStore, manager: LeaseManager) -> None:
     with pytest.raises(LeaseNotFound):
         await manager.register(999, TTL, store)
     grant = await store.grant(TTL)
@@ -91,7 +91,7 @@ async def test_without_a_probe_the_first_call_is_the_first_renewal(
 
 @pytest.mark.row("channels:A77")
 @pytest.mark.parametrize("state", ["down", "hung"])
-async def test_an_outage_of_half_the_ttl_goes_unnoticed(
+async def test_lease_survives_an_outage_of_half_its_ttl(
     store: CoordinationStore, recorder: Recorder, manager: LeaseManager, state: str
 ) -> None:
     async with await manager.grant(recorder, TTL) as handle:  # type: ignore[arg-type]

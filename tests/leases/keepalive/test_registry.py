@@ -82,7 +82,7 @@ def test_success_failure_and_loss_one_by_one() -> None:
     assert len(leases) == 0
 
 
-def test_a_lease_whose_deadline_has_passed_is_announced_before_it_is_registered_again() -> None:
+def test_expired_lease_is_reported_lost_before_reregistration() -> None:
     leases = registry()
     backend = Named()
     first = add(leases, backend, 1)

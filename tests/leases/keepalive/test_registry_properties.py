@@ -287,9 +287,7 @@ def test_lease_is_valid_until_a_loss_is_reported(
 )
 @pytest.mark.row("channels:A72")
 @pytest.mark.row("channels:A76")
-def test_there_is_one_renewal_per_cadence_however_many_handles_there_are(
-    seed: int, ttls: list[int], handles: int
-) -> None:
+def test_renewal_rate_is_independent_of_the_handle_count(seed: int, ttls: list[int], handles: int) -> None:
     world = World(seed, CALM)
     for lease_id, ttl in enumerate(ttls, 1):
         for _ in range(handles):

@@ -401,7 +401,7 @@ def test_a_watch_can_begin_at_the_compacted_revision_and_not_before() -> None:
         store.watch("", gone - 2, lambda: None)
 
 
-def test_a_watch_that_waits_outlives_every_compaction_and_one_that_lags_does_not() -> None:
+def test_compaction_breaks_only_lagging_watches() -> None:
     store = engine()
     waiting, lagging = store.watch("quiet", 1, lambda: None), store.watch("a", 1, lambda: None)
     for _ in range(3):
@@ -428,7 +428,7 @@ def test_a_batch_is_bounded_and_never_divides_a_revision() -> None:
     assert [batch.revision for batch in batches] == [11, 21, 31]
 
 
-def test_a_watch_is_woken_once_for_what_it_has_not_read() -> None:
+def test_watch_wakes_once_for_unread_changes() -> None:
     store, woken = engine(), list[int]()
     cursor = store.watch("a", 1, lambda: woken.append(store.revision))
     put(store, "b")

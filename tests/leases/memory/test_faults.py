@@ -192,7 +192,7 @@ async def test_late_request_is_dropped_during_an_outage(autojump_clock: MockCloc
     assert [item.key for item in (await store.range("")).items] == ["after 30"]
 
 
-async def test_a_short_answer_renews_only_what_it_names(autojump_clock: MockClock) -> None:
+async def test_partial_keepalive_reply_renews_only_the_listed_leases(autojump_clock: MockClock) -> None:
     store = MemoryStore()
     ids = [(await store.grant(10)).id for _ in range(20)]
     await trio.sleep(4)

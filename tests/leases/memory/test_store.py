@@ -409,7 +409,7 @@ async def test_restart_preserves_data(autojump_clock: MockClock) -> None:
     assert (await store.time_to_live(7)).remaining == 10
 
 
-async def test_a_store_that_comes_up_empty_is_another_cluster(autojump_clock: MockClock) -> None:
+async def test_store_restarted_without_data_is_a_different_cluster(autojump_clock: MockClock) -> None:
     store = MemoryStore()
     await filled(store)
     uid, status = store.uid, await store.status()

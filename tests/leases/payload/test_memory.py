@@ -74,7 +74,7 @@ async def test_all_space_is_reclaimed() -> None:
     assert "0 leases, 0 of 10000 bytes" in repr(payloads)
 
 
-async def test_the_block_closes_it_and_keeps_what_is_stored() -> None:
+async def test_context_exit_closes_the_store_and_keeps_its_data() -> None:
     payloads = MemoryPayloads()
     async with payloads:
         lease_id = (await payloads.grant(5)).id

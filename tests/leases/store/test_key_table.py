@@ -212,7 +212,7 @@ async def test_only_permanent_keys_survive_a_crash(autojump_clock: trio.testing.
 
 @pytest.mark.row("channels:B3")
 @pytest.mark.parametrize(("role", "allowed"), [("Claim.unseat", True), ("Claim", False)])
-async def test_a_holder_may_be_unseated_by_an_operator_and_by_nobody_else(
+async def test_only_an_operator_may_evict_a_holder(
     autojump_clock: trio.testing.MockClock, role: str, allowed: bool
 ) -> None:
     async with Scene(KINDS["claim"]).open() as scene:
@@ -378,7 +378,7 @@ def test_the_recording_store_has_every_call_of_a_store() -> None:
             assert inspect.signature(made) == inspect.signature(declared)
 
 
-async def test_only_what_took_effect_is_recorded(autojump_clock: trio.testing.MockClock) -> None:
+async def test_only_applied_writes_are_recorded(autojump_clock: trio.testing.MockClock) -> None:
     planted = await Planted().grant()
     a, key, put = planted.a, key_of("orders", planted.lease_a), Put("other", b"", lease=NO_LEASE)
     await a.transact([Compare.present(key)], [put, Delete(key)], [])
@@ -399,7 +399,7 @@ async def test_only_what_took_effect_is_recorded(autojump_clock: trio.testing.Mo
     ]  # fmt: skip
 
 
-async def test_it_records_on_etcd_what_it_records_on_the_embedded_store(etcd_default: EtcdServer) -> None:
+async def test_recording_matches_between_etcd_and_the_embedded_store(etcd_default: EtcdServer) -> None:
     recorded: list[object] = []
     for backend in (Backend("memory"), Backend("etcd-gateway", etcd_default)):
         async with backend.open() as store, backend.open("other") as client:

@@ -88,7 +88,7 @@ async def test_binary_values_round_trip(store: CoordinationStore, value: bytes) 
     assert item == found
 
 
-async def test_a_value_at_the_limit_is_taken_and_one_over_it_is_refused(store: CoordinationStore) -> None:
+async def test_value_size_limit_is_inclusive(store: CoordinationStore) -> None:
     limit = store.limits.max_value
     value = bytes(range(256)) * (limit // 256)
     assert len(value) == limit == 1_048_576
@@ -187,7 +187,7 @@ async def test_create_requires_a_missing_key(store: CoordinationStore) -> None:
     assert await store.get("a") == KeyValue("a", b"two", second, second, 1)
 
 
-async def test_delete_says_whether_the_key_was_there(store: CoordinationStore) -> None:
+async def test_delete_returns_whether_the_key_existed(store: CoordinationStore) -> None:
     assert await store.delete("a") is False
     await store.put("a", b"", lease=NO_LEASE)
     await store.put("ab", b"", lease=NO_LEASE)

@@ -119,7 +119,7 @@ async def test_limit_truncates_and_sets_more(store: CoordinationStore) -> None:
         assert ("".join(names(page)), page.more, page.count) == (found, more, 5)
 
 
-async def test_after_gives_what_follows_the_key(store: CoordinationStore) -> None:
+async def test_range_after_returns_subsequent_keys(store: CoordinationStore) -> None:
     await fill(store, "a", "p/a", "p/a\0", "p/b", "p/c", "q")
     for after, found in [
         ("", ["p/a", "p/a\0", "p/b", "p/c"]),

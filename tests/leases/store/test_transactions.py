@@ -81,7 +81,7 @@ async def test_each_action_has_its_answer(store: CoordinationStore) -> None:
     assert await written(store) == {"a": b""}
 
 
-async def test_later_actions_see_what_earlier_ones_did(store: CoordinationStore) -> None:
+async def test_transaction_actions_see_earlier_writes(store: CoordinationStore) -> None:
     await store.put("p/old", b"", lease=NO_LEASE)
     result = await store.transact(
         [], [Get("p/a"), put("p/a", b"new"), Get("p/a"), Delete("p/old"), Get("p/old"), List("p/")]

@@ -334,7 +334,7 @@ async def test_closing_the_store_ends_its_watches(
 # ---------------------------------------------------------------- compaction and the future
 
 
-async def test_what_was_compacted_cannot_be_watched(store: CoordinationStore) -> None:
+async def test_compacted_revisions_cannot_be_watched(store: CoordinationStore) -> None:
     first = await store.put("a", b"one", lease=NO_LEASE)
     await store.put("a", b"two", lease=NO_LEASE)
     last = await store.put("a", b"three", lease=NO_LEASE)

@@ -35,7 +35,7 @@ def watches(process: Played) -> int:
 # ---------------------------------------------------------------- views
 
 
-async def test_a_view_shows_what_is_there_and_follows_it() -> None:
+async def test_view_lists_existing_keys_and_tracks_changes() -> None:
     async with played() as process:
         await process.put("p/a")
         await process.put("q/a")
@@ -299,7 +299,7 @@ async def test_a_cancelled_entry_leaves_nothing_behind() -> None:
             assert watches(process) == 1
 
 
-async def test_a_cancelled_run_ends_its_watches_and_a_new_run_goes_on() -> None:
+async def test_cancelled_hub_closes_its_watches_and_can_be_restarted() -> None:
     store = MemoryStore()
     client = store.client("one")
     hub = WatchHub(client, seed=1)

@@ -94,7 +94,7 @@ async def read_events(view: PrefixView, number: int) -> list[tuple[str, str]]:
     ]
 
 
-async def test_after_kill_9_and_a_restart_the_view_goes_on(server: EtcdServer) -> None:
+async def test_view_resumes_after_the_server_is_killed_and_restarted(server: EtcdServer) -> None:
     async with on(server) as each, each.hub.view("p/") as view:
         await each.put("p/a")
         assert await read_events(view, 1) == [("+", "p/a")]

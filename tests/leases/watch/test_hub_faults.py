@@ -46,7 +46,7 @@ def brief(changes: list[Change | Resynced]) -> list[tuple[str, int] | str]:
 # ---------------------------------------------------------------- lost streams
 
 
-async def test_a_lost_watch_goes_on_after_the_last_change() -> None:
+async def test_lost_watch_resumes_after_the_last_change() -> None:
     async with played() as process, process.hub.view("p/") as view:
         await process.put("p/a")
         await anext(view)

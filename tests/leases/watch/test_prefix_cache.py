@@ -42,7 +42,7 @@ def test_a_list_may_be_of_a_revision_that_was_chosen() -> None:
     assert made.revision == 5
 
 
-def test_a_page_without_keys_is_the_last_whatever_it_says() -> None:
+def test_empty_page_always_ends_the_listing() -> None:
     assert PrefixListing().add(Page((), True, 4, 7)) is None
 
 

@@ -183,7 +183,7 @@ async def test_until_sees_removals_and_resyncs() -> None:
         told.view.tell((), True)
 
 
-async def test_until_raises_what_its_predicate_raises_and_only_there() -> None:
+async def test_predicate_error_affects_only_its_until_call() -> None:
     told = ViewDriver()
     with pytest.raises(ZeroDivisionError):
         await told.view.until(lambda _: 1 / 0)

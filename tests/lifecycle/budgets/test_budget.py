@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 
 
 @pytest.mark.row("runtime:R88")
-def test_a_permit_is_held_at_every_level_and_given_back_at_every_level() -> None:
+def test_permit_is_charged_and_released_at_every_level() -> None:
     levels = [Budget.root("root", count=10, bytes=1000)]
     for depth in range(6):
         levels.append(levels[-1].child(f"level{depth}", count=9, bytes=900))
@@ -69,7 +69,7 @@ def test_a_parent_bounds_the_sum_of_its_children() -> None:
 
 
 @pytest.mark.row("runtime:R90")
-def test_a_refusal_at_a_leaf_changes_nothing_above() -> None:
+def test_rejection_at_a_leaf_leaves_ancestors_unchanged() -> None:
     clock = Clock()
     root = Budget.root("root", rate=Rate(1, 5), clock=clock)
     middle = root.child("middle", rate=Rate(1, 4))
@@ -89,7 +89,7 @@ def test_a_refusal_at_a_leaf_changes_nothing_above() -> None:
     root.reserve().release()
 
 
-def test_a_refusal_is_counted_where_it_was_met_and_where_it_was_asked() -> None:
+def test_rejection_is_counted_at_the_limiting_and_the_requesting_budget() -> None:
     root = Budget.root("root", count=1)
     middle = root.child("middle")
     leaf = middle.child("leaf")
@@ -100,7 +100,7 @@ def test_a_refusal_is_counted_where_it_was_met_and_where_it_was_asked() -> None:
     assert root.snapshot().admitted_count == 1
 
 
-def test_the_nearest_to_the_root_is_named_and_count_comes_before_bytes() -> None:
+def test_error_names_the_highest_exhausted_budget_and_count_before_bytes() -> None:
     root = Budget.root("root", count=1, bytes=10)
     leaf = root.child("leaf", count=1, bytes=10)
     with leaf.reserve(10), pytest.raises(BudgetExhausted) as caught:
@@ -108,7 +108,7 @@ def test_the_nearest_to_the_root_is_named_and_count_comes_before_bytes() -> None
     assert (caught.value.exhausted, caught.value.dimension) == ("root", "count")
 
 
-def test_a_share_that_can_never_fit_says_so() -> None:
+def test_oversized_request_is_reported_as_permanent() -> None:
     budget = Budget.root("root", count=4, bytes=10, control_reserve=Reserve(count=1, bytes=2)).child("leaf")
     for nbytes, count, control, dimension in [
         (11, 1, True, "bytes"),
@@ -124,7 +124,7 @@ def test_a_share_that_can_never_fit_says_so() -> None:
 
 @pytest.mark.parametrize("amount", [{"count": 0}, {"count": -1}, {"bytes": -1}])
 @pytest.mark.parametrize("call", ["reserve", "try_reserve"])
-def test_an_amount_that_is_none_is_refused(amount: dict[str, int], call: str) -> None:
+def test_invalid_amount_is_rejected(amount: dict[str, int], call: str) -> None:
     budget = Budget.root("root")
     with pytest.raises(AmountInvalid, match="'root'"):
         getattr(budget, call)(**amount)
@@ -134,7 +134,7 @@ def test_an_amount_that_is_none_is_refused(amount: dict[str, int], call: str) ->
 @pytest.mark.row("runtime:R88")
 @settings(deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(data=st.data())
-def test_no_level_is_ever_above_its_limit_and_at_rest_nothing_is_held(data: st.DataObject) -> None:
+def test_limits_always_hold_and_usage_returns_to_zero(data: st.DataObject) -> None:
     clock = Clock()
     draw = data.draw
     limit = st.one_of(st.none(), st.integers(1, 8))
@@ -214,7 +214,7 @@ def test_no_level_is_ever_above_its_limit_and_at_rest_nothing_is_held(data: st.D
 
 
 @pytest.mark.row("runtime:R91")
-def test_data_stops_at_the_control_reserve_and_control_does_not() -> None:
+def test_only_control_work_can_use_the_control_reserve() -> None:
     root = Budget.root("root", count=4, bytes=100, control_reserve=Reserve(count=1, bytes=40))
     leaf = root.child("leaf")
     data = [leaf.reserve(20) for _ in range(3)]
@@ -236,7 +236,7 @@ def test_data_stops_at_the_control_reserve_and_control_does_not() -> None:
     assert state(root)[0][:3] == (0, 0, 0)
 
 
-def test_control_work_beyond_the_reserve_does_not_take_the_share_of_data_twice() -> None:
+def test_control_usage_beyond_the_reserve_is_not_counted_twice() -> None:
     budget = Budget.root("root", count=4, control_reserve=Reserve(count=2))
     with budget.reserve(count=2, control=True):  # as much as is reserved
         assert budget.try_reserve(count=2) is not None
@@ -247,7 +247,7 @@ def test_control_work_beyond_the_reserve_does_not_take_the_share_of_data_twice()
 
 
 @pytest.mark.row("runtime:R92")
-def test_a_burst_then_the_refill_and_no_token_comes_back_by_a_release() -> None:
+def test_rate_tokens_refill_over_time_and_not_on_release() -> None:
     clock = Clock()
     budget = Budget.root("root", rate=Rate(per_second=2, burst=3), clock=clock)
     for _ in range(3):
@@ -281,7 +281,7 @@ async def test_rates_use_the_trio_clock_by_default(autojump_clock: trio.testing.
 
 
 @pytest.mark.row("runtime:R92")
-def test_control_has_tokens_of_its_own_and_promotion_gives_the_data_token_back() -> None:
+def test_control_has_reserved_tokens_and_promotion_refunds_the_data_token() -> None:
     clock = Clock()
     budget = Budget.root("root", rate=Rate(10, 3), control_reserve=Reserve(rate=Rate(5, 1)), clock=clock)
     permits = [budget.reserve(), budget.reserve()]
@@ -298,7 +298,7 @@ def test_control_has_tokens_of_its_own_and_promotion_gives_the_data_token_back()
     assert budget.try_reserve(control=True) is None
 
 
-def test_a_clock_that_goes_back_gives_nothing() -> None:
+def test_backward_clock_jump_adds_no_tokens() -> None:
     clock = Clock()
     budget = Budget.root("root", rate=Rate(1, 1), clock=clock)
     budget.reserve().release()
@@ -314,7 +314,7 @@ def test_a_clock_that_goes_back_gives_nothing() -> None:
 
 
 @pytest.mark.row("runtime:R93")
-def test_promotion_frees_the_share_of_data_and_keeps_the_totals() -> None:
+def test_promotion_frees_data_capacity_and_preserves_totals() -> None:
     root = Budget.root("root", count=3, bytes=30, control_reserve=Reserve(count=1, bytes=10))
     leaf = root.child("leaf")
     permits = [leaf.reserve(10), leaf.reserve(10)]
@@ -332,7 +332,7 @@ def test_promotion_frees_the_share_of_data_and_keeps_the_totals() -> None:
 
 
 @pytest.mark.row("runtime:R93")
-def test_rebind_keeps_what_lies_above_both_and_is_all_or_nothing() -> None:
+def test_rebind_is_atomic_and_keeps_common_ancestors_charged() -> None:
     clock = Clock()
     root = Budget.root("root", count=1, bytes=100, rate=Rate(1, 1), clock=clock)
     both = root.child("both", count=1)
@@ -359,7 +359,7 @@ def test_rebind_keeps_what_lies_above_both_and_is_all_or_nothing() -> None:
 
 
 @pytest.mark.row("runtime:R93")
-def test_rebind_keeps_a_control_permit_control_and_refuses_another_tree() -> None:
+def test_rebind_preserves_the_control_flag_and_rejects_another_tree() -> None:
     root = Budget.root("root", count=2, control_reserve=Reserve(count=1))
     one = root.child("one")
     other = root.child("other", count=1, control_reserve=Reserve(count=1))
@@ -375,7 +375,7 @@ def test_rebind_keeps_a_control_permit_control_and_refuses_another_tree() -> Non
 
 
 @pytest.mark.parametrize("control", [False, True])
-def test_a_permit_is_resized_at_every_level_or_at_none(control: bool) -> None:
+def test_permit_resize_is_atomic_across_levels(control: bool) -> None:
     root = Budget.root("root", count=1, bytes=100, rate=Rate(0.001, 1), clock=Clock())
     leaf = root.child("leaf", bytes=90)
     permit = leaf.reserve(10, control=control)
@@ -432,7 +432,7 @@ def test_a_split_permit_is_released_in_parts() -> None:
     assert state(budget) == [(0, 0, 0, 5)]
 
 
-def test_a_spent_permit_can_only_be_released_again() -> None:
+def test_released_permit_allows_only_another_release() -> None:
     budget = Budget.root("root")
     permit = budget.reserve(3)
     permit.release()
@@ -448,7 +448,7 @@ def test_a_spent_permit_can_only_be_released_again() -> None:
 
 
 @pytest.mark.row("runtime:R94")
-async def test_a_holder_that_is_cancelled_or_raises_or_is_aborted_leaves_nothing() -> None:
+async def test_permit_is_released_on_cancellation_error_or_abort() -> None:
     budget = Budget.root("root").child("leaf")
 
     async def hold(scope: trio.CancelScope) -> None:
@@ -474,7 +474,7 @@ async def test_a_holder_that_is_cancelled_or_raises_or_is_aborted_leaves_nothing
 
 
 @pytest.mark.row("runtime:R94")
-def test_a_permit_that_is_dropped_is_released_and_counted() -> None:
+def test_garbage_collected_permit_is_released_and_counted() -> None:
     root = Budget.root("root", count=2)
     leaf = root.child("leaf")
     leaf.reserve(9, count=2)
@@ -485,7 +485,7 @@ def test_a_permit_that_is_dropped_is_released_and_counted() -> None:
 
 
 @pytest.mark.row("runtime:R94")
-async def test_a_permit_that_is_dropped_in_another_thread_wakes_those_that_wait() -> None:
+async def test_permit_collected_in_another_thread_wakes_waiters() -> None:
     budget = Budget.root("root", count=1)
     holder = [budget.reserve()]
     got = trio.Event()
@@ -539,7 +539,7 @@ CHILDREN: list[tuple[dict[str, Any], BudgetRule, Dimension | None]] = [
 @pytest.mark.row("runtime:R95")
 @pytest.mark.parametrize(("given", "rule", "dimension"), CHILDREN)
 @pytest.mark.parametrize("kind", ["child", "key"])
-def test_a_budget_that_breaks_a_rule_is_refused_with_its_path(
+def test_invalid_budget_error_includes_its_path(
     kind: str, given: dict[str, Any], rule: BudgetRule, dimension: Dimension | None
 ) -> None:
     root = Budget.root("root", count=10, bytes=1000, rate=Rate(5, 5), max_age=60)
@@ -563,7 +563,7 @@ def test_a_budget_that_breaks_a_rule_is_refused_with_its_path(
 
 
 @pytest.mark.row("runtime:R95")
-def test_a_root_obeys_the_same_rules_and_names_are_trimmed() -> None:
+def test_root_budget_is_validated_and_names_are_stripped() -> None:
     with pytest.raises(BudgetInvalid) as caught:
         Budget.root(" ")
     assert caught.value.rule == "name_blank"
@@ -577,7 +577,7 @@ def test_a_root_obeys_the_same_rules_and_names_are_trimmed() -> None:
     assert (force.count, force.bytes, force.rate, force.max_age) == (10, 5, Rate(1, 1), 3)
 
 
-def test_refusals_are_operational_and_mistakes_are_not() -> None:
+def test_rejections_are_operational_errors_and_misuse_is_not() -> None:
     assert issubclass(BudgetRefusal, OperationalError)
     assert issubclass(BudgetExhausted, BudgetRefusal)
     for mistake in (AmountInvalid, DifferentTree, PermitSpent):

@@ -23,7 +23,7 @@ from tests.lifecycle._budgets import held
 
 
 @pytest.mark.row("runtime:R96")
-def test_a_closed_key_admits_nothing_by_any_way_in() -> None:
+def test_closed_key_rejects_every_admission_method() -> None:
     root = Budget.root("root", count=10)
     key = root.key("tenant", count=5)
     escaped = key.budget
@@ -94,7 +94,7 @@ async def test_closing_a_key_fails_its_waiters() -> None:
 
 
 @pytest.mark.row("runtime:R96")
-async def test_retiring_waits_for_what_is_held_and_may_be_repeated(autojump_clock: trio.testing.MockClock) -> None:
+async def test_retire_waits_for_held_permits_and_is_idempotent(autojump_clock: trio.testing.MockClock) -> None:
     root = Budget.root("root")
     key = root.key("tenant")
     first = key.budget.reserve(5)
@@ -149,7 +149,7 @@ async def test_a_stale_generation_neither_charges_nor_releases_a_newer_one() -> 
 
 
 @pytest.mark.row("runtime:R96")
-async def test_a_tree_takes_4096_keys_and_a_retired_one_makes_room() -> None:
+async def test_tree_is_limited_to_4096_keys_and_retiring_frees_one() -> None:
     root = Budget.root("root")
     deep = root.child("deep")
     keys = [(root if number % 2 else deep).key(f"k{number}") for number in range(4096)]
@@ -166,7 +166,7 @@ async def test_a_tree_takes_4096_keys_and_a_retired_one_makes_room() -> None:
     Budget.root("other").key("more")
 
 
-async def test_the_keys_below_a_retired_one_end_with_it() -> None:
+async def test_retiring_a_key_retires_its_descendants() -> None:
     root = Budget.root("root", key_capacity=3)
     outer = root.key("outer")
     inner = outer.budget.child("between").key("inner")
@@ -180,7 +180,7 @@ async def test_the_keys_below_a_retired_one_end_with_it() -> None:
         root.key("one more")
 
 
-async def test_many_generations_leave_nothing_behind() -> None:
+async def test_retired_generations_do_not_leak() -> None:
     root = Budget.root("root", count=2, key_capacity=1)
     for generation in range(1, 1001):
         key = root.key("tenant", count=1)

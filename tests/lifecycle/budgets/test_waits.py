@@ -69,7 +69,7 @@ async def test_waiters_are_fifo_across_budgets() -> None:
     assert root.snapshot().rejected_count == 0
 
 
-async def test_a_large_share_is_not_starved_by_small_ones() -> None:
+async def test_large_request_is_not_starved_by_small_ones() -> None:
     root = Budget.root("root", bytes=10)
     one, other = root.child("one"), root.child("other")
     async with trio.open_nursery() as nursery:
@@ -102,7 +102,7 @@ async def test_cancelled_waiter_unblocks_later_waiters() -> None:
     assert held(root) == (2, 10)
 
 
-async def test_control_passes_data_and_data_does_not_pass_control() -> None:
+async def test_control_waiters_have_priority_over_data_waiters() -> None:
     root = Budget.root("root", count=3, control_reserve=Reserve(count=1))
     async with trio.open_nursery() as nursery:
         waiters = Waiters(nursery)
@@ -120,7 +120,7 @@ async def test_control_passes_data_and_data_does_not_pass_control() -> None:
         assert waiters.order[-1] == "more data"
 
 
-async def test_control_is_not_starved_by_data_that_needs_less() -> None:
+async def test_control_is_not_starved_by_smaller_data_requests() -> None:
     root = Budget.root("root", count=3)
     permits = [root.reserve() for _ in range(3)]
     async with trio.open_nursery() as nursery:
@@ -161,7 +161,7 @@ async def test_waiter_keeps_its_arrival_order_when_changing_queues() -> None:
         assert waiters.order == ["a", "b"]
 
 
-async def test_a_promotion_lets_data_in() -> None:
+async def test_promotion_unblocks_data_waiters() -> None:
     root = Budget.root("root", count=2, control_reserve=Reserve(count=1))
     permit = root.reserve()
     async with trio.open_nursery() as nursery:
@@ -172,7 +172,7 @@ async def test_a_promotion_lets_data_in() -> None:
         assert waiters.order == ["data"]
 
 
-async def test_waiting_for_tokens_takes_the_time_that_it_takes_in_order(autojump_clock: MockClock) -> None:
+async def test_rate_limited_waiters_are_served_on_time_in_fifo_order(autojump_clock: MockClock) -> None:
     root = Budget.root("root", rate=Rate(per_second=2, burst=4))
     one, other = root.child("one"), root.child("other")
     times: list[tuple[str, float]] = []
@@ -191,7 +191,7 @@ async def test_waiting_for_tokens_takes_the_time_that_it_takes_in_order(autojump
     assert root.snapshot().throttled_count == 0
 
 
-async def test_when_the_first_gives_up_the_next_takes_over_the_wait_for_tokens(autojump_clock: MockClock) -> None:
+async def test_next_waiter_takes_over_the_token_timer_when_the_first_leaves(autojump_clock: MockClock) -> None:
     root = Budget.root("root", rate=Rate(per_second=1, burst=2))
     root.reserve(count=2).release()
     start = trio.current_time()
@@ -206,9 +206,7 @@ async def test_when_the_first_gives_up_the_next_takes_over_the_wait_for_tokens(a
 
 
 @pytest.mark.parametrize("slip", [0.0, 1e-12, -1e-12])
-async def test_a_cancellation_at_the_moment_when_the_tokens_are_there_takes_none(
-    autojump_clock: MockClock, slip: float
-) -> None:
+async def test_cancellation_racing_a_refill_consumes_no_tokens(autojump_clock: MockClock, slip: float) -> None:
     root = Budget.root("root", rate=Rate(per_second=1, burst=1))
     root.reserve().release()
     got: list[Permit] = []
@@ -221,7 +219,7 @@ async def test_a_cancellation_at_the_moment_when_the_tokens_are_there_takes_none
     (await root.acquire()).release()
 
 
-async def test_the_deadline_of_a_wait(autojump_clock: MockClock) -> None:
+async def test_acquire_respects_its_deadline(autojump_clock: MockClock) -> None:
     root = Budget.root("root", count=1)
     permit = root.reserve()
     with pytest.raises(WaitExpired, match="'root'"):
@@ -263,7 +261,7 @@ async def test_oversized_request_fails_immediately() -> None:
         await leaf.acquire(count=0)
 
 
-async def test_acquire_is_a_cancel_point_and_takes_nothing_then() -> None:
+async def test_acquire_in_a_cancelled_scope_charges_nothing() -> None:
     root = Budget.root("root", count=1)
     with trio.CancelScope() as scope:
         scope.cancel()
@@ -272,7 +270,7 @@ async def test_acquire_is_a_cancel_point_and_takes_nothing_then() -> None:
     assert root.snapshot().admitted_count == 0
 
 
-async def test_a_wait_that_was_granted_is_not_cancelled_any_more() -> None:
+async def test_granted_acquire_ignores_later_cancellation() -> None:
     root = Budget.root("root", count=1)
     permit = root.reserve()
     got: list[Permit] = []
@@ -290,7 +288,7 @@ async def test_a_wait_that_was_granted_is_not_cancelled_any_more() -> None:
     assert held(root) == (1, 0)
 
 
-async def test_a_cancelled_wait_takes_nothing_from_a_release_in_the_same_step() -> None:
+async def test_cancellation_racing_a_release_charges_nothing() -> None:
     root = Budget.root("root", count=1)
     permit = root.reserve()
     async with trio.open_nursery() as nursery:
@@ -304,7 +302,7 @@ async def test_a_cancelled_wait_takes_nothing_from_a_release_in_the_same_step() 
     assert root.snapshot().admitted_count == 2
 
 
-async def test_a_moved_permit_makes_room_where_it_was() -> None:
+async def test_rebind_frees_capacity_in_the_source_budget() -> None:
     root = Budget.root("root")
     one, other = root.child("one", count=1), root.child("other")
     permit = one.reserve()
@@ -316,7 +314,7 @@ async def test_a_moved_permit_makes_room_where_it_was() -> None:
         assert waiters.order == ["a"]
 
 
-async def test_many_that_come_and_go_are_all_served(autojump_clock: MockClock) -> None:
+async def test_all_waiters_are_served_under_churn(autojump_clock: MockClock) -> None:
     root = Budget.root("root", count=3, bytes=20)
     leaves = [root.child(f"leaf{number}", count=2) for number in range(3)]
     served = [0]

@@ -44,7 +44,7 @@ DETAILED = attrs.evolve(NAMED, names=False)
 
 
 @pytest.mark.row("runtime:R130")
-async def test_no_planted_name_is_in_any_export(tmp_path: Path) -> None:
+async def test_exports_contain_no_user_supplied_names(tmp_path: Path) -> None:
     gate = threading.Event()
     async with open_runtime() as context:
         part = context.component(f"{SECRET}-scope")
@@ -85,7 +85,7 @@ async def test_no_planted_name_is_in_any_export(tmp_path: Path) -> None:
 
 
 @pytest.mark.row("runtime:R131")
-async def test_every_section_says_what_it_covers_and_one_that_was_not_measured_is_absent(tmp_path: Path) -> None:
+async def test_sections_state_their_scope_and_unmeasured_ones_are_absent(tmp_path: Path) -> None:
     async with open_runtime() as context:
         part = context.component("part")
         bare = diagnose(part, sources=DiagnosticsSources())
@@ -124,7 +124,7 @@ async def test_every_section_says_what_it_covers_and_one_that_was_not_measured_i
 
 
 @pytest.mark.row("runtime:R131")
-async def test_a_shutdown_is_shown_with_a_reason_from_a_closed_set_and_the_time_left(
+async def test_shutdown_section_has_an_enumerated_reason_and_remaining_time(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     async with open_runtime() as context:
@@ -146,7 +146,7 @@ async def test_a_shutdown_is_shown_with_a_reason_from_a_closed_set_and_the_time_
 
 
 @pytest.mark.row("runtime:R132")
-async def test_details_are_bounded_by_the_budget_and_totals_are_not() -> None:
+async def test_scan_budget_limits_details_but_not_totals() -> None:
     async with open_runtime() as context:
         part = context.component("part")
         for _ in range(4096):
@@ -166,7 +166,7 @@ async def test_details_are_bounded_by_the_budget_and_totals_are_not() -> None:
 
 
 @pytest.mark.row("runtime:R132")
-async def test_empty_groups_are_charged_to_the_budget_too() -> None:
+async def test_empty_groups_count_against_the_scan_budget() -> None:
     async with open_runtime() as context:
         part = context.component("part")
         children = [part.component("child") for _ in range(4096)]
@@ -188,7 +188,7 @@ async def test_a_deep_tree_is_counted_without_recursion() -> None:
         assert not found.details.truncated
 
 
-async def test_the_longest_running_are_shown_and_counted(autojump_clock: trio.testing.MockClock) -> None:
+async def test_longest_running_tasks_are_listed_and_counted(autojump_clock: trio.testing.MockClock) -> None:
     async with open_runtime() as context:
         part = context.component("part")
         for _ in range(3):
@@ -204,7 +204,7 @@ async def test_the_longest_running_are_shown_and_counted(autojump_clock: trio.te
         assert found.tasks.kinds["worker"].max_elapsed is None
 
 
-async def test_actors_are_tasks_of_their_own_kind() -> None:
+async def test_actors_have_a_separate_task_kind() -> None:
     async def idle(inbox: Inbox[str]) -> None:
         async for _ in inbox:
             pass
@@ -226,7 +226,7 @@ async def test_actors_are_tasks_of_their_own_kind() -> None:
         {"max_resources": 1.5},
     ],
 )
-def test_options_out_of_bounds_are_refused(options: dict[str, object]) -> None:
+def test_out_of_range_options_are_rejected(options: dict[str, object]) -> None:
     with pytest.raises(DiagnosticsInvalid) as caught:
         DiagnosticsOptions(**options)  # type: ignore[arg-type]
     assert next(iter(options)) in caught.value.mistakes[0]
@@ -266,7 +266,7 @@ async def test_lanes_are_identified_by_name() -> None:
 
 @pytest.mark.row("runtime:R134")
 @pytest.mark.parametrize("seed", range(5))
-async def test_a_snapshot_agrees_with_itself_while_tasks_come_and_go(seed: int) -> None:
+async def test_snapshot_is_consistent_under_task_churn(seed: int) -> None:
     rng = random.Random(seed)
     async with open_runtime() as context:
         parts = [context]
@@ -294,7 +294,7 @@ async def test_a_snapshot_agrees_with_itself_while_tasks_come_and_go(seed: int) 
 
 
 @pytest.mark.row("runtime:R135")
-async def test_label_values_come_from_closed_sets_and_10_000_names_add_no_series() -> None:
+async def test_label_cardinality_stays_fixed_with_10_000_names() -> None:
     def series(text: str) -> set[str]:
         return {line.rpartition(" ")[0] for line in text.splitlines() if not line.startswith("#")}
 
@@ -322,7 +322,7 @@ async def test_label_values_come_from_closed_sets_and_10_000_names_add_no_series
     assert set(METRICS["tenure_runtime_tasks"].labels["kind"]) == set(TASK_KINDS)
 
 
-async def test_counters_never_go_down_though_what_they_add_up_is_retired() -> None:
+async def test_counters_stay_monotonic_when_their_sources_are_retired() -> None:
     async with open_runtime() as context:
         one = context.schedules("one")
         found = [one]
@@ -353,7 +353,7 @@ async def test_a_metric_of_an_absent_section_has_no_samples() -> None:
     assert not any(line.startswith("tenure_schedule") for line in text.splitlines())
 
 
-async def test_metrics_are_read_from_another_thread_and_are_empty_when_the_runtime_is_over() -> None:
+async def test_metrics_are_readable_from_a_thread_and_empty_after_shutdown() -> None:
     async with open_runtime() as context:
         metrics = RuntimeMetrics(DiagnosticsSampler(context).sample)
         _, text = await trio.to_thread.run_sync(metrics.render)
@@ -373,7 +373,7 @@ async def test_metrics_are_read_from_another_thread_and_are_empty_when_the_runti
     assert list(await trio.to_thread.run_sync(gone.collect)) == []
 
 
-async def test_a_sampler_looks_at_most_once_in_its_time(autojump_clock: trio.testing.MockClock) -> None:
+async def test_sampler_takes_at_most_one_snapshot_per_interval(autojump_clock: trio.testing.MockClock) -> None:
     async with open_runtime() as context:
         sampler = DiagnosticsSampler(context, max_age=5)
         first = sampler.sample()

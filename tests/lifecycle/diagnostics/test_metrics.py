@@ -55,7 +55,7 @@ def full(context: ServiceContext) -> DiagnosticsSources:
 
 
 @pytest.mark.row("runtime:R135")
-async def test_every_label_value_is_from_the_set_of_its_label_and_every_series_there_once() -> None:
+async def test_label_values_are_enumerated_and_series_are_unique() -> None:
     async with open_runtime() as context:
         sources = full(context)
         found = parsed(RuntimeMetrics(lambda: diagnose(context, sources=sources)))
@@ -77,7 +77,7 @@ async def test_every_label_value_is_from_the_set_of_its_label_and_every_series_t
 ENDS = ("_total", "_bucket", "_count", "_sum")
 
 
-async def test_the_numbers_are_those_of_the_snapshot() -> None:
+async def test_metric_values_match_the_snapshot() -> None:
     async with open_runtime(RuntimeConfig(signals=False, memory_limit=5000, parallelism=2)) as context:
         part = context.component("part")
         part.group.spawn_cancellable(trio.sleep_forever)
@@ -98,7 +98,7 @@ async def test_the_numbers_are_those_of_the_snapshot() -> None:
     assert found["tenure_blocking_capacity", ()] == 8
 
 
-async def test_lanes_that_come_and_go_are_shown_together_and_only_with_what_they_hold() -> None:
+async def test_transient_lanes_are_aggregated_and_export_only_current_usage() -> None:
     async with open_runtime() as context:
         for name in ("one", "two"):
             context.lanes.isolated(name, context.lanes.storage_io.policy)
@@ -117,7 +117,7 @@ async def test_lanes_that_come_and_go_are_shown_together_and_only_with_what_they
     }
 
 
-async def test_a_histogram_has_all_that_is_below_each_bound(autojump_clock: trio.testing.MockClock) -> None:
+async def test_histogram_buckets_are_cumulative(autojump_clock: trio.testing.MockClock) -> None:
     async def job() -> None:
         await trio.sleep(next(times))
 
@@ -139,7 +139,7 @@ async def test_a_histogram_has_all_that_is_below_each_bound(autojump_clock: trio
 
 
 @given(steps=st.lists(st.tuples(st.integers(0, 20), st.integers(0, 20)), min_size=1, max_size=20))
-def test_counters_and_histograms_never_go_down_and_keep_what_is_added(steps: list[tuple[int, int]]) -> None:
+def test_counters_and_histograms_are_monotonic_and_keep_increments(steps: list[tuple[int, int]]) -> None:
     async def program() -> None:
         async with open_runtime(RuntimeConfig(signals=False, memory_limit=1 << 20, parallelism=1)) as context:
             base = diagnose(context, sources=full(context))
@@ -167,7 +167,7 @@ def test_counters_and_histograms_never_go_down_and_keep_what_is_added(steps: lis
     trio.run(program)
 
 
-async def test_a_registry_of_the_program_takes_them_and_registering_takes_no_snapshot() -> None:
+async def test_registering_with_a_custom_registry_takes_no_snapshot() -> None:
     async with open_runtime() as context:
         asked: list[None] = []
 
@@ -197,7 +197,7 @@ async def test_source_errors_propagate_in_any_thread() -> None:
                 await trio.to_thread.run_sync(render)
 
 
-async def test_without_the_package_the_error_says_what_to_install(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_missing_metrics_dependency_error_has_an_install_hint(monkeypatch: pytest.MonkeyPatch) -> None:
     async with open_runtime() as context:
         source: Callable[[], DiagnosticsSnapshot] = DiagnosticsSampler(context).sample
         monkeypatch.setitem(sys.modules, "prometheus_client", None)

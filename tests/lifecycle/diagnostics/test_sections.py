@@ -55,7 +55,7 @@ async def test_unknown_task_kind_is_shown_as_other() -> None:
         context.group.close("kill")
 
 
-async def test_how_tasks_ended_is_counted_over_the_whole_subtree() -> None:
+async def test_task_outcomes_are_summed_over_the_subtree() -> None:
     async with open_runtime() as context:
         part = context.component("part")
         below = part.component("below")
@@ -68,7 +68,7 @@ async def test_how_tasks_ended_is_counted_over_the_whole_subtree() -> None:
         assert context.component("other").diagnostics().tasks.ended.total == 0
 
 
-async def test_the_component_itself() -> None:
+async def test_snapshot_describes_its_own_component() -> None:
     async with open_runtime() as context:
         part = context.component("part")
         part.component("one")
@@ -84,7 +84,7 @@ async def test_the_component_itself() -> None:
 
 
 @pytest.mark.row("runtime:R132")
-async def test_a_budget_that_just_suffices_leaves_nothing_out_and_one_less_does() -> None:
+async def test_details_are_truncated_exactly_at_the_scan_budget() -> None:
     async with open_runtime() as context:
         part = context.component("part")
         for child in (part, part.component("one"), part.component("two")):
@@ -158,7 +158,7 @@ def test_counts_agree_and_bounds_hold_in_any_tree(
 
 
 @pytest.mark.row("runtime:R131")
-async def test_memory_and_its_source() -> None:
+async def test_memory_section_reports_the_limit_and_its_source() -> None:
     async with open_runtime(RuntimeConfig(signals=False, memory_limit=1 << 20)) as context:
         memory = context.diagnostics().memory
         assert memory is not None
@@ -169,7 +169,7 @@ async def test_memory_and_its_source() -> None:
 
 
 @pytest.mark.row("runtime:R130")
-async def test_budgets_are_shown_as_a_tree_of_numbers_and_counted_whole() -> None:
+async def test_budget_section_is_a_redactable_tree_with_complete_totals() -> None:
     async with open_runtime(RuntimeConfig(signals=False, memory_limit=1000)) as context:
         shop = context.budget.child("shop", count=2)
         till = shop.child("till")
@@ -197,7 +197,7 @@ async def test_budgets_are_shown_as_a_tree_of_numbers_and_counted_whole() -> Non
         assert (two.budgets, len(two.entries), two.truncated) == (4, 2, True)
 
 
-async def test_single_calls_and_isolated_lanes_are_bounded_and_totals_are_not() -> None:
+async def test_call_and_isolated_lane_lists_are_truncated_but_totals_are_not() -> None:
     gate = threading.Event()
     async with open_runtime(RuntimeConfig(signals=False, parallelism=4)) as context:
         lanes = [context.lanes.isolated(f"s3cr3t-{number}", LanePolicy(max_concurrency=2)) for number in range(3)]
@@ -234,7 +234,7 @@ async def test_single_calls_and_isolated_lanes_are_bounded_and_totals_are_not() 
                 gate.set()
 
 
-async def test_a_service_and_how_often_it_was_in_each_state() -> None:
+async def test_service_section_counts_state_transitions() -> None:
     async with open_runtime() as context:
         service = ServiceLifecycle()
 
@@ -257,9 +257,7 @@ async def test_a_service_and_how_often_it_was_in_each_state() -> None:
 
 @pytest.mark.row("runtime:R131")
 @pytest.mark.parametrize("reason", ["requested", "internal", "pre_stop", "signal"])
-async def test_the_shutdown_of_the_runtime_is_that_of_its_components(
-    autojump_clock: trio.testing.MockClock, reason: str
-) -> None:
+async def test_components_report_the_runtime_shutdown(autojump_clock: trio.testing.MockClock, reason: str) -> None:
     async with open_runtime(RuntimeConfig(signals=False, shutdown_within=20)) as context:
         part = context.component("part")
         before = part.diagnostics().shutdown
@@ -279,7 +277,7 @@ async def test_the_shutdown_of_the_runtime_is_that_of_its_components(
 
 
 @pytest.mark.row("runtime:R131")
-async def test_schedules_have_the_smallest_scope_that_holds_their_registries() -> None:
+async def test_schedule_section_uses_the_smallest_scope_covering_its_registries() -> None:
     async with open_runtime() as context:
         part = context.component("part")
         below, beside = part.schedules("below"), context.schedules("beside")
@@ -296,7 +294,7 @@ async def test_schedules_have_the_smallest_scope_that_holds_their_registries() -
         assert scope(own, own.observer(["x"])) == "process"  # an observer does not say where its registry is
 
 
-async def test_schedules_are_added_up_and_shown_as_far_as_the_bound_allows(
+async def test_schedule_totals_are_complete_and_details_are_truncated(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     async def fail() -> None:
@@ -338,7 +336,7 @@ async def test_schedules_are_added_up_and_shown_as_far_as_the_bound_allows(
         context.group.close("kill")
 
 
-async def test_metadata_writers_are_added_up_and_their_resources_bounded(tmp_path: Path) -> None:
+async def test_metadata_totals_are_summed_and_resource_details_are_truncated(tmp_path: Path) -> None:
     async with open_runtime() as context:
         writers = (MetadataWriter.of(context, "one"), MetadataWriter.of(context, "two"))
         for number, writer in enumerate((*writers, writers[0])):
@@ -369,7 +367,7 @@ async def test_metadata_writers_are_added_up_and_their_resources_bounded(tmp_pat
         assert look(NAMED)[0].written == 3
 
 
-async def test_a_fence_is_counted() -> None:
+async def test_fenced_resources_are_counted() -> None:
     async with open_runtime() as context:
         writer = MetadataWriter.of(context, "one")
         found = writer.snapshot()

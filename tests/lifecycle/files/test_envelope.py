@@ -39,7 +39,7 @@ def test_envelope_round_trip(tmp_path_factory: pytest.TempPathFactory, generatio
 
 
 @given(GENERATIONS, st.binary(max_size=60), st.data())
-def test_no_changed_bit_and_no_cut_goes_unseen(
+def test_every_bit_flip_and_truncation_is_detected(
     tmp_path_factory: pytest.TempPathFactory, generation: int, data: bytes, draw: st.DataObject
 ) -> None:
     place = tmp_path_factory.getbasetemp()
@@ -76,19 +76,19 @@ def test_corruption_errors_omit_the_content(tmp_path: Path, content: bytes, prob
     assert (tmp_path / "meta").read_bytes() == content
 
 
-def test_a_later_format_is_refused_with_both_numbers(tmp_path: Path) -> None:
+def test_newer_envelope_format_error_includes_both_versions(tmp_path: Path) -> None:
     with pytest.raises(FormatTooNew) as caught:
         read(tmp_path, b"tenure 2 anything at all")
     assert (caught.value.found, caught.value.supported) == (2, ENVELOPE_FORMAT)
     assert (tmp_path / "meta").read_bytes() == b"tenure 2 anything at all"
 
 
-def test_a_file_of_the_first_format_is_read() -> None:
+def test_version_1_envelope_is_readable() -> None:
     found = read_envelope(LAYER, ROOT / "tests" / "formats" / "envelope-1")
     assert found == Envelope(42, b"one line\nand another\n")
 
 
-def test_a_missing_file_and_an_unreadable_one_are_no_damage(tmp_path: Path) -> None:
+def test_missing_or_unreadable_file_is_not_reported_as_corrupt(tmp_path: Path) -> None:
     with pytest.raises(EnvelopeMissing) as missing:
         read_envelope(LAYER, tmp_path / "absent")
     assert isinstance(missing.value.__cause__, FileNotFoundError)
@@ -101,7 +101,7 @@ def test_a_missing_file_and_an_unreadable_one_are_no_damage(tmp_path: Path) -> N
         read_envelope(LAYER, tmp_path)
 
 
-def test_settling_syncs_file_and_directory_before_it_reads(tmp_path: Path) -> None:
+def test_settle_fsyncs_file_and_directory_before_reading(tmp_path: Path) -> None:
     (tmp_path / "meta").write_bytes(seal_envelope(7, b"seven"))
     (tmp_path / "link").symlink_to(tmp_path / "meta")
     layer = FailingFiles(LAYER, only={"sync", "sync_directory", "read"})

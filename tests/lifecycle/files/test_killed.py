@@ -144,7 +144,7 @@ while True:
 
 
 @pytest.mark.row("runtime:R119")
-def test_a_kill_from_outside_at_any_moment_loses_nothing_that_was_acknowledged(tmp_path: Path) -> None:
+def test_external_kill_loses_no_acknowledged_write(tmp_path: Path) -> None:
     target = tmp_path / "meta"
     generation = 0
     for lines in (1, 2, 7, 20):

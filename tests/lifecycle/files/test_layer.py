@@ -65,7 +65,7 @@ def test_preallocate_reserves_disk_space(tmp_path: Path) -> None:
         assert os.stat(tmp_path / "log").st_blocks * 512 >= 65536
 
 
-def test_a_lock_keeps_out_others_until_it_is_closed(place: tuple[FileLayer, Path]) -> None:
+def test_file_lock_is_exclusive_until_closed(place: tuple[FileLayer, Path]) -> None:
     layer, directory = place
     path = directory / "lock"
     with layer.create(path) as first, layer.open(path, write=True) as second:
@@ -77,7 +77,7 @@ def test_a_lock_keeps_out_others_until_it_is_closed(place: tuple[FileLayer, Path
         assert second.lock()
 
 
-def test_a_file_that_is_open_follows_its_new_name(place: tuple[FileLayer, Path]) -> None:
+def test_open_file_survives_a_rename(place: tuple[FileLayer, Path]) -> None:
     layer, directory = place
     with layer.create(directory / "a") as file, layer.create(directory / "b") as other:
         identity = file.status().identity
@@ -117,7 +117,7 @@ def test_status_distinguishes_file_types(tmp_path: Path) -> None:
         layer.open(tmp_path / "pipe")
 
 
-def test_a_descriptor_is_not_inherited_by_programs(tmp_path: Path) -> None:
+def test_descriptors_are_not_inherited_by_subprocesses(tmp_path: Path) -> None:
     with LocalFiles().create(tmp_path / "file"):
         (descriptor,) = {fd for fd in os.listdir("/proc/self/fd") if _is(fd, tmp_path / "file")}
         assert not os.get_inheritable(int(descriptor))
@@ -149,7 +149,7 @@ STEP = st.one_of(
 
 @settings(max_examples=150)
 @given(st.lists(STEP, max_size=20))
-def test_files_in_memory_are_like_real_ones(steps: list[tuple[str, str, object]]) -> None:
+def test_in_memory_file_layer_matches_the_real_file_system(steps: list[tuple[str, str, object]]) -> None:
     with tempfile.TemporaryDirectory() as name:
         root = Path(name).resolve()
         real, memory = LocalFiles(), PowerCut(root).layer()
@@ -210,7 +210,7 @@ def tree(layer: FileLayer, place: Path) -> dict[str, object]:
     return found
 
 
-def test_the_modes_of_new_files_are_what_the_umask_leaves(tmp_path: Path) -> None:
+def test_new_file_modes_respect_the_umask(tmp_path: Path) -> None:
     old = os.umask(0o027)
     try:
         LocalFiles().create(tmp_path / "file").close()

@@ -40,7 +40,7 @@ def mode_of(path: Path) -> int:
 # -- what is replaced, and what stays
 
 
-def test_the_content_is_replaced_and_nothing_else_is_left(tmp_path: Path) -> None:
+def test_persist_replaces_content_and_leaves_no_temporary_file(tmp_path: Path) -> None:
     target = tmp_path / "meta"
     for data in (b"one", bytearray(b"two"), memoryview(b"three")):
         persist(LAYER, target, data)
@@ -48,7 +48,7 @@ def test_the_content_is_replaced_and_nothing_else_is_left(tmp_path: Path) -> Non
         assert os.listdir(tmp_path) == ["meta"]
 
 
-def test_a_target_keeps_its_mode_and_a_new_one_gets_what_was_asked_for(tmp_path: Path) -> None:
+def test_existing_file_keeps_its_mode_and_new_file_gets_the_requested_mode(tmp_path: Path) -> None:
     old = os.umask(0o077)
     try:
         persist(LAYER, tmp_path / "plain", b"")
@@ -87,7 +87,7 @@ def test_a_target_keeps_its_owner(tmp_path: Path) -> None:
     assert (target.stat().st_uid, target.stat().st_gid, mode_of(target)) == (12345, 54321, 0o4755)
 
 
-def test_without_the_right_to_give_files_away_the_content_counts(tmp_path: Path) -> None:
+def test_persist_succeeds_without_chown_permission(tmp_path: Path) -> None:
     target = tmp_path / "meta"
     target.write_bytes(b"old")
     if os.getuid() == 0:
@@ -130,7 +130,7 @@ def test_non_regular_target_is_rejected(tmp_path: Path, kind: str, code: int) ->
     assert sorted(os.listdir(tmp_path)) == before
 
 
-def test_a_very_long_name_leaves_room_for_the_temporary_one(tmp_path: Path) -> None:
+def test_temporary_name_fits_for_a_very_long_target_name(tmp_path: Path) -> None:
     target = tmp_path / ("ü" * 127)
     persist(LAYER, target, b"long")
     assert target.read_bytes() == b"long"
@@ -139,7 +139,7 @@ def test_a_very_long_name_leaves_room_for_the_temporary_one(tmp_path: Path) -> N
 # -- the protocol
 
 
-def test_the_steps_come_in_their_order(tmp_path: Path) -> None:
+def test_persist_performs_its_steps_in_order(tmp_path: Path) -> None:
     target = tmp_path / "meta"
     target.write_bytes(b"old")
     layer = FailingFiles(LAYER)
@@ -152,7 +152,7 @@ def test_the_steps_come_in_their_order(tmp_path: Path) -> None:
     assert layer.calls[-1].path == tmp_path
 
 
-def test_missing_directories_are_made_and_each_is_durable_before_the_next(tmp_path: Path) -> None:
+def test_missing_directories_are_created_and_fsynced_in_order(tmp_path: Path) -> None:
     layer = FailingFiles(LAYER, only={"make_directory", "sync_directory", "create"})
     persist(layer, tmp_path / "a" / "b" / "meta", b"new")
     a, b = tmp_path / "a", tmp_path / "a" / "b"
@@ -166,7 +166,7 @@ def test_missing_directories_are_made_and_each_is_durable_before_the_next(tmp_pa
     ]
 
 
-def test_a_directory_that_could_not_be_made_durable_is_not_left_for_others_to_trust(tmp_path: Path) -> None:
+def test_new_directory_is_removed_if_its_fsync_fails(tmp_path: Path) -> None:
     layer = FailingFiles(LAYER, 2, errno=errno.EIO, only={"sync_directory"})
     with pytest.raises(PersistFailed) as caught:
         persist(layer, tmp_path / "a" / "meta", b"new")
@@ -196,7 +196,7 @@ def test_concurrently_created_directory_is_synced(tmp_path: Path) -> None:
 @pytest.mark.parametrize("when", ["before", "torn", "after"])
 @pytest.mark.parametrize("code", [errno.ENOSPC, errno.EIO, errno.EDQUOT])
 @pytest.mark.parametrize("number", range(1, len(STEPS) + 1))
-def test_a_failure_of_any_call_says_whether_the_target_may_have_changed(
+def test_every_io_error_reports_whether_the_target_may_have_changed(
     tmp_path: Path, number: int, code: int, when: When
 ) -> None:
     target = tmp_path / "meta"
@@ -246,7 +246,7 @@ def test_cleanup_failure_does_not_mask_the_first_error(tmp_path: Path, operation
     assert target.read_bytes() == b"old"
 
 
-def test_a_rename_of_which_nothing_can_be_seen_is_not_called_undone(tmp_path: Path) -> None:
+def test_unverifiable_rename_is_not_reported_as_uncommitted(tmp_path: Path) -> None:
     persist(LAYER, tmp_path / "meta", b"old")
     counted = FailingFiles(LAYER, only={"status"})
     persist(counted, tmp_path / "meta", b"old")
@@ -257,7 +257,7 @@ def test_a_rename_of_which_nothing_can_be_seen_is_not_called_undone(tmp_path: Pa
     assert (caught.value.step, caught.value.committed) == ("replace_target", "unknown")
 
 
-def test_a_temporary_file_of_which_nothing_can_be_seen_is_not_used(tmp_path: Path) -> None:
+def test_unverifiable_temporary_file_is_not_used(tmp_path: Path) -> None:
     for number in range(1, 5):
         layer = FailingFiles(LAYER, number, errno=errno.EIO, only={"status"})
         with pytest.raises(PersistFailed) as caught:
@@ -266,7 +266,7 @@ def test_a_temporary_file_of_which_nothing_can_be_seen_is_not_used(tmp_path: Pat
         assert os.listdir(tmp_path) == []
 
 
-def test_another_exception_leaves_no_temporary_file(tmp_path: Path) -> None:
+def test_unexpected_exception_leaves_no_temporary_file(tmp_path: Path) -> None:
     def interrupt(call: FileCall) -> None:
         raise KeyboardInterrupt
 
@@ -276,7 +276,7 @@ def test_another_exception_leaves_no_temporary_file(tmp_path: Path) -> None:
 
 
 @pytest.mark.row("runtime:R115")
-def test_after_a_failure_the_next_write_starts_with_a_file_of_its_own(tmp_path: Path) -> None:
+def test_write_after_a_failure_uses_a_new_temporary_file(tmp_path: Path) -> None:
     """A second sync of a file whose first one failed may return with nothing written."""
     target = tmp_path / "meta"
     layer = FailingFiles(LAYER, 1, errno=errno.EIO, only={"sync"})

@@ -50,7 +50,7 @@ def write(cut: PowerCut, replace: Callable[[FileLayer, Path, bytes], object], ge
 
 
 @pytest.mark.row("runtime:R119")
-def test_no_power_cut_takes_back_what_was_acknowledged_or_leaves_a_mixture() -> None:
+def test_power_loss_causes_no_lost_or_torn_write() -> None:
     cut = PowerCut()
     write(cut, persist, range(1, 4))
     report = cut.check(recover, limit=100_000)
@@ -59,7 +59,7 @@ def test_no_power_cut_takes_back_what_was_acknowledged_or_leaves_a_mixture() -> 
 
 
 @pytest.mark.row("runtime:R119")
-def test_a_power_cut_in_the_recovery_takes_nothing_back_either() -> None:
+def test_power_loss_during_recovery_loses_no_acknowledged_write() -> None:
     cut = PowerCut(block=4096)
     write(cut, persist, range(1, 3))
     report = cut.check(recover, again=200)
@@ -85,7 +85,7 @@ def test_data_read_after_a_crash_survives_a_power_cut() -> None:
 
 @pytest.mark.row("runtime:R119")
 @pytest.mark.parametrize("number", range(1, 6))
-def test_directories_that_the_dead_have_half_made_are_durable_for_the_next_owner(number: int) -> None:
+def test_next_owner_fsyncs_directories_created_by_a_killed_process(number: int) -> None:
     def die(call: FileCall) -> None:
         raise KeyboardInterrupt
 
@@ -102,7 +102,7 @@ def test_directories_that_the_dead_have_half_made_are_durable_for_the_next_owner
 
 @pytest.mark.row("runtime:R115")
 @pytest.mark.parametrize("when", ["before", "torn", "after"])
-def test_a_write_that_failed_before_its_commit_is_found_after_no_power_cut(
+def test_uncommitted_write_never_appears_after_power_loss(
     when: Literal["before", "torn", "after"],
 ) -> None:
     def rule(state: CutState, found: int | None) -> bool:
@@ -177,7 +177,7 @@ def from_another_directory(layer: FileLayer, target: Path, data: bytes) -> None:
 @pytest.mark.parametrize(
     "replace", [no_file_sync, no_directory_sync, rename_before_sync, in_place, remove_first, from_another_directory]
 )
-def test_a_planted_mistake_in_the_protocol_is_found(replace: Callable[[FileLayer, Path, bytes], object]) -> None:
+def test_checker_detects_injected_write_protocol_bugs(replace: Callable[[FileLayer, Path, bytes], object]) -> None:
     cut = PowerCut()
     cut.layer().make_directory(TARGET.parent)
     cut.layer().sync_directory(TARGET.parent.parent)
@@ -189,7 +189,7 @@ def test_a_planted_mistake_in_the_protocol_is_found(replace: Callable[[FileLayer
 
 @pytest.mark.row("runtime:R119")
 @pytest.mark.parametrize("operation", ["write", "sync", "rename", "sync_directory"])
-def test_an_acknowledgement_before_the_last_sync_is_found(operation: str) -> None:
+def test_checker_detects_an_ack_before_the_last_fsync(operation: str) -> None:
     cut = PowerCut()
     write(cut, persist, range(1, 2))
     cut.begin(2)
@@ -201,7 +201,7 @@ def test_an_acknowledgement_before_the_last_sync_is_found(operation: str) -> Non
 
 
 @pytest.mark.row("runtime:R119")
-def test_a_new_directory_that_is_not_synced_into_its_parent_is_found() -> None:
+def test_checker_detects_a_missing_parent_directory_fsync() -> None:
     cut = PowerCut()
     cut.layer().make_directory(TARGET.parent)
     write(cut, persist, range(1, 2))
@@ -209,7 +209,7 @@ def test_a_new_directory_that_is_not_synced_into_its_parent_is_found() -> None:
         cut.check(recover)
 
 
-def test_an_owner_that_trusts_what_it_reads_after_a_kill_is_found() -> None:
+def test_checker_detects_recovery_that_trusts_unsynced_data() -> None:
     def trusting(layer: FileLayer) -> int | None:
         if layer.status(TARGET) is None:
             return None
@@ -291,7 +291,7 @@ def append_all(cut: PowerCut, layer: FileLayer, *, early: bool = False) -> None:
             cut.acknowledge(value)
 
 
-def test_a_log_loses_nothing_that_was_acknowledged() -> None:
+def test_append_only_log_keeps_acknowledged_records() -> None:
     cut = PowerCut(block=16)
     append_all(cut, cut.layer())
     report = cut.check(replay, "log", limit=4000)
@@ -300,7 +300,7 @@ def test_a_log_loses_nothing_that_was_acknowledged() -> None:
 
 
 @pytest.mark.parametrize("mistake", ["no file sync", "no directory sync", "early", "no checksum"])
-def test_a_planted_mistake_in_a_log_is_found(mistake: str) -> None:
+def test_checker_detects_injected_log_bugs(mistake: str) -> None:
     cut = PowerCut(block=16)
     match mistake:
         case "no file sync":

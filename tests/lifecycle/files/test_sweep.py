@@ -42,7 +42,7 @@ def abandon(directory: Path, name: str = "meta") -> str:
 
 
 @pytest.mark.row("runtime:R119")
-def test_stale_temporaries_are_swept_and_all_else_stays(tmp_path: Path) -> None:
+def test_sweep_removes_only_stale_temporary_files(tmp_path: Path) -> None:
     stale = {abandon(tmp_path), abandon(tmp_path), abandon(tmp_path, "x" * 200), abandon(tmp_path, "a\nb")}
     persist(LAYER, tmp_path / "meta", b"whole")
     others = [
@@ -68,7 +68,7 @@ def test_stale_temporaries_are_swept_and_all_else_stays(tmp_path: Path) -> None:
 
 @pytest.mark.row("runtime:R119")
 @pytest.mark.parametrize("step", ["set_mode", "write", "sync", "rename"])
-def test_a_temporary_file_of_a_living_writer_is_never_swept(tmp_path: Path, step: str) -> None:
+def test_sweep_keeps_the_temporary_file_of_a_live_writer(tmp_path: Path, step: str) -> None:
     (tmp_path / "meta").write_bytes(b"old")
     swept: list[SweptTemporaries] = []
 
@@ -82,7 +82,7 @@ def test_a_temporary_file_of_a_living_writer_is_never_swept(tmp_path: Path, step
     assert (tmp_path / "meta").read_bytes() == b"new"
 
 
-def test_a_writer_whose_file_is_swept_before_it_is_locked_takes_another_one(tmp_path: Path) -> None:
+def test_writer_retries_if_its_file_is_swept_before_locking(tmp_path: Path) -> None:
     swept: list[SweptTemporaries] = []
 
     def sweep(call: FileCall) -> None:
@@ -96,7 +96,7 @@ def test_a_writer_whose_file_is_swept_before_it_is_locked_takes_another_one(tmp_
     assert os.listdir(tmp_path) == ["meta"]
 
 
-def test_a_writer_waits_for_no_sweep_that_has_its_file(tmp_path: Path) -> None:
+def test_writer_does_not_block_on_a_file_locked_by_a_sweep(tmp_path: Path) -> None:
     held: list[OpenFile] = []
 
     def hold(call: FileCall) -> None:
@@ -115,7 +115,7 @@ def test_a_writer_waits_for_no_sweep_that_has_its_file(tmp_path: Path) -> None:
     assert (tmp_path / "meta").read_bytes() == b"new"
 
 
-def test_where_there_are_no_locks_nothing_is_swept(tmp_path: Path) -> None:
+def test_sweep_removes_nothing_without_lock_support(tmp_path: Path) -> None:
     left = abandon(tmp_path)
     layer = FailingFiles(LAYER, 1, errno=errno.ENOLCK, only={"lock"}, times=None)
     assert sweep_temporaries(layer, tmp_path) == SweptTemporaries((), (left,))
@@ -123,7 +123,7 @@ def test_where_there_are_no_locks_nothing_is_swept(tmp_path: Path) -> None:
 
 
 @pytest.mark.row("runtime:R119")
-def test_sweeps_and_writers_at_the_same_time_lose_nothing(tmp_path: Path) -> None:
+def test_concurrent_sweeps_and_writes_lose_no_data(tmp_path: Path) -> None:
     stop = threading.Event()
     failures: list[Exception] = []
 
@@ -147,7 +147,7 @@ def test_sweeps_and_writers_at_the_same_time_lose_nothing(tmp_path: Path) -> Non
     assert os.listdir(tmp_path) == ["meta"]
 
 
-def test_a_sweep_makes_the_directory_and_syncs_it_and_what_names_it(tmp_path: Path) -> None:
+def test_sweep_creates_and_fsyncs_the_directory_and_its_parent(tmp_path: Path) -> None:
     layer = FailingFiles(LAYER, only={"sync_directory"})
     assert sweep_temporaries(layer, tmp_path / "new") == SweptTemporaries((), ())
     assert [call.path for call in layer.calls][-2:] == [tmp_path / "new", tmp_path]
@@ -161,7 +161,7 @@ def test_a_sweep_makes_the_directory_and_syncs_it_and_what_names_it(tmp_path: Pa
 # -- one owner
 
 
-def test_a_directory_has_one_owner(tmp_path: Path) -> None:
+def test_directory_lock_is_exclusive(tmp_path: Path) -> None:
     place = tmp_path / "slot"
     with lock_directory(LAYER, place) as lock:
         assert lock.directory == place
@@ -175,7 +175,7 @@ def test_a_directory_has_one_owner(tmp_path: Path) -> None:
     assert os.listdir(place) == [".tenure-lock"]
 
 
-def test_another_name_of_the_directory_is_the_same_directory(tmp_path: Path) -> None:
+def test_directory_lock_covers_path_aliases(tmp_path: Path) -> None:
     (tmp_path / "slot").mkdir()
     (tmp_path / "link").symlink_to(tmp_path / "slot")
     with lock_directory(LAYER, tmp_path / "link") as lock, pytest.raises(DirectoryInUse):
@@ -194,7 +194,7 @@ def test_lock_on_an_unlinked_file_is_not_granted(tmp_path: Path) -> None:
     assert caught.value.holder is None
 
 
-def test_a_higher_token_puts_out_who_has_lost_the_directory(tmp_path: Path) -> None:
+def test_higher_fencing_token_evicts_the_stale_directory_owner(tmp_path: Path) -> None:
     with lock_directory(LAYER, tmp_path, token=5), lock_directory(LAYER, tmp_path, token=7):
         for token in (0, 5, 7):
             with pytest.raises(DirectoryInUse) as caught:
@@ -214,7 +214,7 @@ with lock_directory(LocalFiles(), Path(sys.argv[1])):
 """
 
 
-def test_another_process_is_kept_out_until_the_owner_dies(tmp_path: Path) -> None:
+def test_directory_lock_excludes_other_processes_until_the_owner_dies(tmp_path: Path) -> None:
     owner = subprocess.Popen(
         [sys.executable, "-c", OWNER, str(tmp_path)], cwd=ROOT, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
     )
@@ -229,7 +229,7 @@ def test_another_process_is_kept_out_until_the_owner_dies(tmp_path: Path) -> Non
         lock_directory(LAYER, tmp_path).release()
 
 
-def test_a_power_cut_ends_every_lock() -> None:
+def test_power_loss_releases_all_locks() -> None:
     cut = PowerCut()
     place = Path("/data")
     lock_directory(cut.layer(), place)

@@ -103,7 +103,7 @@ class History:
 
 
 @given(system=systems(), seed=st.integers(0, 2**32))
-def test_every_step_of_a_random_history_follows_the_rules(system: tuple[int, list[LaneRule]], seed: int) -> None:
+def test_admission_invariants_hold_for_random_operations(system: tuple[int, list[LaneRule]], seed: int) -> None:
     history = History(*system, seed)
     for _ in range(80):
         history.step()
@@ -113,9 +113,7 @@ def test_every_step_of_a_random_history_follows_the_rules(system: tuple[int, lis
 @pytest.mark.row("runtime:R76")
 @pytest.mark.row("runtime:R77")
 @given(system=systems(), seed=st.integers(0, 2**32))
-def test_a_slot_that_becomes_free_goes_to_the_one_waiter_who_is_next(
-    system: tuple[int, list[LaneRule]], seed: int
-) -> None:
+def test_freed_slot_goes_to_exactly_the_next_waiter(system: tuple[int, list[LaneRule]], seed: int) -> None:
     history = History(*system, seed)
     for _ in range(60):
         history.step()
@@ -135,14 +133,14 @@ def test_a_slot_that_becomes_free_goes_to_the_one_waiter_who_is_next(
     assert all(share.waiting == 0 for share in admission.usages)
 
 
-def test_a_newcomer_may_pass_the_waiters_of_a_lane_that_is_at_its_ceiling() -> None:
+def test_new_call_may_overtake_waiters_of_a_lane_at_its_limit() -> None:
     admission = LaneAdmission(4, [LaneRule(1, 4, 1), LaneRule(4, 4, 1)])
     first, waits, other = LaneTicket(0), LaneTicket(0), LaneTicket(1)
     assert [admission.offer(ticket, 0.0) for ticket in (first, waits, other)] == ["holding", "queued", "holding"]
 
 
 @pytest.mark.row("runtime:R75")
-def test_borrowed_slots_are_not_taken_back_and_protection_begins_with_a_waiter() -> None:
+def test_borrowed_slots_are_not_preempted_and_reservations_need_a_waiter() -> None:
     admission = LaneAdmission(3, [LaneRule(3, 4, 1), LaneRule(3, 4, 1), LaneRule(3, 4, 1)])
     lent = [LaneTicket(0) for _ in range(3)]
     assert [admission.offer(ticket, 0.0) for ticket in lent] == ["holding"] * 3  # idle capacity is anybody's
@@ -179,7 +177,7 @@ def test_overflow_tickets_precede_later_arrivals() -> None:
         (10**9, 512, (512, 256, 128), (2048, 1024, 512)),
     ],
 )
-def test_the_limits_follow_from_the_parallelism(
+def test_lane_limits_are_derived_from_parallelism(
     parallelism: int, capacity: int, lanes: tuple[int, ...], queues: tuple[int, ...]
 ) -> None:
     found = LaneSettings.for_parallelism(parallelism)
@@ -191,7 +189,7 @@ def test_the_limits_follow_from_the_parallelism(
     assert found.spare_threads == max(2, capacity // 8)
 
 
-def test_every_mistake_is_named_at_once() -> None:
+def test_all_invalid_lane_settings_are_reported_together() -> None:
     bad = LanePolicy(0, 0, queue_timeout=0, task_timeout=float("inf"), warn_after=-1, reserved=-1)
     settings = LaneSettings(capacity=2, cpu=bad, headroom=0, dedicated_threads=-1)
     with pytest.raises(LaneSettingsInvalid) as caught:
@@ -209,7 +207,7 @@ def test_every_mistake_is_named_at_once() -> None:
     assert all(mistake in str(caught.value) for mistake in caught.value.mistakes)
 
 
-def test_the_lanes_reserve_no_more_than_there_is() -> None:
+def test_lane_reservations_do_not_exceed_capacity() -> None:
     assert LaneSettings.uniform(LanePolicy(max_concurrency=3, reserved=2), 6).mistakes() == ()
     (mistake,) = LaneSettings.uniform(LanePolicy(max_concurrency=3, reserved=2), 5).mistakes()
     assert "reserve" in mistake

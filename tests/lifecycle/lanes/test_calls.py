@@ -98,9 +98,7 @@ async def test_arguments_are_released_in_the_worker_thread() -> None:
             gone.clear()
 
 
-async def test_a_late_closure_that_fails_is_logged_and_holds_nothing(
-    gate: Gate, caplog: pytest.LogCaptureFixture
-) -> None:
+async def test_abandoned_call_that_fails_is_logged_and_released(gate: Gate, caplog: pytest.LogCaptureFixture) -> None:
     def fail(value: Value) -> None:
         gate()
         raise ValueError("planted")
@@ -143,7 +141,7 @@ async def test_unstarted_call_releases_its_arguments(gate: Gate) -> None:
 
 
 @pytest.mark.row("runtime:R79")
-async def test_the_report_says_where_a_stuck_closure_stands(gate: Gate) -> None:
+async def test_report_includes_the_stack_of_a_stuck_call(gate: Gate) -> None:
     async with runtime() as (context, _):
         lanes = context.lanes.shared
         with pytest.raises(LaneTaskTimedOut) as caught:
@@ -169,7 +167,7 @@ async def test_the_report_says_where_a_stuck_closure_stands(gate: Gate) -> None:
         assert ShutdownReport("part", blocking=lanes.running_closures()).is_healthy()
 
 
-async def test_a_closure_of_pythons_own_threading_is_not_taken_for_machinery() -> None:
+async def test_call_into_the_threading_module_is_not_hidden_as_an_internal_frame() -> None:
     go = threading.Event()
     async with runtime() as (context, _):
         with pytest.raises(LaneTaskTimedOut):
@@ -178,7 +176,7 @@ async def test_a_closure_of_pythons_own_threading_is_not_taken_for_machinery() -
         go.set()
 
 
-async def test_the_stack_of_a_task_that_waits_for_a_lane_goes_on_in_the_thread(gate: Gate) -> None:
+async def test_task_stack_includes_the_frames_of_its_worker_thread(gate: Gate) -> None:
     async with runtime() as (context, _):
         context.group.spawn(context.lanes.storage_io.run, gate, name="caller")
         await gate.until_began()
@@ -202,7 +200,7 @@ async def test_queued_call_is_tracked_but_not_running(gate: Gate) -> None:
         gate.go.set()
 
 
-async def test_a_closure_that_outlives_the_program_is_seen_until_it_returns(gate: Gate) -> None:
+async def test_call_that_outlives_the_trio_run_is_tracked_until_it_returns(gate: Gate) -> None:
     left: list[Lanes] = []
 
     async def program() -> None:
@@ -228,7 +226,7 @@ async def test_a_closure_that_outlives_the_program_is_seen_until_it_returns(gate
 # ---------------------------------------------------------------- the call itself
 
 
-async def test_a_closure_sees_the_context_variables_of_its_caller() -> None:
+async def test_call_inherits_the_context_variables_of_its_caller() -> None:
     async with runtime() as (context, _):
         request.set("abc")
         assert await context.lanes.storage_io.run(request.get) == "abc"
@@ -241,9 +239,7 @@ async def test_an_async_function_is_refused() -> None:
         assert context.lanes.storage_io.snapshot().lane_running == 0
 
 
-async def test_a_slow_closure_is_logged_when_it_has_succeeded_and_a_quick_one_is_not(
-    gate: Gate, caplog: pytest.LogCaptureFixture
-) -> None:
+async def test_successful_call_is_logged_only_if_slow(gate: Gate, caplog: pytest.LogCaptureFixture) -> None:
     def fail() -> None:
         raise ValueError("planted")
 
@@ -262,7 +258,7 @@ async def test_a_slow_closure_is_logged_when_it_has_succeeded_and_a_quick_one_is
 
 
 @pytest.mark.parametrize("times", [(0, 1, inf), (1, -1, inf), (1, 1, nan), (1, nan, inf)])
-async def test_times_that_make_no_sense_are_refused(times: tuple[float, float, float]) -> None:
+async def test_invalid_timeouts_are_rejected(times: tuple[float, float, float]) -> None:
     queue, task, deadline = times
     async with runtime() as (context, _):
         with pytest.raises(LaneMisused):
@@ -271,7 +267,7 @@ async def test_times_that_make_no_sense_are_refused(times: tuple[float, float, f
 
 
 @pytest.mark.row("runtime:R81")
-async def test_a_deadline_bounds_both_waits_and_says_that_it_did(gate: Gate) -> None:
+async def test_deadline_limits_queue_and_run_time_and_is_named_in_the_error(gate: Gate) -> None:
     async with runtime() as (context, _):
         lane = context.lanes.storage_io
         with pytest.raises(LaneTaskTimedOut) as running:
@@ -394,7 +390,7 @@ async def test_drain_lease_waits_for_queue_space_freed_by_close(gate: Gate) -> N
 
 
 @pytest.mark.row("runtime:R85")
-async def test_the_allowance_is_shared_by_those_who_use_it_at_once_and_comes_back_if_nothing_ran(gate: Gate) -> None:
+async def test_drain_lease_allowance_is_shared_and_refunded_for_unstarted_calls(gate: Gate) -> None:
     async with runtime() as (context, nursery):
         lane = context.lanes.storage_io
         lease: DrainLease = lane.drain_lease(inf, 2)
@@ -424,7 +420,7 @@ async def test_the_allowance_is_shared_by_those_who_use_it_at_once_and_comes_bac
 
 
 @pytest.mark.row("runtime:R85")
-async def test_a_call_on_a_lease_ends_at_the_shutdowns_end_and_not_at_a_later_deadline_of_its_own(gate: Gate) -> None:
+async def test_shutdown_deadline_overrides_a_later_drain_lease_call_deadline(gate: Gate) -> None:
     async with runtime() as (context, nursery):
         part = context.component("part")
         lease = part.lanes.storage_io.drain_lease(inf, 3)
@@ -449,7 +445,7 @@ async def test_a_call_on_a_lease_ends_at_the_shutdowns_end_and_not_at_a_later_de
         gate.go.set()
 
 
-async def test_calls_that_waited_leave_nothing_with_their_scope(gate: Gate) -> None:
+async def test_queued_calls_leak_no_scope_subscriptions(gate: Gate) -> None:
     async with runtime() as (context, nursery):
         part = context.component("part")
         nursery.start_soon(context.lanes.storage_io.run, gate)
@@ -461,7 +457,7 @@ async def test_calls_that_waited_leave_nothing_with_their_scope(gate: Gate) -> N
         gate.go.set()
 
 
-async def test_a_lease_is_for_at_least_one_call() -> None:
+async def test_drain_lease_requires_at_least_one_call() -> None:
     async with runtime() as (context, _):
         for allowance, deadline in ((0, inf), (1, nan)):
             with pytest.raises(LaneMisused):
@@ -486,7 +482,7 @@ def in_thread(call: Callable[[], object]) -> list[object]:
 
 
 @pytest.mark.row("runtime:R86")
-async def test_a_thread_gets_what_the_closure_raises_and_its_scope_is_not_poisoned() -> None:
+async def test_cross_thread_call_propagates_errors_without_poisoning_the_scope() -> None:
     def fail() -> None:
         raise ValueError("planted")
 
@@ -523,7 +519,7 @@ async def test_cross_thread_caller_sees_scope_close_or_cancellation(gate: Gate) 
 
 
 @pytest.mark.row("runtime:R86")
-async def test_the_time_that_a_thread_gives_bounds_its_call(gate: Gate) -> None:
+async def test_cross_thread_call_respects_its_timeout(gate: Gate) -> None:
     async with runtime() as (context, _):
         lane = context.lanes.cpu
         ends = in_thread(lambda: lane.call_from_thread(gate, within=0.01))
@@ -534,7 +530,7 @@ async def test_the_time_that_a_thread_gives_bounds_its_call(gate: Gate) -> None:
 
 
 @pytest.mark.row("runtime:R86")
-async def test_another_programs_cancel_ends_its_wait_and_a_call_that_waits_never_runs(gate: Gate) -> None:
+async def test_cancellation_from_another_trio_run_withdraws_a_queued_call(gate: Gate) -> None:
     ran: list[int] = []
     async with runtime() as (context, nursery):
         lane = context.lanes.storage_io
@@ -560,7 +556,7 @@ async def test_another_programs_cancel_ends_its_wait_and_a_call_that_waits_never
 
 
 @pytest.mark.row("runtime:R86")
-async def test_a_lease_may_be_used_from_another_program_while_its_scope_still_has_work(gate: Gate) -> None:
+async def test_drain_lease_works_from_another_trio_run_while_its_scope_is_busy(gate: Gate) -> None:
     async with runtime() as (context, _):
         part = context.component("part")
         lease = part.lanes.metadata_io.drain_lease(inf, 2)
@@ -580,7 +576,7 @@ async def test_a_lease_may_be_used_from_another_program_while_its_scope_still_ha
 
 
 @pytest.mark.row("runtime:R86")
-async def test_lanes_that_no_program_has_used_have_no_owner() -> None:
+async def test_unused_lanes_have_no_owner() -> None:
     async with runtime() as (context, _):
         lane = Lanes(LaneSettings()).bind(context.group).cpu
         ends = in_thread(lambda: lane.call_from_thread(id, 1))
@@ -592,7 +588,7 @@ async def test_lanes_that_no_program_has_used_have_no_owner() -> None:
 
 
 @pytest.mark.row("runtime:R87")
-async def test_an_isolated_lane_stops_with_its_scope_for_all_its_handles_and_is_in_the_report(gate: Gate) -> None:
+async def test_isolated_lane_stops_with_its_scope_and_appears_in_the_report(gate: Gate) -> None:
     async with runtime() as (context, _):
         owner, user = context.component("owner"), context.component("user")
         lane = owner.lanes.isolated("own", ONE)
@@ -619,7 +615,7 @@ async def test_an_isolated_lane_stops_with_its_scope_for_all_its_handles_and_is_
 
 
 @pytest.mark.row("runtime:R87")
-async def test_a_closure_that_fails_leaves_nothing_in_an_isolated_lane() -> None:
+async def test_failed_call_leaks_nothing_in_an_isolated_lane() -> None:
     def fail() -> None:
         raise ValueError("planted")
 

@@ -108,12 +108,12 @@ async def queued(lane: Lane, count: int) -> None:
 
 @pytest.mark.row("runtime:R5")
 @pytest.mark.parametrize(("capacity", "threads"), [(6, 8), (32, 36), (128, 144)])
-def test_there_are_threads_beyond_the_capacity(capacity: int, threads: int) -> None:
+def test_thread_limit_exceeds_lane_capacity(capacity: int, threads: int) -> None:
     assert LaneSettings(capacity=capacity).threads == threads
 
 
 @pytest.mark.row("runtime:R5")
-async def test_calls_outside_the_lanes_have_threads_when_every_slot_is_stuck() -> None:
+async def test_non_lane_calls_get_threads_when_all_slots_are_stuck() -> None:
     gates = Gates()
     async with lanes(gates, settings()) as (context, nursery):
         for name in ("storage_io", "metadata_io", "cpu"):
@@ -153,7 +153,7 @@ async def test_concurrency_and_queue_limits_are_enforced() -> None:
 
 
 @pytest.mark.row("runtime:R75")
-async def test_a_lane_below_its_reservation_gets_the_next_slot_before_the_one_that_borrowed() -> None:
+async def test_lane_below_its_reservation_has_priority_over_a_borrower() -> None:
     gates = Gates()
     greedy = attrs.evolve(ONE, max_concurrency=3)
     async with lanes(gates, settings(3, storage_io=greedy)) as (context, nursery):
@@ -174,7 +174,7 @@ async def test_a_lane_below_its_reservation_gets_the_next_slot_before_the_one_th
 
 
 @pytest.mark.row("runtime:R76")
-async def test_a_newcomer_in_a_hurry_does_not_pass_those_who_wait() -> None:
+async def test_new_call_with_a_short_timeout_does_not_overtake_waiters() -> None:
     gates = Gates()
     async with lanes(gates, settings()) as (context, nursery):
         lane = context.lanes.storage_io
@@ -195,7 +195,7 @@ async def test_a_newcomer_in_a_hurry_does_not_pass_those_who_wait() -> None:
 
 
 @pytest.mark.row("runtime:R77")
-async def test_one_release_lets_exactly_one_waiter_in() -> None:
+async def test_one_release_admits_exactly_one_waiter() -> None:
     gates = Gates()
     async with lanes(gates, settings()) as (context, nursery):
         lane = context.lanes.storage_io
@@ -212,7 +212,7 @@ async def test_one_release_lets_exactly_one_waiter_in() -> None:
 
 @pytest.mark.row("runtime:R77")
 @pytest.mark.row("runtime:R78")
-def test_a_freed_slot_goes_to_one_ticket_and_on_if_that_has_gone_before_it_noticed() -> None:
+def test_slot_granted_to_a_departed_waiter_passes_to_the_next() -> None:
     admission = LaneAdmission(3, [LaneRule(limit=1, depth=8, reserved=1)] * 3)
     tickets = [LaneTicket(0) for _ in range(4)]
     assert [admission.offer(ticket, now) for now, ticket in enumerate(tickets)] == ["holding"] + ["queued"] * 3
@@ -254,7 +254,7 @@ async def test_slot_granted_to_a_departed_caller_is_reassigned() -> None:
 
 
 @pytest.mark.row("runtime:R79")
-async def test_a_time_out_of_the_caller_frees_nothing_until_the_closure_has_returned() -> None:
+async def test_timed_out_call_holds_its_slot_until_the_thread_returns() -> None:
     gates = Gates()
     async with lanes(gates, settings()) as (context, nursery):
         lane = context.lanes.storage_io
@@ -280,7 +280,7 @@ async def test_a_time_out_of_the_caller_frees_nothing_until_the_closure_has_retu
 
 
 @pytest.mark.row("runtime:R79")
-async def test_a_cancelled_caller_frees_nothing_either() -> None:
+async def test_cancelled_call_holds_its_slot_until_the_thread_returns() -> None:
     gates = Gates()
     async with lanes(gates, settings()) as (context, nursery):
         lane = context.lanes.storage_io
@@ -299,7 +299,7 @@ async def test_a_cancelled_caller_frees_nothing_either() -> None:
 
 
 @pytest.mark.row("runtime:R80")
-async def test_a_call_that_is_cancelled_while_it_waits_never_runs_and_leaves_no_record() -> None:
+async def test_call_cancelled_while_queued_never_runs_and_leaves_no_record() -> None:
     gates = Gates()
     async with lanes(gates, settings()) as (context, nursery):
         lane = context.lanes.storage_io
@@ -367,7 +367,7 @@ async def test_exception_reaches_the_caller_and_lane_stays_usable() -> None:
 
 
 @pytest.mark.row("runtime:R84")
-async def test_a_closed_scope_is_refused_and_its_waiters_are_woken_at_once_and_a_sibling_goes_on() -> None:
+async def test_closing_a_scope_rejects_its_calls_and_waiters_and_spares_siblings() -> None:
     gates = Gates()
     async with lanes(gates, settings()) as (context, nursery):
         one, two = context.component("one"), context.component("two")
@@ -398,7 +398,7 @@ async def test_a_closed_scope_is_refused_and_its_waiters_are_woken_at_once_and_a
 
 
 @pytest.mark.row("runtime:R85")
-async def test_a_drain_lease_is_for_so_many_calls_after_the_close() -> None:
+async def test_drain_lease_allows_a_fixed_number_of_calls_after_close() -> None:
     async with lanes(Gates(), settings()) as (context, _):
         part = context.component("part")
         lane = part.lanes.metadata_io
@@ -419,7 +419,7 @@ async def test_a_drain_lease_is_for_so_many_calls_after_the_close() -> None:
 
 
 @pytest.mark.row("runtime:R85")
-async def test_a_drain_lease_ends_at_its_deadline_which_only_moves_earlier_and_at_the_shutdown() -> None:
+async def test_drain_lease_expires_at_its_deadline_or_shutdown_and_cannot_be_extended() -> None:
     async with lanes(Gates(), settings()) as (context, _):
         part = context.component("part")
         lane = part.lanes.metadata_io
@@ -441,7 +441,7 @@ async def test_a_drain_lease_ends_at_its_deadline_which_only_moves_earlier_and_a
 
 @pytest.mark.row("runtime:R85")
 @pytest.mark.row("runtime:R87")
-async def test_a_drain_lease_of_an_isolated_lane_outlives_the_stop_of_its_scope_but_not_the_lanes_own_end() -> None:
+async def test_drain_lease_survives_scope_stop_but_not_isolated_lane_shutdown() -> None:
     async with lanes(Gates(), settings()) as (context, _):
         part = context.component("part")
         lane = part.lanes.isolated("own", ONE)
@@ -457,7 +457,7 @@ async def test_a_drain_lease_of_an_isolated_lane_outlives_the_stop_of_its_scope_
 
 
 @pytest.mark.row("runtime:R86")
-async def test_a_call_from_another_thread_or_program_runs_on_its_owner_and_never_after_that_has_ended() -> None:
+async def test_cross_thread_call_runs_only_while_the_owning_trio_run_is_alive() -> None:
     gates = Gates()
     left: list[Lane] = []
     threads: list[int] = []
@@ -501,7 +501,7 @@ async def test_a_call_from_another_thread_or_program_runs_on_its_owner_and_never
 
 
 @pytest.mark.row("runtime:R87")
-async def test_an_isolated_lane_stops_wakes_its_queue_and_waits_for_the_closure_again_and_again() -> None:
+async def test_isolated_lane_shutdown_wakes_waiters_and_can_be_awaited_repeatedly() -> None:
     gates = Gates()
     async with lanes(gates, settings()) as (context, nursery):
         lane = context.lanes.isolated("mine", ONE)

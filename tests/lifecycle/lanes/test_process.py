@@ -68,7 +68,7 @@ async def hanging(folder: Path) -> tuple[int, int]:
     return one, two
 
 
-async def test_work_runs_in_another_process_that_is_kept_for_the_next() -> None:
+async def test_worker_process_is_reused_between_calls() -> None:
     async with runtime() as (_, lane, _):
         assert lane.pids == ()  # none is started before it is needed
         pid = await lane.run(work.pid)
@@ -95,7 +95,7 @@ async def test_worker_exception_includes_its_traceback() -> None:
         assert lane.snapshot().failed == 3
 
 
-async def test_a_time_out_kills_the_process_and_what_it_has_started(tmp_path: Path) -> None:
+async def test_timeout_kills_the_worker_and_its_descendants(tmp_path: Path) -> None:
     async with runtime() as (_, lane, nursery):
         ended: list[LaneTaskTimedOut] = []
 
@@ -116,7 +116,7 @@ async def test_a_time_out_kills_the_process_and_what_it_has_started(tmp_path: Pa
         assert await lane.run(work.pid) not in pids  # the slot is free, and there is another process
 
 
-async def test_a_cancelled_caller_kills_the_process_and_its_slot_is_free_when_that_has_ended(tmp_path: Path) -> None:
+async def test_cancellation_kills_the_worker_and_frees_its_slot_after_exit(tmp_path: Path) -> None:
     async with runtime() as (context, lane, nursery):
         scope = trio.CancelScope()
 
@@ -135,7 +135,7 @@ async def test_a_cancelled_caller_kills_the_process_and_its_slot_is_free_when_th
         assert context.lanes.shared.running_closures() == ()
 
 
-async def test_a_process_that_ends_without_an_answer_is_reported_and_replaced() -> None:
+async def test_worker_that_exits_without_replying_is_reported_and_replaced() -> None:
     async with runtime() as (_, lane, _):
         with pytest.raises(WorkerDied) as caught:
             await lane.run(work.die, 5)
@@ -146,7 +146,7 @@ async def test_a_process_that_ends_without_an_answer_is_reported_and_replaced() 
         assert await lane.run(work.pid) != pid
 
 
-async def test_the_end_of_the_scope_kills_what_runs(tmp_path: Path) -> None:
+async def test_scope_exit_kills_running_workers(tmp_path: Path) -> None:
     async with open_runtime(CONFIG) as context:
         part = context.component("part")
         lane = part.lanes.processes("work", ONE)
@@ -162,7 +162,7 @@ async def test_the_end_of_the_scope_kills_what_runs(tmp_path: Path) -> None:
         assert lane.pids == ()
 
 
-async def test_a_shutdown_waits_and_then_kills(tmp_path: Path) -> None:
+async def test_shutdown_waits_before_killing_workers(tmp_path: Path) -> None:
     async with runtime() as (_, lane, nursery):
         died: list[WorkerDied] = []
 
@@ -227,7 +227,7 @@ async def test_unserializable_call_is_rejected_before_running() -> None:
         assert (lane.pids, lane.snapshot().tasks) == ((), ())
 
 
-async def test_its_settings_and_its_place_are_checked() -> None:
+async def test_process_lane_rejects_invalid_settings_and_another_trio_run() -> None:
     async with open_runtime(CONFIG) as context:
         with pytest.raises(LaneSettingsInvalid):
             context.lanes.processes("work", LanePolicy(max_concurrency=0))

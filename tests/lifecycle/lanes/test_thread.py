@@ -57,7 +57,7 @@ async def test_thread_is_stopped_and_joined_with_its_owner() -> None:
     assert report.is_healthy()
 
 
-async def test_a_thread_ends_when_it_likes_and_alone_when_it_is_asked_to() -> None:
+async def test_dedicated_thread_can_return_or_be_stopped_individually() -> None:
     async with open_runtime(CONFIG) as context:
         short = context.lanes.start_thread(lambda stop: stop.requested, name="short")
         assert await short.join() is False
@@ -100,7 +100,7 @@ async def test_thread_exception_fails_its_owner() -> None:
     assert caught.group_contains(ValueError, match="planted")
 
 
-async def test_the_wake_up_gets_a_thread_out_of_a_call_that_blocks() -> None:
+async def test_wake_callback_interrupts_a_blocked_thread() -> None:
     ours, theirs = socket.socketpair()
     with ours, theirs:
 
@@ -114,7 +114,7 @@ async def test_the_wake_up_gets_a_thread_out_of_a_call_that_blocks() -> None:
                 assert await thread.join() == b""
 
 
-async def test_a_wake_up_that_fails_is_logged(caplog: pytest.LogCaptureFixture) -> None:
+async def test_failing_wake_callback_is_logged(caplog: pytest.LogCaptureFixture) -> None:
     def wake() -> None:
         raise ValueError("planted")
 
@@ -128,7 +128,7 @@ async def test_a_wake_up_that_fails_is_logged(caplog: pytest.LogCaptureFixture) 
     ]
 
 
-async def test_no_more_than_so_many_run_at_once() -> None:
+async def test_dedicated_thread_limit_is_enforced() -> None:
     async with open_runtime(CONFIG) as context:
         one, _ = start(context), start(context)
         with pytest.raises(DedicatedThreadsExhausted) as caught:
@@ -139,7 +139,7 @@ async def test_no_more_than_so_many_run_at_once() -> None:
         start(context)
 
 
-async def test_a_closed_scope_starts_none_and_one_that_is_cancelled_before_its_first_step_never_runs() -> None:
+async def test_thread_never_starts_in_a_closed_scope_or_after_early_cancellation() -> None:
     began: list[str] = []
     async with open_runtime(CONFIG) as context:
         part = context.component("part")
@@ -182,5 +182,5 @@ async def test_stuck_thread_is_reported_with_its_stack() -> None:
         await eventually(lambda: part.group.over, within=LONG)
 
 
-def test_the_limit_may_be_none_at_all() -> None:
+def test_dedicated_thread_limit_can_be_zero() -> None:
     assert attrs.evolve(SETTINGS, dedicated_threads=0).mistakes() == ()

@@ -62,7 +62,7 @@ def v1(path: str, limits: dict[str, str | OSError], *, root: str = "/", point: s
         (None, None, "100", 100),
     ],
 )
-def test_the_smallest_limit_of_nested_groups_of_version_2_holds(
+def test_smallest_nested_cgroup_v2_limit_applies(
     own: str | None, parent: str | None, top: str | None, expected: int
 ) -> None:
     files = {f"{V2}/a/b/memory.max": own, f"{V2}/a/memory.max": parent, f"{V2}/memory.max": top}
@@ -87,7 +87,7 @@ def test_soft_limits_and_unrelated_cgroups_are_ignored() -> None:
 
 
 @pytest.mark.row("runtime:R97")
-def test_the_escaped_names_of_a_mount_are_read() -> None:
+def test_escaped_mount_paths_are_decoded() -> None:
     # A blank, a tab, a newline and a backslash, in the mount point and in the group that is mounted there.
     machine = v2(
         "/the group/in\\side",
@@ -98,7 +98,7 @@ def test_the_escaped_names_of_a_mount_are_read() -> None:
     assert detect_memory_limit(machine=machine) == MemoryLimit(77, "cgroup_v2")
 
 
-def test_a_name_with_a_colon_is_one_name() -> None:
+def test_cgroup_name_may_contain_a_colon() -> None:
     machine = v2("/sys:tem/a:b", {f"{V2}/sys:tem/a:b/memory.max": "5"})
     assert detect_memory_limit(machine=machine).bytes == 5
 
@@ -108,7 +108,7 @@ def test_a_name_with_a_colon_is_one_name() -> None:
 
 @pytest.mark.row("runtime:R97")
 @pytest.mark.parametrize("unlimited", ["9223372036854771712", "9223372036854710272", "9223372036854775807", "-1"])
-def test_the_value_that_version_1_writes_for_no_limit_is_none(unlimited: str) -> None:
+def test_cgroup_v1_unlimited_sentinel_means_no_limit(unlimited: str) -> None:
     machine = v1("/a", {f"{V1}/a/memory.limit_in_bytes": f"{unlimited}\n"})
     assert detect_memory_limit(machine=machine) == MemoryLimit(1 << 60, "physical")
     machine.physical = None
@@ -119,26 +119,26 @@ def test_the_value_that_version_1_writes_for_no_limit_is_none(unlimited: str) ->
 
 
 @pytest.mark.row("runtime:R97")
-def test_the_smallest_limit_of_nested_groups_of_version_1_holds() -> None:
+def test_smallest_nested_cgroup_v1_limit_applies() -> None:
     machine = v1("/a/b", {f"{V1}/a/b/memory.limit_in_bytes": "900", f"{V1}/a/memory.limit_in_bytes": "800"})
     assert detect_memory_limit(machine=machine) == MemoryLimit(800, "cgroup_v1")
 
 
 @pytest.mark.row("runtime:R97")
-def test_a_controller_is_found_where_several_are_mounted_together() -> None:
+def test_controller_is_found_in_a_combined_mount() -> None:
     machine = grouped("4:cpu,memory,cpuacct:/a\n", mount("cgroup", "/cg", options="rw,cpu,cpuacct,memory"))
     machine.files["/cg/a/memory.limit_in_bytes"] = "123\n"
     assert detect_memory_limit(machine=machine) == MemoryLimit(123, "cgroup_v1")
 
 
-def test_a_controller_with_a_similar_name_is_another_one() -> None:
+def test_similarly_named_controller_is_ignored() -> None:
     machine = grouped("4:memory2,hugetlb:/a\n", mount("cgroup", "/cg", options="rw,memory2,hugetlb"))
     machine.files["/cg/a/memory.limit_in_bytes"] = "123\n"
     assert detect_memory_limit(machine=machine).source == "physical"
 
 
 @pytest.mark.row("runtime:R97")
-def test_with_both_versions_the_smaller_limit_holds() -> None:
+def test_smaller_of_the_cgroup_v1_and_v2_limits_applies() -> None:
     mounts = mount("cgroup2", "/sys/fs/cgroup/unified") + mount("cgroup", V1, options="rw,memory")
     machine = grouped("9:memory:/one\n0::/two\n", mounts)
     machine.files[f"{V1}/one/memory.limit_in_bytes"] = "500"
@@ -152,7 +152,7 @@ def test_with_both_versions_the_smaller_limit_holds() -> None:
 
 @pytest.mark.row("runtime:R97")
 @pytest.mark.parametrize("make", [v2, v1])
-def test_a_container_that_sees_only_its_own_group_finds_its_limit(make: Callable[..., Machine]) -> None:
+def test_limit_is_found_when_a_container_mounts_only_its_own_cgroup(make: Callable[..., Machine]) -> None:
     # The host's names in the membership, and the container's group as the root of the mount.
     name = "memory.max" if make is v2 else "memory.limit_in_bytes"
     point = V2 if make is v2 else V1
@@ -172,32 +172,32 @@ def test_a_container_that_sees_only_its_own_group_finds_its_limit(make: Callable
         ("/docker/abc", "/kubepods/x", "/memory.max"),  # seen from elsewhere: the container's own
     ],
 )
-def test_namespaces_of_groups(root: str, path: str, file: str) -> None:
+def test_limit_is_detected_in_cgroup_namespaces(root: str, path: str, file: str) -> None:
     machine = v2(path, {f"{V2}{file}": "55"}, root=root)
     assert detect_memory_limit(machine=machine) == MemoryLimit(55, "cgroup_v2")
 
 
-def test_a_group_outside_the_namespace_is_not_looked_for_outside_the_mount() -> None:
+def test_cgroup_lookup_never_escapes_the_mount() -> None:
     machine = v2("/../other", {f"{V2}/../other/memory.max": "1", f"{V2}/../memory.max": "2", f"{V2}/memory.max": "3"})
     assert detect_memory_limit(machine=machine).bytes == 3
     assert not any(".." in path for path in machine.asked)
 
 
-def test_a_path_is_not_taken_for_one_that_begins_with_the_same_letters() -> None:
+def test_cgroup_paths_match_by_component_and_not_by_string_prefix() -> None:
     mounts = mount("cgroup2", "/one", "/a") + mount("cgroup2", "/two", "/ab")
     machine = grouped("0::/ab/c\n", mounts)
     machine.files |= {"/one/memory.max": "1", "/one/b/c/memory.max": "2", "/two/c/memory.max": "3"}
     assert detect_memory_limit(machine=machine).bytes == 3
 
 
-def test_two_mounts_of_a_hierarchy_are_both_looked_at_and_a_hidden_one_is_not() -> None:
+def test_all_mounts_of_a_hierarchy_are_read_except_shadowed_ones() -> None:
     mounts = mount("cgroup2", "/one") + mount("cgroup2", "/two", "/a") + mount("cgroup2", "/hidden")
     machine = grouped("0::/a/b\n", mounts + mount("tmpfs", "/hidden"))
     machine.files |= {"/hidden/memory.max": "1", "/one/memory.max": "30", "/two/b/memory.max": "20"}
     assert detect_memory_limit(machine=machine).bytes == 20
 
 
-def test_lines_that_are_not_the_kernels_are_passed_over() -> None:
+def test_malformed_proc_lines_are_ignored() -> None:
     machine = v2("/a", {f"{V2}/a/memory.max": "9"})
     for path in ("/proc/self/cgroup", "/proc/self/mountinfo"):
         text = machine.files[path]
@@ -211,7 +211,7 @@ def test_lines_that_are_not_the_kernels_are_passed_over() -> None:
 
 @pytest.mark.row("runtime:R97")
 @pytest.mark.parametrize("missing", ["/proc/self/cgroup", "/proc/self/mountinfo", f"{V2}/a/memory.max"])
-def test_a_file_that_is_not_there_sets_no_limit(missing: str) -> None:
+def test_missing_cgroup_file_sets_no_limit(missing: str) -> None:
     machine = v2("/a", {f"{V2}/a/memory.max": "9"})
     assert detect_memory_limit(machine=machine).bytes == 9
     del machine.files[missing]
@@ -230,9 +230,7 @@ def test_a_file_that_is_not_there_sets_no_limit(missing: str) -> None:
     ],
 )
 @pytest.mark.parametrize("code", [EACCES, EIO])
-def test_a_file_that_is_there_and_cannot_be_read_is_an_error(
-    make: Callable[..., Machine], path: str, code: int
-) -> None:
+def test_unreadable_cgroup_file_is_an_error(make: Callable[..., Machine], path: str, code: int) -> None:
     machine = make("/a", {})
     machine.files[path] = OSError(code, os.strerror(code), path)
     with pytest.raises(MemoryUndetected) as caught:
@@ -258,7 +256,7 @@ def test_non_numeric_limit_is_an_error(text: str) -> None:
     "text",
     ["", " ", "12 ", "+12", "-1", "0", "0x10", "12k", "1_000", "1.5", "1e9", "max", "²", "५", "9" * 20, "9" * 5000],
 )
-def test_garbage_in_the_environment_is_an_error(text: str) -> None:
+def test_invalid_memory_limit_variable_is_an_error(text: str) -> None:
     machine = v2("/a", {f"{V2}/a/memory.max": "9"})
     machine.variables[MEMORY_VARIABLE] = text
     with pytest.raises(MemoryVariableInvalid) as caught:
@@ -271,7 +269,7 @@ def test_garbage_in_the_environment_is_an_error(text: str) -> None:
 
 @pytest.mark.row("runtime:R97")
 @pytest.mark.parametrize("text", ["1", "007", "4096", "9223372036854775807"])
-def test_the_environment_comes_first_and_nothing_else_is_asked(text: str) -> None:
+def test_environment_variable_overrides_detection(text: str) -> None:
     machine = v2("/a", {f"{V2}/a/memory.max": "9"})
     machine.variables[MEMORY_VARIABLE] = text
     assert detect_memory_limit(machine=machine) == MemoryLimit(int(text), "environment")
@@ -279,7 +277,7 @@ def test_the_environment_comes_first_and_nothing_else_is_asked(text: str) -> Non
 
 
 @pytest.mark.row("runtime:R97")
-def test_the_smaller_of_the_group_and_the_machine_holds() -> None:
+def test_smaller_of_cgroup_limit_and_physical_memory_applies() -> None:
     machine = v2("/a", {f"{V2}/a/memory.max": "1000"})
     machine.physical = 999
     assert detect_memory_limit(machine=machine) == MemoryLimit(999, "physical")
@@ -289,7 +287,7 @@ def test_the_smaller_of_the_group_and_the_machine_holds() -> None:
     assert detect_memory_limit(machine=machine) == MemoryLimit(1000, "cgroup_v2")
 
 
-def test_a_machine_that_says_nothing_is_an_error() -> None:
+def test_undetectable_memory_limit_is_an_error() -> None:
     with pytest.raises(MemoryUndetected) as caught:
         detect_memory_limit(machine=Machine(physical=None))
     assert caught.value.path is None
@@ -310,7 +308,7 @@ def test_the_limit_of_this_process_is_detected(monkeypatch: pytest.MonkeyPatch) 
     assert detect_memory_limit() == MemoryLimit(4096, "environment")
 
 
-def test_the_files_of_this_machine(tmp_path: Path) -> None:
+def test_detection_reads_the_real_host_files(tmp_path: Path) -> None:
     machine = LocalMachine()
     (tmp_path / "file").write_bytes(b"a\xff\n")
     assert machine.read_file(str(tmp_path / "file")) == "a\udcff\n"  # any bytes may be in a name
@@ -360,7 +358,7 @@ def test_managed_bytes_for_each_policy(policy: MemoryPolicy, expected: int) -> N
         MemoryPolicy.fraction(1, 1001),
     ],
 )
-def test_a_policy_that_leaves_nothing_is_an_error(policy: MemoryPolicy) -> None:
+def test_policy_that_leaves_no_usable_memory_is_an_error(policy: MemoryPolicy) -> None:
     with pytest.raises(MemoryTooSmall) as caught:
         policy.managed(MemoryLimit(1000, "cgroup_v2"))
     assert (caught.value.limit, caught.value.source, caught.value.headroom) == (1000, "cgroup_v2", policy.headroom)
@@ -387,7 +385,7 @@ def test_a_policy_that_leaves_nothing_is_an_error(policy: MemoryPolicy) -> None:
         ({"bytes": "secret", "denominator": "x", "headroom": -5}, ["bytes", "fraction", "headroom"]),
     ],
 )
-def test_the_mistakes_of_a_policy_are_named_all_at_once(arguments: dict[str, Any], fields: list[str]) -> None:
+def test_all_invalid_memory_policy_fields_are_reported_together(arguments: dict[str, Any], fields: list[str]) -> None:
     policy = MemoryPolicy(**arguments)
     mistakes = policy.mistakes()
     assert len(mistakes) == len(fields)
@@ -405,9 +403,7 @@ def test_the_mistakes_of_a_policy_are_named_all_at_once(arguments: dict[str, Any
     share=st.tuples(st.integers(1, 1 << 70), st.integers(1, 1 << 70)).map(sorted),
     headroom=st.integers(0, 1 << 70),
 )
-def test_a_share_is_exact_for_every_size_and_never_more_than_the_limit_less_the_headroom(
-    limit: int, share: list[int], headroom: int
-) -> None:
+def test_memory_fraction_is_exact_and_respects_headroom(limit: int, share: list[int], headroom: int) -> None:
     policy = MemoryPolicy.fraction(share[0], share[1], headroom=headroom)
     try:
         managed = policy.managed(MemoryLimit(limit))
@@ -420,7 +416,7 @@ def test_a_share_is_exact_for_every_size_and_never_more_than_the_limit_less_the_
 
 
 @pytest.mark.parametrize("source", ["configured", "environment", "cgroup_v2", "cgroup_v1", "physical"])
-def test_a_limit_says_who_set_it(source: MemorySource) -> None:
+def test_memory_limit_reports_its_source(source: MemorySource) -> None:
     limit = MemoryLimit(10, source)
     assert (limit.bytes, limit.source) == (10, source)
     assert limit.fraction(1, 3) == 3
@@ -432,7 +428,7 @@ def test_invalid_byte_limit_is_rejected(value: Any) -> None:
         MemoryLimit(value)
 
 
-def test_a_limit_from_nowhere_and_a_share_of_nothing_are_refused() -> None:
+def test_invalid_limit_source_and_zero_share_are_rejected() -> None:
     with pytest.raises(MemoryInvalid, match="source must be one of"):
         MemoryLimit(1, "hearsay")  # type: ignore[arg-type]
     for share in ((0, 1), (2, 1), (1, 0)):

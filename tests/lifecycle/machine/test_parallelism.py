@@ -14,7 +14,7 @@ BOTH = mount("cgroup2", "/v2") + mount("cgroup", "/v1", options="rw,cpu,cpuacct"
 
 
 @pytest.mark.parametrize(("cpus", "expected"), [(1, 1), (8, 8), (None, 4), (0, 4)])
-def test_without_quotas_it_is_the_affinity(cpus: int | None, expected: int) -> None:
+def test_parallelism_defaults_to_cpu_affinity(cpus: int | None, expected: int) -> None:
     assert available_parallelism(machine=Machine(cpus=cpus)) == expected
 
 
@@ -32,14 +32,14 @@ def test_without_quotas_it_is_the_affinity(cpus: int | None, expected: int) -> N
         ("-5 1", "²", 64),
     ],
 )
-def test_the_smallest_quota_of_version_2_counts(own: str, parent: str, expected: int) -> None:
+def test_smallest_cgroup_v2_cpu_quota_applies(own: str, parent: str, expected: int) -> None:
     machine = grouped("0::/a\n", BOTH)
     machine.files |= {"/v2/a/cpu.max": f"{own}\n", "/v2/cpu.max": f"{parent}\n"}
     assert available_parallelism(machine=machine) == expected
 
 
 @pytest.mark.parametrize(("quota", "expected"), [("-1", 64), ("300000", 3), ("1000", 1)])
-def test_the_quota_of_version_1_counts(quota: str, expected: int) -> None:
+def test_cgroup_v1_cpu_quota_applies(quota: str, expected: int) -> None:
     machine = grouped("3:cpu,cpuacct:/a\n", BOTH)
     machine.files |= {"/v1/a/cpu.cfs_quota_us": f"{quota}\n", "/v1/a/cpu.cfs_period_us": "100000\n"}
     assert available_parallelism(machine=machine) == expected
@@ -52,5 +52,5 @@ def test_unreadable_quota_is_ignored(path: str) -> None:
     assert available_parallelism(machine=machine) == 64
 
 
-def test_this_machine() -> None:
+def test_parallelism_is_detected_on_the_real_host() -> None:
     assert 1 <= available_parallelism() <= (os.cpu_count() or 1)

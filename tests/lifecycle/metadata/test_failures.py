@@ -87,7 +87,7 @@ async def test_a_write_that_fails_before_its_commit_is_not_durable(
 
 
 @pytest.mark.row("runtime:R115")
-async def test_a_directory_that_cannot_be_synced_leaves_the_commit_unknown_and_fences_the_resource(
+async def test_directory_fsync_failure_gives_commit_unknown_and_fences_the_resource(
     tmp_path: Path,
 ) -> None:
     path = tmp_path / "state"
@@ -150,7 +150,7 @@ async def test_a_reread_that_finds_the_old_content_clears_the_fence_at_the_old_g
         one.stop_admission()
 
 
-async def test_a_reread_that_finds_no_file_where_none_was_clears_the_fence() -> None:
+async def test_reread_clears_the_fence_if_the_file_still_does_not_exist() -> None:
     async with trio.open_nursery() as nursery:
         store = Store()
         one = await fenced_writer(store, nursery, durable=False)
@@ -170,7 +170,7 @@ async def test_a_reread_that_finds_no_file_where_none_was_clears_the_fence() -> 
         (EnvelopeCorrupt(target("a"), "planted"), "corrupt"),
     ],
 )
-async def test_a_reread_that_settles_nothing_leaves_the_fence(found: Any, why: str) -> None:
+async def test_inconclusive_reread_keeps_the_fence(found: Any, why: str) -> None:
     async with trio.open_nursery() as nursery:
         store = Store()
         one = await fenced_writer(store, nursery)
@@ -192,7 +192,7 @@ async def test_a_reread_that_settles_nothing_leaves_the_fence(found: Any, why: s
         one.stop_admission()
 
 
-async def test_a_reread_that_fails_otherwise_says_so_and_leaves_the_fence() -> None:
+async def test_failed_reread_reports_its_error_and_keeps_the_fence() -> None:
     async with trio.open_nursery() as nursery:
         store = Store()
         one = await fenced_writer(store, nursery)
@@ -204,7 +204,7 @@ async def test_a_reread_that_fails_otherwise_says_so_and_leaves_the_fence() -> N
         one.stop_admission()
 
 
-async def test_clearing_no_fence_changes_nothing() -> None:
+async def test_clearing_an_unfenced_resource_is_a_no_op() -> None:
     store = Store()
     one = writer(store)
     async with running(one):
@@ -233,7 +233,7 @@ async def test_write_queued_before_a_fence_clears_it() -> None:
         assert await accepted(one.submit(write("a", 3))).durable() == 3
 
 
-async def test_a_fence_with_work_behind_it_is_not_cleared_by_a_reread() -> None:
+async def test_reread_keeps_the_fence_while_writes_are_pending() -> None:
     store = Store()
     store.hold("a", "b")
     store.failures[("a", 1)] = commit_unknown
@@ -258,7 +258,7 @@ async def test_a_fence_with_work_behind_it_is_not_cleared_by_a_reread() -> None:
         assert await one.clear_fence("a") is None
 
 
-async def test_a_store_that_breaks_in_an_unforeseen_way_leaves_an_unknown_outcome_and_a_working_writer() -> None:
+async def test_unexpected_store_error_gives_commit_unknown_and_the_writer_survives() -> None:
     store = Store()
     store.failures[("a", 1)] = lambda _: ZeroDivisionError("planted")
     store.failures[("b", 1)] = lambda _: KeyboardInterrupt("planted")
@@ -272,7 +272,7 @@ async def test_a_store_that_breaks_in_an_unforeseen_way_leaves_an_unknown_outcom
         assert await accepted(one.submit(write("c", 1))).durable() == 1
 
 
-async def test_a_lane_that_refuses_fails_the_write_before_it_began() -> None:
+async def test_lane_rejection_fails_the_write_before_it_starts() -> None:
     class Busy(Exception):
         pass
 
@@ -290,7 +290,7 @@ async def test_a_lane_that_refuses_fails_the_write_before_it_began() -> None:
     assert store.begun == []
 
 
-async def test_an_older_generation_does_not_fail_with_a_newer_one_while_another_write_may_help_it() -> None:
+async def test_superseded_generation_waits_for_the_successor_of_a_failed_write() -> None:
     store = Store()
     store.hold("a")
     store.failures[("a", 3)] = disk_full
@@ -306,7 +306,7 @@ async def test_an_older_generation_does_not_fail_with_a_newer_one_while_another_
         assert second.outcome == Durable(4)
 
 
-async def test_an_older_generation_fails_with_a_newer_one_when_nothing_else_can_help_it() -> None:
+async def test_superseded_generation_fails_if_the_failed_write_has_no_successor() -> None:
     store = Store()
     store.hold("a")
     store.failures[("a", 3)] = disk_full
@@ -320,7 +320,7 @@ async def test_an_older_generation_fails_with_a_newer_one_when_nothing_else_can_
         assert not (await second.observe()).requires_reconciliation
 
 
-async def test_a_disk_that_stays_broken_does_not_keep_the_receipts_of_a_hot_resource_open() -> None:
+async def test_receipts_of_a_busy_resource_settle_despite_persistent_disk_failure() -> None:
     store = Store()
     one = writer(store)
     receipts: list[Any] = []
@@ -334,7 +334,7 @@ async def test_a_disk_that_stays_broken_does_not_keep_the_receipts_of_a_hot_reso
         assert all(isinstance(receipt.outcome, FailedBeforeCommit) for receipt in receipts)
 
 
-async def test_content_is_not_kept_by_receipts_nor_by_their_errors() -> None:
+async def test_receipts_and_their_errors_do_not_retain_content() -> None:
     seen: list[Any] = []
 
     class Watched:

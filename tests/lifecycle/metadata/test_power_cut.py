@@ -72,7 +72,7 @@ async def test_durable_write_survives_a_power_cut_at_any_step() -> None:
     assert report.states > 20
 
 
-async def test_a_store_that_says_durable_too_early_is_caught() -> None:
+async def test_checker_detects_a_store_that_reports_durability_early() -> None:
     cut = PowerCut()
     files = FileStore(cut.layer())
     layer = files._layer
@@ -113,7 +113,7 @@ async def test_generation_confirmed_by_clear_fence_survives_a_power_cut(at: int)
     assert fenced == (at <= 9)
 
 
-async def test_loading_makes_what_was_read_durable_before_it_counts() -> None:
+async def test_load_fsyncs_the_file_before_reporting_it_durable() -> None:
     """The process before died between the rename and the sync of the directory."""
     cut = PowerCut()
 

@@ -309,7 +309,7 @@ BUDGETS = st.one_of(st.just((1000, 1000)), st.tuples(st.integers(1, 3), st.integ
 
 @settings(max_examples=400)
 @given(steps=STEPS, limits=st.one_of(WIDE, TIGHT), budget=BUDGETS, end=END)
-def test_the_queue_does_what_its_model_says(
+def test_metadata_queue_matches_its_reference_model(
     steps: list[Any], limits: MetadataSettings, budget: tuple[int, int], end: str
 ) -> None:
     pair = Pair(limits, budget)

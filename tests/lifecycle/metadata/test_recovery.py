@@ -27,7 +27,7 @@ from tests.lifecycle._metadata import (
 )
 
 
-async def test_a_load_takes_over_the_generation_that_the_file_has(tmp_path: Path) -> None:
+async def test_load_adopts_the_stored_generation(tmp_path: Path) -> None:
     path = tmp_path / "state"
     one = writer(FileStore())
     async with running(one):
@@ -50,7 +50,7 @@ async def test_a_load_takes_over_the_generation_that_the_file_has(tmp_path: Path
             await two.load("state", tmp_path / "other")
 
 
-async def test_a_load_beside_pending_work_only_reads() -> None:
+async def test_load_with_pending_writes_changes_no_state() -> None:
     store = Store()
     store.files[target("a")] = LoadedMetadata(500, b"of a life before")
     one = writer(store)
@@ -74,7 +74,7 @@ async def test_failed_load_is_remembered_until_overwriting_is_allowed(tmp_path: 
         await one.load("state", tmp_path / "state")
 
 
-async def test_a_load_that_makes_nothing_and_a_write_that_makes_directories(tmp_path: Path) -> None:
+async def test_write_creates_directories_and_load_does_not(tmp_path: Path) -> None:
     one = writer(FileStore(file_mode=0o640))
     path = tmp_path / "deep" / "er" / "state"
     assert await one.load("state", path) is None

@@ -30,7 +30,7 @@ from tests.lifecycle._metadata import (
 
 
 @pytest.mark.row("runtime:R120")
-async def test_an_equal_generation_with_other_bytes_is_refused_and_not_joined() -> None:
+async def test_same_generation_with_different_content_is_rejected() -> None:
     store = Store()
     store.hold("a")
     one = writer(store, max_operations=2)
@@ -74,7 +74,7 @@ async def test_submit_next_assigns_unique_generations() -> None:
     assert store.files[target("a")].data == b"newest"
 
 
-async def test_generations_end_and_do_not_wrap() -> None:
+async def test_generation_overflow_is_rejected() -> None:
     one = writer(Store())
     accepted(one.submit(write("a", LAST_GENERATION - 1)))
     assert accepted(one.submit_next("a", target("a"), b"last")).generation == LAST_GENERATION
@@ -96,7 +96,7 @@ async def test_generations_end_and_do_not_wrap() -> None:
     ids=["zero", "negative", "too large", "bytearray", "text"],
 )
 @pytest.mark.parametrize("known", [False, True])
-async def test_a_request_that_breaks_a_rule_is_refused_without_a_trace(request_: MetadataWrite, known: bool) -> None:
+async def test_invalid_request_is_rejected_without_side_effects(request_: MetadataWrite, known: bool) -> None:
     one = writer(Store())
     if known:
         accepted(one.submit(write("a", 1)))
@@ -107,7 +107,7 @@ async def test_a_request_that_breaks_a_rule_is_refused_without_a_trace(request_:
     assert one.targets.stats().retained == known
 
 
-async def test_a_deadline_that_has_passed_refuses_without_effect(autojump_clock: trio.testing.MockClock) -> None:
+async def test_expired_deadline_rejects_without_side_effects(autojump_clock: trio.testing.MockClock) -> None:
     store = Store()
     one = writer(store)
     deadline = trio.current_time() + 1
@@ -127,7 +127,7 @@ async def test_a_deadline_that_has_passed_refuses_without_effect(autojump_clock:
     assert (one.targets.last_generation, one.targets.stats().retained) == (0, 1)
 
 
-def test_settings_name_every_mistake() -> None:
+def test_all_invalid_writer_settings_are_reported_together() -> None:
     with pytest.raises(ConfigInvalid) as invalid:
         MetadataSettings(max_operations=0, max_bytes=0, max_concurrent_writes=0, max_waiters=0, file_mode=0o1777)
     assert [mistake.partition(" ")[0] for mistake in invalid.value.mistakes] == [

@@ -49,7 +49,7 @@ async def impatient(fn: Callable[..., Any], *args: Any) -> Any:
 
 
 @pytest.mark.row("runtime:R116")
-async def test_a_late_closure_holds_its_bytes_its_budget_and_its_target_until_it_has_really_ended() -> None:
+async def test_timed_out_write_holds_its_budget_and_target_until_the_thread_returns() -> None:
     store = Store()
     store.hold("a")
     budget = Budget.root("process", count=10, bytes=100)
@@ -83,7 +83,7 @@ async def test_a_late_closure_holds_its_bytes_its_budget_and_its_target_until_it
 
 
 @pytest.mark.row("runtime:R116")
-async def test_a_closure_that_fails_late_is_settled_as_it_ended() -> None:
+async def test_write_that_fails_after_its_timeout_settles_with_the_real_outcome() -> None:
     store = Store()
     store.hold("a")
     store.failures[("a", 1)] = disk_full
@@ -100,7 +100,7 @@ async def test_a_closure_that_fails_late_is_settled_as_it_ended() -> None:
         assert await other.durable() == 1
 
 
-async def test_a_run_that_is_cancelled_and_run_again_loses_nothing() -> None:
+async def test_restarting_a_cancelled_writer_loses_no_writes() -> None:
     store = Store()
     store.hold("a")
     one = writer(store)
@@ -121,7 +121,7 @@ async def test_a_run_that_is_cancelled_and_run_again_loses_nothing() -> None:
     assert sorted(store.begun) == [("a", 1), ("a", 2), ("b", 1), ("c", 1)]
 
 
-async def test_a_write_that_had_not_begun_when_run_was_cancelled_is_queued_again() -> None:
+async def test_unstarted_write_is_requeued_when_the_writer_is_cancelled() -> None:
     store = Store()
     before = trio.Event()
 
@@ -145,7 +145,7 @@ async def test_a_write_that_had_not_begun_when_run_was_cancelled_is_queued_again
     assert store.begun == [("a", 1), ("b", 1)]
 
 
-async def test_a_write_that_had_not_begun_is_coalesced_into_a_newer_one() -> None:
+async def test_unstarted_write_is_coalesced_into_a_newer_one() -> None:
     store = Store()
     before = trio.Event()
 
@@ -170,7 +170,7 @@ async def test_a_write_that_had_not_begun_is_coalesced_into_a_newer_one() -> Non
     assert store.begun == [("a", 2)]
 
 
-async def test_a_thread_that_begins_after_its_write_was_given_up_writes_nothing() -> None:
+async def test_withdrawn_write_is_skipped_when_its_thread_starts() -> None:
     store = Store()
     kept: list[Callable[[], Any]] = []
 
@@ -187,7 +187,7 @@ async def test_a_thread_that_begins_after_its_write_was_given_up_writes_nothing(
         assert store.begun == []
 
 
-async def test_only_one_run_at_a_time() -> None:
+async def test_concurrent_writer_runs_are_rejected() -> None:
     one = writer(Store())
     async with running(one):
         await wait_all_tasks_blocked()
@@ -199,7 +199,7 @@ async def test_only_one_run_at_a_time() -> None:
 
 
 @pytest.mark.row("runtime:R117")
-async def test_a_group_that_is_cancelled_stops_admission_and_drains_what_was_accepted() -> None:
+async def test_cancelling_the_group_stops_admission_and_drains_accepted_writes() -> None:
     store = Store()
     store.hold("a")
     one = writer(store)
@@ -246,7 +246,7 @@ async def test_shutdown_deadline_fails_queued_writes_and_settles_running_ones_la
 
 
 @pytest.mark.row("runtime:R118")
-async def test_a_shutdown_that_runs_out_of_time_says_what_is_unfinished_and_a_second_one_is_clean() -> None:
+async def test_timed_out_shutdown_reports_unfinished_writes_and_can_be_retried() -> None:
     store = Store()
     store.hold("a")
     one = writer(store)
@@ -271,7 +271,7 @@ async def test_a_shutdown_that_runs_out_of_time_says_what_is_unfinished_and_a_se
     assert store.content("a") == LoadedMetadata(10, b"ten")
 
 
-async def test_a_writer_of_a_runtime_uses_its_lane_its_budget_and_its_registry_and_drains_after_the_stop() -> None:
+async def test_runtime_writer_uses_shared_resources_and_drains_on_stop() -> None:
     store = Store()
     store.hold("a")
     async with open_runtime(RuntimeConfig(signals=False)) as context:
@@ -297,7 +297,7 @@ async def test_a_writer_of_a_runtime_uses_its_lane_its_budget_and_its_registry_a
     assert context.runtime.report.is_healthy()
 
 
-async def test_a_write_that_waits_for_its_slot_when_the_stop_comes_is_written_all_the_same() -> None:
+async def test_write_waiting_for_a_lane_slot_completes_after_stop() -> None:
     store = Store()
     gate = Event()
     async with open_runtime(RuntimeConfig(signals=False, parallelism=2)) as context:
@@ -318,7 +318,7 @@ async def test_a_write_that_waits_for_its_slot_when_the_stop_comes_is_written_al
             assert await receipt.durable() == 1
 
 
-async def test_giving_up_fails_what_has_not_begun_and_ends_the_run() -> None:
+async def test_give_up_fails_unstarted_writes_and_stops_the_writer() -> None:
     store = Store()
     store.hold("a")
     one = writer(store)

@@ -37,7 +37,7 @@ from tests.lifecycle._metadata import (
 
 
 @pytest.mark.row("runtime:R114")
-async def test_another_target_for_a_resource_is_a_conflict_that_gives_the_request_back(tmp_path: Path) -> None:
+async def test_target_conflict_error_returns_the_rejected_request(tmp_path: Path) -> None:
     store = Store()
     store.hold("a")
     one = writer(store)
@@ -93,7 +93,7 @@ async def test_targets_are_bound_across_the_writers_of_a_registry() -> None:
         assert store.begun == [("a", 1), ("a", 2)]
 
 
-async def test_two_names_of_one_file_are_one_target(tmp_path: Path) -> None:
+async def test_path_aliases_resolve_to_one_target(tmp_path: Path) -> None:
     (tmp_path / "link").symlink_to(tmp_path / "real")
     one = writer(FileStore())
     async with running(one):
@@ -141,7 +141,7 @@ async def test_a_resource_is_retired_only_when_closed_idle_unfenced_and_unchange
 
 
 @pytest.mark.row("runtime:R121")
-async def test_a_registry_for_one_serves_many_identities_and_old_receipts_go_on_to_answer() -> None:
+async def test_retiring_frees_registry_capacity_and_keeps_old_receipts_valid() -> None:
     store = Store()
     targets = MetadataTargets(capacity=1)
     receipts: list[MetadataReceipt] = []
@@ -173,7 +173,7 @@ async def test_a_registry_for_one_serves_many_identities_and_old_receipts_go_on_
             assert await receipt.durable() == receipt.generation
 
 
-async def test_a_writer_that_lives_on_can_close_and_retire_single_resources() -> None:
+async def test_running_writer_can_close_and_retire_individual_resources() -> None:
     store = Store()
     targets = MetadataTargets(capacity=1)
     one = writer(store, targets)
@@ -207,7 +207,7 @@ async def test_a_resource_that_is_closed_for_one_writer_can_be_taken_over_by_ano
         assert isinstance(one.submit(write("a", 3)), TargetConflict)
 
 
-async def test_a_successor_takes_a_fence_over_and_can_clear_it() -> None:
+async def test_new_writer_inherits_a_fence_and_can_clear_it() -> None:
     store = Store()
     targets = MetadataTargets()
     store.failures[("a", 1)] = commit_unknown
@@ -224,7 +224,7 @@ async def test_a_successor_takes_a_fence_over_and_can_clear_it() -> None:
         assert one.retire("a") == "history_changed"
 
 
-async def test_names_that_never_become_durable_do_not_pile_up() -> None:
+async def test_resources_that_never_become_durable_do_not_leak() -> None:
     class Broken:
         def write(self, path: Path, generation: int, data: bytes) -> None:
             raise disk_full(path)
@@ -239,7 +239,7 @@ async def test_names_that_never_become_durable_do_not_pile_up() -> None:
         assert one._queue.known == {}
 
 
-async def test_the_statistics_of_a_registry_tell_live_from_idle() -> None:
+async def test_registry_statistics_distinguish_live_and_idle_resources() -> None:
     store = Store()
     targets = MetadataTargets(capacity=5)
     one, other = writer(store, targets, name="one"), writer(store, targets, name="other")

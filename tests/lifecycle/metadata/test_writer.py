@@ -44,7 +44,7 @@ from tests.lifecycle._metadata import (
 
 
 @pytest.mark.row("runtime:R108")
-async def test_a_receipt_is_given_before_the_file_changes_and_is_durable_after_the_directory_was_synced(
+async def test_receipt_is_issued_immediately_and_is_durable_after_directory_fsync(
     tmp_path: Path,
 ) -> None:
     layer = SteppedFiles()
@@ -80,7 +80,7 @@ async def test_submit_does_not_wait_and_needs_no_running_writer() -> None:
 
 
 @pytest.mark.row("runtime:R109")
-async def test_queued_generations_coalesce_and_all_who_wait_are_served() -> None:
+async def test_queued_generations_coalesce_and_satisfy_all_waiters() -> None:
     store = Store()
     store.hold("a")
     one = writer(store)
@@ -129,7 +129,7 @@ async def test_an_older_generation_does_not_overwrite_a_newer_one_in_flight() ->
 
 
 @pytest.mark.row("runtime:R111")
-async def test_operations_and_bytes_are_bounded_apart_and_a_replacement_never_finds_the_queue_full() -> None:
+async def test_operation_and_byte_limits_are_independent_and_allow_replacements() -> None:
     store = Store()
     store.hold("a")
     one = writer(store, max_operations=2, max_bytes=10)
@@ -159,7 +159,7 @@ async def test_operations_and_bytes_are_bounded_apart_and_a_replacement_never_fi
 
 
 @pytest.mark.row("runtime:R111")
-async def test_the_process_budget_is_charged_for_what_is_queued_and_for_what_is_in_flight() -> None:
+async def test_queued_and_in_flight_writes_are_charged_to_the_process_budget() -> None:
     store = Store()
     store.hold("a")
     root = Budget.root("process", count=3, bytes=10)
@@ -200,7 +200,7 @@ async def test_the_process_budget_is_charged_for_what_is_queued_and_for_what_is_
     assert store.done[-1] == ("a", 5) or ("a", 5) in store.done
 
 
-async def test_a_queued_content_grows_only_into_what_its_budget_leaves_to_it() -> None:
+async def test_replacing_queued_content_respects_the_budget() -> None:
     root = Budget.root("process", bytes=10, control_reserve=Reserve(bytes=4))
     key = root.key("metadata")
     one = writer(Store(), budget=key.budget)
@@ -223,7 +223,7 @@ async def test_a_queued_content_grows_only_into_what_its_budget_leaves_to_it() -
     assert (root.snapshot().current_count, root.snapshot().current_bytes) == (0, 0)
 
 
-async def test_a_write_that_fails_gives_its_budget_back() -> None:
+async def test_failed_write_releases_its_budget() -> None:
     store = Store()
     store.failures[("a", 1)] = disk_full
     root = Budget.root("process", count=1, bytes=10)
@@ -234,7 +234,7 @@ async def test_a_write_that_fails_gives_its_budget_back() -> None:
         assert (root.snapshot().current_count, root.snapshot().current_bytes) == (0, 0)
 
 
-async def test_waits_are_bounded_and_receipts_are_not() -> None:
+async def test_waiter_count_is_limited_and_receipt_count_is_not() -> None:
     store = Store()
     store.hold("a")
     one = writer(store, max_operations=1)
@@ -257,7 +257,7 @@ async def test_waits_are_bounded_and_receipts_are_not() -> None:
         assert [receipt.outcome for receipt in receipts] == [Durable(9)] * 8
 
 
-async def test_a_wait_that_is_cancelled_gives_its_place_back() -> None:
+async def test_cancelled_wait_frees_its_waiter_slot() -> None:
     one = writer(Store(), max_waiters=1)
     receipt = accepted(one.submit(write("a", 1)))
     for _ in range(3):
@@ -270,7 +270,7 @@ async def test_a_wait_that_is_cancelled_gives_its_place_back() -> None:
 
 
 @pytest.mark.row("runtime:R112")
-async def test_a_hot_resource_lets_the_others_through() -> None:
+async def test_busy_resource_does_not_starve_others() -> None:
     store = Store()
     store.hold("hot")
     one = writer(store)
@@ -285,7 +285,7 @@ async def test_a_hot_resource_lets_the_others_through() -> None:
 
 
 @pytest.mark.row("runtime:R113")
-async def test_resources_are_written_side_by_side_and_generations_one_after_the_other() -> None:
+async def test_writes_are_concurrent_across_resources_and_serial_within_one() -> None:
     store = Store()
     store.hold("slow")
     one = writer(store, max_concurrent_writes=2)
@@ -303,7 +303,7 @@ async def test_resources_are_written_side_by_side_and_generations_one_after_the_
     assert (store.most_at_once, store.most_of_one) == (2, 1)
 
 
-async def test_no_more_resources_are_written_at_a_time_than_allowed() -> None:
+async def test_write_concurrency_limit_is_enforced() -> None:
     store = Store()
     store.hold("a", "b", "c")
     one = writer(store, max_concurrent_writes=2)
@@ -321,7 +321,7 @@ async def test_no_more_resources_are_written_at_a_time_than_allowed() -> None:
 # -- what is shown
 
 
-async def test_a_snapshot_shows_the_resources_in_the_order_of_their_names() -> None:
+async def test_snapshot_sorts_resources_by_name() -> None:
     store = Store()
     store.hold("b")
     one = writer(store, max_operations=8, max_bytes=100)

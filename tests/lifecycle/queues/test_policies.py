@@ -30,7 +30,7 @@ from .test_queue import key_of, pop_all, queue_of, rejected
 
 
 @pytest.mark.row("runtime:R102")
-def test_when_its_own_budget_is_full_the_newest_takes_the_place_of_all() -> None:
+def test_coalesce_latest_replaces_all_items_when_its_budget_is_full() -> None:
     root = Budget.root("root", clock=Clock())
     budget = root.child("queue", count=3, bytes=10)
     queue = queue_of(budget, coalesce_latest())
@@ -70,7 +70,7 @@ def refuse(queue: BudgetedQueue[str], item: str, exhausted: str, dimension: str,
 
 
 @pytest.mark.row("runtime:R102")
-def test_a_full_budget_above_or_an_item_that_is_too_big_leaves_what_is_queued() -> None:
+def test_full_ancestor_or_oversized_item_leaves_the_queue_unchanged() -> None:
     root = Budget.root("root", count=4, bytes=20, clock=Clock())
     queue = full(root)
     with root.reserve():
@@ -117,7 +117,7 @@ def test_data_item_replaces_nothing_if_it_would_not_fit() -> None:
     assert state(budget)[0][:3] == (1, 4, 0)
 
 
-def test_a_newer_item_takes_the_place_of_the_one_with_its_key() -> None:
+def test_coalesce_replaces_the_item_with_the_same_key() -> None:
     root = Budget.root("root", clock=Clock())
     budget = root.child("queue", count=3, bytes=8)
     queue = queue_of(budget, coalesce(key_of))
@@ -136,7 +136,7 @@ def test_a_newer_item_takes_the_place_of_the_one_with_its_key() -> None:
     assert (held(root), queue.snapshot().coalesced_count, budget.snapshot().coalesced_count) == ((0, 0), 3, 3)
 
 
-def test_a_replacement_needs_no_more_than_the_difference_above() -> None:
+def test_replacement_charges_ancestors_only_the_size_difference() -> None:
     root = Budget.root("root", count=2, bytes=6, clock=Clock())
     queue = queue_of(root.child("queue"), coalesce(key_of))
     queue.try_push("a12")
@@ -168,7 +168,7 @@ async def test_capacity_freed_by_a_policy_goes_to_waiters(autojump_clock: MockCl
 
 
 @given(st.lists(st.one_of(st.sampled_from(["pop", "retain", "clear"]), st.text("abc", min_size=1, max_size=3))))
-def test_coalescing_by_key_is_a_dictionary_in_order(steps: list[str]) -> None:
+def test_coalesce_matches_an_ordered_dict_model(steps: list[str]) -> None:
     budget = Budget.root("root", count=3, clock=Clock())
     queue = queue_of(budget, coalesce(key_of))
     model: dict[str, str] = {}
@@ -189,7 +189,7 @@ def test_coalescing_by_key_is_a_dictionary_in_order(steps: list[str]) -> None:
     assert pop_all(queue) == list(model.values())
 
 
-def test_keys_of_items_that_are_gone_are_forgotten() -> None:
+def test_keys_of_removed_items_do_not_leak() -> None:
     queue: BudgetedQueue[int] = BudgetedQueue(Budget.root("root", clock=Clock()), policy=coalesce(lambda item: item))
     for number in range(5000):
         queue.try_push(number)
@@ -271,9 +271,7 @@ def test_a_slow_consumer_is_closed_when_its_own_budget_is_full() -> None:
 
 @pytest.mark.row("runtime:R103")
 @pytest.mark.parametrize("by", ["push", "try_recv", "recv", "sweep"])
-async def test_a_slow_consumer_is_closed_when_its_oldest_item_has_come_of_age(
-    autojump_clock: MockClock, by: str
-) -> None:
+async def test_slow_consumer_is_closed_when_its_oldest_item_expires(autojump_clock: MockClock, by: str) -> None:
     budget = Budget.root("root")
     queue = queue_of(budget, close_slow_consumer(5))
     queue.try_push("a")
@@ -317,7 +315,7 @@ def refuse_open(queue: BudgetedQueue[str], exhausted: str, dimension: str, item:
 
 
 @pytest.mark.row("runtime:R103")
-def test_a_closing_queue_leaves_the_items_that_were_taken_out() -> None:
+def test_closing_a_queue_does_not_affect_received_items() -> None:
     budget = Budget.root("root", count=2, clock=Clock())
     queue = queue_of(budget, close_slow_consumer())
     queue.try_push("a")

@@ -64,7 +64,7 @@ def rejected(result: Pushed | Rejected[Any]) -> Rejected[Any]:
 
 
 @pytest.mark.row("runtime:R99")
-def test_at_twice_the_load_depth_and_bytes_are_bounded_and_aged_items_are_kept() -> None:
+def test_overload_keeps_depth_and_bytes_bounded_and_retains_old_items() -> None:
     clock = Clock()
     budget = Budget.root("root", clock=clock).child("queue", count=8, bytes=30, max_age=5)
     queue = queue_of(budget)
@@ -98,7 +98,7 @@ def test_at_twice_the_load_depth_and_bytes_are_bounded_and_aged_items_are_kept()
 
 
 @pytest.mark.parametrize("policy", POLICIES)
-async def test_items_come_out_in_the_order_in_which_they_went_in(policy: Any) -> None:
+async def test_queue_is_fifo(policy: Any) -> None:
     queue = queue_of(Budget.root("root", clock=Clock()), policy)
     items = list("abcdefgh")
     for item in items[:4]:
@@ -112,7 +112,7 @@ async def test_items_come_out_in_the_order_in_which_they_went_in(policy: Any) ->
     assert queue.snapshot().pushed_count == queue.snapshot().received_count == 8
 
 
-async def test_a_refused_push_raises_with_the_item() -> None:
+async def test_rejected_push_error_carries_the_item() -> None:
     queue = queue_of(Budget.root("root", count=1))
     await queue.push("first")
     with pytest.raises(BudgetExhausted) as caught:
@@ -148,7 +148,7 @@ def test_invalid_items_are_rejected() -> None:
 
 @pytest.mark.row("runtime:R104")
 @pytest.mark.parametrize("waits", [False, True])
-async def test_recv_releases_at_once_and_recv_budgeted_keeps_until_released(waits: bool) -> None:
+async def test_recv_releases_the_charge_and_recv_budgeted_retains_it(waits: bool) -> None:
     budget = Budget.root("root").child("queue", count=3)
     queue = queue_of(budget)
     assert queue.try_push("abc")
@@ -173,7 +173,7 @@ async def test_recv_releases_at_once_and_recv_budgeted_keeps_until_released(wait
 
 
 @pytest.mark.row("runtime:R104")
-def test_into_parts_moves_the_charge() -> None:
+def test_into_parts_transfers_the_charge() -> None:
     clock = Clock()
     root = Budget.root("root", clock=clock)
     budget = root.child("queue")
@@ -197,7 +197,7 @@ def test_into_parts_moves_the_charge() -> None:
 
 @pytest.mark.row("runtime:R104")
 @pytest.mark.parametrize("keeps", [False, True])
-async def test_an_item_that_is_handed_to_a_task_is_charged_likewise(keeps: bool) -> None:
+async def test_item_delivered_directly_to_a_receiver_is_charged(keeps: bool) -> None:
     budget = Budget.root("root").child("queue", count=1)
     queue = queue_of(budget)
     got: list[str | BudgetedItem[str] | None] = []
@@ -222,7 +222,7 @@ async def test_an_item_that_is_handed_to_a_task_is_charged_likewise(keeps: bool)
 
 @pytest.mark.row("runtime:R105")
 @pytest.mark.parametrize("policy", POLICIES)
-def test_a_budgeted_push_charges_what_lies_above_both_once(policy: Any) -> None:
+def test_budgeted_push_charges_common_ancestors_once(policy: Any) -> None:
     root = Budget.root("root", count=1, bytes=100, clock=Clock())
     source = root.child("source")
     budget = root.child("queue", bytes=50)
@@ -245,7 +245,7 @@ def test_a_budgeted_push_charges_what_lies_above_both_once(policy: Any) -> None:
 
 @pytest.mark.row("runtime:R105")
 @pytest.mark.parametrize("policy", POLICIES)
-def test_a_foreign_permit_and_a_refused_one_stay_as_they_are(policy: Any) -> None:
+def test_foreign_or_rejected_permit_is_unchanged(policy: Any) -> None:
     clock = Clock()
     root = Budget.root("root", clock=clock)
     key = root.key("tenant", count=4)
@@ -330,7 +330,7 @@ async def test_after_close_consumers_drain_then_get_none_and_pushes_are_refused(
 
 
 @pytest.mark.row("runtime:R106")
-async def test_close_wakes_the_consumers_that_wait() -> None:
+async def test_close_wakes_blocked_consumers() -> None:
     queue = queue_of(Budget.root("root"))
     got: list[object] = []
 
@@ -348,7 +348,7 @@ async def test_close_wakes_the_consumers_that_wait() -> None:
 # ---------------------------------------------------------------- receiving
 
 
-async def test_consumers_that_wait_are_served_first_come_first_served() -> None:
+async def test_blocked_consumers_are_served_in_fifo_order() -> None:
     queue = queue_of(Budget.root("root"))
     got: list[tuple[int, str | None]] = []
 
@@ -365,7 +365,7 @@ async def test_consumers_that_wait_are_served_first_come_first_served() -> None:
     assert sorted(got) == [(0, "a"), (1, "b"), (2, "c")]
 
 
-async def test_a_cancelled_receive_takes_nothing_and_one_that_was_served_is_not_cancelled() -> None:
+async def test_cancelling_a_receive_never_loses_an_item() -> None:
     queue = queue_of(Budget.root("root"))
     queue.try_push("a")
     for receive in (queue.recv, queue.recv_budgeted):
@@ -393,7 +393,7 @@ async def test_a_cancelled_receive_takes_nothing_and_one_that_was_served_is_not_
     assert got == ["c"]
 
 
-async def test_others_get_their_turn_while_a_queue_is_emptied_or_filled() -> None:
+async def test_filling_or_draining_a_queue_yields_to_other_tasks() -> None:
     queue: BudgetedQueue[int] = BudgetedQueue(Budget.root("root"))
     turns = [0]
 
@@ -423,7 +423,7 @@ async def test_receiving_from_a_closed_queue_is_a_checkpoint() -> None:
     assert scope.cancelled_caught
 
 
-async def test_a_task_that_raises_while_it_works_on_an_item_leaves_no_charge() -> None:
+async def test_consumer_error_releases_the_charge_of_its_item() -> None:
     budget = Budget.root("root")
     queue = queue_of(budget)
     queue.try_push("a")
@@ -458,7 +458,7 @@ def test_retain_keeps_the_order_and_releases_what_it_removes(policy: Any) -> Non
     assert held(budget) == (0, 0)
 
 
-def test_clear_drops_all() -> None:
+def test_clear_drops_all_items() -> None:
     budget = Budget.root("root", clock=Clock())
     queue = queue_of(budget)
     for item in "abc":
@@ -468,7 +468,7 @@ def test_clear_drops_all() -> None:
     assert bool(queue)
 
 
-async def test_a_snapshot_tells_it_all(autojump_clock: MockClock) -> None:
+async def test_snapshot_reports_queue_state_and_counters(autojump_clock: MockClock) -> None:
     budget = Budget.root("root").child("queue", count=2)
     queue = queue_of(budget, "wait")
     queue.try_push("abc")
@@ -507,13 +507,13 @@ async def test_a_snapshot_tells_it_all(autojump_clock: MockClock) -> None:
 
 
 @pytest.mark.parametrize("policy", [drop_stale(), drop_stale(0), drop_stale(float("inf")), close_slow_consumer(-1)])
-def test_an_age_that_is_none_is_refused(policy: Any) -> None:
+def test_invalid_age_is_rejected(policy: Any) -> None:
     with pytest.raises(QueueInvalid, match="age") as caught:
         queue_of(Budget.root("root"), policy)
     assert isinstance(caught.value, ContractViolation)
 
 
-def test_an_age_above_that_of_the_budget_is_refused() -> None:
+def test_age_above_the_budget_max_age_is_rejected() -> None:
     budget = Budget.root("root", max_age=5).child("queue")
     queue_of(budget, drop_stale(5))
     queue_of(budget, drop_stale())
@@ -522,7 +522,7 @@ def test_an_age_above_that_of_the_budget_is_refused() -> None:
             queue_of(budget, policy)
 
 
-def test_a_rate_refuses_pushes() -> None:
+def test_rate_limit_rejects_pushes() -> None:
     clock = Clock()
     budget = Budget.root("root", rate=Rate(1, 2), clock=clock)
     queue = queue_of(budget)

@@ -50,7 +50,7 @@ class Pushers:
 
 @pytest.mark.row("runtime:R100")
 @pytest.mark.parametrize("how", ["own", "own bytes", "sibling", "ancestor", "charge", "retain", "clear", "lost"])
-async def test_a_push_that_waits_is_woken_by_any_release_that_makes_room(how: str) -> None:
+async def test_any_release_that_frees_capacity_wakes_a_blocked_push(how: str) -> None:
     root = Budget.root("root", count=3)
     middle = root.child("middle", count=2)
     by_count = how in ("own", "charge", "retain", "clear")
@@ -100,7 +100,7 @@ async def test_a_push_that_waits_is_woken_by_any_release_that_makes_room(how: st
 
 
 @pytest.mark.row("runtime:R100")
-async def test_close_wakes_a_push_that_waits_and_the_item_comes_back() -> None:
+async def test_close_wakes_a_blocked_push_and_returns_its_item() -> None:
     budget = Budget.root("root", count=1)
     queue = queue_of(budget, "wait")
     queue.try_push("a")
@@ -145,7 +145,7 @@ async def test_oversized_and_throttled_pushes_fail_immediately() -> None:
 
 
 @pytest.mark.row("runtime:R100")
-async def test_a_push_that_waits_for_room_and_then_has_no_token_fails(autojump_clock: MockClock) -> None:
+async def test_push_that_waited_for_capacity_fails_without_a_rate_token(autojump_clock: MockClock) -> None:
     root = Budget.root("root", count=2, rate=Rate(1, 2))
     queue = queue_of(root, Wait(rate=False))
     queue.try_push("a")
@@ -165,7 +165,7 @@ async def test_a_push_that_waits_for_room_and_then_has_no_token_fails(autojump_c
 
 
 @pytest.mark.row("runtime:R100")
-async def test_a_push_waits_for_its_token_in_its_turn(autojump_clock: MockClock) -> None:
+async def test_pushes_wait_for_rate_tokens_in_fifo_order(autojump_clock: MockClock) -> None:
     root = Budget.root("root", rate=Rate(2, 1))
     queues = [queue_of(root.child(name), "wait") for name in ("one", "other")]
     times: list[tuple[int, float]] = []
@@ -184,7 +184,7 @@ async def test_a_push_waits_for_its_token_in_its_turn(autojump_clock: MockClock)
 
 
 @pytest.mark.row("runtime:R100")
-async def test_a_cancelled_push_was_not_accepted_and_counts_as_nothing(autojump_clock: MockClock) -> None:
+async def test_cancelled_push_is_neither_accepted_nor_counted(autojump_clock: MockClock) -> None:
     budget = Budget.root("root", count=1)
     queue = queue_of(budget, "wait")
     with trio.CancelScope() as scope:
@@ -229,7 +229,7 @@ async def test_closed_and_oversized_errors_take_precedence_over_the_deadline() -
         await queue.push("too big", deadline=0.0)
 
 
-async def test_a_push_that_waits_loses_to_its_deadline(autojump_clock: MockClock) -> None:
+async def test_blocked_push_times_out_at_its_deadline(autojump_clock: MockClock) -> None:
     queue = queue_of(Budget.root("root", count=1), "wait")
     queue.try_push("a")
     item = "b"
@@ -242,7 +242,7 @@ async def test_a_push_that_waits_loses_to_its_deadline(autojump_clock: MockClock
     assert pop_all(queue) == ["a"]
 
 
-async def test_producers_are_served_first_come_first_served_across_queues() -> None:
+async def test_producers_are_served_in_fifo_order_across_queues() -> None:
     root = Budget.root("root", count=1)
     queues = [queue_of(root.child(name), "wait") for name in ("one", "other")]
     queues[0].try_push("first")
@@ -257,7 +257,7 @@ async def test_producers_are_served_first_come_first_served_across_queues() -> N
             assert queues[number % 2].try_recv() == str(number)
 
 
-async def test_a_push_does_not_pass_those_that_wait_but_a_try_push_takes_what_is_free() -> None:
+async def test_try_push_may_overtake_waiters_but_push_may_not() -> None:
     budget = Budget.root("root", bytes=5)
     queue = queue_of(budget, "wait")
     queue.try_push("abc")
@@ -275,7 +275,7 @@ async def test_a_push_does_not_pass_those_that_wait_but_a_try_push_takes_what_is
 
 @pytest.mark.row("runtime:R107")
 @pytest.mark.parametrize("keeps", [False, True])
-async def test_a_consumer_wakes_though_a_producer_waits(keeps: bool) -> None:
+async def test_consumer_wakes_while_a_producer_is_blocked(keeps: bool) -> None:
     root = Budget.root("root", bytes=10)
     queue = queue_of(root.child("queue"), "wait")
     got: list[Any] = []

@@ -41,7 +41,7 @@ def test_the_defaults_are_valid() -> None:
         {"report_sink": print},
     ],
 )
-def test_values_at_the_edge_are_accepted(changes: dict[str, Any]) -> None:
+def test_boundary_values_are_accepted(changes: dict[str, Any]) -> None:
     assert attrs.evolve(RuntimeConfig(), **changes).mistakes() == ()
 
 
@@ -66,7 +66,7 @@ def test_values_at_the_edge_are_accepted(changes: dict[str, Any]) -> None:
         ({"report_sink": "stdout"}, "report_sink"),
     ],
 )
-def test_each_mistake_names_its_field(changes: dict[str, Any], field: str) -> None:
+def test_each_validation_error_names_its_field(changes: dict[str, Any], field: str) -> None:
     (mistake,) = RuntimeConfig(**changes).mistakes()
     assert mistake.startswith(f"{field} must ")
     with pytest.raises(ConfigInvalid) as caught:
@@ -74,7 +74,7 @@ def test_each_mistake_names_its_field(changes: dict[str, Any], field: str) -> No
     assert caught.value.mistakes == (mistake,)
 
 
-def test_every_mistake_is_named_at_once() -> None:
+def test_all_invalid_config_fields_are_reported_together() -> None:
     wrong: dict[str, Any] = {
         "name": " ",
         "shutdown_within": -1,
@@ -97,7 +97,7 @@ def error_classes() -> list[type[BaseException]]:
 
 
 @pytest.mark.row("runtime:R10")
-def test_the_two_families_of_errors_never_mix_and_their_texts_show_no_value_of_the_configuration() -> None:
+def test_error_hierarchies_are_disjoint_and_messages_omit_config_values() -> None:
     for error in error_classes():
         assert issubclass(error, LifecycleError)
         assert not (issubclass(error, ContractViolation) and issubclass(error, OperationalError))

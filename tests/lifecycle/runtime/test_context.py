@@ -22,7 +22,7 @@ async def until_stopping(context: ServiceContext) -> None:
     await context.stopping.wait()
 
 
-async def test_a_context_knows_its_name_and_its_path() -> None:
+async def test_context_exposes_its_name_and_path() -> None:
     async with open_runtime(RuntimeConfig(name="shop", signals=False)) as root:
         till = root.component("back").component("till")
         assert (root.name, root.path) == ("shop", "/")
@@ -45,7 +45,7 @@ async def test_a_blank_name_is_refused(name: str) -> None:
 
 
 @pytest.mark.row("runtime:R15")
-async def test_two_children_of_one_name_are_two_components() -> None:
+async def test_children_with_the_same_name_are_distinct_components() -> None:
     async with open_runtime() as root:
         one, two = root.component("x"), root.component("x")
         assert one.group.id != two.group.id
@@ -59,7 +59,7 @@ async def test_two_children_of_one_name_are_two_components() -> None:
 
 
 @pytest.mark.row("runtime:R12")
-async def test_a_component_of_a_closed_parent_is_closed_itself_and_the_request_is_counted() -> None:
+async def test_component_of_a_closed_parent_starts_closed_and_is_counted() -> None:
     async with open_runtime() as root:
         part = root.component("part")
         await part.group.shutdown(1)
@@ -79,7 +79,7 @@ async def test_a_component_of_a_closed_parent_is_closed_itself_and_the_request_i
     assert any(note.startswith("1 components were requested from closed parents") for note in report.annotations)
 
 
-async def test_a_component_of_a_poisoned_parent_is_closed_itself() -> None:
+async def test_component_of_a_poisoned_parent_starts_closed() -> None:
     async def fail() -> None:
         raise ValueError("planted")
 
@@ -94,7 +94,7 @@ async def test_a_component_of_a_poisoned_parent_is_closed_itself() -> None:
                 late.group.spawn_service(trio.sleep, 0)
 
 
-async def test_the_end_of_a_child_touches_neither_parent_nor_sibling() -> None:
+async def test_child_shutdown_affects_neither_parent_nor_sibling() -> None:
     async with open_runtime() as root:
         one, two = root.component("one"), root.component("two")
         await one.group.shutdown(1)
@@ -103,7 +103,7 @@ async def test_the_end_of_a_child_touches_neither_parent_nor_sibling() -> None:
         assert root.deadline.end == two.deadline.end == float("inf")
 
 
-async def test_the_end_of_a_parent_ends_everything_below_it_before_it_returns() -> None:
+async def test_parent_shutdown_waits_for_all_descendants() -> None:
     ended: list[str] = []
 
     async def body(context: ServiceContext) -> None:
@@ -118,7 +118,7 @@ async def test_the_end_of_a_parent_ends_everything_below_it_before_it_returns() 
         assert sorted(ended) == ["/part", "/part/a", "/part/a/b"]
 
 
-def test_a_context_cannot_be_made_by_hand() -> None:
+def test_context_cannot_be_constructed_directly() -> None:
     with pytest.raises(TypeError):
         ServiceContext("group", "runtime")  # type: ignore[arg-type]
 
@@ -126,7 +126,7 @@ def test_a_context_cannot_be_made_by_hand() -> None:
 # -- clean-up
 
 
-async def test_cleanup_runs_on_after_the_work_deadline_and_is_cancelled_at_the_end(
+async def test_cleanup_outlives_the_work_deadline_until_the_final_deadline(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     seen: list[tuple[str, float]] = []
@@ -150,7 +150,7 @@ async def test_cleanup_runs_on_after_the_work_deadline_and_is_cancelled_at_the_e
     assert report.elapsed == 10
 
 
-async def test_cleanup_under_way_is_cut_at_an_end_that_is_fixed_meanwhile(
+async def test_running_cleanup_respects_a_newly_set_shutdown_deadline(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     async def body(context: ServiceContext) -> None:
@@ -166,7 +166,7 @@ async def test_cleanup_under_way_is_cut_at_an_end_that_is_fixed_meanwhile(
     assert seen == [6.0]
 
 
-async def test_cleanup_ends_by_itself_when_no_shutdown_was_asked_for(autojump_clock: trio.testing.MockClock) -> None:
+async def test_cleanup_times_out_without_a_shutdown_request(autojump_clock: trio.testing.MockClock) -> None:
     async with open_runtime(RuntimeConfig(signals=False, shutdown_within=7)) as root:
         with root.cleanup() as scope:
             await trio.sleep_forever()
@@ -177,7 +177,7 @@ async def test_cleanup_ends_by_itself_when_no_shutdown_was_asked_for(autojump_cl
         assert trio.current_time() == 9
 
 
-async def test_cleanup_under_way_is_cut_at_the_deadline_that_its_part_gets_meanwhile(
+async def test_running_cleanup_respects_a_newly_set_component_deadline(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     async def body(context: ServiceContext) -> None:

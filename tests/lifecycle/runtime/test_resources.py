@@ -48,7 +48,7 @@ async def nothing(context: ServiceContext) -> None:
 @pytest.mark.parametrize(
     ("parallelism", "capacity"), [(0, 4), (1, 4), (2, 8), (32, 128), (1 << 62, 512)], ids=["0", "1", "2", "32", "huge"]
 )
-def test_the_lanes_follow_from_the_parallelism(parallelism: int, capacity: int) -> None:
+def test_runtime_lanes_are_sized_from_parallelism(parallelism: int, capacity: int) -> None:
     config = RuntimeConfig.for_parallelism("shop", parallelism)
     assert (config.name, config.mistakes()) == ("shop", ())
     settings = RuntimeResources(attrs.evolve(config, memory_limit=1 << 20)).lane_settings
@@ -77,7 +77,7 @@ def test_the_lanes_follow_from_the_parallelism(parallelism: int, capacity: int) 
         ({"metadata_targets": -1}, "metadata_targets must be at least 1"),
     ],
 )
-def test_a_configuration_out_of_bounds_is_refused(change: dict[str, object], names: str) -> None:
+def test_out_of_range_resource_config_is_rejected(change: dict[str, object], names: str) -> None:
     config = attrs.evolve(QUIET, **change)
     with pytest.raises(ConfigInvalid) as caught:
         Runtime.plan(config)
@@ -88,7 +88,7 @@ def test_a_configuration_out_of_bounds_is_refused(change: dict[str, object], nam
 
 @pytest.mark.row("runtime:R2")
 @pytest.mark.parametrize("capacity", [3, 512])
-def test_a_configuration_at_the_bounds_is_taken(capacity: int) -> None:
+def test_boundary_resource_config_is_accepted(capacity: int) -> None:
     lanes = LaneSettings.uniform(LanePolicy(max_concurrency=1), capacity)
     assert Runtime.plan(attrs.evolve(QUIET, lanes=lanes)).config.lanes == lanes
 
@@ -108,7 +108,7 @@ def test_a_plan_detects_nothing_and_starts_nothing() -> None:
 
 
 @pytest.mark.row("runtime:R4")
-def test_a_build_detects_once_and_with_a_given_limit_never() -> None:
+def test_build_detects_memory_once_unless_a_limit_is_given() -> None:
     detector = Detector()
     plan = Runtime.plan(attrs.evolve(QUIET, detect_memory=detector, memory=MemoryPolicy.whole(headroom=24)))
     seen: list[tuple[MemoryLimit, int | None]] = []
@@ -126,7 +126,7 @@ def test_a_build_detects_once_and_with_a_given_limit_never() -> None:
     assert seen == [detected, detected, (MemoryLimit(1000, "configured"), 976)]
 
 
-async def test_open_runtime_detects_once_too() -> None:
+async def test_open_runtime_detects_memory_once() -> None:
     detector = Detector()
     async with open_runtime(attrs.evolve(QUIET, detect_memory=detector)) as context:
         assert context.budget.path == "process"
@@ -135,7 +135,7 @@ async def test_open_runtime_detects_once_too() -> None:
 
 
 @pytest.mark.row("runtime:R14")
-async def test_all_contexts_share_what_there_is() -> None:
+async def test_all_contexts_share_the_runtime_resources() -> None:
     gate = threading.Event()
     async with open_runtime() as context:
         leaf = context.component("part").component("leaf")
@@ -195,7 +195,7 @@ async def test_shutdown_waits_for_abandoned_lane_calls() -> None:
 
 
 @pytest.mark.row("runtime:R79")
-async def test_a_closure_that_outlives_the_deadline_is_in_the_report_with_its_stack() -> None:
+async def test_call_past_the_deadline_is_reported_with_its_stack() -> None:
     gate = threading.Event()
     reports: list[ShutdownReport] = []
 

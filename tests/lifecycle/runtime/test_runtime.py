@@ -79,7 +79,7 @@ async def fail(message: str = "planted") -> None:
 # -- running
 
 
-def test_plan_is_pure_and_names_every_mistake() -> None:
+def test_plan_has_no_side_effects_and_reports_all_errors() -> None:
     assert Runtime.plan() == RuntimePlan(RuntimeConfig())
     with pytest.raises(ConfigInvalid) as caught:
         Runtime.plan(RuntimeConfig(name="", shutdown_within=-1))
@@ -99,7 +99,7 @@ def test_run_gives_main_the_root_context_and_its_arguments_and_returns_the_repor
     assert report.is_healthy()
 
 
-def test_leaving_main_drains_the_tree() -> None:
+def test_returning_from_main_drains_the_tree() -> None:
     async def slow(context: ServiceContext) -> None:
         await context.stopping.wait()
         await trio.sleep(3)
@@ -114,7 +114,7 @@ def test_leaving_main_drains_the_tree() -> None:
     assert report.is_healthy()
 
 
-def test_a_runtime_runs_once_and_its_plan_builds_another() -> None:
+def test_runtime_is_single_use_and_its_plan_is_reusable() -> None:
     async def main(context: ServiceContext) -> None:
         pass
 
@@ -128,7 +128,7 @@ def test_a_runtime_runs_once_and_its_plan_builds_another() -> None:
 
 
 @pytest.mark.row("runtime:R7")
-async def test_run_inside_a_trio_program_is_refused_and_the_runtime_then_says_that_it_was_never_run(
+async def test_run_inside_trio_is_rejected_and_reported_as_never_run(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     async def main(context: ServiceContext) -> None:
@@ -192,7 +192,7 @@ def test_main_exception_cancels_the_tree_and_propagates_with_the_report() -> Non
     assert not report.is_healthy()
 
 
-def test_cleanup_has_its_time_when_main_raises() -> None:
+def test_cleanup_gets_its_grace_period_when_main_raises() -> None:
     async def body(context: ServiceContext) -> None:
         try:
             await trio.sleep_forever()
@@ -212,7 +212,7 @@ def test_cleanup_has_its_time_when_main_raises() -> None:
     assert report.totals() == Outcomes(cancelled=1, panicked=1)
 
 
-def test_a_group_that_main_raises_leaves_as_it_is() -> None:
+def test_exception_group_from_main_propagates_unchanged() -> None:
     async def main(context: ServiceContext) -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(fail, "one")
@@ -224,7 +224,7 @@ def test_a_group_that_main_raises_leaves_as_it_is() -> None:
 
 
 @pytest.mark.parametrize("kind", [SystemExit, KeyboardInterrupt])
-def test_an_exit_leaves_as_it_is_from_main_and_from_a_task(kind: type[BaseException]) -> None:
+def test_system_exit_propagates_unchanged_from_main_or_a_task(kind: type[BaseException]) -> None:
     async def leave() -> None:
         raise kind
 
@@ -244,7 +244,7 @@ def test_an_exit_leaves_as_it_is_from_main_and_from_a_task(kind: type[BaseExcept
         assert report_at(caught.value).outcome == "completed"
 
 
-def test_an_unhandled_failure_of_a_task_drains_the_tree_and_leaves_in_a_flat_group(
+def test_unhandled_task_failure_drains_the_tree_and_raises_a_flat_group(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     times: list[tuple[str, float]] = []
@@ -274,7 +274,7 @@ def test_an_unhandled_failure_of_a_task_drains_the_tree_and_leaves_in_a_flat_gro
     assert "ValueError: planted" in caplog.text
 
 
-def test_degrade_lets_the_rest_go_on_and_the_failure_still_leaves_at_the_end() -> None:
+def test_degrade_keeps_other_tasks_running_and_raises_at_exit() -> None:
     ready: list[bool] = []
 
     async def main(context: ServiceContext) -> None:
@@ -293,7 +293,7 @@ def test_degrade_lets_the_rest_go_on_and_the_failure_still_leaves_at_the_end() -
     assert report.totals() == Outcomes(completed=1, panicked=1)
 
 
-def test_main_and_a_task_that_both_fail_leave_in_one_group() -> None:
+def test_main_and_task_failures_are_raised_in_one_group() -> None:
     async def main(context: ServiceContext) -> None:
         context.group.spawn_service(fail, "task")
         try:
@@ -347,7 +347,7 @@ def test_main_sees_the_stop_and_is_cancelled_only_when_the_tree_has_ended() -> N
     assert report.is_healthy()
 
 
-def test_main_and_what_does_not_drain_are_cancelled_at_the_work_deadline() -> None:
+def test_main_and_undrained_tasks_are_cancelled_at_the_work_deadline() -> None:
     times: list[tuple[str, float]] = []
 
     async def ignores(name: str) -> None:
@@ -369,7 +369,7 @@ def test_main_and_what_does_not_drain_are_cancelled_at_the_work_deadline() -> No
 
 
 @pytest.mark.row("runtime:R9")
-def test_clean_up_gets_what_work_has_left_of_the_one_deadline() -> None:
+def test_cleanup_gets_the_remainder_of_the_shutdown_timeout() -> None:
     seen: list[float] = []
 
     async def body(context: ServiceContext) -> None:
@@ -387,7 +387,7 @@ def test_clean_up_gets_what_work_has_left_of_the_one_deadline() -> None:
     assert report.elapsed == 1.0
 
 
-def test_the_first_reason_and_deadline_stay_and_a_later_request_may_only_shorten() -> None:
+def test_later_shutdown_request_can_only_shorten_the_deadline() -> None:
     async def main(context: ServiceContext) -> None:
         context.group.spawn_service(trio.sleep_forever)
         assert context.runtime.request_shutdown("first", within=8)
@@ -403,7 +403,7 @@ def test_the_first_reason_and_deadline_stay_and_a_later_request_may_only_shorten
     assert report.elapsed == pytest.approx(3.7)
 
 
-def test_expire_ends_everything_at_once_cleanup_included() -> None:
+def test_expire_cancels_work_and_cleanup_immediately() -> None:
     async def body(context: ServiceContext) -> None:
         with context.cleanup():
             await trio.sleep_forever()
@@ -422,7 +422,7 @@ def test_expire_ends_everything_at_once_cleanup_included() -> None:
     assert report.outcome == "completed"
 
 
-def test_a_whole_second_of_nothing_given_still_ends_with_everything_accounted_for() -> None:
+def test_zero_shutdown_timeout_accounts_for_every_task() -> None:
     async def main(context: ServiceContext) -> None:
         for number in range(50):
             context.component(str(number)).group.spawn_service(trio.sleep_forever)
@@ -436,7 +436,7 @@ def test_a_whole_second_of_nothing_given_still_ends_with_everything_accounted_fo
 # -- inside a host
 
 
-async def test_open_runtime_leaves_the_report_after_the_block(autojump_clock: trio.testing.MockClock) -> None:
+async def test_open_runtime_provides_the_report_after_exit(autojump_clock: trio.testing.MockClock) -> None:
     async with open_runtime() as context:
         context.group.spawn_service(until_stopping, context)
         assert context.runtime.report is None
@@ -461,7 +461,7 @@ async def test_a_requested_shutdown_ends_the_block_without_an_exception(
     await trio.sleep(1)
 
 
-async def test_a_time_out_of_the_host_cancels_the_tree_and_is_the_hosts_own(
+async def test_enclosing_timeout_cancels_the_tree_and_is_caught_by_its_scope(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     async def cleans(context: ServiceContext) -> None:
@@ -484,7 +484,7 @@ async def test_a_time_out_of_the_host_cancels_the_tree_and_is_the_hosts_own(
     assert report.is_healthy()
 
 
-async def test_a_time_out_of_the_host_while_the_tree_drains_cancels_it(
+async def test_enclosing_timeout_cancels_a_draining_tree(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     with trio.move_on_after(1) as scope:
@@ -505,7 +505,7 @@ async def test_an_exception_in_the_block_keeps_its_traceback_and_its_identity() 
     assert report_at(planted).outcome == "failed"
 
 
-async def test_two_runtimes_side_by_side_have_nothing_in_common(autojump_clock: trio.testing.MockClock) -> None:
+async def test_concurrent_runtimes_share_no_state(autojump_clock: trio.testing.MockClock) -> None:
     async with open_runtime() as one, open_runtime() as two:
         one.group.spawn_service(until_stopping, one)
         handle = two.group.spawn_service(until_stopping, two)
@@ -544,7 +544,7 @@ async def test_overrun_is_reported_then_awaited_with_reminders(
     assert report_of(context).totals() == first.totals()
 
 
-async def test_a_body_that_overruns_is_named_with_its_stack(autojump_clock: trio.testing.MockClock) -> None:
+async def test_overrunning_body_is_reported_with_its_stack(autojump_clock: trio.testing.MockClock) -> None:
     async with open_runtime(QUIET) as context:
         context.runtime.request_shutdown()
         await deaf(20)
@@ -555,7 +555,7 @@ async def test_a_body_that_overruns_is_named_with_its_stack(autojump_clock: trio
     assert any(line.endswith("in deaf") for line in task.stack)
 
 
-async def test_a_blocked_thread_is_named_with_the_frames_of_the_thread() -> None:
+async def test_blocked_thread_is_reported_with_its_stack() -> None:
     release = threading.Event()
 
     def blocks() -> None:
@@ -571,7 +571,7 @@ async def test_a_blocked_thread_is_named_with_the_frames_of_the_thread() -> None
     assert any(line.endswith("blocks") and "test_runtime.py" in line for line in task.stack)
 
 
-async def test_the_report_is_there_at_the_deadline_on_the_real_clock() -> None:
+async def test_report_is_published_at_the_deadline_in_real_time() -> None:
     when: list[float] = []
     began = time.perf_counter()
     config = attrs.evolve(QUIET, shutdown_within=0.1, report_sink=lambda _: when.append(time.perf_counter() - began))
@@ -580,7 +580,7 @@ async def test_the_report_is_there_at_the_deadline_on_the_real_clock() -> None:
     assert 0.1 <= when[0] < 0.9
 
 
-async def test_a_sink_that_raises_is_logged_and_the_report_is_still_there(caplog: pytest.LogCaptureFixture) -> None:
+async def test_report_sink_error_is_logged_and_the_report_is_kept(caplog: pytest.LogCaptureFixture) -> None:
     def sink(report: ShutdownReport) -> None:
         raise OSError("disk full")
 
@@ -590,7 +590,7 @@ async def test_a_sink_that_raises_is_logged_and_the_report_is_still_there(caplog
     assert "disk full" in caplog.text
 
 
-async def test_the_log_tells_the_request_and_the_report_with_structured_fields(
+async def test_shutdown_request_and_report_are_logged_with_structured_fields(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     caplog.set_level(logging.INFO, logger="tenure.lifecycle")
@@ -608,7 +608,7 @@ async def test_the_log_tells_the_request_and_the_report_with_structured_fields(
 
 
 @pytest.mark.row("runtime:R128")
-def test_signals_outside_the_main_thread_are_a_typed_error_and_never_a_false_signal() -> None:
+def test_signal_handling_outside_the_main_thread_raises_a_typed_error() -> None:
     raised: list[BaseException] = []
     reports: list[ShutdownReport] = []
 

@@ -31,7 +31,7 @@ CONFIG = RuntimeConfig(signals=False, shutdown_within=10, memory_limit=1 << 20)
 
 @pytest.mark.parametrize("style", ["spawn", "start_soon"])
 @pytest.mark.parametrize("_", range(8))  # the order within a turn is random
-async def test_a_task_spawned_while_the_host_closes_the_nursery_is_followed_to_its_end(style: str, _: int) -> None:
+async def test_task_spawned_during_nursery_close_is_tracked_to_completion(style: str, _: int) -> None:
     ran: list[int] = []
 
     async def late() -> None:
@@ -60,7 +60,7 @@ async def test_a_task_spawned_while_the_host_closes_the_nursery_is_followed_to_i
 
 
 @pytest.mark.parametrize("kind", [SystemExit, KeyboardInterrupt])
-def test_an_exit_out_of_the_report_sink_leaves_the_runtime(kind: type[BaseException]) -> None:
+def test_system_exit_from_the_report_sink_propagates(kind: type[BaseException]) -> None:
     def sink(report: ShutdownReport) -> None:
         raise kind
 
@@ -74,7 +74,7 @@ def test_an_exit_out_of_the_report_sink_leaves_the_runtime(kind: type[BaseExcept
     assert isinstance(found, kind) or (isinstance(found, BaseExceptionGroup) and found.subgroup(kind) is not None)
 
 
-async def test_a_late_call_of_a_lease_is_awaited_also_when_its_isolated_lane_had_been_looked_at() -> None:
+async def test_shutdown_awaits_a_late_drain_lease_call_on_an_already_checked_lane() -> None:
     gate = threading.Event()
     reports: list[ShutdownReport] = []
     async with open_runtime(RuntimeConfig(signals=False, shutdown_within=60, report_sink=reports.append)) as context:
@@ -103,7 +103,7 @@ async def test_a_late_call_of_a_lease_is_awaited_also_when_its_isolated_lane_had
 
 @pytest.mark.row("runtime:R117")
 @pytest.mark.parametrize("how", ["cancel", "kill"])
-async def test_a_writer_that_ends_before_its_first_step_fails_what_it_accepted(
+async def test_writer_cancelled_before_starting_fails_its_accepted_writes(
     tmp_path: Path, how: Literal["cancel", "kill"]
 ) -> None:
     async with open_runtime(CONFIG) as context:
@@ -123,7 +123,7 @@ async def test_a_writer_that_ends_before_its_first_step_fails_what_it_accepted(
     assert not (tmp_path / "a").exists()
 
 
-async def test_a_callback_that_another_one_has_taken_back_is_not_called() -> None:
+async def test_callback_unsubscribed_by_another_callback_is_not_called() -> None:
     called: list[str] = []
     async with open_runtime(CONFIG) as context:
         group = context.component("part").group

@@ -100,7 +100,7 @@ class Child:
 
 
 @pytest.mark.row("runtime:R128")
-def test_the_first_signal_drains_and_each_further_one_ends_at_once() -> None:
+def test_first_signal_drains_and_later_signals_stop_immediately() -> None:
     policy = SignalPolicy()
     assert [policy.receive() for _ in range(3)] == ["drain", "now", "now"]
 
@@ -182,7 +182,7 @@ def test_an_overrun_publishes_the_report_and_ends_the_process_with_its_status(st
     assert json.loads(target.read_text())["healthy"] is False
 
 
-def test_a_second_signal_ends_a_process_whose_task_is_deaf() -> None:
+def test_second_signal_ends_a_process_with_an_uncancellable_task() -> None:
     child = Child(
         """
         async def main(context):
@@ -205,7 +205,7 @@ def test_a_second_signal_ends_a_process_whose_task_is_deaf() -> None:
 @pytest.mark.row("runtime:R128")
 @pytest.mark.parametrize("signum", [signal.SIGINT, signal.SIGTERM])
 @pytest.mark.parametrize("taken", [True, False])
-def test_a_service_that_waits_for_a_signal_gets_the_request_that_it_is(signum: signal.Signals, taken: bool) -> None:
+def test_waiting_for_a_signal_returns_its_shutdown_request(signum: signal.Signals, taken: bool) -> None:
     child = Child(
         f"""
         from lifecycle import ServiceLifecycle
@@ -234,7 +234,7 @@ def test_a_service_that_waits_for_a_signal_gets_the_request_that_it_is(signum: s
 
 
 @pytest.mark.row("runtime:R128")
-def test_a_wait_for_a_signal_takes_signals_only_while_it_lasts() -> None:
+def test_signal_handlers_are_installed_only_during_the_wait() -> None:
     child = Child(
         """
         import signal
@@ -253,7 +253,7 @@ def test_a_wait_for_a_signal_takes_signals_only_while_it_lasts() -> None:
 
 
 @pytest.mark.row("runtime:R128")
-def test_a_wait_for_a_signal_that_cannot_come_is_a_typed_error_and_no_request() -> None:
+def test_waiting_for_an_unavailable_signal_raises_without_requesting_shutdown() -> None:
     raised: list[BaseException] = []
     requests: list[object] = []
 
@@ -275,7 +275,7 @@ def test_a_wait_for_a_signal_that_cannot_come_is_a_typed_error_and_no_request() 
     assert requests == [None]
 
 
-def test_without_signals_an_interrupt_leaves_run_as_itself_after_the_shutdown() -> None:
+def test_keyboard_interrupt_propagates_after_shutdown_when_signals_are_off() -> None:
     child = Child(
         """
         async def main(context):

@@ -126,7 +126,7 @@ def test_with_fixed_limits_the_active_runs_never_exceed_the_slots(
 
 @pytest.mark.row("runtime:R61")
 @given(batches=st.lists(st.integers(min_value=1, max_value=5), min_size=1, max_size=8), n=st.integers(1, 9))
-def test_however_the_ticks_come_a_stuck_serial_job_leaves_the_same(batches: list[int], n: int) -> None:
+def test_backlog_of_a_stuck_serial_job_is_independent_of_tick_batching(batches: list[int], n: int) -> None:
     ticks = sum(batches)
     policies: list[tuple[MissedTicks, int]] = [
         ("skip", 0),
@@ -144,7 +144,7 @@ def test_however_the_ticks_come_a_stuck_serial_job_leaves_the_same(batches: list
             assert backlog.take() == [float(len(batches))]  # for the latest
 
 
-def test_a_slot_cannot_be_given_back_twice() -> None:
+def test_slot_cannot_be_released_twice() -> None:
     backlog = RunBacklog(1, "skip")
     backlog.tick(1, 0.0)
     backlog.ended()

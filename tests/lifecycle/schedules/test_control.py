@@ -23,7 +23,7 @@ from tests.lifecycle._schedules import Job, driven, virtual
 
 @pytest.mark.row("runtime:R73")
 @virtual
-async def test_a_run_that_is_asked_for_starts_at_once_and_the_grid_stays() -> None:
+async def test_run_now_starts_immediately_without_shifting_ticks() -> None:
     job = Job(1)
     async with driven(Schedule("job", job, FixedRate(10))) as schedule:
         await trio.sleep(13)
@@ -34,7 +34,7 @@ async def test_a_run_that_is_asked_for_starts_at_once_and_the_grid_stays() -> No
 
 @pytest.mark.row("runtime:R73")
 @virtual
-async def test_one_run_that_is_asked_for_waits_for_a_slot() -> None:
+async def test_at_most_one_manual_run_waits_for_a_slot() -> None:
     job = Job(4)
     async with driven(Schedule("job", job, FixedRate(10))) as schedule:
         await trio.sleep(1)
@@ -45,7 +45,7 @@ async def test_one_run_that_is_asked_for_waits_for_a_slot() -> None:
 
 @pytest.mark.row("runtime:R73")
 @virtual
-async def test_a_fixed_delay_counts_from_the_run_that_was_asked_for() -> None:
+async def test_fixed_delay_restarts_after_a_manual_run() -> None:
     job = Job(1)
     async with driven(Schedule("job", job, FixedDelay(10))) as schedule:
         await trio.sleep(5)
@@ -56,7 +56,7 @@ async def test_a_fixed_delay_counts_from_the_run_that_was_asked_for() -> None:
 
 @pytest.mark.row("runtime:R73")
 @virtual
-async def test_no_run_can_be_asked_of_a_schedule_that_nothing_drives() -> None:
+async def test_run_now_requires_a_running_schedule() -> None:
     schedule = Schedule("job", Job(10), FixedRate(10))
     with pytest.raises(ScheduleNotRunning, match="idle"):
         schedule.run_now()
@@ -72,7 +72,7 @@ async def test_no_run_can_be_asked_of_a_schedule_that_nothing_drives() -> None:
 
 @pytest.mark.row("runtime:R73")
 @virtual
-async def test_a_pause_passes_ticks_over_and_the_grid_stays() -> None:
+async def test_pause_skips_ticks_without_shifting_later_ones() -> None:
     job = Job(1)
     async with driven(Schedule("job", job, FixedRate(10), missed=bounded_catch_up(9))) as schedule:
         await trio.sleep(10.5)
@@ -95,7 +95,7 @@ async def test_a_pause_passes_ticks_over_and_the_grid_stays() -> None:
 
 @pytest.mark.row("runtime:R73")
 @virtual
-async def test_a_pause_skips_what_waits_and_a_fixed_delay_is_due_at_once_after_it() -> None:
+async def test_pause_drops_queued_runs_and_fixed_delay_is_due_on_resume() -> None:
     job = Job(25)
     async with driven(Schedule("job", job, FixedRate(10), missed=bounded_catch_up(9))) as schedule:
         await trio.sleep(21)
@@ -117,7 +117,7 @@ async def test_a_pause_skips_what_waits_and_a_fixed_delay_is_due_at_once_after_i
 
 @pytest.mark.row("runtime:R73")
 @virtual
-async def test_a_new_rate_goes_on_from_the_last_tick() -> None:
+async def test_new_rate_counts_from_the_last_tick() -> None:
     job = Job()
     async with driven(Schedule("job", job, FixedRate(10))) as schedule:
         await trio.sleep(12)
@@ -130,7 +130,7 @@ async def test_a_new_rate_goes_on_from_the_last_tick() -> None:
 
 @pytest.mark.row("runtime:R73")
 @virtual
-async def test_a_new_rate_whose_first_tick_is_past_is_due_once_and_now() -> None:
+async def test_new_rate_with_an_overdue_tick_runs_once_immediately() -> None:
     job = Job()
     async with driven(Schedule("job", job, FixedRate(100), missed=bounded_catch_up(50))) as schedule:
         await trio.sleep(50)
@@ -142,7 +142,7 @@ async def test_a_new_rate_whose_first_tick_is_past_is_due_once_and_now() -> None
 
 @pytest.mark.row("runtime:R73")
 @virtual
-async def test_a_change_of_the_kind_of_trigger() -> None:
+async def test_trigger_type_can_be_changed() -> None:
     job = Job(1)
     async with driven(Schedule("job", job, FixedRate(10))) as schedule:
         await trio.sleep(12)
@@ -175,7 +175,7 @@ async def test_reconfigure_while_runs_are_active() -> None:
 
 @pytest.mark.row("runtime:R73")
 @virtual
-async def test_a_change_that_cannot_work_changes_nothing() -> None:
+async def test_invalid_change_leaves_the_schedule_unchanged() -> None:
     job = Job()
     async with driven(Schedule("job", job, FixedRate(10), max_active=2)) as schedule:
         await trio.sleep(5)

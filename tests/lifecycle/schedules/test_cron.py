@@ -54,7 +54,7 @@ async def test_a_schedule_runs_at_the_times_of_its_expression() -> None:
 
 @pytest.mark.row("runtime:R73")
 @virtual
-async def test_the_times_are_those_of_the_zone() -> None:
+async def test_cron_uses_the_configured_time_zone() -> None:
     tokyo = ZoneInfo("Asia/Tokyo")
     for zone in ("Asia/Tokyo", tokyo, timezone(timedelta(hours=9))):
         start = utc(2026, 7, 3, 12)  # 21:00 in Tokyo
@@ -73,21 +73,21 @@ async def test_the_times_are_those_of_the_zone() -> None:
         ("s3cr3t * * * *", "minute"),
     ],
 )
-def test_an_expression_that_cannot_be_understood_is_refused(expression: Any, mistake: str) -> None:
+def test_invalid_cron_expression_is_rejected(expression: Any, mistake: str) -> None:
     with pytest.raises(InvalidSchedule, match=mistake) as raised:
         Cron(expression)
     assert "s3cr3t" not in str(raised.value)
 
 
 @pytest.mark.parametrize("zone", ["Mars/Olympus", "../../etc/passwd", "", 3])
-def test_a_zone_that_is_not_known_is_refused(zone: Any) -> None:
+def test_unknown_time_zone_is_rejected(zone: Any) -> None:
     with pytest.raises(InvalidSchedule, match=r"unknown time zone.*tzdata"):
         Cron("* * * * *", zone)
     with pytest.raises(InvalidSchedule, match="jitter"):
         Cron("* * * * *", jitter=-1)
 
 
-def test_without_the_package_the_error_says_what_to_install(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_cron_dependency_error_has_an_install_hint(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "cronsim", None)
     with pytest.raises(CronUnavailable, match=r"cronsim.*pip install cronsim tzdata") as raised:
         Cron("* * * * *")
@@ -96,7 +96,7 @@ def test_without_the_package_the_error_says_what_to_install(monkeypatch: pytest.
 
 
 @virtual
-async def test_a_wall_clock_without_a_zone_is_refused() -> None:
+async def test_naive_wall_clock_is_rejected() -> None:
     with pytest.raises(InvalidSchedule, match="wall_clock"):
         await Schedule("job", Job(), Cron("* * * * *"), wall_clock=lambda: datetime(2026, 1, 1)).run()
 
@@ -106,7 +106,7 @@ async def test_a_wall_clock_without_a_zone_is_refused() -> None:
 
 @pytest.mark.row("runtime:R73")
 @virtual
-async def test_in_spring_a_fixed_time_that_is_left_out_is_made_up_for_at_the_end_of_the_gap() -> None:
+async def test_fixed_time_skipped_by_dst_runs_after_the_gap() -> None:
     start = datetime(2026, 3, 28, 1, tzinfo=BERLIN)
     times = await runs_of(Cron("30 2 * * *", BERLIN), start, 2.5 * DAY)
     assert times == ["28 02:30:00", "29 03:00:00", "30 02:30:00"]
@@ -120,7 +120,7 @@ async def test_in_spring_a_fixed_time_that_is_left_out_is_made_up_for_at_the_end
 
 @pytest.mark.row("runtime:R73")
 @virtual
-async def test_in_autumn_a_fixed_time_that_comes_twice_counts_the_first_time() -> None:
+async def test_fixed_time_repeated_by_dst_runs_at_its_first_occurrence() -> None:
     start = datetime(2026, 10, 24, 12, tzinfo=BERLIN)
     wall = Wall(start)
     job = Job(wall=wall)
@@ -137,7 +137,7 @@ async def test_in_autumn_a_fixed_time_that_comes_twice_counts_the_first_time() -
     "start", [datetime(2026, 3, 28, 23, 45, tzinfo=BERLIN), datetime(2026, 10, 24, 23, 45, tzinfo=BERLIN)]
 )
 @virtual
-async def test_a_repeating_job_follows_real_time_through_a_change(start: datetime) -> None:
+async def test_interval_job_follows_elapsed_time_across_dst(start: datetime) -> None:
     for expression, period in [("0 * * * *", HOUR), ("*/15 * * * *", HOUR / 4), ("*/30 */10 * * * *", 30.0)]:
         wall = Wall(start)
         job = Job(wall=wall)
@@ -149,7 +149,7 @@ async def test_a_repeating_job_follows_real_time_through_a_change(start: datetim
 
 
 @pytest.mark.row("runtime:R73")
-def test_a_repeated_hour_counts_also_where_the_next_match_is_a_year_away() -> None:
+def test_repeated_dst_hour_runs_even_if_the_next_match_is_a_year_away() -> None:
     cron = Cron("*/30 2 25 6,10 *", BERLIN)
     found = [datetime(2026, 10, 25, 2, 20, tzinfo=BERLIN).timestamp()]
     for _ in range(4):
@@ -184,7 +184,7 @@ fields = st.tuples(
 @pytest.mark.row("runtime:R73")
 @settings(max_examples=60)
 @given(place=zones, expression=fields, minute=st.integers(0, 1439))
-def test_every_tick_around_a_change_is_the_one_that_the_rule_says(
+def test_ticks_around_dst_transitions_match_the_reference_model(
     place: tuple[str, datetime], expression: tuple[str, str], minute: int
 ) -> None:
     zone, day = ZoneInfo(place[0]), place[1]
@@ -234,9 +234,7 @@ def numbers(field: str, end: int) -> set[int]:
 @pytest.mark.row("runtime:R73")
 @pytest.mark.parametrize(("missed", "runs"), [("skip", 1), ("coalesce_latest", 2), (bounded_catch_up(3), 4)])
 @virtual
-async def test_set_forward_the_missed_ticks_are_one_run_and_what_the_policy_says(
-    missed: MissedTicks, runs: int
-) -> None:
+async def test_forward_clock_jump_runs_once_and_applies_the_missed_tick_policy(missed: MissedTicks, runs: int) -> None:
     wall = Wall(utc(2026, 7, 3, 12, 0, 30))
     job = Job(wall=wall)
     async with driven(Schedule("job", job, Cron("0 * * * *"), missed=missed, wall_clock=wall)) as schedule:
@@ -252,7 +250,7 @@ async def test_set_forward_the_missed_ticks_are_one_run_and_what_the_policy_says
 
 @pytest.mark.row("runtime:R73")
 @virtual
-async def test_set_forward_by_years_there_is_no_storm_and_the_next_tick_comes() -> None:
+async def test_forward_clock_jump_of_years_causes_no_burst_of_runs() -> None:
     wall = Wall(utc(1970, 1, 1))
     job = Job(wall=wall)
     async with driven(Schedule("job", job, Cron("* * * * *"), wall_clock=wall)) as schedule:
@@ -267,7 +265,7 @@ async def test_set_forward_by_years_there_is_no_storm_and_the_next_tick_comes() 
 @pytest.mark.row("runtime:R73")
 @pytest.mark.parametrize("back", [{"seconds": 10}, {"minutes": 50}, {"hours": 2, "minutes": 59}])
 @virtual
-async def test_set_back_a_fixed_time_is_not_run_twice(back: dict[str, float]) -> None:
+async def test_backward_clock_jump_does_not_repeat_a_fixed_time(back: dict[str, float]) -> None:
     wall = Wall(utc(2026, 7, 3, 2, 59))
     job = Job(wall=wall)
     async with driven(Schedule("job", job, Cron("0 3 * * *"), wall_clock=wall)):
@@ -279,7 +277,7 @@ async def test_set_back_a_fixed_time_is_not_run_twice(back: dict[str, float]) ->
 
 @pytest.mark.row("runtime:R73")
 @virtual
-async def test_set_back_by_much_the_clock_was_wrong_and_no_run_of_the_new_time_is_lost() -> None:
+async def test_large_backward_clock_jump_reschedules_from_the_new_time() -> None:
     wall = Wall(utc(2027, 7, 3, 2, 59))
     job = Job(wall=wall)
     async with driven(Schedule("job", job, Cron("0 3 * * *"), wall_clock=wall)):
@@ -291,7 +289,7 @@ async def test_set_back_by_much_the_clock_was_wrong_and_no_run_of_the_new_time_i
 
 @pytest.mark.row("runtime:R73")
 @virtual
-async def test_set_back_a_repeating_job_soon_follows_the_new_time() -> None:
+async def test_interval_job_resynchronizes_after_a_backward_clock_jump() -> None:
     wall = Wall(utc(2026, 7, 3, 12, 0, 30))
     job = Job(wall=wall)
     async with driven(Schedule("job", job, Cron("*/10 * * * *"), wall_clock=wall)):
@@ -307,7 +305,7 @@ async def test_set_back_a_repeating_job_soon_follows_the_new_time() -> None:
 @pytest.mark.row("runtime:R73")
 @settings(max_examples=50)
 @given(steps=st.lists(st.tuples(st.floats(0, 7200), st.floats(-5, 5)), max_size=60))
-def test_a_clock_that_is_adjusted_a_little_all_the_time_runs_each_tick_once(steps: list[tuple[float, float]]) -> None:
+def test_clock_slew_runs_each_tick_once(steps: list[tuple[float, float]]) -> None:
     cron = Cron("*/10 * * * *")
     last = TriggerState(Now(0.0, 1.0e9))
     time, wall, ticks = 0.0, 1.0e9, []
@@ -328,7 +326,7 @@ def test_a_clock_that_is_adjusted_a_little_all_the_time_runs_each_tick_once(step
 
 @pytest.mark.row("runtime:R73")
 @virtual
-async def test_jitter_run_now_pause_and_change_of_a_cron_schedule() -> None:
+async def test_cron_supports_jitter_run_now_pause_and_change() -> None:
     wall = Wall(utc(2026, 7, 3, 12, 0, 30))
     job = Job(wall=wall)
     schedule = Schedule("job", job, Cron("0 * * * *", jitter=600), wall_clock=wall)
@@ -353,7 +351,7 @@ async def test_jitter_run_now_pause_and_change_of_a_cron_schedule() -> None:
 
 @pytest.mark.row("runtime:R73")
 @virtual
-async def test_from_and_to_other_triggers() -> None:
+async def test_schedule_can_switch_between_cron_and_other_triggers() -> None:
     wall = Wall(utc(2026, 7, 3, 12, 10))
     job = Job(wall=wall)
     schedule = Schedule("job", job, Cron("0 * * * *"), wall_clock=wall)

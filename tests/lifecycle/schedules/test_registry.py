@@ -74,7 +74,7 @@ async def test_invalid_schedule_is_not_registered() -> None:
 
 @pytest.mark.row("runtime:R64")
 @virtual
-async def test_a_name_that_is_taken_stays_with_its_schedule() -> None:
+async def test_duplicate_name_does_not_replace_the_existing_schedule() -> None:
     async with registry() as schedules:
         job, other = Job(1), Job(1)
         schedule = Schedule("job", job, FixedRate(10))
@@ -96,7 +96,7 @@ async def test_a_name_that_is_taken_stays_with_its_schedule() -> None:
 
 @pytest.mark.row("runtime:R69")
 @virtual
-async def test_on_a_closed_group_nothing_is_registered() -> None:
+async def test_closed_group_registers_no_schedule() -> None:
     async with registry() as schedules:
         schedules.group.close()
         with pytest.raises(GroupClosed):
@@ -120,7 +120,7 @@ async def test_on_a_closed_group_nothing_is_registered() -> None:
 
 @pytest.mark.row("runtime:R68")
 @virtual
-async def test_after_a_stop_by_the_job_the_driver_is_gone_and_the_counts_are_kept() -> None:
+async def test_job_requested_stop_ends_the_driver_and_keeps_counters() -> None:
     async def once() -> ScheduleControl:
         return ScheduleControl.STOP
 
@@ -134,7 +134,7 @@ async def test_after_a_stop_by_the_job_the_driver_is_gone_and_the_counts_are_kep
 
 @pytest.mark.row("runtime:R70")
 @virtual
-async def test_completed_schedules_are_cleared_once_no_driver_and_no_run_lives() -> None:
+async def test_completed_schedules_are_cleared_after_driver_and_runs_exit() -> None:
     async with registry() as schedules:
         one, two = Schedule("one", Job(), FixedRate(10)), Schedule("two", Job(30), FixedRate(10))
         schedules.add(one)
@@ -177,7 +177,7 @@ async def test_schedule_is_active_while_a_run_outlives_its_driver(caplog: pytest
 
 @pytest.mark.row("runtime:R70")
 @virtual
-async def test_an_error_names_no_more_schedules_than_a_line_holds() -> None:
+async def test_error_truncates_a_long_list_of_schedule_names() -> None:
     async with registry() as schedules:
         for number in range(8):
             schedules.add(Schedule(f"job {number}", Job(), FixedRate(1)))
@@ -189,7 +189,7 @@ async def test_an_error_names_no_more_schedules_than_a_line_holds() -> None:
 @pytest.mark.row("runtime:R71")
 @pytest.mark.parametrize("how", ["cancel", "deadline"])
 @virtual
-async def test_an_operation_ends_its_schedule_with_driver_and_run_and_the_group_goes_on(how: str) -> None:
+async def test_operation_cancels_its_schedule_without_stopping_the_group(how: str) -> None:
     async with registry() as schedules:
         job = Job(50)
         operation = Operation(trio.current_time() + 15 if how == "deadline" else float("inf"))
@@ -211,7 +211,7 @@ async def test_an_operation_ends_its_schedule_with_driver_and_run_and_the_group_
 
 
 @virtual
-async def test_the_stop_of_the_group_cancels_a_schedule_of_an_operation() -> None:
+async def test_group_stop_cancels_a_schedule_owned_by_an_operation() -> None:
     async with registry() as schedules:
         job = Job(50)
         operation = Operation()
@@ -224,7 +224,7 @@ async def test_the_stop_of_the_group_cancels_a_schedule_of_an_operation() -> Non
 
 @pytest.mark.row("runtime:R72")
 @virtual
-async def test_an_observer_sees_its_names_only_and_does_not_keep_the_registry() -> None:
+async def test_observer_is_limited_to_its_names_and_does_not_retain_the_registry() -> None:
     async with registry() as schedules:
         group = schedules.group
         for name in ("a", "b", "c"):
@@ -291,7 +291,7 @@ async def test_a_schedule_that_is_removed_at_once_never_runs() -> None:
 
 
 @virtual
-async def test_a_registry_is_bounded_and_an_object_is_driven_once() -> None:
+async def test_registry_is_bounded_and_rejects_an_already_running_schedule() -> None:
     async with registry(capacity=2) as schedules:
         schedule = Schedule("one", Job(), FixedRate(10))
         schedules.add(schedule)
@@ -308,7 +308,7 @@ async def test_a_registry_is_bounded_and_an_object_is_driven_once() -> None:
 
 
 @virtual
-async def test_a_failure_that_is_let_out_poisons_the_group_and_a_counted_one_does_not() -> None:
+async def test_raised_job_failure_poisons_the_group_and_a_counted_one_does_not() -> None:
     async with registry() as schedules:
         schedules.add(Schedule("counted", fails, FixedRate(10)))
         await trio.sleep(15)

@@ -55,7 +55,7 @@ async def fails_while_cancelled() -> None:
     ],
 )
 @virtual
-async def test_a_run_that_fails_is_settled_once_and_the_schedule_goes_on(
+async def test_failed_run_is_recorded_once_and_the_schedule_continues(
     job: Any, limit: float | None, end: str, in_group: bool, caplog: pytest.LogCaptureFixture
 ) -> None:
     async with component() as context:
@@ -80,7 +80,7 @@ async def test_a_run_that_fails_is_settled_once_and_the_schedule_goes_on(
 @pytest.mark.row("runtime:R66")
 @pytest.mark.parametrize("in_group", [True, False])
 @virtual
-async def test_a_run_that_is_cancelled_is_settled_once(in_group: bool) -> None:
+async def test_cancelled_run_is_recorded_once(in_group: bool) -> None:
     async with component() as context:
         schedule = Schedule("job", sleeps, FixedRate(10))
         context.group.spawn(schedule.run, context.group if in_group else None)
@@ -94,7 +94,7 @@ async def test_a_run_that_is_cancelled_is_settled_once(in_group: bool) -> None:
 
 @pytest.mark.row("runtime:R66")
 @virtual
-async def test_a_run_that_fails_while_it_is_cancelled_has_failed(caplog: pytest.LogCaptureFixture) -> None:
+async def test_error_during_cancellation_counts_as_a_failed_run(caplog: pytest.LogCaptureFixture) -> None:
     async with driven(Schedule("job", fails_while_cancelled, FixedRate(10))) as schedule:
         await trio.sleep(5)
     assert (schedule.snapshot().failures, schedule.snapshot().failed, schedule.active) == (1, 1, 0)
@@ -103,7 +103,7 @@ async def test_a_run_that_fails_while_it_is_cancelled_has_failed(caplog: pytest.
 
 @pytest.mark.row("runtime:R66")
 @virtual
-async def test_a_run_that_fails_beside_its_cancellation_has_failed(caplog: pytest.LogCaptureFixture) -> None:
+async def test_error_grouped_with_cancelled_counts_as_a_failed_run(caplog: pytest.LogCaptureFixture) -> None:
     async def both() -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(sleeps)
@@ -117,7 +117,7 @@ async def test_a_run_that_fails_beside_its_cancellation_has_failed(caplog: pytes
 
 @pytest.mark.row("runtime:R66")
 @virtual
-async def test_a_run_that_never_got_its_first_step_is_settled_once(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_run_cancelled_before_starting_is_recorded_once(monkeypatch: pytest.MonkeyPatch) -> None:
     start = lifecycle._schedules._schedule._start_in
 
     def start_and_kill(group: Any, run: Any) -> None:
@@ -138,7 +138,7 @@ async def test_a_run_that_never_got_its_first_step_is_settled_once(monkeypatch: 
 
 @pytest.mark.row("runtime:R66")
 @virtual
-async def test_a_run_that_the_group_refuses_is_settled_once(caplog: pytest.LogCaptureFixture) -> None:
+async def test_run_rejected_by_the_group_is_recorded_once(caplog: pytest.LogCaptureFixture) -> None:
     async with component() as context:
         job = Job()
         schedule = Schedule("job", job, FixedRate(10, initial_delay=5), missed="coalesce_latest")
@@ -172,7 +172,7 @@ async def test_queued_runs_are_dropped_after_a_rejection(caplog: pytest.LogCaptu
 @pytest.mark.row("runtime:R67")
 @pytest.mark.parametrize("in_group", [True, False])
 @virtual
-async def test_a_run_that_exceeds_its_time_gives_its_slot_back_once_and_a_controlled_job_goes_on(
+async def test_timed_out_run_releases_its_slot_once_and_a_controlled_job_continues(
     in_group: bool,
 ) -> None:
     starts: list[float] = []
@@ -197,7 +197,7 @@ async def test_a_run_that_exceeds_its_time_gives_its_slot_back_once_and_a_contro
 
 
 @virtual
-async def test_a_run_that_ends_in_its_last_instant_has_not_timed_out() -> None:
+async def test_run_finishing_exactly_at_its_timeout_is_not_timed_out() -> None:
     async def stubborn() -> None:
         with trio.CancelScope(shield=True):
             await trio.sleep(5)
@@ -209,7 +209,7 @@ async def test_a_run_that_ends_in_its_last_instant_has_not_timed_out() -> None:
 
 @pytest.mark.parametrize("in_group", [True, False])
 @virtual
-async def test_by_on_failure_raise_the_failure_itself_leaves_the_schedule(
+async def test_on_failure_raise_propagates_the_original_exception(
     in_group: bool, caplog: pytest.LogCaptureFixture
 ) -> None:
     error = ValueError("planted")
@@ -283,7 +283,7 @@ async def test_active_run_is_cancelled_at_the_work_deadline() -> None:
 
 
 @virtual
-async def test_the_report_names_a_run_that_does_not_end() -> None:
+async def test_report_names_a_stuck_run() -> None:
     release = trio.Event()
 
     async def deaf() -> None:
@@ -322,7 +322,7 @@ async def test_cancellation_wins_over_a_simultaneous_wakeup() -> None:
 
 
 @virtual
-async def test_nothing_waits_any_more_when_the_driver_has_been_cancelled() -> None:
+async def test_cancelling_the_driver_drops_queued_runs() -> None:
     job = Job(35)
     async with driven(Schedule("job", job, FixedRate(10), missed=bounded_catch_up(9))) as schedule:
         await trio.sleep(25)
@@ -336,7 +336,7 @@ async def test_nothing_waits_any_more_when_the_driver_has_been_cancelled() -> No
 
 
 @virtual
-async def test_a_schedule_is_driven_once_at_a_time_and_can_be_driven_again() -> None:
+async def test_schedule_can_be_restarted_but_not_run_concurrently() -> None:
     job = Job()
     schedule = Schedule("job", job, FixedRate(10))
     async with driven(schedule):

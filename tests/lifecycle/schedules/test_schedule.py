@@ -59,7 +59,7 @@ async def test_a_fixed_delay_counts_from_the_end_of_a_run_that_failed_or_timed_o
 
 @pytest.mark.row("runtime:R60")
 @virtual
-async def test_after_a_run_of_several_periods_the_next_start_is_on_the_grid() -> None:
+async def test_fixed_rate_stays_aligned_after_a_long_run() -> None:
     job = Job(0, first=34)
     async with driven(Schedule("job", job, FixedRate(10, initial_delay=5))) as schedule:
         await trio.sleep(66)
@@ -69,7 +69,7 @@ async def test_after_a_run_of_several_periods_the_next_start_is_on_the_grid() ->
 
 @pytest.mark.row("runtime:R60")
 @virtual
-async def test_after_a_stall_of_the_whole_program_the_next_start_is_on_the_grid() -> None:
+async def test_fixed_rate_stays_aligned_after_an_event_loop_stall() -> None:
     job = Job(0)
     async with driven(Schedule("job", job, FixedRate(10))) as schedule:
         await trio.sleep(10.5)
@@ -85,7 +85,7 @@ async def test_after_a_stall_of_the_whole_program_the_next_start_is_on_the_grid(
 
 @pytest.mark.row("runtime:R60")
 @virtual
-async def test_a_grid_does_not_drift_over_many_periods_that_no_float_can_hold() -> None:
+async def test_fixed_rate_does_not_accumulate_floating_point_drift() -> None:
     job = Job(0)
     async with driven(Schedule("job", job, FixedRate(0.1))):
         await trio.sleep(1000.05)
@@ -117,7 +117,7 @@ async def test_catch_up_after_a_run_that_spans_five_ticks(missed: Any, extra: in
 @pytest.mark.row("runtime:R62")
 @pytest.mark.parametrize("slots", [1, 2, 5])
 @virtual
-async def test_there_are_never_more_active_runs_than_the_bound_and_overlaps_are_counted(slots: int) -> None:
+async def test_max_active_is_enforced_and_overlaps_are_counted(slots: int) -> None:
     job = Job(35)
     async with driven(Schedule("job", job, FixedRate(10), max_active=slots)) as schedule:
         await trio.sleep(199)
@@ -130,7 +130,7 @@ async def test_there_are_never_more_active_runs_than_the_bound_and_overlaps_are_
 
 @pytest.mark.row("runtime:R62")
 @virtual
-async def test_after_a_stall_as_many_runs_start_as_there_are_free_slots() -> None:
+async def test_runs_after_a_stall_are_limited_to_free_slots() -> None:
     job = Job(5)
     schedule = Schedule("job", job, FixedRate(10), max_active=3, missed=bounded_catch_up(2))
     async with driven(schedule):
@@ -148,7 +148,7 @@ async def test_after_a_stall_as_many_runs_start_as_there_are_free_slots() -> Non
 @pytest.mark.row("runtime:R65")
 @pytest.mark.parametrize("missed", ["coalesce_latest", bounded_catch_up(1)])
 @virtual
-async def test_a_waiting_run_starts_when_the_one_before_ends_and_not_at_a_tick(missed: Any) -> None:
+async def test_queued_run_starts_as_soon_as_the_previous_one_ends(missed: Any) -> None:
     job = Job(0, first=13)
     async with driven(Schedule("job", job, FixedRate(10), missed=missed)) as schedule:
         await trio.sleep(19)
@@ -176,7 +176,7 @@ async def test_invalid_period_is_rejected(trigger: Any, period: Any) -> None:
     ids=str,
 )
 @virtual
-async def test_a_fixed_delay_with_a_policy_for_grids_is_refused(options: Any) -> None:
+async def test_fixed_delay_rejects_fixed_rate_policies(options: Any) -> None:
     with pytest.raises(InvalidSchedule, match="FixedDelay"):
         Schedule("job", Job(), FixedDelay(1), **options)
     Schedule("job", Job(), FixedRate(1), **options)
@@ -201,7 +201,7 @@ async def test_a_fixed_delay_with_a_policy_for_grids_is_refused(options: Any) ->
     ],
 )
 @virtual
-async def test_a_mistake_is_named_with_its_field(make: Callable[[], object], field: str) -> None:
+async def test_invalid_schedule_error_names_the_field(make: Callable[[], object], field: str) -> None:
     with pytest.raises(InvalidSchedule, match=f"{field} (must|takes)"):
         make()
 
@@ -227,7 +227,7 @@ async def test_the_snapshot_has_histograms_of_run_times_and_start_delays() -> No
 
 
 @virtual
-async def test_the_bound_of_a_bucket_belongs_to_it() -> None:
+async def test_histogram_bucket_bounds_are_inclusive() -> None:
     async with driven(Schedule("job", Job(10), FixedDelay(1))) as schedule:
         await trio.sleep(10.5)
         assert schedule.snapshot().run_times.counts == (0, 0, 0, 0, 1, 0, 0, 0, 0)
@@ -241,7 +241,7 @@ async def test_an_idle_schedule_has_a_snapshot_too() -> None:
 
 
 @virtual
-async def test_the_texts_of_the_errors_say_what_to_do() -> None:
+async def test_schedule_errors_suggest_a_fix() -> None:
     assert "another" in str(ScheduleInUse("job"))
     assert re.search("run\\(\\)", str(ScheduleNotRunning("job", "idle")))
     assert leaves(InvalidSchedule("FixedRate", "period ...")) != []

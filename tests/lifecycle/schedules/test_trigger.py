@@ -23,7 +23,7 @@ def grid(trigger: FixedRate, begun: float, number: int) -> float:
 
 @pytest.mark.row("runtime:R73")
 @given(data=st.data(), period=periods, delay=seconds, begun=seconds, name=st.text(max_size=8))
-def test_with_jitter_the_grid_does_not_drift_and_each_start_is_within_its_bound(
+def test_jitter_is_bounded_and_causes_no_drift(
     data: st.DataObject, period: float, delay: float, begun: float, name: str
 ) -> None:
     jitter = data.draw(st.floats(min_value=0, max_value=period))
@@ -49,9 +49,7 @@ def test_with_jitter_the_grid_does_not_drift_and_each_start_is_within_its_bound(
 
 
 @given(period=periods, delay=seconds, begun=seconds, ahead=st.integers(min_value=0, max_value=10**9))
-def test_however_late_a_look_is_it_counts_the_ticks_of_the_grid(
-    period: float, delay: float, begun: float, ahead: int
-) -> None:
+def test_late_poll_counts_all_elapsed_ticks(period: float, delay: float, begun: float, ahead: int) -> None:
     trigger = FixedRate(period, delay)
     now = grid(trigger, begun, ahead)
     look = trigger.look(TriggerState(Now(begun, 0)), Now(now, 0), "job", 0)
@@ -60,14 +58,14 @@ def test_however_late_a_look_is_it_counts_the_ticks_of_the_grid(
 
 
 @pytest.mark.parametrize(("period", "number"), [(0.7, 87278), (0.3, 76064), (7.135750948009513, 263802)])
-def test_a_tick_is_not_taken_a_hair_before_its_time(period: float, number: int) -> None:
+def test_tick_never_fires_early(period: float, number: int) -> None:
     due = number * period  # the quotient rounds up where the product does
     early = FixedRate(period).look(TriggerState(Now(0, 0)), Now(math.nextafter(due, 0), 0), "job", 0)
     assert (early.due, early.wake) == (number, due)
 
 
 @pytest.mark.row("runtime:R73")
-def test_jitter_is_the_same_each_time_and_spread_evenly_over_numbers_and_names() -> None:
+def test_jitter_is_deterministic_and_uniformly_distributed() -> None:
     drawn = [offset("job", number, 2.0) for number in range(2000)]
     assert drawn == [offset("job", number, 2.0) for number in range(2000)]
     others = [offset(f"job {number}", 0, 2.0) for number in range(2000)]
@@ -93,7 +91,7 @@ async def test_jitter_delays_runs_within_its_bound_and_shifts_no_tick() -> None:
 
 @pytest.mark.row("runtime:R59")
 @given(period=periods, delay=seconds, begun=seconds, ended=seconds, jitter=st.floats(min_value=0, max_value=100))
-def test_a_fixed_delay_is_due_a_period_after_the_last_end(
+def test_fixed_delay_is_due_one_period_after_the_last_run_ends(
     period: float, delay: float, begun: float, ended: float, jitter: float
 ) -> None:
     trigger = FixedDelay(period, delay, jitter)

@@ -98,7 +98,7 @@ async def test_return_after_a_stop_request_is_not_a_failure(autojump_clock: trio
 
 
 @pytest.mark.row("runtime:R53")
-async def test_an_abort_of_a_critical_service_is_no_failure_before_or_after_its_first_step(
+async def test_aborting_a_critical_service_is_never_a_failure(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     failures = CriticalFailures()
@@ -215,7 +215,7 @@ async def test_subscriptions_need_capacity_and_are_removed_when_closed() -> None
     failures.record("/b")
 
 
-async def test_waiting_takes_nothing_and_returns_at_once_when_a_failure_is_pending(
+async def test_wait_returns_a_pending_failure_without_consuming_it(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     failures = CriticalFailures()
@@ -280,7 +280,7 @@ async def test_a_monitor_and_a_critical_task_never_share_a_group(autojump_clock:
         spawn_critical(group, failures, nothing)
 
 
-async def test_an_idle_monitor_ends_when_its_group_stops_and_leaves_what_is_pending(
+async def test_idle_monitor_stops_with_its_group_and_keeps_pending_failures(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     failures = CriticalFailures()
@@ -336,7 +336,7 @@ async def test_two_monitors_handle_each_of_32_failures_once(autojump_clock: trio
 
 
 @pytest.mark.row("runtime:R58")
-async def test_of_failures_in_one_turn_the_first_is_handled_with_the_number_of_all(
+async def test_simultaneous_failures_report_the_first_and_the_total_count(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     failures = CriticalFailures()
@@ -364,7 +364,7 @@ async def test_of_failures_in_one_turn_the_first_is_handled_with_the_number_of_a
         ("fail_and_shutdown", "failed", False, "internal"),
     ],
 )
-async def test_the_policy_decides_what_a_failure_does_to_the_service(
+async def test_failure_policy_determines_the_service_state(
     autojump_clock: trio.testing.MockClock, policy: RecoveryPolicy, state: str, live: bool, reason: str | None
 ) -> None:
     failures = CriticalFailures()
@@ -395,7 +395,7 @@ async def test_the_policy_decides_what_a_failure_does_to_the_service(
 
 
 @pytest.mark.row("runtime:R57")
-async def test_a_policy_is_carried_out_whatever_else_is_degraded(autojump_clock: trio.testing.MockClock) -> None:
+async def test_failure_policy_applies_to_an_already_degraded_service(autojump_clock: trio.testing.MockClock) -> None:
     service = ServiceLifecycle()
     for number in range(64):
         service.degrade(f"store {number}")

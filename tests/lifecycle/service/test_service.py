@@ -126,7 +126,7 @@ PAIRS = list(product(CALLS, enumerate(STATES)))
 
 @pytest.mark.row("runtime:R122")
 @pytest.mark.parametrize(("call", "place"), PAIRS, ids=lambda value: value if isinstance(value, str) else value[1])
-def test_every_call_in_every_state_goes_where_the_table_says(call: str, place: tuple[int, ServiceState]) -> None:
+def test_state_transitions_match_the_transition_table(call: str, place: tuple[int, ServiceState]) -> None:
     column, state = place
     service = in_state(state)
     entered = dict(service.entered)
@@ -150,7 +150,7 @@ def test_every_call_in_every_state_goes_where_the_table_says(call: str, place: t
 
 
 @pytest.mark.row("runtime:R122")
-def test_a_service_is_never_ready_after_a_drain_and_a_failure_stays() -> None:
+def test_draining_and_failure_are_irreversible() -> None:
     service = in_state("draining")
     with pytest.raises(TransitionRefused, match="draining, which is irreversible"):
         service.mark_ready()
@@ -184,7 +184,7 @@ def test_observer_sees_a_contiguous_sequence_of_transitions(calls: list[str]) ->
 
 
 @pytest.mark.row("runtime:R123")
-async def test_the_first_request_is_frozen_with_its_reason_and_its_end(
+async def test_first_shutdown_request_fixes_the_reason_and_deadline(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     async with runtime() as context:
@@ -209,9 +209,7 @@ async def test_the_first_request_is_frozen_with_its_reason_and_its_end(
 
 @pytest.mark.row("runtime:R123")
 @pytest.mark.parametrize("how", ["runtime", "component", "settings"])
-async def test_a_request_made_elsewhere_is_the_request_of_the_service(
-    autojump_clock: trio.testing.MockClock, how: str
-) -> None:
+async def test_service_adopts_an_external_shutdown_request(autojump_clock: trio.testing.MockClock, how: str) -> None:
     async with runtime() as context:
         settings = ServiceSettings(shutdown_within=3) if how == "settings" else None
         place = context.component("shop")
@@ -236,7 +234,7 @@ async def test_a_request_made_elsewhere_is_the_request_of_the_service(
 
 
 @pytest.mark.row("runtime:R123")
-async def test_a_service_in_a_group_that_is_told_later_drains_with_the_runtime(
+async def test_service_in_a_late_stopping_group_drains_with_the_runtime(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     async with runtime() as context:
@@ -252,7 +250,7 @@ async def test_a_service_in_a_group_that_is_told_later_drains_with_the_runtime(
 
 
 @pytest.mark.row("runtime:R123")
-async def test_a_request_in_such_a_group_is_frozen_also_when_the_deadline_does_not_move(
+async def test_late_stopping_group_records_a_request_that_keeps_the_deadline(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     async with runtime() as context:
@@ -265,7 +263,7 @@ async def test_a_request_in_such_a_group_is_frozen_also_when_the_deadline_does_n
         owned.close()
 
 
-async def test_a_service_that_has_ended_is_forgotten_by_the_runtime(autojump_clock: trio.testing.MockClock) -> None:
+async def test_runtime_does_not_retain_a_stopped_service(autojump_clock: trio.testing.MockClock) -> None:
     async with runtime() as context:
         followers = len(context.runtime.deadline._subscribers)
         for _ in range(3):
@@ -278,7 +276,7 @@ async def test_a_service_that_has_ended_is_forgotten_by_the_runtime(autojump_clo
 
 
 @pytest.mark.row("runtime:R123")
-async def test_a_deadline_that_was_tightened_before_bounds_the_request(
+async def test_earlier_deadline_limits_the_shutdown_request(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     async with runtime() as context:
@@ -290,7 +288,7 @@ async def test_a_deadline_that_was_tightened_before_bounds_the_request(
 
 
 @pytest.mark.row("runtime:R123")
-def test_a_request_before_the_start_and_one_after_the_end_are_frozen_too() -> None:
+def test_shutdown_request_is_recorded_before_start_and_after_stop() -> None:
     early = ServiceLifecycle(clock=lambda: 5.0)
     assert early.request_shutdown("a") == ShutdownRequest("a", at=5.0, end=inf)
     early = ServiceLifecycle(ServiceSettings(shutdown_within=20), clock=lambda: 5.0)
@@ -385,7 +383,7 @@ async def test_a_poisoned_runtime_is_not_ready(autojump_clock: trio.testing.Mock
 
 
 @pytest.mark.row("runtime:R125")
-async def test_progress_that_is_stale_ends_liveness_and_new_progress_restores_it(
+async def test_stale_progress_fails_liveness_until_progress_resumes(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     service = ServiceLifecycle(ServiceSettings(stale_after=5))
@@ -404,7 +402,7 @@ async def test_progress_that_is_stale_ends_liveness_and_new_progress_restores_it
 
 
 @pytest.mark.row("runtime:R125")
-async def test_the_heartbeat_keeps_a_service_live_also_while_it_drains(
+async def test_heartbeat_keeps_a_draining_service_live(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     async with runtime(RuntimeConfig(signals=False, shutdown_within=100)) as context:
@@ -421,7 +419,7 @@ async def test_the_heartbeat_keeps_a_service_live_also_while_it_drains(
 
 
 @pytest.mark.row("runtime:R125")
-async def test_a_loop_that_did_not_turn_makes_a_service_not_live(
+async def test_blocked_event_loop_fails_liveness(
     mock_clock: trio.testing.MockClock, caplog: pytest.LogCaptureFixture
 ) -> None:
     async with runtime() as context:
@@ -437,7 +435,7 @@ async def test_a_loop_that_did_not_turn_makes_a_service_not_live(
 
 @pytest.mark.row("runtime:R125")
 @pytest.mark.parametrize("end", ["stopped", "failed"])
-def test_a_service_at_its_end_is_not_live(end: ServiceState) -> None:
+def test_terminated_service_is_not_live(end: ServiceState) -> None:
     service = in_state(end)
     assert not service.is_live
     service.record_progress()
@@ -461,7 +459,7 @@ async def test_a_start_runs_a_heartbeat_and_one_task_for_each_server(autojump_cl
 
 
 @pytest.mark.row("runtime:R126")
-async def test_a_second_start_is_refused_also_while_the_first_is_under_way(
+async def test_second_start_is_rejected_even_while_the_first_is_in_progress(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     async with runtime() as context, trio.open_nursery() as nursery:
@@ -482,7 +480,7 @@ def refuse() -> None:
 
 
 @pytest.mark.row("runtime:R126")
-async def test_a_server_that_cannot_bind_leaves_nothing_and_the_start_can_be_repeated(
+async def test_bind_failure_rolls_back_and_start_can_be_retried(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     async with runtime() as context:
@@ -504,7 +502,7 @@ async def test_a_server_that_cannot_bind_leaves_nothing_and_the_start_can_be_rep
 
 
 @pytest.mark.row("runtime:R126")
-async def test_a_cancelled_start_leaves_nothing_and_can_be_repeated(autojump_clock: trio.testing.MockClock) -> None:
+async def test_cancelled_start_rolls_back_and_can_be_retried(autojump_clock: trio.testing.MockClock) -> None:
     async with runtime() as context:
         service = ServiceLifecycle()
         good, slow = Server("good"), Server("slow", binding=10)
@@ -521,7 +519,7 @@ async def test_a_cancelled_start_leaves_nothing_and_can_be_repeated(autojump_clo
 
 
 @pytest.mark.row("runtime:R126")
-async def test_a_spawn_that_is_refused_after_the_bind_leaves_nothing(autojump_clock: trio.testing.MockClock) -> None:
+async def test_spawn_rejected_after_bind_rolls_back_the_start(autojump_clock: trio.testing.MockClock) -> None:
     async with runtime() as context:
         service = ServiceLifecycle()
         place = context.component("shop")
@@ -550,7 +548,7 @@ async def test_a_service_whose_shutdown_was_requested_does_not_start(autojump_cl
 # -- the drain
 
 
-async def test_servers_answer_until_everything_else_has_ended_and_the_service_has_then_stopped(
+async def test_servers_run_until_all_other_tasks_have_finished(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     server, service = Server(), ServiceLifecycle()
@@ -580,7 +578,7 @@ async def test_servers_answer_until_everything_else_has_ended_and_the_service_ha
     assert trio.current_time() <= 4.12
 
 
-async def test_a_service_that_is_cut_short_at_the_work_deadline_has_not_stopped(
+async def test_service_cancelled_at_the_work_deadline_is_not_marked_stopped(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     server, service = Server(), ServiceLifecycle()
@@ -591,7 +589,7 @@ async def test_a_service_that_is_cut_short_at_the_work_deadline_has_not_stopped(
     assert server.diary == ["bind", "serve", "close"]
 
 
-async def test_a_shutdown_before_the_first_step_of_a_server_gives_its_port_back(
+async def test_shutdown_before_a_server_starts_releases_its_port(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     server, service = Server(), ServiceLifecycle()
@@ -601,7 +599,7 @@ async def test_a_shutdown_before_the_first_step_of_a_server_gives_its_port_back(
     assert server.diary == ["bind", "close"]
 
 
-async def test_a_server_that_fails_fails_the_service_and_shuts_the_runtime_down(
+async def test_server_failure_fails_the_service_and_shuts_down_the_runtime(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     server, service = Server("probe"), ServiceLifecycle()
@@ -635,7 +633,7 @@ def test_an_observer_is_attached_once_and_only_while_the_service_starts() -> Non
 
 
 @pytest.mark.row("runtime:R129")
-async def test_the_observer_is_called_when_the_change_is_complete_and_may_call_back(
+async def test_observer_runs_after_the_transition_and_may_reenter(
     autojump_clock: trio.testing.MockClock, caplog: pytest.LogCaptureFixture
 ) -> None:
     seen: list[tuple[str, str, str, str]] = []
@@ -677,7 +675,7 @@ async def test_observer_is_notified_after_all_groups_close(
 
 @pytest.mark.row("runtime:R129")
 @pytest.mark.parametrize("round_", range(4))
-async def test_of_64_tasks_that_race_to_an_end_one_gets_there(round_: int) -> None:
+async def test_one_of_64_racing_tasks_makes_the_terminal_transition(round_: int) -> None:
     service = ServiceLifecycle()
     seen: list[ServiceTransition] = []
     service.observe(seen.append)
@@ -698,7 +696,7 @@ async def test_of_64_tasks_that_race_to_an_end_one_gets_there(round_: int) -> No
 
 
 @pytest.mark.row("runtime:R129")
-async def test_of_64_threads_that_race_through_trio_each_step_follows_the_one_before() -> None:
+async def test_transitions_from_64_racing_threads_are_serialized() -> None:
     service = ServiceLifecycle()
     seen: list[ServiceTransition] = []
     service.observe(seen.append)
@@ -739,12 +737,12 @@ async def test_of_64_threads_that_race_through_trio_each_step_follows_the_one_be
         ("shutdown_within", inf),
     ],
 )
-def test_settings_out_of_range_are_refused_by_name(field: str, value: float) -> None:
+def test_out_of_range_setting_error_names_the_setting(field: str, value: float) -> None:
     with pytest.raises(ConfigInvalid, match=field):
         ServiceSettings(**{field: value})
 
 
-def test_the_environment_gives_settings_and_all_of_its_mistakes_at_once() -> None:
+def test_settings_load_from_the_environment_and_report_all_errors() -> None:
     assert ServiceSettings.from_environment({}) == ServiceSettings()
     assert ServiceSettings.from_environment({"TENURE_LIVENESS_STALE_SECONDS": " "}) == ServiceSettings()
     given_ = {"TENURE_LIVENESS_STALE_SECONDS": "2", "TENURE_SHUTDOWN_TIMEOUT_SECONDS": "300"}

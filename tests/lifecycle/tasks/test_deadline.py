@@ -43,21 +43,21 @@ def test_deadline_is_infinite_until_frozen() -> None:
     ("within", "kept"),
     [(30.0, 1.0), (10.0, 1.0), (5.0, 0.5), (1.0, 0.1), (0.0, 0.0), (-3.0, 0.0)],
 )
-def test_the_work_deadline_leaves_a_tenth_and_at_most_a_second_for_cleanup(within: float, kept: float) -> None:
+def test_cleanup_reserve_is_ten_percent_up_to_one_second(within: float, kept: float) -> None:
     deadline = ShutdownDeadline()
     assert deadline.freeze(100.0, within, "signal")
     assert deadline.end == 100.0 + max(0.0, within)
     assert deadline.work == pytest.approx(deadline.end - kept)
 
 
-def test_the_first_reason_and_the_first_end_stay_when_a_later_request_gives_more_time() -> None:
+def test_later_request_cannot_extend_the_deadline_or_change_the_reason() -> None:
     deadline = ShutdownDeadline()
     assert deadline.freeze(0.0, 10.0, "signal")
     assert not deadline.freeze(1.0, 60.0, "internal")
     assert (deadline.reason, deadline.work, deadline.end) == ("signal", 9.0, 10.0)
 
 
-def test_a_later_request_with_less_time_moves_both_earlier_and_keeps_the_reason() -> None:
+def test_shorter_request_tightens_both_deadlines_and_keeps_the_reason() -> None:
     deadline = ShutdownDeadline()
     deadline.freeze(0.0, 60.0, "signal")
     assert not deadline.freeze(1.0, 4.0, "internal")
@@ -66,7 +66,7 @@ def test_a_later_request_with_less_time_moves_both_earlier_and_keeps_the_reason(
     assert deadline.work == pytest.approx(4.6)
 
 
-def test_kill_ends_work_now_and_leaves_cleanup_its_time() -> None:
+def test_kill_cancels_work_immediately_and_preserves_cleanup_time() -> None:
     deadline = ShutdownDeadline()
     deadline.freeze(0.0, 10.0, "signal")
     assert deadline.kill(2.0)
@@ -89,7 +89,7 @@ def test_kill_is_not_a_timeout_before_the_final_deadline() -> None:
     assert late.is_past_work(9.5)
 
 
-def test_a_deadline_that_follows_another_is_no_later_and_takes_over_a_kill() -> None:
+def test_child_deadline_inherits_the_parent_limit_and_kill() -> None:
     above, below = ShutdownDeadline(), ShutdownDeadline()
     below.freeze(0.0, 100.0, "part")
     above.freeze(0.0, 10.0, "signal")
@@ -105,7 +105,7 @@ def test_a_deadline_that_follows_another_is_no_later_and_takes_over_a_kill() -> 
     assert early.is_past_work(1.0)
 
 
-def test_expire_ends_everything_now() -> None:
+def test_expire_sets_both_deadlines_to_now() -> None:
     deadline = ShutdownDeadline()
     deadline.freeze(0.0, 10.0, "signal")
     assert deadline.expire(3.0)
@@ -114,7 +114,7 @@ def test_expire_ends_everything_now() -> None:
     assert deadline.remaining(99.0) == 0.0
 
 
-def test_a_part_may_be_bounded_before_anybody_asked_it_to_stop() -> None:
+def test_deadline_can_be_set_before_a_stop_request() -> None:
     deadline = ShutdownDeadline()
     assert deadline.tighten(4.0, 5.0)
     assert (deadline.work, deadline.end, deadline.frozen) == (4.0, 5.0, False)
@@ -122,7 +122,7 @@ def test_a_part_may_be_bounded_before_anybody_asked_it_to_stop() -> None:
     assert (deadline.work, deadline.end, deadline.reason) == (4.0, 5.0, "pre_stop")
 
 
-def test_subscribers_are_called_after_each_move_and_only_then() -> None:
+def test_subscribers_are_called_only_when_the_deadline_changes() -> None:
     deadline = ShutdownDeadline()
     seen: list[tuple[float, float]] = []
     unsubscribe = deadline.subscribe(lambda: seen.append((deadline.work, deadline.end)))
@@ -182,7 +182,7 @@ def test_deadlines_only_move_earlier_and_stay_ordered(
 
 
 @given(st.lists(st.tuples(times, times), min_size=1, max_size=10))
-def test_the_end_is_the_earliest_that_any_request_asked_for(requests: list[tuple[float, float]]) -> None:
+def test_deadline_is_the_earliest_of_all_requests(requests: list[tuple[float, float]]) -> None:
     deadline = ShutdownDeadline()
     for now, within in requests:
         deadline.freeze(now, within, "signal")

@@ -70,7 +70,7 @@ def everywhere(simulated: Callable[[], Awaitable[None]]) -> None:
 
 
 @pytest.mark.row("runtime:R19")
-async def test_a_return_before_the_request_to_stop_is_completed_and_after_it_is_cancelled(
+async def test_return_counts_as_completed_before_stop_and_cancelled_after(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     async with runtime() as context:
@@ -84,7 +84,7 @@ async def test_a_return_before_the_request_to_stop_is_completed_and_after_it_is_
     assert context.group.outcomes == Outcomes(completed=1, cancelled=1)
 
 
-async def test_a_cancellable_task_is_cancelled_by_the_request_to_stop_and_not_aborted(
+async def test_stop_request_counts_a_cancellable_task_as_cancelled_not_aborted(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     async with runtime() as context:
@@ -161,7 +161,7 @@ async def test_an_ended_task_is_no_longer_in_the_group_when_its_waiter_wakes() -
         assert await handle.wait() == "completed"
 
 
-async def test_a_real_error_beside_a_cancellation_from_outside_is_a_panic(
+async def test_error_grouped_with_external_cancellation_is_a_panic(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     async def body() -> None:
@@ -179,7 +179,7 @@ async def test_a_real_error_beside_a_cancellation_from_outside_is_a_panic(
     assert report_of(context).totals() == Outcomes(panicked=1)
 
 
-async def test_a_task_that_swallows_its_cancellation_and_runs_past_the_end_is_leaked_with_its_stack(
+async def test_task_ignoring_cancellation_is_reported_as_leaked_with_its_stack(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     async with runtime(RuntimeConfig(signals=False, shutdown_within=10)) as context:
@@ -193,7 +193,7 @@ async def test_a_task_that_swallows_its_cancellation_and_runs_past_the_end_is_le
 
 
 @pytest.mark.row("runtime:R36")
-async def test_only_what_the_deadline_overtook_counts_as_timed_out(autojump_clock: trio.testing.MockClock) -> None:
+async def test_only_tasks_cancelled_by_the_deadline_count_as_timed_out(autojump_clock: trio.testing.MockClock) -> None:
     async with runtime(RuntimeConfig(signals=False, shutdown_within=10)) as context:
         early = context.group.spawn_service(trio.sleep_forever)
         context.group.spawn_service(trio.sleep_forever)
@@ -317,7 +317,7 @@ def test_under_random_spawns_failures_cancels_and_stops_each_accepted_task_is_co
 KINDS = ("service", "cancellable", "fail", "deaf")
 
 
-async def test_the_gate_is_closed_when_the_request_returns() -> None:
+async def test_shutdown_request_closes_admission_synchronously() -> None:
     async with open_runtime() as context:
         part = context.component("part")
         context.runtime.request_shutdown()
@@ -410,7 +410,7 @@ async def test_a_shutdown_whose_wait_was_cancelled_can_be_resumed(autojump_clock
 
 
 @pytest.mark.row("runtime:R33")
-async def test_a_task_of_one_child_may_wait_for_the_end_of_its_sibling(
+async def test_task_may_await_the_shutdown_of_a_sibling_group(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     async def waits_for(own: TaskGroup, other: TaskGroup) -> None:
@@ -438,7 +438,7 @@ async def test_stuck_children_share_one_deadline(autojump_clock: trio.testing.Mo
 
 
 @pytest.mark.row("runtime:R30")
-async def test_a_request_at_the_root_moves_the_deadline_of_every_part_earlier_and_wakes_who_waits(
+async def test_root_shutdown_tightens_all_component_deadlines_and_wakes_waiters(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     times: list[float] = []
@@ -466,7 +466,7 @@ async def test_a_request_at_the_root_moves_the_deadline_of_every_part_earlier_an
     assert times == [6.0]
 
 
-async def test_a_part_shut_down_with_more_time_than_its_parent_has_ends_with_the_parent(
+async def test_component_deadline_is_capped_by_its_parent(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     async with runtime() as context:
@@ -501,7 +501,7 @@ async def test_unawaited_subtree_shutdown_follows_the_runtime_deadline(
     assert report_of(context).totals() == Outcomes(aborted=1, timed_out=1)
 
 
-async def test_a_parent_that_is_shut_down_takes_a_child_along_that_had_more_time(
+async def test_parent_shutdown_shortens_the_deadline_of_a_stopping_child(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     ended: list[float] = []
@@ -524,7 +524,7 @@ async def test_a_parent_that_is_shut_down_takes_a_child_along_that_had_more_time
     assert ended == [6.0]
 
 
-async def test_a_part_that_is_given_no_time_ends_with_everything_accounted_for() -> None:
+async def test_component_with_zero_timeout_accounts_for_every_task() -> None:
     async with runtime() as context:
         part = context.component("part")
         for number in range(20):
@@ -535,7 +535,9 @@ async def test_a_part_that_is_given_no_time_ends_with_everything_accounted_for()
         assert report.totals() == Outcomes(aborted=20, timed_out=20)
 
 
-async def test_a_part_below_the_levels_that_nest_really_ends_alone(autojump_clock: trio.testing.MockClock) -> None:
+async def test_component_beyond_the_nursery_nesting_limit_stops_independently(
+    autojump_clock: trio.testing.MockClock,
+) -> None:
     async with runtime() as context:
         parts = [context]
         for _ in range(300):
@@ -601,7 +603,7 @@ async def test_a_tree_4096_deep_that_does_not_stop_is_cancelled_at_the_work_dead
 
 
 @pytest.mark.row("runtime:R38")
-async def test_100_000_short_children_leave_no_history() -> None:
+async def test_100_000_short_lived_children_are_not_retained() -> None:
     async def churn(context: ServiceContext, waves: int) -> None:
         for _ in range(waves):
             # One in ten has a task, which has it make a nursery too.
@@ -634,7 +636,7 @@ async def test_100_000_short_children_leave_no_history() -> None:
 
 
 @pytest.mark.row("runtime:R38")
-async def test_parts_that_were_shut_down_one_by_one_leave_nothing_that_follows_the_deadline() -> None:
+async def test_stopped_components_leak_no_deadline_subscriptions() -> None:
     def deadlines() -> int:
         gc.collect()
         return sum(isinstance(thing, ShutdownDeadline) for thing in gc.get_objects())
@@ -649,7 +651,7 @@ async def test_parts_that_were_shut_down_one_by_one_leave_nothing_that_follows_t
         assert deadlines() == before
 
 
-async def test_the_totals_hold_what_a_report_has_no_lines_for(autojump_clock: trio.testing.MockClock) -> None:
+async def test_totals_include_entries_omitted_from_the_report(autojump_clock: trio.testing.MockClock) -> None:
     async with open_runtime() as context:
         part = context.component("part")
         for number in range(600):

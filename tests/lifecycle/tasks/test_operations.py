@@ -85,7 +85,7 @@ COUNTED: dict[tuple[Style, Event], OperationOutcomes] = {
 
 @pytest.mark.row("runtime:R41")
 @pytest.mark.parametrize(("style", "event"), MATRIX, ids=["-".join(case) for case in MATRIX])
-async def test_each_style_of_spawn_is_ended_by_what_it_should_be(
+async def test_each_spawn_style_responds_to_its_own_cancellation_sources(
     style: Style, event: Event, autojump_clock: trio.testing.MockClock
 ) -> None:
     async with open_runtime() as context:
@@ -147,7 +147,7 @@ async def test_the_deadline_of_the_operation_still_ends_a_draining_task(autojump
 
 
 @pytest.mark.row("runtime:R41")
-async def test_in_a_group_that_was_told_to_stop_a_draining_task_still_runs_and_others_do_not() -> None:
+async def test_stopping_group_runs_only_draining_tasks() -> None:
     ran: list[str] = []
 
     async def run(name: str) -> None:
@@ -164,7 +164,7 @@ async def test_in_a_group_that_was_told_to_stop_a_draining_task_still_runs_and_o
     assert operation.outcomes == OperationOutcomes(owner_cancelled=1, completed=1)
 
 
-async def test_a_cancel_reaches_those_that_run_when_others_have_ended() -> None:
+async def test_cancel_reaches_running_tasks_after_others_have_finished() -> None:
     async with open_runtime() as context:
         group = context.component("part").group
         operation = Operation()
@@ -220,7 +220,7 @@ async def at_one_instant(
 
 @pytest.mark.row("runtime:R42")
 @pytest.mark.parametrize("events", SUBSETS, ids="-".join)
-def test_at_one_instant_the_owner_counts_before_the_operation_before_its_deadline_before_the_task(
+def test_simultaneous_outcomes_rank_owner_then_operation_then_deadline_then_task(
     events: tuple[str, ...],
 ) -> None:
     for order in itertools.permutations(events):
@@ -229,7 +229,7 @@ def test_at_one_instant_the_owner_counts_before_the_operation_before_its_deadlin
 
 
 @pytest.mark.parametrize("events", SUBSETS, ids="-".join)
-def test_for_a_draining_task_the_stop_of_its_owner_never_counts(events: tuple[str, ...]) -> None:
+def test_draining_task_outcome_ignores_owner_stop(events: tuple[str, ...]) -> None:
     others = [event for event in events if event != "owner"]
     expected = HOW[others[0]] if others else OperationOutcomes(aborted=1)
     for order in itertools.permutations(events):
@@ -238,7 +238,7 @@ def test_for_a_draining_task_the_stop_of_its_owner_never_counts(events: tuple[st
 
 
 @pytest.mark.parametrize("first", ["cancel", "abort"])
-async def test_an_abort_of_one_task_counts_if_it_came_first(first: str) -> None:
+async def test_abort_determines_the_outcome_if_it_comes_first(first: str) -> None:
     async with open_runtime() as context:
         group = context.component("part").group
         operation = Operation()
@@ -251,7 +251,7 @@ async def test_an_abort_of_one_task_counts_if_it_came_first(first: str) -> None:
 
 @pytest.mark.row("runtime:R46")
 @pytest.mark.parametrize("style", ["operation", "draining"])
-async def test_a_task_that_is_cancelled_with_its_host_has_not_completed(
+async def test_task_cancelled_by_an_enclosing_scope_is_not_completed(
     style: Literal["operation", "draining"], autojump_clock: trio.testing.MockClock
 ) -> None:
     operation, tasks = Operation(), list[TaskHandle[None]]()
@@ -269,7 +269,7 @@ async def test_a_task_that_is_cancelled_with_its_host_has_not_completed(
 
 
 @pytest.mark.row("runtime:R43")
-async def test_an_operation_has_one_owner_and_a_wait_with_another_leaves_its_gate_open() -> None:
+async def test_wait_with_the_wrong_owner_leaves_the_operation_open() -> None:
     async with open_runtime() as context:
         one, two = context.component("one").group, context.component("two").group
         operation = Operation(kind="worker")
@@ -296,7 +296,7 @@ async def test_an_operation_has_one_owner_and_a_wait_with_another_leaves_its_gat
         assert (operation_task.outcome, second.outcome) == ("cancelled", "cancelled")
 
 
-async def test_a_submission_that_was_refused_binds_nothing() -> None:
+async def test_rejected_submission_does_not_bind_an_owner() -> None:
     async with open_runtime() as context:
         closed, other = context.component("closed").group, context.component("other").group
         closed.close()
@@ -308,7 +308,7 @@ async def test_a_submission_that_was_refused_binds_nothing() -> None:
 
 
 @pytest.mark.row("runtime:R44")
-async def test_submissions_that_are_refused_touch_no_counter(autojump_clock: trio.testing.MockClock) -> None:
+async def test_rejected_submissions_change_no_counters(autojump_clock: trio.testing.MockClock) -> None:
     seen: list[object] = []
     async with open_runtime() as context:
         group = context.component("part").group
@@ -342,7 +342,7 @@ async def test_nan_deadline_is_rejected() -> None:
 
 
 @pytest.mark.row("runtime:R45")
-async def test_another_label_shares_everything_else(autojump_clock: trio.testing.MockClock) -> None:
+async def test_relabeled_operation_shares_its_state(autojump_clock: trio.testing.MockClock) -> None:
     seen: list[tuple[TaskKind, str]] = []
     async with open_runtime() as context:
         group = context.component("part").group
@@ -365,7 +365,7 @@ async def test_another_label_shares_everything_else(autojump_clock: trio.testing
     assert seen == [("blocking", "completed"), ("worker", "cancelled")]
 
 
-async def test_a_deadline_is_tightened_for_what_runs_too_and_never_moves_later(
+async def test_deadline_tightens_for_running_tasks_and_never_extends(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     async with open_runtime() as context:
@@ -386,7 +386,7 @@ async def test_a_deadline_is_tightened_for_what_runs_too_and_never_moves_later(
 
 @pytest.mark.row("runtime:R46")
 @pytest.mark.parametrize("seed", range(8))
-async def test_the_six_counts_add_up_to_what_was_accepted(seed: int, autojump_clock: trio.testing.MockClock) -> None:
+async def test_outcome_counts_sum_to_accepted_tasks(seed: int, autojump_clock: trio.testing.MockClock) -> None:
     rng = random.Random(seed)
     accepted = 0
     counts: dict[str, int] = {}
@@ -440,7 +440,7 @@ async def test_a_task_that_ends_in_its_first_step_or_raises_is_counted_once() ->
             assert group.outcomes.panicked == 1
 
 
-async def test_an_observer_that_fails_is_logged_and_the_task_has_ended_all_the_same(
+async def test_observer_error_is_logged_and_the_task_still_finishes(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     def observe(kind: TaskKind, outcome: str) -> None:
@@ -459,7 +459,7 @@ async def test_an_observer_that_fails_is_logged_and_the_task_has_ended_all_the_s
 
 
 @pytest.mark.row("runtime:R50")
-async def test_every_kind_of_wait_returns_after_the_records_have_gone() -> None:
+async def test_all_waits_return_after_task_records_are_removed() -> None:
     async with open_runtime() as context:
         group = context.component("part").group
         later = trio.current_time() + 60
@@ -510,7 +510,7 @@ async def in_group(context: ServiceContext) -> TaskGroup:
 
 
 @pytest.mark.row("runtime:R47")
-async def test_a_relative_wait_takes_at_most_a_second_more(autojump_clock: trio.testing.MockClock) -> None:
+async def test_relative_wait_exceeds_its_timeout_by_at_most_one_second(autojump_clock: trio.testing.MockClock) -> None:
     async with open_runtime() as context:
         group = await in_group(context)
         operation = Operation()
@@ -525,7 +525,7 @@ async def test_a_relative_wait_takes_at_most_a_second_more(autojump_clock: trio.
 
 
 @pytest.mark.row("runtime:R47")
-async def test_a_wait_is_for_what_is_accepted_meanwhile_too(autojump_clock: trio.testing.MockClock) -> None:
+async def test_wait_includes_tasks_accepted_while_waiting(autojump_clock: trio.testing.MockClock) -> None:
     async with open_runtime() as context:
         group = await in_group(context)
         operation = Operation()
@@ -543,7 +543,7 @@ async def test_a_wait_is_for_what_is_accepted_meanwhile_too(autojump_clock: trio
 
 
 @pytest.mark.row("runtime:R47")
-async def test_a_wait_is_not_over_when_the_end_of_one_task_starts_another(
+async def test_wait_continues_when_a_finishing_task_spawns_another(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     async with open_runtime() as context:
@@ -561,7 +561,7 @@ async def test_a_wait_is_not_over_when_the_end_of_one_task_starts_another(
         assert trio.current_time() == 3
 
 
-async def test_a_wait_for_nothing_is_true_at_once() -> None:
+async def test_wait_on_an_idle_operation_returns_true_immediately() -> None:
     async with open_runtime() as context:
         group = await in_group(context)
         assert await Operation().wait(group, 0)
@@ -569,7 +569,7 @@ async def test_a_wait_for_nothing_is_true_at_once() -> None:
 
 
 @pytest.mark.row("runtime:R48")
-async def test_an_absolute_wait_returns_at_its_time_and_the_task_is_still_listed(
+async def test_wait_returns_at_its_deadline_with_the_task_still_listed(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     async with open_runtime() as context:
@@ -601,7 +601,7 @@ async def test_cancel_and_wait_closes_cancels_and_waits(autojump_clock: trio.tes
 
 
 @pytest.mark.row("runtime:R49")
-async def test_a_wait_by_policy_tells_apart_its_three_ends(autojump_clock: trio.testing.MockClock) -> None:
+async def test_policy_wait_distinguishes_its_three_outcomes(autojump_clock: trio.testing.MockClock) -> None:
     async with open_runtime() as context:
         group = await in_group(context)
         now = trio.current_time()
@@ -639,7 +639,7 @@ async def test_a_wait_by_policy_tells_apart_its_three_ends(autojump_clock: trio.
         assert await stuck.wait(group, 60)
 
 
-async def test_a_cancelled_wait_leaves_the_operation_as_it_is(autojump_clock: trio.testing.MockClock) -> None:
+async def test_cancelled_wait_leaves_the_operation_unchanged(autojump_clock: trio.testing.MockClock) -> None:
     async with open_runtime() as context:
         group = await in_group(context)
         operation = Operation()
@@ -656,7 +656,7 @@ async def test_a_cancelled_wait_leaves_the_operation_as_it_is(autojump_clock: tr
 
 
 @pytest.mark.row("runtime:R52")
-async def test_one_observer_and_before_the_first_submission() -> None:
+async def test_observer_must_be_attached_once_before_the_first_submission() -> None:
     async with open_runtime() as context:
         group = await in_group(context)
         seen: list[object] = []

@@ -63,7 +63,7 @@ async def test_context_cannot_be_constructed_or_copied() -> None:
 
 
 @pytest.mark.row("runtime:R11")
-async def test_another_name_for_a_context_shares_its_stop_and_a_child_has_its_own() -> None:
+async def test_context_alias_shares_the_stop_token_and_a_child_has_its_own() -> None:
     async with open_runtime() as context:
         original = context.component("part")
         clone = original
@@ -82,7 +82,7 @@ async def test_another_name_for_a_context_shares_its_stop_and_a_child_has_its_ow
 
 
 @pytest.mark.row("runtime:R13")
-async def test_a_spawner_cannot_end_what_others_started_and_shows_no_way_to_the_runtime() -> None:
+async def test_spawner_cannot_stop_other_tasks_or_access_the_runtime() -> None:
     async with open_runtime() as context:
         part = context.component("part")
         other = part.group.spawn_cancellable(forever)
@@ -162,7 +162,7 @@ async def test_dropped_token_is_unsubscribed() -> None:
 
 
 @pytest.mark.row("runtime:R22")
-async def test_a_handle_gives_the_result_or_raises_what_the_task_raised_which_is_counted_once() -> None:
+async def test_handle_returns_the_result_or_reraises_and_counts_the_failure_once() -> None:
     with pytest.raises(ExceptionGroup) as left:
         async with open_runtime(DEGRADE) as context:
             group = context.component("part").group
@@ -176,7 +176,7 @@ async def test_a_handle_gives_the_result_or_raises_what_the_task_raised_which_is
     assert [str(error) for error in left.value.exceptions] == ["planted"]
 
 
-async def test_a_cancelled_task_has_no_result_and_one_that_returned_after_the_stop_has() -> None:
+async def test_result_is_available_after_graceful_stop_but_not_after_cancellation() -> None:
     async with open_runtime() as context:
         group = context.component("part").group
 
@@ -247,7 +247,7 @@ async def test_the_record_of_a_task_is_kept_while_it_cleans_up(autojump_clock: t
 
 
 @pytest.mark.row("runtime:R26")
-async def test_a_task_of_another_group_is_a_stranger(autojump_clock: trio.testing.MockClock) -> None:
+async def test_group_does_not_recognize_a_task_of_another_group(autojump_clock: trio.testing.MockClock) -> None:
     async with open_runtime() as context:
         one, two = context.component("same").group, context.component("same").group
         task = two.spawn(forever)
@@ -276,7 +276,7 @@ async def test_a_task_that_has_ended_needs_no_wait_and_cannot_be_aborted() -> No
         assert group.outcomes == Outcomes(completed=1)
 
 
-async def test_abort_and_wait_waits_for_the_frame_to_go() -> None:
+async def test_abort_and_wait_returns_after_the_coroutine_exits() -> None:
     async with open_runtime() as context:
         group = context.component("part").group
         task = group.spawn(forever)
@@ -288,7 +288,7 @@ async def test_abort_and_wait_waits_for_the_frame_to_go() -> None:
 
 
 @pytest.mark.row("runtime:R29")
-async def test_a_cancel_leaves_the_gate_open_and_a_shutdown_does_not() -> None:
+async def test_shutdown_closes_admission_and_cancel_does_not() -> None:
     async with open_runtime() as context:
         group = context.component("part").group
         first = group.spawn_cancellable(forever)
@@ -345,7 +345,7 @@ async def test_group_is_closed_before_stop_waiters_wake() -> None:
 
 @pytest.mark.row("runtime:R37")
 @pytest.mark.parametrize("count", ["failed", "panicked", "timed_out", "leaked"])
-def test_one_bad_count_anywhere_below_makes_a_report_unhealthy(count: str) -> None:
+def test_bad_outcome_in_any_descendant_makes_the_report_unhealthy(count: str) -> None:
     aborted = ShutdownReport("leaf", outcomes=Outcomes(completed=3, cancelled=2, aborted=1))
     assert ShutdownReport("root", children=(ShutdownReport("part", children=(aborted,)),)).is_healthy()
     bad = ShutdownReport("leaf", outcomes=Outcomes(**{count: 1}))
@@ -354,7 +354,7 @@ def test_one_bad_count_anywhere_below_makes_a_report_unhealthy(count: str) -> No
 
 
 @pytest.mark.row("runtime:R37")
-def test_a_blocking_call_anywhere_below_makes_a_report_unhealthy() -> None:
+def test_blocking_call_in_any_descendant_makes_the_report_unhealthy() -> None:
     from lifecycle import BlockingTask
 
     call = BlockingTask("read", "storage_io", "running", 1.5)
@@ -402,7 +402,7 @@ async def test_a_tree_4096_levels_deep_is_cancelled_reported_and_shut_down(
 # ---------------------------------------------------------------- tasks without a handle
 
 
-async def test_tasks_without_a_handle_are_counted_and_gated_like_others() -> None:
+async def test_tasks_without_a_handle_are_counted_and_admitted_normally() -> None:
     ran: list[int] = []
 
     async def run(number: int) -> None:
@@ -425,7 +425,7 @@ async def test_tasks_without_a_handle_are_counted_and_gated_like_others() -> Non
         await group.wait_over()
 
 
-async def test_a_failure_of_a_task_without_a_handle_poisons_and_others_go_on(
+async def test_failing_task_without_a_handle_poisons_the_group_but_spares_siblings(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     with pytest.raises(ExceptionGroup) as left:
@@ -445,7 +445,7 @@ async def test_a_failure_of_a_task_without_a_handle_poisons_and_others_go_on(
     assert context.group.outcomes == Outcomes(completed=1, panicked=1, aborted=1, timed_out=1)
 
 
-async def test_tasks_without_a_handle_end_at_the_work_deadline_and_deaf_ones_are_in_the_report(
+async def test_tasks_without_a_handle_are_cancelled_at_the_deadline_or_reported(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     async with open_runtime() as context:
@@ -463,7 +463,7 @@ async def test_tasks_without_a_handle_end_at_the_work_deadline_and_deaf_ones_are
         assert any("in deaf" in line for line in left.stack)
 
 
-async def test_a_kill_before_the_first_step_runs_nothing() -> None:
+async def test_task_killed_before_starting_never_runs() -> None:
     ran: list[int] = []
 
     async def run() -> None:
@@ -505,7 +505,7 @@ async def test_a_task_without_a_handle_has_the_context_of_its_spawner() -> None:
     assert sorted(seen) == ["first", "second", "third"]
 
 
-async def test_a_cancellation_of_the_host_ends_them_and_later_ones_are_still_followed() -> None:
+async def test_enclosing_cancellation_ends_tasks_and_later_spawns_are_still_tracked() -> None:
     runs: list[int] = []
 
     async def run() -> None:
@@ -533,7 +533,7 @@ async def test_a_cancellation_of_the_host_ends_them_and_later_ones_are_still_fol
     assert len(runs) == 2
 
 
-async def test_an_error_beside_the_cancellation_of_the_host_is_a_panic(autojump_clock: trio.testing.MockClock) -> None:
+async def test_error_grouped_with_enclosing_cancellation_is_a_panic(autojump_clock: trio.testing.MockClock) -> None:
     async def run() -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(forever)
@@ -549,7 +549,7 @@ async def test_an_error_beside_the_cancellation_of_the_host_is_a_panic(autojump_
     assert context.group.outcomes == Outcomes(panicked=1)
 
 
-async def test_a_clean_up_that_fails_after_the_deadline_is_a_panic(autojump_clock: trio.testing.MockClock) -> None:
+async def test_cleanup_failure_after_the_deadline_is_a_panic(autojump_clock: trio.testing.MockClock) -> None:
     async def run() -> None:
         try:
             await trio.sleep_forever()
@@ -567,7 +567,7 @@ async def test_a_clean_up_that_fails_after_the_deadline_is_a_panic(autojump_cloc
             assert group.state == "completed"  # it was closed before: no poison
 
 
-async def test_an_exit_from_a_task_without_a_handle_leaves_and_everything_is_accounted_for() -> None:
+async def test_system_exit_from_a_task_without_a_handle_propagates_with_full_counts() -> None:
     async def leave() -> None:
         raise SystemExit(3)
 
@@ -582,7 +582,7 @@ async def test_an_exit_from_a_task_without_a_handle_leaves_and_everything_is_acc
 
 
 @pytest.mark.parametrize("levels", [99, 100, 101, 150])
-async def test_tasks_without_a_handle_are_the_same_where_nurseries_no_longer_nest(
+async def test_tasks_without_a_handle_work_beyond_the_nursery_nesting_limit(
     levels: int, autojump_clock: trio.testing.MockClock
 ) -> None:
     place: ContextVar[str] = ContextVar("place", default="nowhere")

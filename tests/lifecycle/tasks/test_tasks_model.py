@@ -252,7 +252,7 @@ def random_program(rng: random.Random) -> list[Step]:
 @pytest.mark.row("runtime:R17")
 @pytest.mark.row("runtime:R46")
 @pytest.mark.parametrize("seed", range(40))
-def test_in_long_programs_each_accepted_task_is_in_one_count_at_every_step(seed: int) -> None:
+def test_each_accepted_task_is_counted_once_throughout_long_programs(seed: int) -> None:
     rng = random.Random(seed)
     program = random_program(rng)
     host = rng.choice([None, None, rng.randrange(12)])
@@ -263,5 +263,5 @@ def test_in_long_programs_each_accepted_task_is_in_one_count_at_every_step(seed:
 @pytest.mark.row("runtime:R46")
 @settings(max_examples=150)
 @given(steps, st.integers(0, 12), st.one_of(st.none(), st.integers(0, 12)))
-def test_each_accepted_task_is_in_one_count_at_every_step(program: list[Step], within: int, host: int | None) -> None:
+def test_each_accepted_task_is_counted_once_at_every_step(program: list[Step], within: int, host: int | None) -> None:
     trio.run(simulated, program, within, host, clock=trio.testing.MockClock(autojump_threshold=0))

@@ -215,7 +215,7 @@ async def test_world_readable_token_logs_warning(token: Path, caplog: pytest.Log
 
 
 @pytest.mark.row("runtime:R126")
-async def test_an_occupied_port_leaves_no_task_and_the_same_start_works_when_it_is_free() -> None:
+async def test_bind_failure_leaks_no_task_and_start_can_be_retried() -> None:
     async with open_runtime(QUIET) as context:
         service = ServiceLifecycle()
         with socket.create_server(("127.0.0.1", 0)) as holder:

@@ -100,7 +100,7 @@ async def test_responses_have_security_headers() -> None:
             assert headers["x-content-type-options"] == "nosniff"
 
 
-async def test_a_view_gets_the_query_and_one_that_fails_is_answered() -> None:
+async def test_view_receives_the_query_and_its_failure_gets_a_response() -> None:
     async with serving(App()) as server:
         assert (await ask(server, "/echo?a=1&b=%20")).body == b"/echo?a=1&b=%20 "
         assert (await ask(server, "/fails")).status == 500

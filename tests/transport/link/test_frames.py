@@ -77,7 +77,7 @@ def test_fast_path_decodes_like_wsproto(kind: ConnectionType, events: list[Event
 @pytest.mark.parametrize("kind", ConnectionType)
 @pytest.mark.parametrize("mask", [True, False])
 @given(message=MESSAGES)
-def test_the_library_reads_what_is_written(kind: ConnectionType, mask: bool, message: BytesMessage) -> None:
+def test_websocket_library_parses_our_frames(kind: ConnectionType, mask: bool, message: BytesMessage) -> None:
     ours = Frames(kind, mask=mask, largest=66000)
     other = pair(kind, ours)
     other.receive_data(ours.message(message.data))

@@ -264,7 +264,7 @@ async def test_a_client_without_the_right_certificate_gets_no_link(stranger: str
 # -- insecure configurations
 
 
-def test_off_loopback_tls_is_required_unless_it_is_waived(caplog: pytest.LogCaptureFixture) -> None:
+def test_tls_is_required_outside_loopback_unless_disabled(caplog: pytest.LogCaptureFixture) -> None:
     links = Node("a").links
     for make in (Dialer, Acceptor):
         with pytest.raises(InsecureRefused):

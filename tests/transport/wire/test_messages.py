@@ -226,7 +226,7 @@ class Colour(enum.Enum):
         (Deposit(5, "x" * LONGEST_META), "put large data into a field of bytes"),
     ],
 )
-def test_what_cannot_be_packed_is_refused_at_the_sender(message: object, problem: str) -> None:
+def test_unserializable_message_is_rejected_at_the_sender(message: object, problem: str) -> None:
     with pytest.raises(MessageUnfit, match=problem):
         Link(messages(Deposit, Put)).carry(message)
 

@@ -193,7 +193,7 @@ async def test_an_overrun_is_the_failure_of_the_actor(tmp_path: Path) -> None:
         assert cause.message_type is Spin
 
 
-async def test_cancelling_reaches_the_handler_and_the_process_goes_on(tmp_path: Path) -> None:
+async def test_cancellation_reaches_the_handler_and_the_process_survives(tmp_path: Path) -> None:
     log = tmp_path / "log"
     async with open_long() as system:
         ref = await supervised(system, log, overrun=LONG)

@@ -111,7 +111,7 @@ def test_newer_format_error_reports_both_versions() -> None:
 
 
 @pytest.mark.row("tubes:C6")
-def test_no_changed_bit_goes_unnoticed() -> None:
+def test_every_topology_file_bit_flip_is_detected() -> None:
     for place in range(len(TEXT)):
         for bit in range(8):
             data = bytearray(TEXT)

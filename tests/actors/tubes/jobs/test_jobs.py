@@ -206,7 +206,7 @@ def test_any_client_can_delete_an_unreserved_job(harness: StoreHarness) -> None:
     ]  # fmt: skip
 
 
-def test_a_job_reserved_by_its_id_is_ready_when_it_comes_back(harness: StoreHarness) -> None:
+def test_job_reserved_by_id_returns_to_the_ready_state(harness: StoreHarness) -> None:
     harness.say("producer", b"use elsewhere")
     put(harness, b"3 50 2", b"4 0 2")
     harness.say("producer", b"pause-tube elsewhere 100")
