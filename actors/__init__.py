@@ -84,6 +84,9 @@ if TYPE_CHECKING:
     from ._telemetry._metrics import ActorMetrics as ActorMetrics
     from ._telemetry._tracing import TracedMessage as TracedMessage, Tracer as Tracer
 else:
-    from lifecycle._util._lazy import export_lazily
+    from _tenure.shadowing import explain_shadowing
+
+    with explain_shadowing():
+        from lifecycle._util._lazy import export_lazily
 
     export_lazily()

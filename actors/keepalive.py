@@ -17,12 +17,15 @@ from typing import TYPE_CHECKING, Any, ClassVar
 import attrs
 import trio
 
-from leases import HubSnapshot, LeaseManagerSnapshot
+from _tenure.shadowing import explain_shadowing
 
 from ._core._actor import Actor
 from ._core._handlers import handles
 from ._core._message import Request
 from ._core._shutdown_order import wait_for_other_actors
+
+with explain_shadowing():
+    from leases import HubSnapshot, LeaseManagerSnapshot
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable

@@ -148,6 +148,9 @@ if TYPE_CHECKING:
     )
     from .sqlite import SqliteStore as SqliteStore
 else:
-    from lifecycle._util._lazy import export_lazily
+    from _tenure.shadowing import explain_shadowing
+
+    with explain_shadowing():
+        from lifecycle._util._lazy import export_lazily
 
     export_lazily()

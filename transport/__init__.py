@@ -26,6 +26,9 @@ if TYPE_CHECKING:
     from ._http._site import HttpFile as HttpFile, HttpSite as HttpSite
     from ._http._websocket import HttpSocket as HttpSocket
 else:
-    from lifecycle._util._lazy import export_lazily
+    from _tenure.shadowing import explain_shadowing
+
+    with explain_shadowing():
+        from lifecycle._util._lazy import export_lazily
 
     export_lazily()

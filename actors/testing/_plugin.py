@@ -1,128 +1,17 @@
-"""The pytest plugin. It imports only pytest until a test uses one of its fixtures.
-
-If Tenure is installed, pytest loads it through an entry point. Otherwise run `pytest -p actors.testing._plugin`.
-"""
+"""Load the pytest plugin with `pytest -p actors.testing._plugin`, whether or not its entry point has loaded it."""
 
 from __future__ import annotations
 
-import functools
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
-import pytest
+from _tenure import pytest_plugin
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-
-    import trio
-
-    from actors import System
-
-FIXTURES = frozenset({"actor_system", "actor_system_both"})
-OPTIONS = frozenset({"seed", "inline", "shutdown_within", "unread_failures", "unhealthy", "real_clock"})
-MARK = (
-    "actor_system(seed=0, inline=True, shutdown_within=5.0, unread_failures=False, unhealthy=False, "
-    "real_clock=False): configure the actor_system fixture"
-)
+    import pytest
 
 
-def pytest_configure(config: pytest.Config) -> None:
-    config.addinivalue_line("markers", MARK)
-
-
-@pytest.hookimpl(trylast=True)
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    for item in items:
-        if FIXTURES.isdisjoint(getattr(item, "fixturenames", ())):
-            continue
-        if not config.pluginmanager.hasplugin("trio"):
-            raise pytest.UsageError(
-                f"{item.nodeid}: the fixture actor_system needs pytest-trio: pip install pytest-trio"
-            )
-        options = _options(item)
-        if not options.pop("real_clock", False):
-            # pytest-trio uses the `run` of the closest marker, so prepend ours to install the virtual clock.
-            run = functools.partial(_run, options.get("seed", 0))
-            item.add_marker(pytest.mark.trio(run=run), append=False)
-        elif item.get_closest_marker("trio") is None:
-            item.add_marker(pytest.mark.trio)
-
-
-def _options(item: Any) -> dict[str, Any]:
-    """Merge the options of a test's `actor_system` markers. The closest marker wins."""
-    options: dict[str, Any] = {}
-    for mark in item.iter_markers("actor_system"):
-        unknown = sorted(set(mark.kwargs) - OPTIONS)
-        if unknown or mark.args:
-            what = ", ".join(unknown) or "positional arguments"
-            raise pytest.UsageError(f"{item.nodeid}: the actor_system marker does not accept {what}. Usage: {MARK}")
-        options = {**mark.kwargs, **options}
-    return options
-
-
-def _run(
-    seed: int,
-    main: Callable[[], Awaitable[object]],
-    clock: trio.abc.Clock | None = None,
-    instruments: Sequence[trio.abc.Instrument] = (),
-) -> object:
-    from ._scheduler import run_virtual
-
-    try:
-        return run_virtual(main, seed=seed, clock=clock, instruments=instruments)
-    except Exception as error:
-        if _waited_for_a_thread(error):
-            error.add_note(
-                "The virtual clock of this test does not wait for threads, files or sockets: "
-                "mark it with @pytest.mark.actor_system(real_clock=True)."
-            )
-        raise
-
-
-def _waited_for_a_thread(error: Exception) -> bool:
-    """Return whether `error` is, contains or was caused by a timeout of a blocking call."""
-    from lifecycle import LaneTaskTimedOut, leaves
-
-    causes: list[BaseException | None] = [*leaves(error)]
-    while causes:
-        cause = causes.pop()
-        if isinstance(cause, LaneTaskTimedOut):
-            return True
-        if cause is not None:
-            causes.append(cause.__cause__)
-    return False
-
-
-@pytest.fixture
-async def actor_system(request: pytest.FixtureRequest) -> AsyncIterator[System]:
-    """Provide a new actor system with a virtual clock and a seeded scheduler.
-
-    The test fails with `UncleanSystem` on a leaked task, an unobserved permanent failure or an unhealthy shutdown. Set
-    options with `@pytest.mark.actor_system(...)`. See `actors.testing.open_test_system`.
-    """
-    from ._open import open_test_system
-
-    options = _options(request.node)
-    options.pop("real_clock", None)
-    async with open_test_system(**options) as system:
-        yield system
-
-
-@pytest.fixture(params=[True, False], ids=["inline", "queued"])
-def inline_dispatch(request: pytest.FixtureRequest) -> bool:
-    """Parametrize the test with True and False, for `open_system(inline=...)`."""
-    return bool(request.param)
-
-
-@pytest.fixture
-async def actor_system_both(request: pytest.FixtureRequest, inline_dispatch: bool) -> AsyncIterator[System]:
-    """Provide `actor_system`, and run the test both with and without inline dispatch.
-
-    To apply it to a whole module, define the fixture `def actor_system(actor_system_both): return actor_system_both`.
-    """
-    from ._open import open_test_system
-
-    options = _options(request.node)
-    options.pop("real_clock", None)
-    options["inline"] = inline_dispatch
-    async with open_test_system(**options) as system:
-        yield system
+def pytest_addoption(pluginmanager: pytest.PytestPluginManager) -> None:
+    if not pluginmanager.is_registered(pytest_plugin):
+        # Taking the entry point's name makes pytest skip it, instead of rejecting it as a duplicate.
+        is_taken = pluginmanager.has_plugin("tenure") or pluginmanager.is_blocked("tenure")
+        pluginmanager.register(pytest_plugin, None if is_taken else "tenure")

@@ -7,6 +7,8 @@ from dis import get_instructions
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
+from _tenure.shadowing import explain_shadowing
+
 if TYPE_CHECKING:
     from types import CodeType
 
@@ -25,7 +27,8 @@ def export_lazily() -> None:
     def load(name: str) -> Any:
         if name not in modules:
             raise AttributeError(f"module {owner!r} has no attribute {name!r}")
-        value = package[name] = getattr(import_module(f"{owner}.{modules[name]}"), name)
+        with explain_shadowing():
+            value = package[name] = getattr(import_module(f"{owner}.{modules[name]}"), name)
         return value
 
     package.update(__all__=sorted(modules), __getattr__=load, __dir__=lambda: sorted(modules))

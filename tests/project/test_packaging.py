@@ -47,9 +47,9 @@ def wheel(built: Path) -> zipfile.ZipFile:
     return zipfile.ZipFile(path)
 
 
-def test_the_wheel_holds_the_four_packages_only(wheel: zipfile.ZipFile) -> None:
+def test_wheel_holds_only_the_four_packages_and_the_entry_points(wheel: zipfile.ZipFile) -> None:
     names = wheel.namelist()
-    (info,) = {name.partition("/")[0] for name in names} - set(PACKAGES)
+    (info,) = {name.partition("/")[0] for name in names} - {*PACKAGES, "_tenure"}
     assert info.startswith("tenure-")
     assert info.endswith(".dist-info")
     assert {f"{package}/py.typed" for package in PACKAGES} <= set(names)
@@ -68,8 +68,8 @@ def test_wheel_declares_its_entry_points(wheel: zipfile.ZipFile) -> None:
     (name,) = (name for name in wheel.namelist() if name.endswith("entry_points.txt"))
     points = configparser.ConfigParser()
     points.read_string(wheel.read(name).decode())
-    assert dict(points["console_scripts"]) == {"tenure": "actors.cli:main"}
-    assert dict(points["pytest11"]) == {"tenure": "actors.testing._plugin"}
+    assert dict(points["console_scripts"]) == {"tenure": "_tenure.script:main"}
+    assert dict(points["pytest11"]) == {"tenure": "_tenure.pytest_plugin"}
 
 
 def test_the_sdist_makes_the_same_wheel(built: Path, wheel: zipfile.ZipFile, tmp_path: Path) -> None:

@@ -10,6 +10,7 @@ from difflib import get_close_matches
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from _tenure.shadowing import describe_shadowing
 from actors.cli._help import UsageError
 
 if TYPE_CHECKING:
@@ -23,6 +24,9 @@ class InvalidEntryPoint(UsageError):
     """The entry point is missing, fails to import or has the wrong signature."""
 
     def __init__(self, target: str, problem: str) -> None:
+        # Tenure's packages are already imported, so an application's `actors.py` appears to lack its own names.
+        if (shadowing := describe_shadowing()) not in problem:
+            problem = f"{problem}. {shadowing}"
         super().__init__(f"{target}: {problem}")
         self.target = target
         self.problem = problem

@@ -254,7 +254,7 @@ def test_unused_plugin_has_no_effect(tmp_path: Path) -> None:
         "import sys\n"
         "def test_it():\n"
         "    kit = {name for name in sys.modules if name.startswith('actors.testing.')}\n"
-        "    assert kit == {'actors.testing._plugin'}\n"
+        "    assert kit <= {'actors.testing._plugin'}\n"
         "    assert 'trio.testing' not in sys.modules\n"
     )
     result = run_pytest(tmp_path, "-p", "no:trio", ini="")

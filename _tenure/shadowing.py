@@ -1,0 +1,48 @@
+"""Explain import errors that are caused by another module with the name of a Tenure package.
+
+The check runs only after an import fails. A program can have its own `transport.py` if it never needs Tenure's.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Generator
+from contextlib import contextmanager
+
+PACKAGES = ("actors", "leases", "lifecycle", "transport")
+
+
+class PackageShadowed(ImportError):
+    """Another module was imported in place of a Tenure package."""
+
+
+@contextmanager
+def explain_shadowing() -> Generator[None, None, None]:
+    """Replace a failure to import from a Tenure package with `PackageShadowed`, if one is shadowed."""
+    try:
+        yield
+    except ImportError as error:
+        if (error.name or "").partition(".")[0] in PACKAGES and (message := describe_shadowing()):
+            raise PackageShadowed(message) from error
+        raise
+
+
+def describe_shadowing() -> str:
+    """Name the modules that shadow a Tenure package. Returns "" if there are none."""
+    from importlib.machinery import PathFinder
+
+    root = os.path.dirname(os.path.dirname(__file__))
+    messages: list[str] = []
+    for name in PACKAGES:
+        # Check both: `sys.path` may have changed since the import, and a failed import leaves no module.
+        for spec in (getattr(sys.modules.get(name), "__spec__", None), PathFinder.find_spec(name)):
+            if spec is None or spec.origin is None:
+                continue
+            if os.path.realpath(os.path.dirname(spec.origin)) != os.path.realpath(os.path.join(root, name)):
+                messages.append(
+                    f"The module {name!r} at {spec.origin} shadows Tenure's package of the same name. "
+                    "Rename it, or move it into a package of your own."
+                )
+                break
+    return " ".join(messages)
