@@ -13,6 +13,7 @@ from actors._core._shutdown_order import wait_for_other_actors
 from actors._supervision._child import Child
 from actors._supervision._policy import one_for_one
 from lifecycle import leaves
+from lifecycle._metrics._discovery import observed
 
 from ._snapshot import NodeSnapshot, take_snapshot
 
@@ -53,7 +54,8 @@ class NodeKeeper(Actor[GetNode]):
 
     async def _run(self, ready: trio.Event) -> None:
         try:
-            await self._links(ready)
+            with observed("node", self.node):
+                await self._links(ready)
         except ExceptionGroup as group:
             causes = leaves(group)
             if len(causes) > 1:

@@ -8,15 +8,19 @@ from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias, final
 import attrs
 import trio
 
+from lifecycle import MetricsUnavailable
 from lifecycle._util._struct import replace
 
+from ._metrics import start_metrics
 from ._tables import Table, channels_table, leases_table, nodes_table, schedules_table, tubes_table
 
 if TYPE_CHECKING:
+    from actors import System
     from actors._core._cell import Cell
     from actors.mq import KvClient
     from leases import LeaseManager
     from lifecycle import Schedules, ServiceLifecycle
+    from transport import HttpPage
 
 PanelName: TypeAlias = Literal["tubes", "channels", "schedules", "leases", "nodes"]
 
@@ -69,6 +73,13 @@ class PageSources:
 
     service: ServiceLifecycle | None = None
     """A service whose health probes are served on the dashboard's port, as by `transport.ProbeServer`."""
+
+    def metrics_pages_(self, system: System) -> dict[str, HttpPage]:
+        """Return the `/metrics` route for the components that start from now on, or none without prometheus-client."""
+        try:
+            return {"/metrics": start_metrics(system, self.service)}
+        except MetricsUnavailable:
+            return {}
 
 
 @final

@@ -128,6 +128,9 @@ class TubeServer(ServerBase[Connect | GetAddresses | Drain]):
         self.context.start_soon(connect)
         return later
 
+    def _listening_addresses(self) -> tuple[str, ...]:
+        return self.get_addresses(GetAddresses())
+
     @handles(GetAddresses)
     def get_addresses(self, msg: GetAddresses) -> tuple[str, ...]:
         """See `GetAddresses`."""

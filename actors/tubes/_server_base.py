@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Generic, TypeVar
 
 from actors._core._actor import Actor
+from lifecycle._metrics._discovery import OBSERVER, observed
 
 if TYPE_CHECKING:
     from actors._core._message import Exit
@@ -30,6 +31,10 @@ class ServerBase(Actor[M_contra], Generic[M_contra]):
     async def _end(self) -> None:
         """Release whatever `_begin` acquired. All children and tasks have already stopped."""
 
+    def _listening_addresses(self) -> tuple[str, ...]:
+        """Return the addresses that clients can connect to."""
+        return ()
+
     async def started(self) -> None:
         try:
             await self._begin()
@@ -42,9 +47,19 @@ class ServerBase(Actor[M_contra], Generic[M_contra]):
                     await helper.wait()  # noqa: ASYNC102 (cleanup() is shielded and has a deadline)
                 await self._end()  # noqa: ASYNC102 (cleanup() is shielded and has a deadline)
             raise
+        if OBSERVER.get() is not None and (addresses := self._listening_addresses()):
+            self.context.start_soon(_poll_metrics, addresses[0])
 
     async def stopping(self, reason: Exit) -> None:
         await self._end()
 
     async def restarting(self, cause: BaseException) -> None:
         await self._end()
+
+
+async def _poll_metrics(address: str) -> None:
+    from ._metrics import TubeMetrics
+
+    metrics = TubeMetrics(address)
+    with observed("tubes", metrics):
+        await metrics.run()

@@ -18,6 +18,7 @@ from leases._errors import (
     StoreUnavailable,
 )
 from leases._store._validation import check_lease_id, check_ttl
+from lifecycle._metrics._discovery import observed
 from lifecycle._util._rate_limited_log import RateLimitedLog
 
 from ._cleanup import CleanupQueue
@@ -105,7 +106,8 @@ class LeaseManager:
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self.leftovers.run)
-                await self._keepalive.run()
+                with observed("leases", self):
+                    await self._keepalive.run()
         finally:
             self._started = trio.Event()
 

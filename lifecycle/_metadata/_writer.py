@@ -13,6 +13,7 @@ import trio
 from lifecycle._errors import FormatTooNew
 from lifecycle._files._errors import EnvelopeCorrupt, EnvelopeUnreadable
 from lifecycle._lanes._draining import DrainingLane
+from lifecycle._metrics._discovery import observed
 from lifecycle._tasks._task import WatchedTask
 
 from ._blocking_write import BlockingWrite
@@ -81,6 +82,7 @@ class MetadataWriter:
     """
 
     __slots__ = (
+        "__weakref__",
         "_clock",
         "_idle",
         "_idle_workers",
@@ -212,9 +214,10 @@ class MetadataWriter:
 
     async def _run_workers(self) -> None:
         try:
-            async with trio.open_nursery() as nursery:
-                for _ in range(self._queue.settings.max_concurrent_writes):
-                    nursery.start_soon(self._work)
+            with observed("metadata", self):
+                async with trio.open_nursery() as nursery:
+                    for _ in range(self._queue.settings.max_concurrent_writes):
+                        nursery.start_soon(self._work)
         finally:
             self._running = False
 

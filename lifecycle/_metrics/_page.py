@@ -12,6 +12,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
     from prometheus_client.metrics_core import Metric as Exported
+    from prometheus_client.samples import Sample
 
 SAMPLES_PER_STEP = 100
 """The event loop runs again after this many samples are formatted. A metric family is never split."""
@@ -30,6 +31,7 @@ def metrics_page(*collectors: Collecting) -> Callable[[], tuple[int, str, bytes]
 
     Accepts Tenure's collectors, such as `RuntimeMetrics`, and any others, such as `prometheus_client.REGISTRY`.
     Collectors of the same class are distinguished by a name label, so give systems, nodes and managers unique names.
+    A series that would still repeat an earlier one gets the label `collector`: its collector's position, from 1.
     """
     return MetricsPage(collectors)
 
@@ -66,12 +68,12 @@ class MetricsPage:
 
         # The format allows each family only once, but collectors of one class report the same families.
         merged: dict[tuple[str, str], Exported] = {}
-        for collector in self.collectors:
+        for position, collector in enumerate(self.collectors, 1):
             for family in collector.collect():
                 key = (family.name, family.type)
                 if key in merged:
                     combined = merged[key] = copy(merged[key])  # a collector may reuse its objects
-                    combined.samples = [*combined.samples, *family.samples]
+                    combined.samples = [*combined.samples, *_distinct(family, combined, position)]
                 else:
                     merged[key] = family
             yield b""
@@ -84,6 +86,16 @@ class MetricsPage:
                 yield generate_latest(_Families(batch))
                 batch, samples = [], 0
         yield generate_latest(_Families(batch))
+
+
+def _distinct(family: Exported, earlier: Exported, position: int) -> Iterator[Sample]:
+    """Yield the samples of `family`, relabeling those that Prometheus would drop as duplicates of `earlier`."""
+    taken = {(sample.name, frozenset(sample.labels.items())) for sample in earlier.samples}
+    for sample in family.samples:
+        if (sample.name, frozenset(sample.labels.items())) in taken:
+            yield sample._replace(labels={**sample.labels, "collector": str(position)})
+        else:
+            yield sample
 
 
 def _response(parts: Iterable[bytes]) -> tuple[int, str, bytes]:

@@ -11,6 +11,7 @@ import attrs
 import trio
 
 from lifecycle._errors import OperationalError
+from lifecycle._metrics._discovery import observed
 from lifecycle._tasks._task import TaskHandle, WatchedTask, enclosing_tasks
 
 from ._backlog import MissedTicks, RunBacklog, RunNowAnswer
@@ -223,7 +224,8 @@ class Schedule:
             if group is None:
                 async with trio.open_nursery() as nursery:
                     try:
-                        await self._drive(lambda run: nursery.start_soon(run.perform_alone, name=_task_name(run)))
+                        with observed("schedule", self):
+                            await self._drive(lambda run: nursery.start_soon(run.perform_alone, name=_task_name(run)))
                     except Exception as exc:  # from the wall clock; raise it without an exception group
                         self._failure = exc
                     if self._failure is not None:
@@ -231,7 +233,8 @@ class Schedule:
             else:
                 unsubscribe = group.at_stop(self.stop)
                 try:
-                    await self._drive(lambda run: _start_in(group, run))
+                    with observed("schedule", self):
+                        await self._drive(lambda run: _start_in(group, run))
                 finally:
                     unsubscribe()
         except BaseException:

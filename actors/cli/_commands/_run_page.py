@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from actors import Child, StartFailed, one_for_one
 from actors.cli._help import UsageError
 from actors.page import GetAddress, LivePage, PageSettings, PageSources
-from lifecycle import DiagnosticsSampler, MetricsUnavailable, RuntimeMetrics, ServiceLifecycle, metrics_page
+from lifecycle import ServiceLifecycle
 from lifecycle._util._address import is_ip_address, split_host_port
 from transport.link import TcpAddress
 
@@ -16,7 +16,6 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from actors import System
-    from transport import HttpPage
 
 NAME = "live-page"
 """The dashboard actor's name, chosen to avoid collisions with application actors."""
@@ -41,7 +40,8 @@ async def open_page(system: System, settings: PageSettings) -> ServiceLifecycle:
     """
     service = ServiceLifecycle()
     await service.start(system.service)
-    page = Child(LivePage, settings, PageSources(service=service), _metrics(system), name=NAME)
+    sources = PageSources(service=service)
+    page = Child(LivePage, settings, sources, sources.metrics_pages_(system), name=NAME)
     try:
         await system.supervise(one_for_one(), page)
     except StartFailed as error:
@@ -49,16 +49,3 @@ async def open_page(system: System, settings: PageSettings) -> ServiceLifecycle:
     host, port = await system.find(f"/{NAME}", LivePage).ask(GetAddress())
     print(f"tenure run: dashboard at http://{TcpAddress(host, port)}", file=sys.stderr, flush=True)
     return service
-
-
-def _metrics(system: System) -> dict[str, HttpPage]:
-    """Return the `/metrics` route, or no routes if prometheus-client is not installed."""
-    from actors import ActorMetrics
-
-    sampler = DiagnosticsSampler(system.service)
-    try:
-        page = metrics_page(RuntimeMetrics(sampler.sample), ActorMetrics(system))
-    except MetricsUnavailable:
-        return {}
-    system.service.group.spawn_cancellable(sampler.run, name="metrics")
-    return {"/metrics": page}

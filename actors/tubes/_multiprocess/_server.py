@@ -121,6 +121,9 @@ class TubeProcesses(ServerBase[GetAddresses | Drain]):
         if self._folder is not None:
             shutil.rmtree(self._folder, ignore_errors=True)
 
+    def _listening_addresses(self) -> tuple[str, ...]:
+        return self.get_addresses(GetAddresses())
+
     @handles(GetAddresses)
     def get_addresses(self, msg: GetAddresses) -> tuple[str, ...]:
         """See `GetAddresses`."""

@@ -48,3 +48,10 @@ async def test_page_matches_the_output_of_prometheus_client():
         snapshot = context.diagnostics()
         metrics = RuntimeMetrics(lambda: snapshot)
         assert metrics.page()[2] == generate_latest(metrics)
+
+
+async def test_repeated_series_get_a_collector_label() -> None:
+    async with open_runtime() as context:
+        page = metrics_page(*(RuntimeMetrics(DiagnosticsSampler(context).sample) for _ in range(3)))
+        series = [line.rpartition(b" ")[0] for line in page()[2].splitlines() if not line.startswith(b"#")]
+    assert len(series) == len(set(series)) == 3 * sum(b'collector="2"' in line for line in series) > 0

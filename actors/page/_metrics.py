@@ -1,0 +1,94 @@
+"""Collect the metrics of every component of a Trio run."""
+
+from __future__ import annotations
+
+from contextlib import ExitStack, contextmanager
+from typing import TYPE_CHECKING, Any
+from weakref import WeakSet
+
+import trio
+
+from actors import ActorMetrics
+from lifecycle import DiagnosticsSources, RuntimeMetrics, diagnose, metrics_page
+from lifecycle._metrics._discovery import OBSERVER
+from lifecycle._metrics._merged import MergedMetrics
+
+if TYPE_CHECKING:
+    from collections.abc import Generator
+
+    from actors import System
+    from lifecycle import DiagnosticsSnapshot, MetadataWriter, Schedule, ScheduleSnapshot, ServiceLifecycle
+    from lifecycle._metrics._discovery import ComponentKind
+    from transport import HttpPage
+
+SAMPLE_INTERVAL = 5.0
+"""Seconds between runtime snapshots. Taking them in the background keeps scrapes fast."""
+
+
+def start_metrics(system: System, service: ServiceLifecycle | None) -> HttpPage:
+    """Return a metrics page for the system and for all components that start from now on.
+
+    Raises `MetricsUnavailable` if prometheus-client is not installed.
+    """
+    components = _Components(system, service)
+    OBSERVER.set(components.observe)
+    system.service.group.spawn_cancellable(components.run, name="metrics")
+    return metrics_page(RuntimeMetrics(components.diagnostics), ActorMetrics(system), components.merged)
+
+
+class _Components:
+    """The components that have been discovered."""
+
+    def __init__(self, system: System, service: ServiceLifecycle | None) -> None:
+        self.merged = MergedMetrics()
+        self._context = system.service
+        self._service = service
+        # These stay listed while their actor restarts. Otherwise their counters would be added again on return.
+        self._schedules: WeakSet[Schedule] = WeakSet()
+        self._writers: WeakSet[MetadataWriter] = WeakSet()
+        self._diagnostics: DiagnosticsSnapshot | None = None
+
+    @contextmanager
+    def observe(self, kind: ComponentKind, component: Any) -> Generator[None, None, None]:
+        """Collect a component's metrics for a `with` block."""
+        with ExitStack() as stack:
+            match kind:
+                case "schedule":
+                    self._schedules.add(component)
+                case "metadata":
+                    self._writers.add(component)
+                case "leases":
+                    from leases import LeaseMetrics
+
+                    stack.enter_context(self.merged.including(LeaseMetrics(component)))
+                case "channels":
+                    from actors.mq import ChannelMetrics
+
+                    stack.enter_context(self.merged.including(ChannelMetrics(component)))
+                case "node":
+                    from actors.node import NodeMetrics
+
+                    stack.enter_context(self.merged.including(NodeMetrics(component)))
+                case "tubes":  # the server runs its own collector, which has to poll
+                    stack.enter_context(self.merged.including(component))
+            yield
+
+    def snapshot(self) -> tuple[ScheduleSnapshot, ...]:
+        """Return the state of each schedule, as `DiagnosticsSources.schedules` requires."""
+        return tuple(schedule.snapshot() for schedule in self._schedules)
+
+    def diagnostics(self) -> DiagnosticsSnapshot:
+        """Return the latest runtime snapshot, or a new one until the first interval has passed."""
+        return self._diagnostics or self._diagnose()
+
+    async def run(self) -> None:
+        """Refresh the runtime snapshot until cancelled."""
+        while True:
+            await trio.sleep(SAMPLE_INTERVAL)
+            self._diagnostics = self._diagnose()
+
+    def _diagnose(self) -> DiagnosticsSnapshot:
+        sources = DiagnosticsSources.of(
+            self._context, schedules=(self,), metadata=tuple(self._writers), service=self._service
+        )
+        return diagnose(self._context, sources=sources)
