@@ -43,7 +43,7 @@ class Ask(Request[int]):
 
 @attrs.frozen
 class AskSlowly(Request[int]):
-    """Recorded at the start; answered with its number after `seconds`, which is recorded as its negative."""
+    """A request that records its number, sleeps for `seconds`, records its negation, and replies with the number."""
 
     n: int
     seconds: float = 1.0

@@ -69,7 +69,7 @@ def deaf(seconds: float) -> Do:
 
 
 def spawns(body: Any, *args: Any, **options: Any) -> Do:
-    """Spawn a child; answered with its ref."""
+    """Return a request that spawns a child and replies with its ref."""
 
     async def fn(actor: Doer) -> Ref[Any]:
         return await actor.context.spawn(body, *args, **options)
@@ -78,7 +78,7 @@ def spawns(body: Any, *args: Any, **options: Any) -> Do:
 
 
 def supervises(*args: Any, **options: Any) -> Do:
-    """Start a supervisor; answered with its `Supervision`."""
+    """Return a request that starts a supervisor and replies with its `Supervision`."""
 
     async def fn(actor: Doer) -> object:
         return await actor.context.supervise(*args, **options)

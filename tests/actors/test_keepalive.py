@@ -50,7 +50,7 @@ class Holder(Doer):
 
 
 class Leader(Doer):
-    """Holds a claim while it lives."""
+    """An actor that holds a claim while it runs."""
 
     def __init__(self, claim: Claim) -> None:
         self.claim = claim

@@ -117,7 +117,7 @@ async def test_failed_run_crashes_the_actor_only_if_configured() -> None:
         assert (counted.generation, crashed.generation) == (1, 3)
         assert [type(cause) for cause in causes] == [Crash, Crash]  # not wrapped in a group
         assert (quiet.starts, loud.starts) == ([0, 10, 20], [0, 10, 20])
-    assert kinds(system)["failed"] == 4  # the runs: the report says so
+    assert kinds(system)["failed"] == 4  # the report counts the failed runs
 
 
 @virtual
@@ -179,7 +179,7 @@ async def test_in_flight_run_is_cancelled_at_the_work_deadline() -> None:
     async with small_system() as system:
         await system.spawn(ScheduledTask, Schedule("job", job, FixedRate(5)))
         await trio.sleep(1)
-    assert job.ends == [10]  # W is nine seconds after the request
+    assert job.ends == [10]  # the work deadline is nine seconds after the request
     assert system.report.totals().leaked == 0
 
 

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 @attrs.frozen
 class Pair:
-    """The files of a certificate (with its chain) and of its key, both PEM."""
+    """The PEM files of a certificate chain and its private key."""
 
     cert: Path
     key: Path
@@ -35,11 +35,11 @@ class Certificates:
         self._authority.cert_pem.write_to_path(self.ca)
 
     def server(self, *names: str, not_after: datetime | None = None) -> Pair:
-        """A certificate of a server, valid for loopback, or for these names only; without a common name."""
+        """Issue a server certificate without a common name, for the given names or else for loopback."""
         return self._pair(names or ("127.0.0.1", "::1", "localhost"), None, not_after)
 
     def client(self, common_name: str | None = None, *, not_after: datetime | None = None) -> Pair:
-        """A certificate of a client, with a common name or without."""
+        """Issue a client certificate with an optional common name."""
         return self._pair(("client.test",), common_name, not_after)
 
     def _pair(self, names: tuple[str, ...], common_name: str | None, not_after: datetime | None) -> Pair:

@@ -56,7 +56,7 @@ async def running(process: Process[Client]) -> AsyncGenerator[Process[Client], N
 async def process(
     store: MemoryStore, name: str = "a", faults: MemoryFaults | None = None
 ) -> AsyncGenerator[Process[MemoryClient], None]:
-    seed = ord(name[0])  # not the same for all, or they would choose the same ids for their leases
+    seed = ord(name[0])  # distinct seeds prevent lease ID collisions
     async with running(Process(store.client(name, faults), name, seed=seed)) as made:
         yield made
 

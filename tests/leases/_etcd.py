@@ -39,8 +39,8 @@ if TYPE_CHECKING:
 
 Binary = Literal["default", "alternate"]
 
-READY = 30.0  # seconds; the bound of each wait for a server
-# Below the ports that connections are given: nobody takes one while its server is down. Each worker has its own.
+READY = 30.0  # server timeout in seconds
+# Below the ephemeral range, so a port stays free while its server is down. Each test worker has its own range.
 _WORKER = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw")) % 12
 _PORTS = range(20000 + 1000 * _WORKER, 21000 + 1000 * _WORKER)
 
@@ -76,7 +76,7 @@ def free_port() -> int:
     while True:
         port = random.choice(_PORTS)
         with socket.socket() as probe:
-            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # not hindered by old connections
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # ignore connections in TIME_WAIT
             with contextlib.suppress(OSError):
                 probe.bind(("127.0.0.1", port))
                 return port
@@ -118,14 +118,14 @@ class EtcdServer(EtcdQueries):
         self.data = self.place / "data"
         self._processes: list[subprocess.Popen[bytes]] = []  # at most one
         self.choose_ports()
-        # Also when the test fails, is collected, or the interpreter ends.
+        # Also runs after a test failure, on garbage collection and at interpreter exit.
         self._end = weakref.finalize(self, _end, self._processes, self.place)
 
     def choose_ports(self) -> None:
-        """Take other ports; only before the first start."""
+        """Choose new ports. Valid only before the first start."""
         self.port, self.peer_port, self.metrics_port = free_ports(3)
 
-    # ---------------------------------------------------------------- what clients need
+    # ---------------------------------------------------------------- connection details
 
     @property
     def endpoint(self) -> str:
@@ -138,7 +138,7 @@ class EtcdServer(EtcdQueries):
 
     @property
     def process_id(self) -> int:
-        """The process of the server itself."""
+        """The PID of the server."""
         return self._process.pid
 
     @property
@@ -151,7 +151,7 @@ class EtcdServer(EtcdQueries):
         """Return the server's log."""
         return self.log_file.read_text(errors="replace") if self.log_file.exists() else ""
 
-    # ---------------------------------------------------------------- its life
+    # ---------------------------------------------------------------- process control
 
     def __enter__(self) -> Self:
         self.start()
@@ -203,7 +203,7 @@ class EtcdServer(EtcdQueries):
         self.paused = False
 
     async def ready(self, within: float = READY) -> None:
-        """Wait until it answers and has a leader."""
+        """Wait until the server responds and has a leader."""
 
         async def healthy() -> bool:
             if not self.running:
@@ -213,18 +213,18 @@ class EtcdServer(EtcdQueries):
         await eventually(healthy, within=within, poll=0.02)
 
     def kill(self) -> None:
-        """kill -9, and wait for the end of the process."""
+        """Send SIGKILL and wait for exit."""
         if self._processes:
             self._process.kill()
             self._process.wait(10)
 
     async def terminate(self, within: float = READY) -> None:
-        """Ask it to end (SIGTERM), and wait until it has."""
+        """Send SIGTERM and wait for exit."""
         self._process.terminate()
         await eventually(lambda: not self.running, within=within)
 
     def pause(self) -> None:
-        """SIGSTOP: connections stay and nothing is answered. Returns when all its threads stand still."""
+        """Send SIGSTOP and wait until all threads have stopped. Connections stay open."""
         self._process.send_signal(signal.SIGSTOP)
         os.waitid(os.P_PID, self.process_id, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
         self.paused = True
@@ -269,7 +269,7 @@ class EtcdServer(EtcdQueries):
         yield from ("--initial-advertise-peer-urls", f"{peer}{self.peer_port}")
         yield from ("--initial-cluster", members, "--initial-cluster-token", self.token)
         yield from ("--listen-metrics-urls", f"http://127.0.0.1:{self.metrics_port}")  # /health, never behind TLS
-        yield from ("--heartbeat-interval", "50", "--election-timeout", "500")  # half of what etcd takes by itself
+        yield from ("--heartbeat-interval", "50", "--election-timeout", "500")  # half of the etcd default
         yield from ("--logger", "zap", "--log-outputs", "stderr", "--bcrypt-cost", "4")
         if self.tls is not None:
             server = self.tls.server()
@@ -279,7 +279,7 @@ class EtcdServer(EtcdQueries):
 
 
 class EtcdCluster:
-    """Several members on one machine."""
+    """A local etcd cluster."""
 
     def __init__(self, size: int = 3, binary: Binary = "default", *arguments: str) -> None:
         self.members = [EtcdServer(binary, *arguments, name=f"member-{n}") for n in range(size)]
@@ -352,7 +352,7 @@ class EtcdCluster:
         return leader
 
     async def followers(self) -> list[EtcdServer]:
-        """The running members that do not lead."""
+        """Return the running members other than the leader."""
         leader = await self.leader()
         return [member for member in self.running if member is not leader]
 
@@ -386,6 +386,6 @@ def _bound_to_this_process() -> list[str]:
 
 def _end(processes: list[subprocess.Popen[bytes]], place: Path) -> None:
     for process in processes:
-        process.kill()  # reaches a paused process too; nothing happens to one that was waited for
+        process.kill()  # works on a paused process, and is a no-op on a reaped one
         process.wait(10)
     shutil.rmtree(place, ignore_errors=True)

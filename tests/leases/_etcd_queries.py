@@ -43,7 +43,10 @@ class EtcdQueries:
             connection.close()
 
     def ask(self, path: str, request: dict[str, object], *, token: str = "", timeout: float = 5) -> dict[str, Any]:
-        """One call to its JSON gateway, such as `/v3/kv/range`. Raises EtcdFailed for an error, OSError without one."""
+        """Call the JSON gateway, such as `/v3/kv/range`.
+
+        Raises EtcdFailed on an error reply and OSError on no reply.
+        """
         connection: http.client.HTTPConnection
         if self.tls is None:
             connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=timeout)
@@ -70,7 +73,7 @@ class EtcdQueries:
         return await trio.to_thread.run_sync(functools.partial(self.ask, path, request, token=token))
 
     async def revision(self) -> int:
-        """Its current revision."""
+        """Return the current revision."""
         answer = await self.call("/v3/kv/range", {"key": "AA==", "limit": 1})
         return int(answer["header"]["revision"])
 
@@ -81,7 +84,7 @@ class EtcdQueries:
         return revision
 
     async def leases(self) -> set[int]:
-        """The ids of all leases that it has."""
+        """Return all lease IDs."""
         answer = await self.call("/v3/lease/leases", {})
         return {int(lease["ID"]) for lease in answer.get("leases", ())}
 
@@ -98,7 +101,7 @@ class EtcdQueries:
         return str(answer["token"])
 
     async def add_user(self, name: str, password: str, first: str, end: str, *, token: str = "") -> None:
-        """A user who may read and write the keys from `first` up to `end`, which are base64, as etcd takes them."""
+        """Add a user with read and write access from `first` up to `end`, both base64-encoded keys."""
         permission = {"permType": "READWRITE", "key": first, "range_end": end}
         await self.call("/v3/auth/user/add", {"name": name, "password": password}, token=token)
         await self.call("/v3/auth/role/add", {"name": name}, token=token)

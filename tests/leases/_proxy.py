@@ -83,7 +83,7 @@ class TcpProxy:
             self._passing = trio.Event()
 
     def reject(self) -> None:
-        """From now on reset each new connection at once. Old ones go on."""
+        """Reset new connections immediately. Existing ones are unaffected."""
         self.rejecting = True
 
     def heal(self) -> None:
@@ -103,7 +103,7 @@ class TcpProxy:
         return cut
 
     async def serve(self, client: trio.SocketStream) -> None:
-        """One connection, to its end."""
+        """Relay one connection until it closes."""
         self.accepted += 1
         scope = trio.CancelScope()
         try:
@@ -123,7 +123,7 @@ class TcpProxy:
                     nursery.start_soon(self._down, link)
         finally:
             self._links.discard(link)
-            client.socket.close()  # `aclose` is a checkpoint, and the second would not be reached
+            client.socket.close()  # a cancelled `aclose` would skip closing the second socket
             server.socket.close()
 
     async def _up(self, link: _Link) -> None:
@@ -157,7 +157,7 @@ class TcpProxy:
             await link.client.send_eof()
         except (trio.BrokenResourceError, trio.ClosedResourceError):
             pass
-        # The server is gone, or is done: an answer is complete, and what the client sends is lost.
+        # The server has closed: its response is complete, and further client data is discarded.
         link.scope.cancel()
 
     async def _pass(self, link: _Link, piece: bytes) -> None:
@@ -175,14 +175,14 @@ class TcpProxy:
 
 
 def _reset(stream: trio.SocketStream) -> None:
-    """Closing it will send a reset."""
+    """Make closing the socket send a TCP reset."""
     with contextlib.suppress(OSError):
         stream.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
 
 
 @asynccontextmanager
 async def open_proxy(target: str) -> AsyncGenerator[TcpProxy, None]:
-    """A proxy for `host:port`, until the block is left; then its connections are reset."""
+    """Proxy `host:port` for the duration of the block, then reset all connections."""
     proxy = TcpProxy(target)
     async with trio.open_nursery() as nursery:
         listeners: list[trio.SocketListener] = await nursery.start(

@@ -62,7 +62,7 @@ class Written:
 
 @attrs.frozen
 class Deleted:
-    """A key was deleted that was created at the revision `created`, and was bound to `lease`."""
+    """The deletion of a key that was created at revision `created` and bound to `lease`."""
 
     by: Party
     call: WriteCall
@@ -96,7 +96,7 @@ class StoreLog:
         self._store = store
 
     def store(self, client: CoordinationStore, name: str, *roles: str) -> RecordingStore:
-        """The store for one party: `client`, recorded."""
+        """Wrap `client` so that its writes are recorded for one party."""
         return RecordingStore(client, self, Party(name, frozenset(roles)))
 
     async def look(self, prefix: str = "") -> tuple[KeyValue, ...]:
@@ -180,7 +180,7 @@ class RecordingStore:
     def limits(self) -> StoreLimits:
         return self._store.limits
 
-    # ---------------------------------------------------------------- what writes
+    # ---------------------------------------------------------------- recorded calls
 
     async def put(self, key: str, value: bytes, *, lease: int) -> int:
         self._called("put")
@@ -239,7 +239,7 @@ class RecordingStore:
         await self._store.revoke(lease_id)
         self._gone("revoke", [item for item in before if item.lease == lease_id])
 
-    # ---------------------------------------------------------------- what does not
+    # ---------------------------------------------------------------- pass-through calls
 
     async def status(self) -> StoreStatus:
         self._called("status")

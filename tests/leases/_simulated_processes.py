@@ -19,14 +19,14 @@ if TYPE_CHECKING:
 async def running_hub(
     store: CoordinationStore, settings: HubSettings | None = None, *, seed: int = 1
 ) -> AsyncGenerator[WatchHub, None]:
-    """A hub on a store, that runs."""
+    """Run a watch hub for the duration of the block."""
     hub = WatchHub(store, settings=settings, seed=seed)
     async with running(hub.run):
         yield hub
 
 
 class Played:
-    """A store, and one process on it with a hub."""
+    """A store and one simulated client process with a watch hub."""
 
     def __init__(self, store: MemoryStore, client: MemoryClient, hub: WatchHub) -> None:
         self.store = store
@@ -40,7 +40,7 @@ class Played:
 
 @asynccontextmanager
 async def played(settings: HubSettings | None = None, *, seed: int = 1) -> AsyncGenerator[Played, None]:
-    """A fresh store, and a process on it."""
+    """Yield a simulated process on a new store."""
     store = MemoryStore(seed=seed)
     client = store.client("one")
     async with running_hub(client, settings, seed=seed) as hub:

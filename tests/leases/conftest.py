@@ -35,9 +35,9 @@ def etcd_alternate() -> Iterator[EtcdServer]:
 
 @pytest.fixture(params=[*MEMORY, "sqlite", *ETCD])
 def backend(request: pytest.FixtureRequest) -> Backend:
-    """Every backend, in a namespace of the test's own. Those in this process run in virtual time."""
+    """Provide each backend with a per-test namespace. In-process backends use virtual time."""
     if request.param in MEMORY:
-        # The nearest mark says how pytest-trio runs the test; a clock among its arguments would have to be named there.
+        # pytest-trio uses the closest mark. A clock fixture would have to appear in the test's arguments.
         request.node.add_marker(pytest.mark.trio(run=_run_virtual), append=False)
         return Backend(request.param)
     if request.param == "sqlite":
@@ -68,12 +68,12 @@ def _run_virtual(
 
 @pytest.fixture
 async def store(backend: Backend) -> AsyncIterator[CoordinationStore]:
-    """An open store, empty as far as it can see."""
+    """Yield an open store with an empty namespace."""
     async with backend.open() as opened:
         yield opened
 
 
 @pytest.fixture
 def store_factory(backend: Backend) -> Callable[[str], AbstractAsyncContextManager[CoordinationStore]]:
-    """Opens further clients on the data of `store`, by name, each for the length of a block."""
+    """Return a context manager factory for more named clients of the same data as `store`."""
     return backend.open

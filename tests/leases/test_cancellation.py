@@ -72,7 +72,7 @@ def holding(a: Process, kind: Kind, given: LeaseHandle | None) -> AbstractAsyncC
 async def cancelled_at(
     step: int, kind: Kind, *, leave: bool, shares: bool, fault: FaultKind | None, operation: Operation, delay: float
 ) -> tuple[bool, bool, list[str]]:
-    """Whether it was over before that step, whether it met the fault, and what was wrong after it."""
+    """Cancel at a step. Return whether the call finished first, whether it hit the fault, and any violations."""
     store, wrong, over = MemoryStore(seed=0), list[str](), False
     async with process(store) as a:
         given = await a.manager.grant(a.client, TTL) if shares else None
@@ -99,7 +99,7 @@ async def cancelled_at(
         met = fault is None or bool(a.client.faults.injected)
         a.client.faults.clear()
         if shares and kind == "member":
-            await trio.sleep(3)  # what was left under a lease that lives is deleted a little later
+            await trio.sleep(3)  # keys left under a live lease are deleted in the background
         wrong += [f"{item.key} has no lease" for item in (await store.range("")).items if not item.lease]
         try:
             with trio.fail_after(3 * TTL):
@@ -125,7 +125,7 @@ CASES: list[tuple[Kind, bool]] = [
 @pytest.mark.parametrize("leave", [False, True], ids=["begins", "ends"])
 @pytest.mark.parametrize(("kind", "shares"), CASES)
 def test_cancelled_at_every_step_with_every_fault(kind: Kind, shares: bool, leave: bool) -> None:
-    assert set(get_args(FaultKind)) - set(FAULTS) == {"short_answer"}  # of keepalives alone
+    assert set(get_args(FaultKind)) - set(FAULTS) == {"short_answer"}  # specific to keepalives
     for fault, operation in product(FAULTS, OPERATIONS):
         delay = 1.5 if fault in LASTING else 0.0
         if (operation == "watch" and fault not in WATCHES) or (fault is None and operation != "get"):

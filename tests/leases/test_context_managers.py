@@ -64,7 +64,7 @@ async def enter(kind: str, a: Process, store: MemoryStore, stack: AsyncExitStack
         await stack.enter_async_context(block)
 
 
-# ---------------------------------------------------------------- what leaves a block
+# ---------------------------------------------------------------- exception propagation
 
 
 @pytest.mark.parametrize("error", [Boom, KeyboardInterrupt, SystemExit])
@@ -127,7 +127,7 @@ async def test_releasing_a_supplied_lease_ends_the_membership() -> None:
     store = MemoryStore()
     async with process(store) as a:
         lease = await a.manager.grant(a.client, TTL)
-        with pytest.raises(MembershipLost), trio.fail_after(1):  # before the others see it go
+        with pytest.raises(MembershipLost), trio.fail_after(1):  # before other members see it leave
             async with join(a.client, a.manager, a.hub, "c", MemberInfo("w", "x"), lease=lease):
                 lease.release()
                 await trio.sleep_forever()
@@ -153,7 +153,7 @@ async def test_exit_loses_all_held_leases() -> None:
         handle.check()
     with pytest.raises(ManagerClosed):
         await leases.grant(TTL)
-    assert await store.get("k") is not None  # nothing is revoked: and the store is the caller's, and open
+    assert await store.get("k") is not None  # nothing is revoked, and the caller's store stays open
     await trio.sleep(TTL)
     assert await store.get("k") is None
 

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 @pytest.fixture
 async def echo() -> AsyncIterator[str]:
-    """A server that answers each piece with `<` and the piece."""
+    """Run a server that echoes each chunk with a `<` prefix."""
 
     async def serve(stream: trio.SocketStream) -> None:
         try:
@@ -94,7 +94,7 @@ async def test_the_proxy_loses_one_answer_after_the_server_did_the_work(
             await stream.receive_some()
         assert cut.done.is_set()
         assert (await etcd_default.call("/v3/kv/range", {"key": "cHJveHk="}))["count"] == "1"
-        await other.send_all(head + request)  # once only, and not on the connections of others
+        await other.send_all(head + request)  # the fault fires once and spares other connections
         assert b"200 OK" in await other.receive_some()
 
 
@@ -141,7 +141,7 @@ async def test_the_proxy_is_slow(echo: str, connect: Connect) -> None:
         proxy.delay = 0.05
         begun = time.perf_counter()
         assert await answer(stream, b"x") == b"<x"
-        assert time.perf_counter() - begun >= 0.1  # there and back
+        assert time.perf_counter() - begun >= 0.1  # round trip
         proxy.heal()
         proxy.drip = 0.01
         begun = time.perf_counter()

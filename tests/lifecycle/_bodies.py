@@ -9,7 +9,7 @@ import trio
 from actors.testing import eventually
 
 LONG = 60.0
-"""Seconds after which a test gives up waiting for a thread."""
+"""Timeout in seconds when waiting for a thread."""
 
 
 async def forever() -> None:
@@ -22,7 +22,7 @@ async def deaf(seconds: float) -> None:
 
 
 class Gate:
-    """A closure that says that it has begun and then waits to be let go."""
+    """A callable that signals when it starts, then blocks until released."""
 
     def __init__(self) -> None:
         self.began = threading.Event()
@@ -32,7 +32,7 @@ class Gate:
     def __call__(self, *args: object) -> str:
         self.runs += 1
         self.began.set()
-        assert self.go.wait(LONG), "nobody opened the gate"
+        assert self.go.wait(LONG), "the blocked call was never released"
         return "done"
 
     async def until_began(self) -> None:

@@ -9,7 +9,7 @@ if TYPE_CHECKING:
 
 
 class Clock:
-    """A clock that is set by hand."""
+    """A manually advanced clock."""
 
     def __init__(self) -> None:
         self.now = 100.0
@@ -19,12 +19,12 @@ class Clock:
 
 
 def held(budget: Budget) -> tuple[int, int]:
-    """Count and bytes that are held."""
+    """Return the count and bytes in use."""
     shot = budget.snapshot()
     return shot.current_count, shot.current_bytes
 
 
 def state(*budgets: Budget) -> list[tuple[int, int, int, int]]:
-    """What a permit may change: what is held and what was admitted."""
+    """Return the usage and admission counters that a permit can change."""
     shots = [budget.snapshot() for budget in budgets]
     return [(shot.current_count, shot.current_bytes, shot.control_count, shot.admitted_count) for shot in shots]

@@ -9,7 +9,7 @@ if TYPE_CHECKING:
 
 
 class _Without:
-    """Passes everything on but the operations that it is to forget, of the layer and of the files opened through it."""
+    """A proxy for a file layer and its open files that skips selected operations."""
 
     def __init__(self, inner: Any, *forgotten: str) -> None:
         self._inner = inner
@@ -31,5 +31,5 @@ class _Without:
 
 
 def without(layer: FileLayer, *forgotten: str) -> FileLayer:
-    """The layer with operations that do nothing."""
+    """Wrap the layer so that the given operations are no-ops."""
     return cast("FileLayer", _Without(layer, *forgotten))

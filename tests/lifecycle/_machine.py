@@ -7,7 +7,7 @@ import attrs
 
 @attrs.define
 class Machine:
-    """A `MachineView`. What is not in `files` does not exist; an exception there is what reading the file raises."""
+    """A fake `MachineView`. Only paths in `files` exist; an exception stored there is raised on read."""
 
     files: dict[str, str | OSError] = attrs.Factory(dict)
     variables: dict[str, str] = attrs.Factory(dict)
@@ -33,10 +33,10 @@ class Machine:
 
 
 def mount(kind: str, point: str, root: str = "/", options: str = "rw") -> str:
-    """One line of mountinfo."""
+    """Format one line of mountinfo."""
     return f"36 35 98:0 {root} {point} rw,noatime shared:1 master:2 - {kind} {kind} {options}\n"
 
 
 def grouped(membership: str, mounts: str, **limits: str) -> Machine:
-    """A machine whose process is in control groups. `limits` holds the files by their paths."""
+    """Return a fake machine with cgroups. `limits` maps file paths to their content."""
     return Machine({"/proc/self/cgroup": membership, "/proc/self/mountinfo": mounts, **limits})

@@ -34,7 +34,7 @@ def target(name: str) -> Path:
 
 
 def write(resource: str, generation: int, data: bytes | None = None, *, at: Path | None = None) -> MetadataWrite:
-    """Generation `generation` of a resource, in the file of its name."""
+    """Build a write request whose target file is named after the resource."""
     data = b"%s %d" % (resource.encode(), generation) if data is None else data
     return MetadataWrite(resource, generation, target(resource) if at is None else at, data)
 
@@ -52,7 +52,7 @@ def commit_unknown(path: Path) -> PersistFailed:
 
 
 class Store:
-    """Files in memory. A write of a name that is held waits in its thread, and is begun before that."""
+    """An in-memory store. A write to a held name is recorded as started, then blocks its thread."""
 
     def __init__(self) -> None:
         self.files: dict[Path, LoadedMetadata] = {}
@@ -126,7 +126,7 @@ def writer(
 
 @asynccontextmanager
 async def running(*writers: MetadataWriter) -> AsyncGenerator[trio.Nursery, None]:
-    """Run the writers; at the end of the block what they hold is written."""
+    """Run the writers, and flush their pending writes on exit."""
     async with trio.open_nursery() as nursery:
         for one in writers:
             nursery.start_soon(one.run)
@@ -141,7 +141,7 @@ def accepted(answer: object) -> MetadataReceipt:
 
 
 class SteppedFiles:
-    """The real files, whose `rename` and `sync_directory` wait for a word, or fail."""
+    """A real file layer whose `rename` and `sync_directory` can be paused or made to fail."""
 
     def __init__(self) -> None:
         self.files = LocalFiles()
@@ -174,6 +174,6 @@ def names_in(directory: Path) -> list[str]:
 
 
 async def at_once(fn: Callable[..., Any], *args: Any) -> Any:
-    """A lane without threads."""
+    """Run the call inline, in place of a lane."""
     await trio.lowlevel.checkpoint()
     return fn(*args)

@@ -14,11 +14,11 @@ from lifecycle import RuntimeConfig, Schedule, ServiceContext, open_runtime
 
 
 class Wall:
-    """A wall clock that goes with Trio's and can be set."""
+    """A settable wall clock that advances with the Trio clock."""
 
     def __init__(self, start: datetime) -> None:
         self.zone = start.tzinfo
-        self.start = start.astimezone(UTC)  # arithmetic in a zone would leave its changes out
+        self.start = start.astimezone(UTC)  # local time arithmetic would ignore DST transitions
         self.began = trio.current_time()
         self.steps = timedelta()
 
@@ -30,7 +30,7 @@ class Wall:
 
 
 class Job:
-    """A job that takes `seconds` (the first one `first`) and notes when it was started and when it ended."""
+    """A job that records its start and end times. The first run takes `first` seconds, later ones `seconds`."""
 
     def __init__(self, seconds: float = 0.0, *, first: float | None = None, wall: Wall | None = None) -> None:
         self.seconds = seconds
@@ -64,7 +64,7 @@ async def fails() -> None:
 
 @asynccontextmanager
 async def driven(schedule: Schedule) -> AsyncGenerator[Schedule, None]:
-    """The schedule runs within the block, and is cancelled at its end."""
+    """Run the schedule for the duration of the block."""
     async with trio.open_nursery() as nursery:
         nursery.start_soon(schedule.run)
         yield schedule
@@ -73,7 +73,7 @@ async def driven(schedule: Schedule) -> AsyncGenerator[Schedule, None]:
 
 @asynccontextmanager
 async def component() -> AsyncGenerator[ServiceContext, None]:
-    """A component of a runtime; planted failures are looked at by the test."""
+    """Yield a runtime component, leaving injected failures for the test to inspect."""
     try:
         async with open_runtime(RuntimeConfig(signals=False, on_poison="degrade")) as context:
             yield context.component("schedules")
@@ -82,12 +82,12 @@ async def component() -> AsyncGenerator[ServiceContext, None]:
 
 
 def everywhere(simulated: Callable[[], Awaitable[None]]) -> None:
-    """One example of a property: a fresh virtual clock and a fresh Trio program."""
+    """Run one property test example in a new Trio run with a virtual clock."""
     trio.run(simulated, clock=trio.testing.MockClock(autojump_threshold=0))
 
 
 def virtual(test: Callable[..., Awaitable[None]]) -> Callable[..., None]:
-    """A test on a virtual clock from 0, which jumps to whatever is next."""
+    """Run the test on an autojumping virtual clock that starts at 0."""
 
     @functools.wraps(test)
     def run(**fixtures: object) -> None:
@@ -97,7 +97,7 @@ def virtual(test: Callable[..., Awaitable[None]]) -> Callable[..., None]:
 
 
 def jump(seconds: float) -> None:
-    """Stall the whole program for so long."""
+    """Simulate an event loop stall."""
     clock = trio.lowlevel.current_clock()
     assert isinstance(clock, trio.testing.MockClock)
     clock.jump(seconds)

@@ -1,4 +1,4 @@
-"""Fixtures of the tests of the runtime."""
+"""Fixtures for the lifecycle tests."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from ._bodies import Gate
 
 @pytest.fixture
 def gate() -> Iterator[Gate]:
-    """A closure that is held until the test lets it go, or is over."""
+    """Yield a callable that blocks until the test releases it or ends."""
     gate = Gate()
     yield gate
     gate.go.set()

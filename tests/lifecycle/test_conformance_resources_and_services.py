@@ -70,7 +70,7 @@ SECRET = "s3cr3t"
 
 @asynccontextmanager
 async def runtime(*gates: Gate) -> AsyncGenerator[tuple[ServiceContext, trio.Nursery], None]:
-    """A runtime and a nursery for callers; the gates are opened at the end, whatever happens."""
+    """Yield a runtime and a nursery for callers. Always release blocked calls on exit."""
     async with open_runtime(CONFIG) as context, trio.open_nursery() as nursery:
         try:
             yield context, nursery
@@ -215,7 +215,7 @@ async def test_cross_thread_calls_are_rejected_after_the_owning_trio_run_ends() 
     await trio.to_thread.run_sync(trio.run, owner)
     lane, lease, isolated = left
     for each in (lane, lease, isolated):
-        with pytest.raises(LanesGone):  # from this program
+        with pytest.raises(LanesGone):  # from this Trio run
             await each.run(ran.append, 1)
     for each in (lane, isolated):
         with pytest.raises(LanesGone):
@@ -249,7 +249,7 @@ async def test_queued_call_never_runs_after_its_owner_exits(gate: Gate) -> None:
         nursery.start_soon(trio.to_thread.run_sync, foreign)
         await queued(lanes[0], 1)
         leave.set()
-        await eventually(lambda: len(ends) == 1, within=LONG)  # though the slot is taken still
+        await eventually(lambda: len(ends) == 1, within=LONG)  # although the slot is still busy
         gate.go.set()
     with pytest.raises(LanesGone):
         await lanes[0].run(ran.append, 2)
@@ -272,7 +272,7 @@ async def test_isolated_lane_shutdown_waits_for_the_thread_and_is_repeatable(gat
 
         nursery.start_soon(call)
         await gate.until_began()
-        scope.cancel()  # its caller has gone, the closure has not
+        scope.cancel()  # the caller leaves while the thread keeps running
         for _ in range(2):
             nursery.start_soon(shut)
         await wait_all_tasks_blocked(0.05)
@@ -331,7 +331,7 @@ def test_rejection_at_a_leaf_never_consumes_a_rate_token(why: str) -> None:
         shots = [budget.snapshot() for budget in (root, middle, leaf)]
         assert [(shot.rejected_count, shot.throttled_count) for shot in shots[:2]] == [(0, 0)] * 2
         assert shots[2].rejected_count == 10
-    # One token of each is used, by the permit that was granted.
+    # Only the granted permit used a token at each level.
     assert middle.try_reserve(count=3) is None
     middle.reserve(count=2).release()
     root.reserve().release()
@@ -375,7 +375,7 @@ async def test_rebind_and_promotion_are_atomic_for_other_waiters() -> None:
 
 
 class Item:
-    """Something that is equal to nothing but itself, unlike a string."""
+    """A queue item that compares by identity."""
 
 
 @pytest.mark.row("runtime:R100")
@@ -435,7 +435,7 @@ async def test_full_queue_keeps_items_older_than_the_budget_max_age(autojump_clo
     assert isinstance(refused, Rejected)
     assert refused.item is late
     assert [queue.try_recv(), queue.try_recv(), queue.try_recv()] == [*old, None]
-    stale: BudgetedQueue[Item] = BudgetedQueue(budget, policy=drop_stale())  # and the same load where age counts
+    stale: BudgetedQueue[Item] = BudgetedQueue(budget, policy=drop_stale())  # the same load with an age limit
     for item in old:
         assert stale.try_push(item)
     await trio.sleep(100)
@@ -447,7 +447,7 @@ async def test_full_queue_keeps_items_older_than_the_budget_max_age(autojump_clo
 
 
 def brief() -> RuntimeConfig:
-    """A runtime whose metadata lane waits a moment only for its closures."""
+    """Return a config whose metadata lane has a short task timeout."""
     lanes = attrs.evolve(LaneSettings.uniform(ONE, 4), metadata_io=LanePolicy(2, 8, LONG, task_timeout=0.05))
     return attrs.evolve(CONFIG, lanes=lanes)
 
@@ -552,7 +552,7 @@ async def test_service_can_start_only_before_draining(autojump_clock: MockClock,
             assert context.group.component_count == context.group.task_count == 0
         else:
             await service.start(context)
-        # What is no transition changes no state, in none of them.
+        # Calls that are not transitions never change the state.
         service.degrade("store")
         service.restore("store")
         service.record_progress()
@@ -566,7 +566,7 @@ ENDS = ("_total", "_bucket", "_count", "_sum")
 
 
 def labels(metrics: RuntimeMetrics) -> set[tuple[str, tuple[tuple[str, str], ...]]]:
-    """Every series that is exported; each label value is from the set of its label."""
+    """Return all exported series, checking that every label value is allowed."""
     found: set[tuple[str, tuple[tuple[str, str], ...]]] = set()
     for family in text_string_to_metric_families(metrics.render()[1].decode()):
         for sample in family.samples:
@@ -596,7 +596,7 @@ async def test_public_diagnostics_contain_no_resource_names(tmp_path: Path, gate
         schedules = part.schedules(f"{SECRET}-schedules")
         schedules.add(Schedule(f"{SECRET}-schedule", trio.lowlevel.checkpoint, FixedRate(60)))
         store = Store()
-        writer = MetadataWriter.of(part, f"{SECRET}-writer", store=store)  # which does not run: the write is pending
+        writer = MetadataWriter.of(part, f"{SECRET}-writer", store=store)  # not running, so the write stays pending
         writer.submit_next(f"{SECRET}-resource", tmp_path / f"{SECRET}-file", SECRET.encode())
         service = ServiceLifecycle()
         service.degrade(f"{SECRET}-dependency")
@@ -622,7 +622,7 @@ async def test_public_diagnostics_contain_no_resource_names(tmp_path: Path, gate
             assert SECRET not in page
             assert str(tmp_path) not in page
         for what in ("part", "operation", "thread", "processes", "key", "queue", "schedule", "resource", "running"):
-            assert f"{SECRET}-{what}" in shown  # they were there to be hidden
+            assert f"{SECRET}-{what}" in shown  # proves that there were names to redact
         assert processes.pids == ()
         key.close()
         queue.clear()
@@ -647,7 +647,7 @@ async def test_shared_sections_report_their_scope_from_every_component() -> None
                     "local",
                 )
                 assert found.metadata is not None
-                assert found.metadata.writers == len(writers)  # none at all is there, and is not absent
+                assert found.metadata.writers == len(writers)  # the section is present even with zero writers
 
 
 @pytest.mark.row("runtime:R132")

@@ -52,12 +52,12 @@ DEGRADE = RuntimeConfig(signals=False, on_poison="degrade")
 
 
 class Planted(Exception):
-    """What the tests lose their tasks by."""
+    """An exception injected to fail a task."""
 
 
 @asynccontextmanager
 async def part_of_a_runtime() -> AsyncGenerator[ServiceContext, None]:
-    """A component of a runtime that goes on after a failure; the planted ones are looked at by the test."""
+    """Yield a component of a runtime that survives failures, leaving injected ones for the test to inspect."""
     try:
         async with open_runtime(DEGRADE) as context:
             yield context.component("part")
@@ -113,7 +113,7 @@ def test_detection_happens_in_build_and_not_again_in_run() -> None:
 
 
 def reports_logged(caplog: pytest.LogCaptureFixture) -> list[str]:
-    """The outcomes of the shutdown reports in the log."""
+    """Return the outcomes of the logged shutdown reports."""
     return [record.outcome for record in caplog.records if hasattr(record, "outcome")]
 
 
@@ -178,7 +178,7 @@ async def test_runtime_rejected_inside_trio_logs_one_report_and_can_run_outside(
     with pytest.raises(AlreadyInTrio):
         runtime.run(nothing)
     assert reports == []
-    report = await trio.to_thread.run_sync(runtime.run, nothing)  # a thread without a Trio program
+    report = await trio.to_thread.run_sync(runtime.run, nothing)  # a non-Trio thread
     assert reports == [report]
     refused = Runtime.plan(attrs.evolve(QUIET, report_sink=reports.append)).build()
     with pytest.raises(AlreadyInTrio):
@@ -486,7 +486,7 @@ async def test_finished_plus_running_always_equals_accepted(seed: int, autojump_
             check()
         assert [operation.outcomes.total for operation in operations] == accepted
         counts = [attrs.asdict(operation.outcomes) for operation in operations]
-    for how in counts[0]:  # each of the six has come
+    for how in counts[0]:  # all six outcomes occurred
         assert sum(count[how] for count in counts) > 0, how
 
 

@@ -1,4 +1,4 @@
-"""Structured log events, by the standard library and by structlog."""
+"""Structured logging through the standard library and structlog."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ async def test_events_use_standard_log_records_without_structlog(caplog: pytest.
     assert (record.levelname, vars(record)["component"], vars(record)["event"]) == ("INFO", "/store", "compacted")
     assert vars(record)["fields"] == {"files": 3, "name": "a field may be called anything"}
     assert vars(record)["trace_id"] is None
-    assert record.filename == "test_logs.py"  # where it was said, and not in the library
+    assert record.filename == "test_logs.py"  # the call site, not the logging helper
 
 
 def test_an_error_is_logged_with_its_traceback(caplog: pytest.LogCaptureFixture) -> None:

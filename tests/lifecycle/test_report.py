@@ -1,4 +1,4 @@
-"""The shutdown report: a tree with rolled-up totals, its JSON, and its rendering for people."""
+"""The shutdown report: aggregated totals, JSON and text rendering."""
 
 from __future__ import annotations
 

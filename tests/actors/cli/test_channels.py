@@ -93,7 +93,7 @@ async def test_list_and_detail_output(
         stored = await tenure_channels(capsys, url, "--payload", url)
         assert stored.row("2  ")[-2:] == ["100", "kB"]
 
-        one = await tenure_channels(capsys, url, "1")  # no channel is called so: it is an id
+        one = await tenure_channels(capsys, url, "1")  # matches no channel name, so it is treated as an ID
         assert (one.status, one.errors) == (0, "")
         assert one.lines[0].startswith("orders, channel 1, created ")
         assert one.row("1  ")[:4] == ["1", "open", reader.member, "1,200"]
@@ -132,7 +132,7 @@ def test_listing_does_not_write_to_etcd(etcd: EtcdServer) -> None:
         async with open_store(url) as store:
             return (await store.status()).revision
 
-    trio.run(put)  # the channel is there for its TTL
+    trio.run(put)  # the channel survives for its TTL
     before = trio.run(revision)
     status, output, errors = python("-m", "actors.cli", "channels", url)
     assert (status, errors) == (0, "")

@@ -33,8 +33,8 @@ def options(app: App) -> Iterator[str]:
 
 @pytest.mark.parametrize("name", COMMANDS)
 def test_a_command_is_described_with_all_its_options(name: str) -> None:
-    assert re.search(rf"`{name}`.* \| .*\|$", PAGE, re.MULTILINE), "it is not in the table"
-    assert f"tenure {name}" in PAGE, "there is no example"
+    assert re.search(rf"`{name}`.* \| .*\|$", PAGE, re.MULTILINE), "the command is missing from the table"
+    assert f"tenure {name}" in PAGE, "the command has no example"
     found = set(options(completion_spec()[name]))
     assert found
     assert {option for option in found if not re.search(rf"`[^`]*{option}\b", PAGE)} == set()

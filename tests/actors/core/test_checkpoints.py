@@ -97,7 +97,7 @@ async def test_ask_is_a_schedule_point_once_per_slice(system: System) -> None:
 
 
 class Steps(trio.abc.Instrument):
-    """Counts the turns that tasks get from the scheduler."""
+    """An instrument that counts scheduler steps."""
 
     def __init__(self) -> None:
         self.count = 0
@@ -159,7 +159,7 @@ async def test_a_slice_is_bounded_in_time_too(system: System, body: Any, steps: 
     trio.lowlevel.add_instrument(steps)
     await wait_all_tasks_blocked()
     trio.lowlevel.remove_instrument(steps)
-    assert list(turns.values()) == [3] * 10  # the message that passes 50 microseconds is the last
+    assert list(turns.values()) == [3] * 10  # a time slice ends with the message that exceeds 50 microseconds
 
 
 @pytest.mark.parametrize("body", BODIES)

@@ -215,7 +215,7 @@ def check(plan: Plan, world: World, target: Ref[Any]) -> None:
 
 def check_order(plan: Plan, world: World) -> None:
     if not isinstance(plan.mailbox.policy, str) and hasattr(plan.mailbox.policy, "key"):
-        return  # a newer message takes the place of an older one
+        return  # a newer message replaces an older one
     for sender in range(1, len(plan.senders) + 1):
         for controls in (False, True):
             taken = [n for n in world.taken if n // 1000 == sender and (n in world.controls) is controls]

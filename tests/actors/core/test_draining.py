@@ -81,4 +81,4 @@ async def test_a_drain_that_crashes_too_often_has_failed() -> None:
         ref.tell(raises())
         await settled()
         assert (await ref.drain()).failed
-    assert system.report.is_healthy()  # here the supervisor has decided
+    assert system.report.is_healthy()  # the supervisor handled the failure

@@ -32,7 +32,7 @@ def system(actor_system: System) -> System:
 
 
 class Where(Actor[Ask | AskSlowly | Note]):
-    """Answers whether it runs on the stack of the asker."""
+    """A request whose reply tells whether the handler ran on the caller's stack."""
 
     @handles(Ask)
     def ask(self, msg: Ask) -> int:
@@ -166,7 +166,7 @@ async def test_an_inline_handler_that_ran_always_answers(system: System) -> None
     with trio.CancelScope() as scope:
         scope.cancel()
         await target.ask(Ask(1))
-    assert log == []  # the cancel point is before it
+    assert log == []  # cancellation is checked before dispatch
 
     class Canceller(Actor[Ask]):
         @handles(Ask)

@@ -257,7 +257,7 @@ print(report.reason, report.is_healthy(), report.totals().nonzero(), flush=True)
     [
         (0.5, 30, 1, ["finished", "signal True {'completed': 1}"]),
         (60, 0.3, 1, ["signal False {'timed_out': 1, 'aborted': 1}"]),
-        (60, 30, 2, ["signal False {'timed_out': 2, 'aborted': 2}"]),  # the block is the other
+        (60, 30, 2, ["signal False {'timed_out': 2, 'aborted': 2}"]),  # the other task is the `async with` body
     ],
 )
 def test_a_signal_drains_and_a_second_one_ends(seconds: float, within: float, signals: int, lines: list[str]) -> None:

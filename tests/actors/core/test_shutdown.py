@@ -64,7 +64,7 @@ async def test_leaving_the_block_by_an_exception_kills_it() -> None:
     assert journal == ["started a", "killed a at 1"]
     assert raised.value.report is system.report  # type: ignore[attr-defined]
     assert system.report.reason == "failed"
-    assert kinds(system) == {"cancelled": 1, "panicked": 1}  # the latter is the block
+    assert kinds(system) == {"cancelled": 1, "panicked": 1}  # the panic is the `async with` body
 
 
 @virtual

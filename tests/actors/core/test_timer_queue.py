@@ -174,7 +174,7 @@ def test_fixed_rate_accounts_for_every_tick(first: float, period: float, steps: 
         now = max(now + step, tick.due)
         number, turns, missed = tick.number, turns + 1, missed + tick.missed
     assert turns + missed == number
-    # Rounding does not add up: the due time is as exact as a float can be.
+    # Rounding errors do not accumulate.
     assert abs(Fraction(first + number * period) - (Fraction(first) + number * Fraction(period))) < Fraction(1, 10**8)
 
 

@@ -23,7 +23,7 @@ class Tick:
 
 @attrs.frozen
 class Beat(Tick):
-    """A tick that goes ahead of data."""
+    """A control-priority tick."""
 
     control: ClassVar[bool] = True
 

@@ -28,7 +28,7 @@ def rarely_collected() -> Iterator[None]:
 
 
 class Dig(Request["Ref[Dig]"]):
-    """Answered with the ref of a new child."""
+    """A request to spawn a child and reply with its ref."""
 
 
 class Level(Actor[Dig]):
@@ -215,7 +215,8 @@ async def test_report_counts_omitted_entries() -> None:
         for number in range(width):
             parent = await system.spawn(Doer)
             child = await parent.ask(spawns(Doer, name="child"))
-            child.tell(deaf(11 if number > width - 10 else 9.5))  # past D, or only past W
+            # Past the final deadline, or only past the work deadline.
+            child.tell(deaf(11 if number > width - 10 else 9.5))
             if number < width - 10:
                 parent.tell(deaf(9.5))
         await settled()

@@ -94,7 +94,7 @@ async def test_watching_twice_notifies_once(system: System) -> None:
     watcher = await system.spawn(Watcher, seen)
     target = await system.spawn(Recorder, [])
     await watch(watcher, target, target)
-    await watch(watcher, target, as_=Gone(1))  # the first watch holds
+    await watch(watcher, target, as_=Gone(1))  # the first watch stays in effect
     await target.stop()
     await wait_all_tasks_blocked()
     assert seen == [(target, Exit("stopped"))]

@@ -188,7 +188,7 @@ async def test_abandoned_asks_release_mailbox_space(system: System, policy: Any)
         nursery.cancel_scope.cancel()
     target.tell(Note(4))
     target.tell(Note(5))
-    target.tell(Note(4)) if policy == DROPPING[2] else None  # it is still found in its place
+    target.tell(Note(4)) if policy == DROPPING[2] else None  # the queued message is still found at its position
     release.set()
     await wait_all_tasks_blocked()
     assert log == [1, 4, 5]

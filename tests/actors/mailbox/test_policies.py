@@ -170,7 +170,7 @@ async def test_drop_stale_drops_expired_messages(system: System) -> None:
         await trio.sleep(1)
         target.tell(Note(1))
         await trio.sleep(4)
-        target.tell(Note(2))  # the ask has waited for 5 seconds now, which is not longer
+        target.tell(Note(2))  # the ask is exactly 5 seconds old, so it has not expired
         with pytest.raises(MailboxFull):
             target.tell(Note(3))
         await trio.sleep(0.5)

@@ -55,7 +55,7 @@ def _narrow_sockets() -> tuple[trio.SocketStream, trio.SocketStream]:
 
 @attrs.frozen
 class Pair:
-    """The systems, their nodes and the cable."""
+    """Two systems, their nodes and the connection between them."""
 
     here: System
     there: System

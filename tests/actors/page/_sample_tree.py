@@ -57,7 +57,7 @@ class Screen:
 
     @property
     def paths(self) -> list[str]:
-        """The paths of the lines."""
+        """The actor paths of the rows."""
         return [line["path"] for line in self.lines]
 
 

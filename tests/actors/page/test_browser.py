@@ -53,7 +53,7 @@ async def open_dashboard(chromium: str, page: Served, at: str = "") -> AsyncGene
 
 
 async def shows(tab: Tab, *paths: str) -> None:
-    """Wait until these are the lines of the table."""
+    """Wait until the table shows these rows."""
     await tab.until(f"{PATHS} === {','.join(paths)!r}")
 
 
@@ -216,7 +216,7 @@ async def test_long_table_is_virtualized(chromium: str) -> None:
             await tab.until(f"{PATHS}.endsWith('/family-19/49')")
             assert await tab.run(f"{LINES}.length") < 120
             box = await tab.run(f"{LINES}.at(-1).getBoundingClientRect().bottom")
-            assert 700 < box < 801  # it can be seen
+            assert 700 < box < 801  # within the viewport
 
 
 async def test_nothing_is_wider_than_the_screen(chromium: str) -> None:

@@ -37,7 +37,7 @@ async def test_only_requested_rows_are_sent(actor_system: System) -> None:
     assert "lines" in await screen.update(first=11)
     assert screen.paths[0] == "/a/10"
     await screen.update(first=1000, count=5)
-    assert (screen.first, screen.paths) == (80, ["/a/79"])  # the last one there is
+    assert (screen.first, screen.paths) == (80, ["/a/79"])  # the last row
 
 
 async def test_manual_and_automatic_collapse(actor_system: System) -> None:

@@ -139,7 +139,7 @@ async def test_least_loaded_takes_the_member_with_the_fewest_messages(system: Sy
     assert router.pick(None) is refs[0]
     release.set()
     await trio.sleep(2)
-    assert {router.pick(None) for _ in range(3)} == set(refs)  # equally loaded: each in turn
+    assert {router.pick(None) for _ in range(3)} == set(refs)  # round robin under equal load
 
 
 async def test_least_loaded_prefers_members_that_are_running(system: System) -> None:

@@ -107,7 +107,7 @@ async def test_lagged_reports_the_number_and_position_of_missed_messages(system:
             n += 1
         release.set()
         await wait_all_tasks_blocked()
-    # Whatever was read, the numbers add up at every place.
+    # The counts are consistent at every position, whatever was read.
     expected = 0
     for entry in log:
         if isinstance(entry, int):

@@ -61,9 +61,9 @@ class Worker(Actor[Work]):
         self.number = self.lives.begun[name]
         after = [other for other in self.lives.now if other >= name]
         if name in self.together:
-            assert not [other for other in after if other in self.together or other == name], "it has come too early"
+            assert not [other for other in after if other in self.together or other == name], "started out of order"
         else:
-            assert name not in after, "it lives twice"
+            assert name not in after, "two incarnations are running"
         self.lives.now.append(name)
 
     async def restarting(self, cause: BaseException) -> None:
@@ -81,7 +81,7 @@ class Worker(Actor[Work]):
     async def work(self, msg: Work) -> int:
         number = self.number
         await trio.lowlevel.checkpoint()
-        assert self.context.name in self.lives.now, "it works before it has started, or after its end"
+        assert self.context.name in self.lives.now, "handled a message before starting or after stopping"
         assert self.number == number
         if msg.fails:
             raise Crash

@@ -398,7 +398,7 @@ def test_jitter_is_drawn_from_the_generator_given() -> None:
     assert len({delay / 2**power for power, delay in enumerate(runs[0])}) == 5
 
 
-# Against a naive oracle, which keeps all that ever happened
+# Comparison with a naive oracle that keeps the full history
 
 How: TypeAlias = Literal["normal", "restart", "stop", "escalate", "resume"]
 FAILURES: dict[str, type[Exception]] = {
@@ -576,7 +576,7 @@ def test_no_window_holds_more_restarts_than_allowed(
 
 @given(st.lists(st.tuples(st.integers(0, 60), st.integers(0, 2)), max_size=40))
 def test_one_for_all_counts_like_one_for_one_with_a_single_child(lives: list[tuple[int, int]]) -> None:
-    # While the same children start together, the group is a single child to the back-off.
+    # While the same children restart together, backoff treats them as one child.
     backoff = Backoff(0.25, max=8.0)
     group = policy_of(one_for_all(10**6, 3.0, backoff), a="permanent", b="permanent", c="permanent")
     single = policy_of(one_for_one(10**6, 3.0, backoff), a="permanent")

@@ -11,7 +11,7 @@ from tests.actors._trees import Member, calls, crash, settled, sleeps, spawns, s
 
 
 class Hush(Request[int]):
-    """Gets no answer."""
+    """A request that never gets a reply."""
 
 
 async def test_dump_lists_children_under_their_parent_in_start_order(actor_system: System) -> None:

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 @pytest.fixture
 def seen() -> Iterator[list[dict[str, object]]]:
-    """The events that structlog gets."""
+    """Capture structlog events."""
     with configured() as events:
         yield events
 

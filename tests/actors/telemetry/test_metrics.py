@@ -133,7 +133,7 @@ async def test_late_collector_counts_existing_actors() -> None:
         found = parsed(metrics)
         assert of(found, "quiet", "started_total", "alive") == [1, 1]
         assert messages(found, "quiet") == (1, 0, 0)
-        assert parsed(ActorMetrics(system)) == found  # another one has the same numbers
+        assert parsed(ActorMetrics(system)) == found  # a second collector reports the same values
 
 
 @virtual

@@ -85,7 +85,7 @@ async def test_tracer_sees_sender_and_recipient() -> None:
     assert asked == ["None asks /doer Do", "/doer asks /one Ask", "/doer asks /two More", "None asks /one Ask"]
     begun = [line for line in tracer.log if "begins" in line]
     assert [line.split()[0] for line in begun] == ["/doer", "/one", "/two", "/one"]
-    for line in begun:  # each with the note of its own ask, and ended later
+    for line in begun:  # each has the trace context of its ask and ends later
         assert tracer.log.index(line.replace("begins", "ends")) > tracer.log.index(line)
     assert len(tracer.log) == 12
 
@@ -107,7 +107,7 @@ async def test_tracer_can_trace_tells(mailbox: Mailbox | None) -> None:
             await system.find("/doer", Doer).drain()
             sent = [number for number, line in enumerate(tracer.log) if "/one Note" in line]
             assert [tracer.log[number].split()[0] for number in sent] == ["None", "None", "/doer"]
-            for number in sent:  # each handled with its own note
+            for number in sent:  # each is handled with its own trace context
                 assert {f"/one begins {number}", f"/one ends {number}"} <= set(tracer.log)
             tracer.log.clear()
 
@@ -238,7 +238,7 @@ async def test_tell_joins_the_trace_of_its_sender(spans: Any) -> None:
     async with small_system(tracer=tracer) as system:
         leaf = await system.spawn(Recorder, [], name="leaf")
         middle = await system.spawn(Doer, name="middle")
-        leaf.tell(Note(1))  # in no trace, and begins none
+        leaf.tell(Note(1))  # outside a trace, and does not start one
 
         async def tells(_: Doer) -> None:
             leaf.tell(Note(2))

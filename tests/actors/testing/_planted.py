@@ -119,7 +119,7 @@ class Till(Actor[Buy]):
     async def buy(self, _: Buy) -> bool:
         if await self.shelf.ask(Get()) == 0:
             return False
-        await self.shelf.ask(Take())  # which another till may have done
+        await self.shelf.ask(Take())  # another actor may have taken it already
         return True
 
 
@@ -252,7 +252,7 @@ class Break:
 
 
 class Fragile(Actor[Get | Put | Break]):
-    """Loses its number when it is restarted."""
+    """An actor that loses its state on restart."""
 
     def __init__(self) -> None:
         self.value = 0
@@ -288,7 +288,7 @@ async def restart_between(system: System) -> None:
         nursery.start_soon(trouble)
 
 
-# ---------------------------------------------------------------- a stop against an ask
+# ---------------------------------------------------------------- stop racing an ask
 
 
 async def stopped_too_soon(system: System) -> None:
@@ -350,7 +350,7 @@ PLANTED: dict[str, Program] = {
     )
 }  # fmt: skip
 
-# ---------------------------------------------------------------- how often each is found
+# ---------------------------------------------------------------- detection rates
 
 
 def found_by_explorer(program: Program, schedules: int) -> int:

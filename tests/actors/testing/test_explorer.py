@@ -33,7 +33,7 @@ def failure_of(run: Callable[[], object]) -> tuple[BaseException, dict[str, Any]
     return caught.value, eval(f"dict({options[1]})"), explanation
 
 
-# ---------------------------------------------------------------- planted bugs
+# ---------------------------------------------------------------- injected bugs
 
 
 @pytest.mark.parametrize("name", PLANTED)

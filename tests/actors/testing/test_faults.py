@@ -359,7 +359,7 @@ async def test_every_message_is_handled_or_accounted_for(
     lost = {fault.number for fault in plan.log if fault.kind == "drop" or (fault.kind == "crash" and not fault.after)}
     assert errors <= len(plan.log)
     assert set(handled) <= set(range(len(asked)))
-    # Copies are counted by the plan as little as the handled ones are lost.
+    # Ignoring duplicates, every message that the plan did not lose was handled.
     assert len(set(handled)) == len(asked) - len(lost)
     assert system.dead_letters.count <= len(plan.log)
 

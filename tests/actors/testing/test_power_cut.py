@@ -125,7 +125,7 @@ def test_names_change_in_any_order_until_the_directory_is_synced() -> None:
     states = from_here(cut)
     assert {tuple(sorted(state.files.items())) for state in states} == {
         ((A, b""), (B, b"a")),
-        ((A, b""),),  # the rename is lost, and the new file came in the place of the old one
+        ((A, b""),),  # the rename is lost, and the new file replaced the old one
         ((B, b"a"),),
         ((A, b"a"),),
     }

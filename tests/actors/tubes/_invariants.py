@@ -86,14 +86,14 @@ def _check_guest(store: TubeStore, guest: ClientState) -> None:
         assert tube is not None
         assert store.tubes.get(tube.name) is tube, f"{guest!r} refers to {tube!r}, which is gone"
     if guest.offer is not None:
-        assert not guest.is_waiting, "nobody waits who has an offer"
+        assert not guest.is_waiting, "a client with an offer is still waiting"
         assert guest.number
         assert guest.offer.state == "offered"
         assert guest.offer.tube.offers[guest.offer.id] is guest
     for job in guest.reserved.values():
         assert store.jobs.get(job.id) is job
         assert job.state == "reserved"
-        assert job.due > store.now, "the time for a job is over, and it is still reserved"
+        assert job.due > store.now, "a job is still reserved after its TTR"
         assert (job.due, job.id) in guest.deadlines
         is_deadline_soon = job.due - SAFETY_MARGIN <= store.now
         assert not (is_deadline_soon and guest.is_waiting) or store.timers.next <= store.now, f"{guest!r} is not warned"

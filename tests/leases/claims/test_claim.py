@@ -89,7 +89,7 @@ async def test_release_hands_over_in_fifo_order(
 
 
 async def test_only_the_next_waiter_calls_the_store(autojump_clock: trio.testing.MockClock) -> None:
-    """No thundering herd: with twenty who wait, a hand-over costs one confirmation, one deletion, one revocation."""
+    """No thundering herd: with twenty waiters, a handoff costs one confirmation, one deletion and one revocation."""
     store = MemoryStore()
     calls: list[str] = []
 
@@ -204,7 +204,7 @@ async def test_exactly_one_concurrent_try_hold_succeeds(autojump_clock: trio.tes
 
     async with process(store) as a, process(store, "b") as b:
         for each in (a, b):
-            each.client.faults.next("range", "slow_reply", delay=0.1)  # both have read that nobody holds it
+            each.client.faults.next("range", "slow_reply", delay=0.1)  # both see the claim as free
         async with trio.open_nursery() as nursery:
             nursery.start_soon(attempt, a)
             nursery.start_soon(attempt, b)
@@ -331,7 +331,7 @@ async def test_partitioned_holder_stops_before_takeover(
         assert caught.value.reason == "lease"
         assert isinstance(caught.value.__cause__, LeaseLost)
         assert caught.value.__cause__.reason == "expired"
-        assert trio.current_time() == given_up  # the end of the block asks nobody who cannot be reached
+        assert trio.current_time() == given_up  # exiting the block does not wait for the unreachable store
         a.client.heal()
         await eventually(lambda: taken > 0.0, within=TTL)
         assert held is not None
@@ -348,9 +348,9 @@ async def test_suspended_holder_detects_the_loss_and_is_fenced(
     async with process(store) as a, process(store, "b") as b:
         with pytest.raises(ClaimLost):
             async with a.claim() as held:
-                await store.revoke((await store.range("claims/")).items[0].lease)  # what the store did meanwhile
+                await store.revoke((await store.range("claims/")).items[0].lease)  # simulates expiry on the server
                 a.asleep = 2.0 * TTL
-                assert not held.lost.is_set()  # nothing could be announced
+                assert not held.lost.is_set()  # the loss notification has not run
                 with pytest.raises(ClaimLost) as caught:
                     held.check()
                 assert held.lost.is_set()
@@ -395,7 +395,7 @@ async def test_body_exception_propagates_unchanged(autojump_clock: trio.testing.
 async def test_rebound_key_loses_the_claim_and_is_deleted(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
-    """A put without a lease unbinds a key: it would outlive its lease, and block the claim for ever."""
+    """A put without a lease would detach the key, which would then block the claim forever."""
     store = MemoryStore()
     async with process(store) as a, process(store, "b") as b:
         with pytest.raises(ClaimLost) as caught:
@@ -448,7 +448,7 @@ async def test_supplied_lease_and_handle_outlive_the_claim(autojump_clock: trio.
         async with a.claim(lease=lease) as second:
             assert second.key == first.key
             assert second.token > first.token
-            with pytest.raises(CompareFailed):  # the same key, and not the same claim
+            with pytest.raises(CompareFailed):  # the key is the same, but the acquisition is new
                 await fenced(a, first, b"late")
             await fenced(a, second, b"mine")
         lease.check()
@@ -488,7 +488,7 @@ async def test_a_lease_can_queue_only_once(autojump_clock: trio.testing.MockCloc
             assert await keys(store) == [held.key]
 
 
-# ---------------------------------------------------------------- the end of a block
+# ---------------------------------------------------------------- context exit
 
 
 async def test_early_release_hands_over_and_the_body_continues(autojump_clock: trio.testing.MockClock) -> None:
@@ -569,7 +569,7 @@ async def test_a_cancelled_block_still_deletes_its_key(autojump_clock: trio.test
         assert store.state().leases == ()
 
 
-# ---------------------------------------------------------------- what cannot be
+# ---------------------------------------------------------------- invalid use
 
 
 @pytest.mark.parametrize("name", ["", "/a", "a/", "a//b", "/", 7, None, b"a"])

@@ -81,7 +81,7 @@ async def test_observers_see_each_leader_and_the_latest_value(autojump_clock: tr
                 await eventually(lambda: seen[1:] == [Leader(b"a:1", first.token)])
                 nursery.start_soon(lead_and_leave, election(b))
                 await trio.sleep(1)
-                assert len(seen) == 2  # a candidate is no leader
+                assert len(seen) == 2  # a new candidate does not change the leader
                 for value in (b"a:2", b"a:3", b"a:3"):
                     await first.proclaim(value)
                     await eventually(lambda value=value: seen[-1] == Leader(value, first.token))
@@ -132,7 +132,7 @@ async def test_newer_record_format_is_rejected_and_preserved(autojump_clock: tri
         async with election(a).observe() as leaders:
             with pytest.raises(NewerFormat):
                 await anext(leaders)
-        with trio.move_on_after(1) as scope:  # it has its place all the same
+        with trio.move_on_after(1) as scope:  # it is still queued
             async with election(a).campaign(b"a:1"):
                 pytest.fail("somebody leads")
         assert scope.cancelled_caught

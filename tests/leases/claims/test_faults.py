@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 
 class CancelAtStep(trio.abc.Instrument):
-    """Cancels a scope when its task has been scheduled so many times: that is, at each of its await points in turn."""
+    """An instrument that cancels a scope at the nth step of its task, to cover every await point."""
 
     def __init__(self, steps: int) -> None:
         self.left = steps
@@ -41,7 +41,7 @@ class CancelAtStep(trio.abc.Instrument):
 
 
 async def acquire_and_cancel(claim: Claim, *, step: int, wait: bool) -> bool:
-    """Whether the claim was acquired before the task had been scheduled so many times."""
+    """Cancel at the given step, and return whether the claim was acquired first."""
     instrument = CancelAtStep(step)
     trio.lowlevel.add_instrument(instrument)
     acquired = False
@@ -62,7 +62,7 @@ async def acquire_and_cancel(claim: Claim, *, step: int, wait: bool) -> bool:
 def test_cancellation_at_any_step_leaks_nothing(
     way: Literal["free", "wait", "try"], lease: str, slow: Literal["slow", "slow_reply"] | None
 ) -> None:
-    """With *slow* it is cancelled before the effect of a call, with *slow_reply* after it."""
+    """*slow* cancels before the call takes effect, and *slow_reply* after it."""
 
     async def main(step: int) -> bool:
         store = MemoryStore(seed=0)
@@ -82,7 +82,7 @@ def test_cancellation_at_any_step_leaks_nothing(
                 nursery.start_soon(hold)
                 await held.wait()
             acquired = await acquire_and_cancel(a.claim(lease=given), step=step, wait=way != "try")
-            await trio.sleep(max(0.0, 0.6 - trio.current_time()))  # the holder has left, and grants are given back
+            await trio.sleep(max(0.0, 0.6 - trio.current_time()))  # the holder has left, and granted leases are revoked
             async with b.claim().try_hold() as mine:
                 assert await keys(store) == [mine.key]
             assert a.contributions() == (given is not None)
@@ -119,7 +119,7 @@ async def test_unknown_create_outcome_is_read_back(
         async with a.claim(lease=given) as held:
             (item,) = (await store.range("claims/")).items
             assert (item.key, item.create_revision) == (held.key, held.token)
-            await trio.sleep(3)  # what is late comes, and changes nothing
+            await trio.sleep(3)  # delayed requests arrive and have no effect
             (same,) = (await store.range("claims/")).items
             assert same == item
             with pytest.raises(ClaimTaken):
@@ -185,7 +185,7 @@ async def test_late_create_does_not_block_other_contenders(
 
 
 async def test_failed_release_is_retried_in_the_background(autojump_clock: trio.testing.MockClock) -> None:
-    """Its lease is the caller's, and goes on."""
+    """The lease belongs to the caller and stays alive."""
     store = MemoryStore()
     async with process(store) as a, process(store, "b") as b:
         lease = await a.manager.grant(a.client, TTL)
@@ -265,7 +265,7 @@ async def test_claims_survive_a_restart_but_not_data_loss(down: float, autojump_
             pass
 
 
-# ---------------------------------------------------------------- any mixture
+# ---------------------------------------------------------------- random faults
 
 TROUBLES = st.lists(
     st.tuples(
@@ -278,14 +278,14 @@ TROUBLES = st.lists(
 
 
 class World:
-    """Three processes that contend for one claim under random faults, and what they did."""
+    """A simulation of three processes that contend for one claim under random faults."""
 
     def __init__(self, seed: int) -> None:
         self.random = Random(seed)
         self.store = MemoryStore(seed=seed)
         self.processes: list[Process[MemoryClient]] = []
-        self.holders: list[HeldClaim] = []  # in the order of entering
-        self.spans: list[tuple[float, float]] = []  # how long each was, for all that it knew
+        self.holders: list[HeldClaim] = []  # in acquisition order
+        self.spans: list[tuple[float, float]] = []  # when each holder believed it held the claim
         self.effects = 0
 
     def faults(self) -> MemoryFaults:
@@ -301,7 +301,7 @@ class World:
         return faults
 
     async def contend(self, process: Process[MemoryClient], *, shared: bool) -> None:
-        """Hold it again and again: with `shared`, under a lease that lives longer than a claim."""
+        """Acquire the claim repeatedly. With `shared`, one lease outlives the acquisitions."""
         while True:
             lease = None
             try:
@@ -335,7 +335,7 @@ class World:
                 pass
 
     async def act(self, process: Process[MemoryClient], held: HeldClaim | None = None) -> None:
-        """An effect that is fenced; if it is not that of the holder, of anybody who ever was one."""
+        """Attempt a fenced write as the current holder or any former one."""
         if held is None and not self.holders:
             return
         held = held or self.random.choice(self.holders)

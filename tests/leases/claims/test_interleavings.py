@@ -66,7 +66,7 @@ async def test_cancellation_during_handover_blocks_no_waiter(system: System) -> 
             await wait_all_tasks_blocked()
             nursery.start_soon(cancel, scope)
         assert len(tokens) == 1
-        assert trio.current_time() < TTL, "it was waited for the end of a lease"
+        assert trio.current_time() < TTL, "acquisition had to wait for lease expiry"
         assert await keys(store) == []
         async with b.claim().try_hold() as again:
             assert again.token > tokens[0]

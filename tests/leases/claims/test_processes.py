@@ -27,11 +27,11 @@ pytest.importorskip("leases.etcd")
 
 TTL = 2
 START = 20.0
-"""Seconds for a process to start, on a machine that has much to do."""
+"""Process startup timeout in seconds, allowing for a loaded machine."""
 
 
 class Child:
-    """A process with a claim. What it says is kept: `said`, from the first line."""
+    """A subprocess that contends for a claim. `said` collects all of its output."""
 
     def __init__(self, running: trio.Process, name: str) -> None:
         self._running = running
@@ -66,7 +66,7 @@ class Child:
         return token
 
     async def done(self, order: str) -> str:
-        """Give an order, and wait for its outcome."""
+        """Send a command and wait for its outcome."""
         said = len(self.said)
         await self.order(order)
         await eventually(lambda: any(line.get("order") == order for line in self.said[said:]), within=10)
@@ -77,7 +77,7 @@ class Child:
 
 @asynccontextmanager
 async def child(url: str, name: str) -> AsyncGenerator[Child, None]:
-    """Ended at the end, whatever it does."""
+    """Yield a subprocess, and always terminate it on exit."""
     command = [sys.executable, "-m", "tests.leases.claims._claim_child", url, "orders", str(TTL)]
     async with running(command) as process:
         made = Child(process, name)
@@ -113,7 +113,7 @@ async def stored(store: CoordinationStore) -> bytes | None:
 @pytest.mark.row("channels:A95")
 async def test_paused_holder_is_fenced(etcd_default: EtcdServer) -> None:
     async with two(etcd_default, "claim-stopped") as (store, first, second):
-        await trio.sleep(3 * TTL)  # the row's own time
+        await trio.sleep(3 * TTL)  # the duration in the conformance requirement
         assert second.heard("token") is None
         assert await first.done("check") == "done"
         assert await first.done("write first") == "done"
@@ -121,7 +121,7 @@ async def test_paused_holder_is_fenced(etcd_default: EtcdServer) -> None:
         first.signal(signal.SIGSTOP)
         assert await second.token(within=10 * TTL) > await first.token()
         assert await second.done("write second") == "done"
-        await first.order("check")  # it is the first that it reads when it goes on
+        await first.order("check")  # the first command it reads after resuming
         await first.order("write late")
         first.signal(signal.SIGCONT)
         await eventually(lambda: first.outcome("write late"))

@@ -68,7 +68,7 @@ def test_unrelated_keys_are_ignored(key: str) -> None:
     assert contenders(PREFIX, [KeyValue(key, b"", 1, 1, 1)]) == []
 
 
-# ---------------------------------------------------------------- where I stand
+# ---------------------------------------------------------------- queue position
 
 
 def test_lowest_token_holds_and_others_track_their_predecessor() -> None:
@@ -115,7 +115,7 @@ def test_predecessor_removal_or_recreation_triggers_an_update() -> None:
     assert mine.is_affected(shown(*before), 14)
 
 
-# ---------------------------------------------------------------- any history
+# ---------------------------------------------------------------- random histories
 
 Step = tuple[str, int]
 STEPS = st.lists(st.tuples(st.sampled_from(["join", "leave", "other"]), st.integers(1, 5)), max_size=40)
@@ -123,7 +123,7 @@ STEPS = st.lists(st.tuples(st.sampled_from(["join", "leave", "other"]), st.integ
 
 @given(STEPS, st.integers(0, 3))
 def test_is_affected_misses_no_relevant_change(steps: list[Step], lag: int) -> None:
-    """Each contender is shown old states; one that looks only when it is stirred stands as one that always looks."""
+    """Given stale states, a contender that checks only when notified agrees with one that always checks."""
     queue: dict[int, tuple[PositionTracker, PositionTracker]] = {}
     items: dict[str, KeyValue] = {}
     history: list[tuple[int, dict[str, KeyValue]]] = [(0, {})]

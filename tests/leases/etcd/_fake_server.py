@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 @attrs.frozen
 class Request:
-    """One call that came: on which connection (counted from 0), the path, its headers in lower case, and its body."""
+    """A received request: zero-based connection number, path, lowercase headers and body."""
 
     connection: int
     path: str
@@ -39,7 +39,7 @@ class Request:
 
 
 def answer(body: bytes | dict[str, object], status: str = "200 OK", *headers: str) -> bytes:
-    """A whole HTTP answer."""
+    """Build a complete HTTP response."""
     if isinstance(body, dict):
         body = json.dumps(body).encode()
     head = [f"HTTP/1.1 {status}", f"Content-Length: {len(body)}", *headers]
@@ -47,23 +47,23 @@ def answer(body: bytes | dict[str, object], status: str = "200 OK", *headers: st
 
 
 def chunked(*pieces: bytes, end: bool = True) -> bytes:
-    """An answer in chunks."""
+    """Build a chunked HTTP response."""
     chunks = b"".join(b"%x\r\n%s\r\n" % (len(piece), piece) for piece in pieces)
     return b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n" + chunks + (b"0\r\n\r\n" if end else b"")
 
 
 def refusal(status: int, code: int, message: str) -> HttpStatusError:
-    """An error as etcd 3.4 and 3.5 have it."""
+    """Build an error response in the format of etcd 3.4 and 3.5."""
     return HttpStatusError(status, json.dumps({"error": message, "code": code, "message": message}).encode())
 
 
 def b64(data: bytes) -> str:
-    """Base64, as the gateway has it."""
+    """Encode as base64 for the gateway."""
     return base64.b64encode(data).decode()
 
 
 def header(revision: int = 1, *, term: int = 2, cluster: int = 7) -> dict[str, str]:
-    """The header of an answer."""
+    """Build an etcd response header."""
     return {"cluster_id": str(cluster), "member_id": "1", "revision": str(revision), "raft_term": str(term)}
 
 
@@ -81,7 +81,7 @@ class Peer:
         self.open = 0
 
     async def serve(self, stream: trio.abc.Stream) -> None:
-        """Answer on one connection until it ends."""
+        """Serve one connection until it closes."""
         number, self.connections = self.connections, self.connections + 1
         self.open += 1
         buffer = bytearray()
@@ -113,14 +113,14 @@ class Peer:
 
     @asynccontextmanager
     async def listening(self) -> AsyncGenerator[Endpoint, None]:
-        """Answer on a port of loopback."""
+        """Serve on a loopback port."""
         async with trio.open_nursery() as nursery:
             listeners = await nursery.start(partial(trio.serve_tcp, self.serve, 0, host="127.0.0.1"))
             yield Endpoint("127.0.0.1", listeners[0].socket.getsockname()[1])
             nursery.cancel_scope.cancel()
 
     def dial(self, nursery: trio.Nursery) -> Callable[[Endpoint], Awaitable[trio.abc.Stream]]:
-        """Makes connections in memory, for tests on the virtual clock."""
+        """Connect in memory, for tests on the virtual clock."""
 
         async def made(endpoint: Endpoint) -> trio.abc.Stream:
             await trio.lowlevel.checkpoint()
@@ -133,7 +133,7 @@ class Peer:
 
 @asynccontextmanager
 async def calls_to(*peers: Peer, **settings: float) -> AsyncGenerator[RpcClient, None]:
-    """Calls to a store whose endpoints are these, in memory: `a.test`, `b.test` and so on."""
+    """Create an RPC client for in-memory peers named `a.test`, `b.test` and so on."""
     ends = {Endpoint(f"{name}.test", 2379): peer for name, peer in zip("abcdef", peers, strict=False)}
     async with trio.open_nursery() as nursery:
 

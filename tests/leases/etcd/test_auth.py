@@ -42,7 +42,7 @@ NOT_ENABLED = refusal(400, 9, "etcdserver: authentication is not enabled")
 
 
 class AuthServer:
-    """A transport to a store that gives out tokens, and takes only the last one."""
+    """A fake transport that issues auth tokens and accepts only the latest."""
 
     def __init__(self, password: str = SECRET) -> None:
         self.password = password
@@ -52,7 +52,7 @@ class AuthServer:
         self.refusal: HttpStatusError = INVALID
         self.tokens: list[str | None] = []
         self.enabled = True
-        self.closed = 0  # so many connections turn out to be closed
+        self.closed = 0  # the number of calls that will hit a closed connection
 
     async def call(
         self, endpoint: Endpoint, path: str, body: bytes, *, kind: CallKind, token: str | None, deadline: float
@@ -89,7 +89,7 @@ class AuthServer:
 
 @pytest.fixture
 def variable(monkeypatch: pytest.MonkeyPatch) -> str:
-    """Where the password is. Not a file, which is read in a thread, for which the virtual clock would not wait."""
+    """Put the password in the environment. A file is read in a thread, which the virtual clock would not wait for."""
     monkeypatch.setenv("TEST_ETCD_PASSWORD", SECRET)
     return "TEST_ETCD_PASSWORD"
 
@@ -103,7 +103,7 @@ async def ask(calls: RpcClient, kind: str = "read") -> bytes:
     return await calls.invoke("/v3/kv/x", b"{}", kind=kind, operation="get 'k'")  # type: ignore[arg-type]
 
 
-# ---------------------------------------------------------------- where the password comes from
+# ---------------------------------------------------------------- password sources
 
 
 async def test_password_sources(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -169,7 +169,7 @@ async def test_an_expired_token_is_renewed_once_and_the_calls_repeated(
     transport.number += 1  # no token is valid now
     transport.tokens.clear()
     async with trio.open_nursery() as nursery:
-        for _ in range(2):  # as many as there are admin calls at a time
+        for _ in range(2):  # the admin call concurrency limit
             nursery.start_soon(ask, calls, kind)
     assert transport.attempts == 2
     assert transport.tokens == ["token.1"] * 2 + ["token.3"] * 2
@@ -222,7 +222,7 @@ async def test_wrong_password_is_not_retried_in_a_loop(variable: str, autojump_c
             for _ in range(10):
                 nursery.start_soon(one)
     assert (refused, transport.attempts, transport.tokens) == (30, 1, [])
-    transport.password = SECRET  # and when it is right again, that is noticed
+    transport.password = SECRET  # recovers once the password is valid again
     await trio.sleep(REJECTION_CACHE_TTL)
     await one()
     assert (refused, transport.attempts) == (30, 2)
@@ -259,7 +259,7 @@ async def test_login_timeout_is_not_a_rejection(variable: str, autojump_clock: t
     for kind in ("read", "write"):
         with pytest.raises(_errors.StoreUnavailable):
             await ask(calls, kind)
-    assert transport.attempts == 2 * calls.settings.rounds  # not so many for each attempt of the call itself
+    assert transport.attempts == 2 * calls.settings.rounds  # login retries do not multiply with call retries
     transport.login_fails = None
     assert await ask(calls) == b"ok"
 
@@ -381,14 +381,14 @@ async def test_tokens_of_a_real_server(short_lived: EtcdServer, tmp_path: Path) 
                     await server.call("/v3/kv/range", {"key": b64(b"p/a")}, token=str(token))
                 except Exception:
                     return True
-                await trio.sleep(3)  # each use makes it live on
+                await trio.sleep(3)  # each use would extend the token
                 return False
 
             await eventually(expired, within=30)
             await put(calls, b"p/b")
             assert calls.login.logins == 2
-            assert (await watch.receive()).changes[0].key == "b"  # an open watch goes on meanwhile
-        # A watch needs a valid token at its beginning, which the read before it sees to.
+            assert (await watch.receive()).changes[0].key == "b"  # the open watch is unaffected
+        # Opening a watch needs a valid token, which the preceding read refreshes.
         token = await calls.login.token()
         await eventually(expired, within=30)
         async with open_watch(calls, WatchRange(b"p/", b"p0", 2, "p/", 0), ClusterIdTracker()) as watch:
@@ -397,12 +397,12 @@ async def test_tokens_of_a_real_server(short_lived: EtcdServer, tmp_path: Path) 
         with pytest.raises(_errors.PermissionRefused):
             async with open_watch(calls, WatchRange(b"q/", b"q0", 2, "q/", 0), ClusterIdTracker()) as watch:
                 await watch.receive()
-        with pytest.raises(_errors.PermissionRefused):  # may read the key, and not all that is watched
+        with pytest.raises(_errors.PermissionRefused):  # may read the key, but not the whole watched range
             async with open_watch(calls, WatchRange(b"p/", b"q0", 2, "p/", 0), ClusterIdTracker()) as watch:
                 await watch.receive()
         await server.restart()
         await put(calls, b"p/c")
-        # The rights change while calls are under way: "the auth revision is old".
+        # Permissions change while calls are in flight, which makes the auth revision stale.
         root = await server.log_in("root", "root's")
         for number in range(5):
             await server.call("/v3/auth/role/add", {"name": f"r{number}"}, token=root)

@@ -42,7 +42,7 @@ def shapes(code: int, message: str) -> list[bytes]:
     ]
 
 
-# Code, message, what a read and what a write is told.
+# Code, message, and the expected errors for a read and a write.
 MEANT: list[tuple[int, str, type[LeasesError], type[LeasesError]]] = [
     (2, "auth: revision in header is old", LoginRefused, LoginRefused),
     (14, "etcdserver: no leader", StoreUnavailable, OutcomeUnknown),

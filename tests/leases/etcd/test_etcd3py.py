@@ -41,11 +41,11 @@ if TYPE_CHECKING:
 
 SOON = 5.0
 LARGE = b'"%s"' % (b"x" * 16_000_000)
-"""A body that no buffers on its way can hold."""
+"""A body larger than all socket buffers."""
 
 
 class Client:
-    """A transport to one endpoint, with less to write."""
+    """A convenience wrapper around a transport to one endpoint."""
 
     def __init__(self, endpoint: Endpoint, transport: Etcd3Py) -> None:
         self.endpoint = endpoint
@@ -108,12 +108,12 @@ def sending_and_closing(data: bytes) -> Peer:
 
 @pytest.fixture
 def clock(mock_clock: trio.testing.MockClock) -> trio.testing.MockClock:
-    """Runs as the real one does, and can be put forward."""
+    """Return a clock that runs in real time and can also jump."""
     mock_clock.rate = 1.0
     return mock_clock
 
 
-# ---------------------------------------------------------------- what is sent
+# ---------------------------------------------------------------- requests
 
 
 async def test_sequential_requests_share_a_connection() -> None:
@@ -260,7 +260,7 @@ async def test_error_body_is_truncated() -> None:
     ],
 )
 async def test_connection_closed_by_its_response_is_not_reused(data: bytes) -> None:
-    peer = Peer(sending(then=data))  # and stays open on the other side
+    peer = Peer(sending(then=data))  # the server keeps the connection open
     async with talking(peer) as client:
         for number in (1, 2):
             assert await client.call() == b"last"
@@ -277,12 +277,12 @@ async def test_pooled_connection_closed_by_the_server() -> None:
     peer = Peer(behave)
     async with talking(peer) as client:
         assert await client.call() == b"ok"
-        error = await client.fails()  # it was closed when the call came
+        error = await client.fails()  # the connection closed as the request arrived
         assert isinstance(error, SentUnanswered)
         assert error.reused
         assert await client.call() == b"ok"
         await eventually(lambda: peer.open == 0)
-        assert await client.call() == b"ok"  # that one was closed before, and noticed
+        assert await client.call() == b"ok"  # this close was detected before reuse
         assert (len(peer.requests), peer.connections) == (4, 3)
 
 
@@ -411,7 +411,7 @@ async def test_open_and_close_leak_nothing() -> None:
         assert threading.active_count() <= threads
 
 
-# ---------------------------------------------------------------- answers without an end
+# ---------------------------------------------------------------- streaming responses
 
 
 async def test_a_cancelled_receive_loses_nothing() -> None:
@@ -471,7 +471,7 @@ def test_the_library_is_imported_by_the_first_call_only() -> None:
 async def test_a_missing_library_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     peer = Peer(sending(then=answer(b"ok")))
     async with talking(peer) as client:
-        for module in (None, types.ModuleType("etcd3")):  # not installed, or another one of that name
+        for module in (None, types.ModuleType("etcd3")):  # missing, or a different module with the same name
             with monkeypatch.context() as patch:
                 patch.delitem(sys.modules, _etcd3py_session.__name__)
                 patch.setitem(sys.modules, "etcd3", module)
@@ -625,7 +625,7 @@ async def test_a_server_that_hangs_takes_no_thread_from_other_calls() -> None:
                     assert b'"TTL":"60"' in await keepalive(kind="keepalive", within=30)
 
                 nursery.start_soon(renew)
-                await eventually(lambda: busy_threads() == 1)  # it has got a thread
+                await eventually(lambda: busy_threads() == 1)  # the call is running in a thread
                 server.resume()
 
 

@@ -91,7 +91,7 @@ async def test_connections_that_died_silently_cost_one_call(rpc: str | None, etc
                 calls.start_soon(store.get, "a")
         async with EtcdStore(url) as store:
             async with trio.open_nursery() as calls:
-                for _ in range(8):  # so many connections are kept after it
+                for _ in range(8):  # fills the connection pool
                     calls.start_soon(store.get, "a")
             between.age += 1
             failed = 0
@@ -160,7 +160,7 @@ async def test_non_etcd_endpoint_is_skipped(call: str, etcd_default: EtcdServer)
 
 
 async def test_store_opens_without_permission_to_read_the_version(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Since 3.6 only an administrator may."""
+    """Since etcd 3.6, this requires administrator permissions."""
 
     async def behave(request: Request, stream: trio.abc.Stream) -> None:
         match request.path:
@@ -178,7 +178,7 @@ async def test_store_opens_without_permission_to_read_the_version(monkeypatch: p
         assert (await store.status()).version == ""
 
 
-# ---------------------------------------------------------------- much, and too much
+# ---------------------------------------------------------------- size limits and quotas
 
 
 async def test_views_can_outnumber_rpc_connections(etcd_alternate: EtcdServer) -> None:
@@ -201,7 +201,7 @@ async def test_views_can_outnumber_rpc_connections(etcd_alternate: EtcdServer) -
 
 
 class FullStore:
-    """A store that does the next creation, and says that it is full: as etcd does at its limit."""
+    """A store that applies the next create and still reports being full, as etcd does at its quota."""
 
     def __init__(self, store: MemoryStore) -> None:
         self.store = store

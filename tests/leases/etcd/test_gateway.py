@@ -136,7 +136,7 @@ async def test_reset_discards_pooled_connections() -> None:
             await trio.testing.wait_all_tasks_blocked()
             await call(gateway)  # idle
             await gateway.reset(ENDPOINT)
-            go.set()  # what is under way goes on
+            go.set()  # the in-flight call continues
         await eventually(lambda: peer.open == 0)
         await call(gateway)
         assert peer.connections == 4
@@ -224,7 +224,7 @@ async def test_streams_have_connections_of_their_own_and_are_bounded(autojump_cl
         soon = trio.current_time() + 1
         async with gateway.stream(ENDPOINT, "/v3/watch", b"{}", token=None, deadline=soon) as chunks:
             assert await chunks.receive() == b"first"
-            await trio.sleep(5)  # the limit was only that of opening it
+            await trio.sleep(5)  # the timeout applied only to opening the stream
             peer.behave = sending(then=answer(b"ok"))
             assert await call(gateway) == b"ok"
             with pytest.raises(NotSent):
@@ -328,7 +328,7 @@ async def test_client_certificates(certificates: Certificates) -> None:
     pair, others = certificates.client(), Certificates()
     wrong = others.client()
     context = server_side(certificates, clients=certificates)
-    context.maximum_version = ssl.TLSVersion.TLSv1_2  # of 1.3 Trio's server side sends no alert; etcd does
+    context.maximum_version = ssl.TLSVersion.TLSv1_2  # unlike etcd, a Trio server sends no alert with TLS 1.3
     async with over_tls(peer, context) as endpoint:
         gateway = Gateway(tls=TlsFiles(ca, str(pair.cert), str(pair.key)))
         assert await call(gateway, endpoint) == b"ok"
@@ -410,11 +410,11 @@ async def test_tls_of_a_real_server(binary: Binary, certificates: Certificates) 
             assert b"raft_term" in answered
         assert len(gateway._open) == 1  # over one connection
         await gateway.aclose()
-        # What the server does not accept it says after the handshake, where a call may have been sent already.
+        # The server's rejection arrives after the handshake, possibly after a request was sent.
         await refused(endpoint, TlsFiles(ca))
         await refused(endpoint, TlsFiles(ca, str(wrong.cert), str(wrong.key)))
         await refused(endpoint, TlsFiles(str(others.ca), str(pair.cert), str(pair.key)))
-        # One that speaks TLS does not answer without.
+        # A TLS server does not respond to plaintext.
         gateway = Gateway()
         with pytest.raises(SentUnanswered):
             await call(gateway, Endpoint("127.0.0.1", server.port))

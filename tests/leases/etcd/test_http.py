@@ -147,7 +147,7 @@ async def test_error_body_is_truncated() -> None:
     [
         answer(b"last", "200 OK", "Connection: close"),
         b"HTTP/1.0 200 OK\r\n\r\nlast",
-        answer(b"last") + b"HTTP/1.1 200 OK\r\n",  # more than was asked for
+        answer(b"last") + b"HTTP/1.1 200 OK\r\n",  # unsolicited trailing data
     ],
 )
 async def test_connection_closed_by_its_response_is_not_reused(data: bytes) -> None:

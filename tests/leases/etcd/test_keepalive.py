@@ -44,7 +44,7 @@ class Lessor:
         self.quorum = True
         self.bodies: list[list[int]] = []
         self.proofs = 0
-        self.rename: dict[int, int] = {}  # an id that is answered in place of another
+        self.rename: dict[int, int] = {}  # substitutes lease IDs in replies
         self.silent: set[int] = set()
         self.error_after: int | None = None
         self.busy = self.most_busy = 0
@@ -92,7 +92,7 @@ async def keep(calls: RpcClient, ids: Sequence[int]) -> dict[int, float]:
     return await keep_alive(calls, ids, quorum_key=b"p/")
 
 
-# ---------------------------------------------------------------- what is asked
+# ---------------------------------------------------------------- requests
 
 
 @hypothesis.given(st.lists(st.integers(1, 2**63 - 1), unique=True, max_size=200))
@@ -102,7 +102,7 @@ def test_request_bodies_are_bounded_and_cover_all_leases(ids: list[int]) -> None
     assert [json.loads(part + b"}")["ID"] for _, body in made for part in body.split(b"}")[:-1]] == ids
     assert [lease for asked, _ in made for lease in asked].__len__() == len(ids)
     for (_, body), (_, following) in itertools.pairwise(made):
-        assert len(body) + len(following.partition(b"}")[0]) + 1 > BODY_LIMIT  # as few as can be
+        assert len(body) + len(following.partition(b"}")[0]) + 1 > BODY_LIMIT  # batches are as full as possible
 
 
 async def test_renewals_are_batched_with_one_quorum_read(autojump_clock: trio.testing.MockClock) -> None:
@@ -129,12 +129,12 @@ async def test_bodies_in_flight_are_bounded(autojump_clock: trio.testing.MockClo
     assert (len(lessor.bodies), lessor.proofs) == (53, 1)
 
 
-# ---------------------------------------------------------------- what counts
+# ---------------------------------------------------------------- reply validation
 
 
 async def test_missing_lease_is_reported_as_gone(autojump_clock: object) -> None:
     lessor = Lessor(LEASES[:3])
-    lessor.leases[LEASES[1]] = -1  # some say so
+    lessor.leases[LEASES[1]] = -1  # some servers report a missing lease as -1
     async with kept_by(lessor) as calls:
         assert await keep(calls, LEASES[:4]) == {LEASES[0]: 10, LEASES[1]: 0, LEASES[2]: 10, LEASES[3]: 0}
     assert lessor.bodies == [LEASES[:4], [LEASES[1], LEASES[3]]]  # it was asked twice
@@ -150,7 +150,7 @@ async def test_lease_unknown_to_a_new_leader_is_not_reported_lost(autojump_clock
 
     lessor.peer.behave = behave
     async with kept_by(lessor) as calls:
-        assert await keep(calls, LEASES[:3]) == {LEASES[0]: 10, LEASES[1]: 10}  # of the third nothing is known
+        assert await keep(calls, LEASES[:3]) == {LEASES[0]: 10, LEASES[1]: 10}  # the third lease's state is unknown
         assert await keep(calls, LEASES[:3]) == dict.fromkeys(LEASES[:3], 10)
 
 
@@ -188,11 +188,11 @@ async def test_paused_member_does_not_consume_a_short_deadline(autojump_clock: t
 
     paused.peer.behave = silent
     async with kept_by(paused, whole) as calls:
-        with trio.fail_after(1.25):  # a quarter of the least TTL, as the manager has it
+        with trio.fail_after(1.25):  # the manager's timeout: a quarter of the minimum TTL
             assert await keep(calls, LEASES) == dict.fromkeys(LEASES, 10)
         started = trio.current_time()
         assert await keep(calls, LEASES) == dict.fromkeys(LEASES, 10)
-        assert trio.current_time() - started < 0.2  # the next goes where the answer came from
+        assert trio.current_time() - started < 0.2  # the next call uses the endpoint that responded
 
 
 async def test_renewals_from_another_raft_term_are_ignored(autojump_clock: object) -> None:
@@ -200,7 +200,7 @@ async def test_renewals_from_another_raft_term_are_ignored(autojump_clock: objec
 
     async def behave(request: Request, stream: trio.abc.Stream) -> None:
         if request.path == "/v3/kv/range" and lessor.proofs == 0:
-            lessor.term += 1  # another leader was elected since, and knows nothing of the renewal
+            lessor.term += 1  # the new leader has not seen the renewal
         await lessor.behave(request, stream)
 
     lessor.peer.behave = behave
@@ -218,7 +218,7 @@ async def test_results_before_a_stream_error_count(autojump_clock: object) -> No
     other = Lessor()
     async with kept_by(lessor, other) as calls:
         assert await keep(calls, LEASES[:5]) == dict.fromkeys(LEASES[:5], 10)
-        assert calls.endpoints()[0] == B  # the first is left alone for a while
+        assert calls.endpoints()[0] == B  # the failed endpoint is avoided for a while
     lessor.error_after = 0
     async with kept_by(lessor) as calls:
         with pytest.raises(_errors.StoreUnavailable):
@@ -232,13 +232,13 @@ async def test_mismatched_lease_id_resets_the_connection(autojump_clock: object)
         assert await keep(calls, LEASES[:3]) == dict.fromkeys(LEASES[:3], 10)
         assert (lessor.peer.connections, lessor.peer.open) == (1, 1)
         lessor.rename = {LEASES[1]: 4711}
-        with pytest.raises(_errors.StoreUnavailable) as caught:  # nothing of that answer is believed
+        with pytest.raises(_errors.StoreUnavailable) as caught:  # the whole reply is discarded
             await keep(calls, LEASES[:3])
         assert "does not match the request" in caught.value.problem
-        await eventually(lambda: lessor.peer.open == 0)  # the stream that answered so is closed,
+        await eventually(lambda: lessor.peer.open == 0)  # the faulty stream is closed
         lessor.rename = {}
-        assert await keep(calls, LEASES[:3]) == dict.fromkeys(LEASES[:3], 10)  # the next renewal is good,
-        assert lessor.peer.connections == 2  # and went over another one
+        assert await keep(calls, LEASES[:3]) == dict.fromkeys(LEASES[:3], 10)  # the next renewal succeeds
+        assert lessor.peer.connections == 2  # on a new connection
         assert {request.connection for request in lessor.peer.requests[-2:]} == {1}
 
 
@@ -297,7 +297,7 @@ async def test_real_leases(binary: str, request: pytest.FixtureRequest) -> None:
     ids = await granted(server, 30, 60)
     async with calling(server) as calls:
         await server.call("/v3/lease/revoke", {"ID": str(ids[7])})
-        for _ in range(20):  # of bodies that are too long a part would be lost
+        for _ in range(20):  # oversized bodies would be partly lost
             assert await keep(calls, ids) == {lease: 0.0 if lease == ids[7] else 30.0 for lease in ids}
 
 
@@ -346,7 +346,7 @@ async def test_partitioned_member_renews_nothing() -> None:
                     return False
 
             await eventually(kept, within=20)
-            # Another one is killed: the renewals go to the next within the same call.
+            # Kill another member. Renewals fail over within the same call.
             member = next(m for m in cluster.members if m.port == calls.endpoints()[0].port)
             member.kill()
             await eventually(kept, within=20)

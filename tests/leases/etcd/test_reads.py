@@ -44,7 +44,7 @@ HERE, GONE = Compare.present("p/a"), Compare.absent("p/a")
 
 
 def is_a_read(body: dict[str, list[dict[str, object]]]) -> bool:
-    """Whether etcd takes a transaction for one that only reads, and reads anything in it."""
+    """Return whether etcd treats the transaction as read-only and it contains a read."""
     actions = [*body["success"], *body["failure"]]
     return bool(actions) and all("request_range" in action for action in actions)
 
@@ -74,7 +74,7 @@ class Sent:
 
 @pytest.fixture(params=["default", "alternate"])
 async def store(request: pytest.FixtureRequest) -> AsyncIterator[EtcdStore]:
-    """With the keys `p/a`, `p/b` and `p/c`."""
+    """Yield a store with the keys `p/a`, `p/b` and `p/c`."""
     server: EtcdServer = request.getfixturevalue(f"etcd_{request.param}")
     async with EtcdStore(server.url("reads", rpc="gateway"), limits=LIMITS) as store:
         await store.transact([], [Put(f"p/{name}", name.encode(), lease=NO_LEASE) for name in "abc"])
@@ -82,7 +82,7 @@ async def store(request: pytest.FixtureRequest) -> AsyncIterator[EtcdStore]:
         await store.delete_prefix("p/")
 
 
-# ---------------------------------------------------------------- what is sent
+# ---------------------------------------------------------------- requests
 
 CALLS: dict[str, tuple[Call, list[str]]] = {
     "status": (lambda store: store.status(), [RANGE]),
@@ -112,7 +112,7 @@ async def test_no_transaction_that_only_reads_is_sent(
     sent.paths.clear()
     await call(store)
     assert (sent.paths, sent.kinds) == (paths, {"read"})
-    assert (await store.status()).revision == before, "nothing was written"
+    assert (await store.status()).revision == before, "a read must not change the revision"
 
 
 async def test_reads_are_answered_as_in_any_transaction(store: EtcdStore) -> None:
@@ -136,7 +136,7 @@ async def test_reads_are_answered_as_in_any_transaction(store: EtcdStore) -> Non
     assert caught.value.answers == (a,)
 
 
-# ---------------------------------------------------------------- one moment
+# ---------------------------------------------------------------- snapshot consistency
 
 
 async def test_page_and_count_share_a_revision(store: EtcdStore, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -173,7 +173,7 @@ async def test_compaction_between_page_and_count(
     else:
         page = await store.range("p/", after="p/b")
         assert ([item.key for item in page.items], page.count, page.revision) == (["p/c", "p/d"], 4, before + 1)
-    assert sent.paths == [RANGE] * 3, "the status, the page, its count"
+    assert sent.paths == [RANGE] * 3, "expected requests for the status, the page and its count"
 
 
 async def test_page_and_count_share_a_timeout(
@@ -198,7 +198,7 @@ async def test_page_and_count_share_a_timeout(
         assert trio.current_time() - began == pytest.approx(5)
 
 
-# ---------------------------------------------------------------- given up
+# ---------------------------------------------------------------- cancelled reads
 
 
 async def test_canceled_reads_do_not_crash_the_server() -> None:
@@ -224,6 +224,6 @@ async def test_canceled_reads_do_not_crash_the_server() -> None:
                 for call in calls:
                     nursery.start_soon(give_up, store, call)
             assert server.running, server.failure("ended")
-            await server.restart()  # what is in its log can be done again
+            await server.restart()  # its log must be replayable
             assert await store.status() == before
             assert await store.count("") == 300

@@ -39,7 +39,7 @@ NO_SPACE = refusal(429, 8, "etcdserver: mvcc: database space exceeded")
 
 
 class Scripted:
-    """A transport whose endpoints answer as they are told: bytes, an exception, or None for silence."""
+    """A transport with a scripted reply per endpoint: bytes, an exception, or None to hang."""
 
     def __init__(self, **answers: object) -> None:
         self.answers: dict[str, object] = answers
@@ -99,7 +99,7 @@ async def ask(calls: RpcClient, kind: CallKind = "read") -> bytes:
 
 
 class Steps:
-    """One answer after another, the last for ever."""
+    """A sequence of replies whose last one repeats."""
 
     def __init__(self, *answers: object) -> None:
         self.answers = list(answers)
@@ -108,7 +108,7 @@ class Steps:
         return self.answers.pop(0) if len(self.answers) > 1 else self.answers[0]
 
 
-# ---------------------------------------------------------------- which endpoint
+# ---------------------------------------------------------------- endpoint selection
 
 
 async def test_calls_stay_with_the_endpoint_that_answers(autojump_clock: trio.testing.MockClock) -> None:
@@ -120,7 +120,7 @@ async def test_calls_stay_with_the_endpoint_that_answers(autojump_clock: trio.te
     transport.answers["a"] = b"ok"
     await trio.sleep(60)
     await ask(calls)
-    assert transport.asked[4:] == ["b"]  # nor do they go back by themselves
+    assert transport.asked[4:] == ["b"]  # no automatic failback
     transport.answers["b"] = NotSent("refused")
     await ask(calls)
     assert transport.asked[5:] == ["b", "c"]
@@ -155,7 +155,8 @@ async def test_a_write_that_was_sent_is_never_repeated(
     assert caught.value.__cause__ is failure
     transport.answers["a"] = b"ok"
     await ask(calls, kind)
-    reused = isinstance(failure, SentUnanswered) and failure.reused  # which says little of the endpoint
+    # A stale connection does not imply a failed endpoint.
+    reused = isinstance(failure, SentUnanswered) and failure.reused
     assert transport.asked == (["a", "a"] if reused else ["a", "b"])
 
 
@@ -163,7 +164,7 @@ async def test_read_on_a_stale_connection_retries_the_same_endpoint(autojump_clo
     transport = Scripted(a=Steps(SentUnanswered("closed", reused=True), b"ok"), b=b"other")
     assert await ask(calls_over(transport, A, B)) == b"ok"
     assert transport.asked == ["a", "a"]
-    assert transport.resets == 1  # so that the second does not meet another one
+    assert transport.resets == 1  # so the retry does not hit another stale connection
     assert trio.current_time() == 0
 
 
@@ -185,10 +186,10 @@ async def test_an_endpoint_that_failed_is_tried_last_for_a_while(autojump_clock:
         await ask(calls)
     transport.answers["a"] = transport.answers["b"] = b"ok"
     transport.asked.clear()
-    assert await ask(calls) == b"ok"  # when all are down, it is no reason not to ask
+    assert await ask(calls) == b"ok"  # endpoints are tried even if all are marked down
 
 
-# ---------------------------------------------------------------- how long
+# ---------------------------------------------------------------- timeouts
 
 
 async def test_call_has_its_own_timeout(autojump_clock: trio.testing.MockClock) -> None:
@@ -227,7 +228,7 @@ async def test_caller_timeout_puts_a_hung_endpoint_in_backoff(
 ) -> None:
     transport = Scripted(a=None, b=b"ok")
     calls = calls_over(transport, A, B)
-    for patience, first in ((0.1, A), (1, B)):  # that of the first was too short to mean anything
+    for patience, first in ((0.1, A), (1, B)):  # the first timeout is too short to mark the endpoint down
         with trio.move_on_after(patience) as scope:
             await ask(calls, "write")
         assert scope.cancelled_caught
@@ -258,10 +259,10 @@ async def test_call_kinds_do_not_block_each_other(autojump_clock: trio.testing.M
         for kind in ("read", "keepalive", "admin"):
             assert await ask(calls, kind) == b"ok"  # type: ignore[arg-type]
         assert trio.current_time() == pytest.approx(1)
-    # Three were sent. Two waited for their place until their time was up, and had no effect.
+    # Three calls were sent. Two timed out waiting for a slot and had no effect.
     kinds = sorted(type(error).__name__ for error in errors)
     assert kinds == ["OutcomeUnknown"] * 3 + ["StoreUnavailable"] * 2
-    assert await ask(calls, "write") == b"ok"  # all places are free again
+    assert await ask(calls, "write") == b"ok"  # all slots are free again
 
 
 async def test_queueing_does_not_count_against_the_timeout(autojump_clock: trio.testing.MockClock) -> None:
@@ -286,7 +287,7 @@ async def test_canceled_call_frees_its_slot(autojump_clock: trio.testing.MockClo
     assert await ask(calls) == b"ok"
 
 
-# ---------------------------------------------------------------- what it means
+# ---------------------------------------------------------------- error classification
 
 
 async def test_definitive_error_is_not_retried(autojump_clock: object) -> None:
@@ -358,7 +359,7 @@ async def test_a_stream_is_opened_or_refused(autojump_clock: object) -> None:
     calls = calls_over(transport, A, B, C)
     async with calls.stream(A, "/v3/watch", b"{}", operation="watching 'p/'") as chunks:
         assert await chunks.receive() == b"data"
-        with pytest.raises(ValueError, match="mine"):  # what the block raises is not taken for a failure of the call
+        with pytest.raises(ValueError, match="mine"):  # an exception from the block is not an RPC failure
             async with calls.stream(A, "/v3/watch", b"{}", operation="watching 'p/'"):
                 raise ValueError("mine")
     for endpoint, error in ((B, _errors.StoreUnavailable), (C, _errors.PermissionRefused)):
@@ -386,7 +387,7 @@ def test_endpoint_selector_invariants(events: list[tuple[str, bool, float]]) -> 
         order = rotation.order(now)
         assert sorted(order, key=str) == [A, B, C]
         down = rotation.down(now)
-        assert [end in down for end in order] == sorted(end in down for end in order)  # those that are up come first
+        assert [end in down for end in order] == sorted(end in down for end in order)  # healthy endpoints come first
         if not good and len(down) < 3:
             assert rotation.order(now)[0] != ends[name]
     with pytest.raises(ValueError):
@@ -438,8 +439,8 @@ async def test_a_server_that_is_killed_paused_and_started_again() -> None:
                 await put(calls, b"k")
             server.launch()
             await server.ready()
-            await put(calls, b"k")  # the kept connection was seen to be dead
-            # Paused: the kernel takes the bytes, and nobody answers.
+            await put(calls, b"k")  # the pooled connection was detected as dead
+            # Paused: the kernel accepts the bytes, but no reply comes.
             server.pause()
             with pytest.raises(_errors.OutcomeUnknown):
                 await put(calls, b"k")
@@ -467,7 +468,7 @@ async def test_calls_continue_with_one_of_three_members_down() -> None:
                 harm(member)
                 await get(calls, b"k")
                 assert calls.endpoints()[0] != endpoint_of(member)
-                await put(calls, b"k")  # goes where the read went
+                await put(calls, b"k")  # uses the same endpoint as the read
                 if member.running:
                     member.resume()
                 else:

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
     Connect = Callable[[str], Awaitable[trio.SocketStream]]
 
-KEY = "YQ=="  # "a", as the gateway takes it
+KEY = "YQ=="  # "a" in base64
 
 
 @pytest.fixture
@@ -37,7 +37,7 @@ def server() -> Iterator[EtcdServer]:
 
 
 def alive(process_id: int) -> bool:
-    """Whether there is such a process; a zombie is one."""
+    """Return whether the process exists, even as a zombie."""
     return Path(f"/proc/{process_id}").exists()
 
 
@@ -64,7 +64,7 @@ async def test_server_runs_directly_and_cleans_up(binary: _etcd.Binary) -> None:
         assert program(process_id) == server.program.resolve()
         assert (await server.call("/v3/maintenance/status", {}))["version"].startswith("3.")
         assert place.exists()
-        server.pause()  # it is ended all the same
+        server.pause()  # a paused server must be terminated too
     assert not alive(process_id)
     assert not place.exists()
     server.stop()
@@ -149,7 +149,7 @@ def test_servers_exit_with_the_test_process(end: str) -> None:
         time.sleep(0.01)
     assert not alive(int(process_id))
     if ended.returncode == -signal.SIGKILL:
-        shutil.rmtree(place)  # nobody was there to do it
+        shutil.rmtree(place)  # the killed process could not clean up
     assert not Path(place).exists()
 
 
@@ -225,7 +225,7 @@ async def test_tls_with_and_without_certificates_of_clients() -> None:
     with EtcdServer(tls=certificates, client_certificates=True) as server:
         assert await server.revision() == 1  # by a client with a certificate
         context = ssl.create_default_context(cafile=str(certificates.ca))
-        with pytest.raises((ssl.SSLError, OSError)):  # and by none without
+        with pytest.raises((ssl.SSLError, OSError)):  # a client without a certificate is rejected
             await trio.to_thread.run_sync(tls_request, server.port, context)
     stranger = Certificates()
     with EtcdServer(tls=certificates) as server:

@@ -59,7 +59,7 @@ def options(rpc: str | None, **more: object) -> dict[str, object]:
 
 
 def held() -> tuple[int, int]:
-    """Open files, sockets among them, and threads."""
+    """Measure open descriptors, including sockets, and threads."""
     return len(os.listdir("/proc/self/fd")), threading.active_count()
 
 
@@ -68,7 +68,7 @@ async def nothing_left_of(before: tuple[int, int]) -> None:
 
 
 async def refused(url: str, error: type[Exception]) -> str:
-    """Opening it raises this, soon, and leaves nothing; what it says."""
+    """Assert that opening fails promptly with this error and leaks nothing. Return the message."""
     await trio.to_thread.run_sync(int)  # so that Trio's own cache of threads is warm
     before = held()
     with trio.fail_after(15), pytest.raises(error) as caught:
@@ -78,7 +78,7 @@ async def refused(url: str, error: type[Exception]) -> str:
     return str(caught.value)
 
 
-# ---------------------------------------------------------------- what is wrong at the start
+# ---------------------------------------------------------------- errors on open
 
 
 @RPC
@@ -129,7 +129,7 @@ async def test_certificates(rpc: str | None) -> None:
 
 @pytest.fixture(scope="module")
 def guarded() -> Iterator[EtcdServer]:
-    """A server that wants a login: `root` may do all, `app` has the prefix `app/`. Tokens last three seconds."""
+    """Yield a server with auth: `root` has full access and `app` has the prefix `app/`. Tokens last three seconds."""
 
     async def prepare(server: EtcdServer) -> None:
         await server.add_user("app", PASSWORD, b64(b"app/"), b64(b"app0"))
@@ -164,7 +164,7 @@ async def test_logins(rpc: str | None, guarded: EtcdServer, tmp_path: Path) -> N
         await store.revoke(lease.id)
 
 
-# ---------------------------------------------------------------- what a call leaves behind
+# ---------------------------------------------------------------- resource leaks
 
 
 @RPC
@@ -290,7 +290,7 @@ async def test_a_cluster_that_loses_its_leader_and_then_its_quorum(rpc: str | No
             assert item is not None
             assert item.mod_revision == written
             await cluster.kill_leader()
-            # A member that is left alone would go on to renew leases: it must not count.
+            # An isolated member would keep renewing leases, so its renewals must not be trusted.
             with pytest.raises(StoreUnavailable):
                 await store.keep_alive([lease.id])
             with pytest.raises((StoreUnavailable, OutcomeUnknown)):

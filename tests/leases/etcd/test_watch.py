@@ -62,7 +62,7 @@ CREATED = line(created=True)
 
 
 class Watcher:
-    """A peer that answers a watch with these pieces, each a chunk of its own, and then is silent or closes."""
+    """A fake server that sends each piece of a watch response as one chunk, then hangs or closes."""
 
     def __init__(self, *pieces: bytes, revision: int = 20, cluster: int = 7, close: bool = False) -> None:
         self.pieces, self.revision, self.cluster, self.close = pieces, revision, cluster, close
@@ -94,14 +94,14 @@ async def watching(watcher: Watcher, watched: WatchRange = PREFIX) -> AsyncGener
         yield watch
 
 
-# ---------------------------------------------------------------- what is handed on
+# ---------------------------------------------------------------- event delivery
 
 
 async def test_changes_come_in_batches_of_whole_revisions(autojump_clock: object) -> None:
     watcher = Watcher(
         CREATED,
         line(events=[put_event("a", 11, b"", lease=5), put_event("b", 11, b"x"), delete_event("c", 12)]),
-        line(),  # progress: nothing happened
+        line(),  # a progress notification without events
         line(events=[put_event("\u00e9", 21)]),
     )
     async with watching(watcher) as watch:
@@ -119,7 +119,7 @@ async def test_changes_come_in_batches_of_whole_revisions(autojump_clock: object
 
 
 async def test_oversized_message_raises_compacted(autojump_clock: object, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Opened again it would be as long: what it tells can only be seen by a new list."""
+    """Reopening would return the same oversized message, so only a relist can recover."""
     monkeypatch.setattr(_watch, "MESSAGE_LIMIT", 1000)
     watcher = Watcher(
         CREATED, line(events=[put_event("a", 11, b"")]), line(events=[put_event("a", 12, bytes(2000))])[:1500]
@@ -132,7 +132,7 @@ async def test_oversized_message_raises_compacted(autojump_clock: object, monkey
 
 
 async def test_creation_revision_does_not_advance_the_watch(autojump_clock: object) -> None:
-    # It is 20, and the events since 10 are yet to come.
+    # The store is at revision 20, and the events since 10 are still undelivered.
     watcher = Watcher(CREATED, line(events=[put_event("a", 11)]), line(canceled=True, compact_revision="15"))
     async with watching(watcher) as watch:
         assert (await watch.receive()).revision == 11
@@ -192,7 +192,7 @@ async def test_a_cancelled_receive_loses_nothing(autojump_clock: object) -> None
         assert (await watch.receive()).revision == 11
 
 
-# ---------------------------------------------------------------- what ends it
+# ---------------------------------------------------------------- watch termination
 
 
 @pytest.mark.parametrize(
@@ -269,7 +269,7 @@ async def test_cluster_id_change_is_detected(autojump_clock: object) -> None:
             async with open_watch(calls, watched, clusters):
                 pass
         watcher.cluster = 8
-        for watched in (PREFIX, other):  # each prefix is told once
+        for watched in (PREFIX, other):  # reported once per prefix
             with pytest.raises(_errors.RevisionNotReached):
                 async with open_watch(calls, watched, clusters):
                     raise AssertionError
@@ -355,7 +355,7 @@ async def test_changes_on_a_real_server(binary: str, request: pytest.FixtureRequ
         assert len(batch.changes) == 2
         assert all(isinstance(change, Removed) and change.revision == batch.revision for change in batch.changes)
         assert batch.revision > second
-    # What was missed in between is there when it is opened again.
+    # Reopening delivers the missed changes.
     async with (
         calling_servers(server.endpoint) as calls,
         open_watch(calls, named("watch/", first), ClusterIdTracker()) as watch,
@@ -367,7 +367,7 @@ async def test_changes_on_a_real_server(binary: str, request: pytest.FixtureRequ
 
 
 async def _collect(watch: EtcdWatch, number: int) -> list[Sequence[object]]:
-    """Changes, by revision, however they come in batches."""
+    """Collect changes by revision, regardless of batching."""
     found: dict[int, list[object]] = {}
     while sum(map(len, found.values())) < number:
         for change in (await watch.receive()).changes:
@@ -392,7 +392,7 @@ async def test_compaction_and_lost_data_on_a_real_server() -> None:
                     after = await server.revision()
                 await server.restart(empty=True, same_identity=same)
                 if not same:
-                    # The new one has come as far as the old one had: only the id of the cluster tells.
+                    # The new cluster has reached the same revision, so only the cluster ID differs.
                     while await put(server, b"p/a") <= after + 3:
                         pass
                 with pytest.raises(_errors.RevisionNotReached):
@@ -422,8 +422,8 @@ async def test_a_server_that_stops_is_killed_or_is_paused() -> None:
                 server.pause()
                 with trio.move_on_after(0.3) as quiet:
                     await watch.receive()
-                assert quiet.cancelled_caught  # it cannot be told from a store in which nothing happens,
-                with pytest.raises(_errors.StoreUnavailable):  # but opening another one can
+                assert quiet.cancelled_caught  # indistinguishable from an idle store
+                with pytest.raises(_errors.StoreUnavailable):  # opening a new watch detects the failure
                     async with open_watch(calls, named("p/", after), ClusterIdTracker()):
                         raise AssertionError
                 server.resume()
@@ -466,11 +466,11 @@ async def test_watch_skips_members_that_are_down_or_lack_quorum() -> None:
                         changed = await put(cluster.members[2], b"p/b")
                         return (await watch.receive()).revision >= changed
                 except _errors.StoreUnavailable:
-                    return False  # the one that was killed may have led
+                    return False  # the killed member may have been the leader
 
             await eventually(opens, within=20)
             cluster.members[1].kill()
-            with pytest.raises(_errors.StoreUnavailable):  # etcd itself would let the last one watch
+            with pytest.raises(_errors.StoreUnavailable):  # etcd itself would accept a watch on the last member
                 async with open_watch(calls, named("p/", after), ClusterIdTracker()):
                     raise AssertionError
 

@@ -103,8 +103,8 @@ async def test_leased_counter_and_allocators_expire_with_the_lease(store: Coordi
             await IdAllocator(store, "producers", lease=wrong).next()
     await eventually(lambda: ended(store, first), within=10 * TTL)
     assert await store.get("ids/producers") is None
-    assert await old.next() == 3  # it was reserved, and the store is not asked
-    for count in (2, 1):  # and then not even the one that it had left
+    assert await old.next() == 3  # already reserved, so no store call is needed
+    for count in (2, 1):  # afterward, even the remaining ID is unavailable
         with pytest.raises(LeaseNotFound):
             await old.take(count)
     new = IdAllocator(store, "producers", lease=second)
@@ -221,7 +221,7 @@ async def test_closing_ends_the_calls_that_wait_and_does_not_wait_for_the_store(
 
 @pytest.mark.parametrize("slow", ["slow", "slow_reply"])
 async def test_canceled_call_consumes_no_ids(slow: FaultKind, autojump_clock: trio.testing.MockClock) -> None:
-    """With *slow* it is cancelled before the effect, with *slow_reply* after it."""
+    """*slow* cancels before the call takes effect, and *slow_reply* after it."""
     store = MemoryStore()
     ids = IdAllocator(store, "orders", block=1)
     given: list[int] = []
@@ -238,7 +238,7 @@ async def test_canceled_call_consumes_no_ids(slow: FaultKind, autojump_clock: tr
     assert await ids.next() == 3
 
 
-# ---------------------------------------------------------------- others, and a store that fails
+# ---------------------------------------------------------------- contention and store failures
 
 
 async def test_contending_allocators_with_block_size_one_all_succeed(autojump_clock: trio.testing.MockClock) -> None:
@@ -256,7 +256,7 @@ async def test_contending_allocators_with_block_size_one_all_succeed(autojump_cl
 
 
 class ContendedStore:
-    """A store whose counter was always changed by others just before, as long as `busy` is true."""
+    """A store where every counter update conflicts while `busy` is true."""
 
     def __init__(self, store: MemoryStore) -> None:
         self._store = store
@@ -299,7 +299,7 @@ async def test_a_reservation_that_is_not_answered_is_read_back(
         with pytest.raises(OutcomeUnknown):
             await ids.next()
     given = [await ids.next(), await other.next(), await ids.next()]
-    await trio.sleep(100)  # what is late comes, and changes nothing
+    await trio.sleep(100)  # delayed requests arrive and have no effect
     given += [await other.next(), await ids.next()]
     assert given == [1, 2, 3, 4, 5]
     assert ids.rewind is None
@@ -328,7 +328,7 @@ async def test_allocation_skips_known_ids_after_a_restore(
     assert backup is not None
     await ids.take(8)
     store.restart(empty=True)
-    assert await ids.take(5) == (21, 22, 23, 24, 25)  # and not those that were left
+    assert await ids.take(5) == (21, 22, 23, 24, 25)  # the leftover IDs are discarded
     assert ids.rewind == IdRewind("gone", 20, None)
     (record,) = caplog.records
     assert (record.name, record.levelname) == ("tenure.leases.ids", "WARNING")
@@ -337,18 +337,18 @@ async def test_allocation_skips_known_ids_after_a_restore(
 
     caplog.clear()
     await store.put(ids.key, backup.value, lease=NO_LEASE)
-    assert await unaware.next() == 11  # which it cannot know
+    assert await unaware.next() == 11  # this allocator cannot detect the change
     await unaware.take(30)
     assert await ids.take(6) == (51, 52, 53, 54, 55, 56)
     assert ids.rewind == IdRewind("forgotten", 50, 50)
     assert (len(caplog.records), ids.snapshot().rewound) == (1, 2)
 
 
-# ---------------------------------------------------------------- any mixture
+# ---------------------------------------------------------------- random faults
 
 
 class World:
-    """Processes that take ids under random faults, and end at random."""
+    """A simulation of processes that allocate IDs under random faults and exits."""
 
     def __init__(self, seed: int) -> None:
         self.random = Random(seed)

@@ -81,11 +81,11 @@ def test_names_are_text_without_empty_parts() -> None:
             counter_key(name)
 
 
-# ---------------------------------------------------------------- one step after the other
+# ---------------------------------------------------------------- sequential allocation
 
 
 class Store:
-    """One key, and which reservations have led to what it holds."""
+    """A counter key and the reservations that produced its value."""
 
     def __init__(self, value: bytes | None = None) -> None:
         self.value = value
@@ -115,7 +115,7 @@ def holds(compare: Compare, item: KeyValue | None) -> bool:
 
 
 def take(blocks: AllocatorState, store: Store, count: int = 1, *, size: int = 4) -> tuple[int, ...]:
-    """As an allocator does it, when nothing goes wrong."""
+    """Allocate IDs as an allocator does without faults."""
     for _ in range(3):
         ids = blocks.take(count)
         if ids is not None:
@@ -136,7 +136,7 @@ def test_uncontended_ids_are_consecutive() -> None:
     assert [take(blocks, store, count) for count in (3, 3, 9, 1)] == [(1, 2, 3), (4, 5, 6), tuple(range(7, 16)), (16,)]
     other = AllocatorState(PLACE, 1)
     assert take(other, store) == (18,)
-    assert take(blocks, store, 2) == (22, 23)  # and not 17, which is alone now
+    assert take(blocks, store, 2) == (22, 23)  # skips the single leftover ID 17
     assert take(other, store, 4) == (26, 27, 28, 29)
     assert (other.dropped, other.given, other.left, other.last, other.high) == (3, 5, 0, 29, 29)
 
@@ -203,7 +203,7 @@ def test_evicted_nonce_is_not_a_rewind() -> None:
     *_, one, other = others
     take(other, store, size=3)
     one.merge_cached(other.take_unused())
-    assert take(one, store)[0] < store.counter.last  # it has claimed what the other had left
+    assert take(one, store)[0] < store.counter.last  # it claimed the other allocator's unused IDs
     assert len(store.counter.nonces) == MAX_NONCES
     take(slow, store)
     assert slow.rewind is None
@@ -236,15 +236,18 @@ def test_corrupt_counter_is_preserved_and_reread() -> None:
     assert take(blocks, store) == (21,)
 
 
-# ---------------------------------------------------------------- whatever happens
+# ---------------------------------------------------------------- random faults
 
 ALLOCATORS = 4
 
 
 @attrs.define(eq=False)
 class Allocator:
-    """`mark` is that of the reservation that it has its ids from. `asked` is on its way, and `reply` is to be heard.
-    `unsure`: it has given up to find out what became of a reservation."""
+    """A simulated allocator.
+
+    `mark` identifies the reservation of its IDs. `asked` is the in-flight request and `reply` the undelivered response.
+    `unsure` is set when it stopped trying to learn a reservation's outcome.
+    """
 
     blocks: AllocatorState = attrs.field(factory=lambda: AllocatorState(PLACE, 1))
     mark: str = ""
@@ -254,9 +257,11 @@ class Allocator:
 
 
 class World:
-    """One counter, allocators that come and go, and a network that loses, delays and is cancelled. There is a file in
-    which they leave what they have not given, and any copy of it that there ever was may be found by the next. With
-    `restores`, the store may go back to any earlier state."""
+    """A simulation of one counter and short-lived allocators, with lost, delayed and cancelled calls.
+
+    Allocators save unused IDs in a cache file, and a successor may read any past version of it. With `restores`, the
+    store may roll back to any earlier state.
+    """
 
     def __init__(self, seed: int, most_marks: int, *, restores: bool = False) -> None:
         self.random = Random(seed)
@@ -266,7 +271,7 @@ class World:
         self.copies = [CachedIds()]
         self.late: list[tuple[IdReservation, int]] = []
         self.given: dict[int, set[str]] = {}
-        self.made: dict[str, tuple[Store, int]] = {}  # the store before it, and the highest id that its maker knew of
+        self.made: dict[str, tuple[Store, int]] = {}  # the prior store state, and the highest ID known to the allocator
         self.backups = [Store()] if restores else []
         self.restored = False
 
@@ -287,7 +292,7 @@ class World:
             self.take(allocator, self.random.choice([1, 1, 1, 2, 5, 9]))
 
     def take(self, allocator: Allocator, count: int) -> None:
-        """One attempt. If it still waits for a reply, that call was cancelled."""
+        """Make one attempt, treating any call that still awaits a reply as cancelled."""
         blocks, allocator.reply = allocator.blocks, None
         if blocks.left < count:
             if self.random.random() < 0.7:
@@ -334,14 +339,14 @@ class World:
         event(f"rewound: {asked.rewind and asked.rewind.reason}")
 
     def give(self, allocator: Allocator, ids: tuple[int, ...]) -> None:
-        """No two reservations that the store knows of have an id in common."""
+        """Check that reservations known to the store never share an ID."""
         for number in ids:
             others = self.given.setdefault(number, set())
             assert allocator.mark not in self.store.history or not others & self.store.history, f"{number} again"
             others.add(allocator.mark)
 
     def close(self, allocator: Allocator) -> None:
-        """Another process takes its place."""
+        """Replace the allocator with a new process."""
         kept, file = allocator.blocks.take_unused(), self.copies[-1]
         assert allocator.blocks.take(1) is None
         blocks = sorted({*file.blocks, *kept.blocks}, key=lambda block: block.first)
@@ -351,7 +356,7 @@ class World:
 
 @pytest.fixture(params=[2, MAX_NONCES], ids=["2 marks", "all marks"])
 def most_marks(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> int:
-    """With few marks they are soon pushed out."""
+    """Vary the mark limit. A low limit evicts marks quickly."""
     most: int = request.param
     monkeypatch.setattr("leases._ids._block.MAX_NONCES", most)
     return most

@@ -80,7 +80,7 @@ def test_write_adds_unused_blocks_and_removes_spent_ones(tmp_path: Path) -> None
     assert read_cache(LAYER, directory, PLACE) == CachedIds(50, (block(1), block(4)))
     written = file_in(directory).stat().st_ino
     write_cache(LAYER, directory, PLACE, CachedIds(50))
-    assert file_in(directory).stat().st_ino == written  # nothing new, nothing written
+    assert file_in(directory).stat().st_ino == written  # an unchanged cache is not rewritten
     for number in range(10, 10 + MAX_BLOCKS):
         write_cache(LAYER, directory, PLACE, CachedIds(0, (block(number),)))
     assert read_cache(LAYER, directory, PLACE) == CachedIds(50, tuple(block(n) for n in range(10, 10 + MAX_BLOCKS)))
@@ -155,7 +155,7 @@ def test_newer_format_is_preserved_and_unknown_fields_are_ignored(tmp_path: Path
     assert read_cache(LAYER, tmp_path, PLACE) == KEPT
 
 
-# ---------------------------------------------------------------- disks that fail
+# ---------------------------------------------------------------- disk failures
 
 
 def test_a_disk_that_is_full_at_any_call_leaves_the_old_file_or_the_new_one(tmp_path: Path) -> None:
@@ -179,7 +179,7 @@ def test_a_disk_that_is_full_at_any_call_leaves_the_old_file_or_the_new_one(tmp_
 
 
 def test_high_water_mark_survives_power_loss() -> None:
-    """Otherwise it might be given again, if the store was restored meanwhile."""
+    """Otherwise an ID could be issued twice after the store is restored from a backup."""
     cut = PowerCut()
     directory = Path("/data/ids")
     for number in range(1, 4):
@@ -374,7 +374,7 @@ async def test_full_disk_only_loses_unused_ids(tmp_path: Path) -> None:
 
 
 class Child:
-    """A process that takes ids when it is told, by allocators that live for a few of them. `given` has all of them."""
+    """A subprocess that allocates IDs on request through short-lived allocators. `given` collects them."""
 
     def __init__(self, running: trio.Process) -> None:
         self.running = running
@@ -440,7 +440,7 @@ async def obey(url: str, directory: str) -> None:
 
 @pytest.mark.row("channels:A87")
 async def test_processes_that_share_a_cache_never_give_an_id_twice(tmp_path: Path) -> None:
-    """Also when it is damaged, when an old copy of it is put back, and when the store is restored from a backup."""
+    """Covers a corrupt cache, a stale copy of the cache, and a store restored from a backup."""
     directory, backup = tmp_path / "ids", tmp_path / "backup"
     with EtcdServer("default", name="ids") as server:
         url = server.url("shop")

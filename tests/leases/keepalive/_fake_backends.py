@@ -24,7 +24,7 @@ Behaviour = Callable[["FakeBackend", Collection[int]], Awaitable[Answers]]
 
 @attrs.frozen
 class Call:
-    """A call that was made: when, and with which leases."""
+    """The time and leases of a recorded call."""
 
     time: float
     ids: tuple[int, ...]
@@ -53,7 +53,7 @@ async def lose_reply(backend: FakeBackend, ids: Collection[int]) -> Answers:
 
 
 async def silent(backend: FakeBackend, ids: Collection[int]) -> Answers:
-    """Only the first lease is answered."""
+    """Reply for the first lease only."""
     return await answer(backend, list(ids)[:1])
 
 
@@ -89,11 +89,11 @@ class FakeBackend:
         return lease_id
 
     def alive(self, lease_id: int) -> bool:
-        """Whether the lease is there."""
+        """Return whether the lease exists."""
         return self.ends.get(lease_id, 0.0) > trio.current_time()
 
     def renew(self, lease_id: int) -> float:
-        """Give a lease its TTL again."""
+        """Reset the TTL of a lease."""
         if not self.alive(lease_id):
             return 0.0
         self.ends[lease_id] = trio.current_time() + self.ttls[lease_id]
@@ -117,7 +117,7 @@ class FakeBackend:
         return [call.time for call in self.calls if lease_id in call.ids]
 
     def gaps(self, lease_id: int, start: float = 0.0) -> list[float]:
-        """The time between the calls for a lease."""
+        """Return the intervals between renewals of a lease."""
         times = [start, *self.times(lease_id)]
         return [later - earlier for earlier, later in pairwise(times)]
 

@@ -80,7 +80,7 @@ async def test_a_loss_cancels_the_body_and_leaves_the_block(autojump_clock: Mock
             with pytest.raises(LeaseLost):
                 use()
         handle.release()
-        with pytest.raises(LeaseLost):  # how it ended first stays
+        with pytest.raises(LeaseLost):  # the first terminal state is kept
             handle.check()
 
 
@@ -197,7 +197,7 @@ async def test_multiple_holding_blocks_share_a_handle(autojump_clock: MockClock)
             nursery.start_soon(holder, "one", 500.0)
             nursery.start_soon(holder, "two", 500.0)
             await trio.sleep(10)
-            assert len(manager.snapshot().leases) == 1  # a holder's block does not release
+            assert len(manager.snapshot().leases) == 1  # exiting `holding()` does not release
             handle.check()
         assert ends[0] == ("short done", 5)
         assert sorted(name for name, _ in ends[1:]) == ["one lost", "two lost"]
@@ -233,7 +233,7 @@ async def test_a_release_ends_the_blocks_that_the_handle_covers(autojump_clock: 
         assert not handle.lost.is_set()
 
 
-# ---------------------------------------------------------------- being told
+# ---------------------------------------------------------------- loss notifications
 
 
 async def test_callbacks_run_once_and_can_be_unregistered(

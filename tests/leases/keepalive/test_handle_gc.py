@@ -27,7 +27,7 @@ CADENCE = TTL / 3
 
 
 class Scene:
-    """A store with a key under a lease, a manager, and what was called."""
+    """A store with one leased key, a lease manager and the recorded calls."""
 
     def __init__(self, manager: LeaseManager) -> None:
         self.manager = manager
@@ -46,14 +46,14 @@ class Scene:
         return self.recorder.count("keep_alive")
 
     async def is_kept(self) -> None:
-        """Renewals go on for two cadences."""
+        """Check that renewals continue for two intervals."""
         before = self.renewals()
         await trio.sleep(2.3 * CADENCE)
         assert self.renewals() - before >= 2
         assert len(self.manager.snapshot().leases) == 1
 
     async def is_left_to_its_ttl(self) -> None:
-        """No renewal, no revoke and no delete; the key is there until the TTL is over, and then gone."""
+        """Check that the key expires by TTL, with no renewal, revoke or delete."""
         before = self.renewals()
         assert self.manager.snapshot().leases == ()
         left = (await self.store.time_to_live(self.lease_id)).remaining
@@ -95,7 +95,7 @@ async def test_dropping_a_handle_only_stops_renewal(autojump_clock: MockClock, w
 
 
 def elsewhere(action: Callable[[], None]) -> None:
-    """Do it in a foreign thread. Trio stands still meanwhile, and so does its clock."""
+    """Run in a non-Trio thread, blocking the event loop and its clock."""
     thread = threading.Thread(target=action)
     thread.start()
     thread.join()
@@ -127,7 +127,7 @@ async def drop(way: str, handles: list[LeaseHandle]) -> None:
 
 
 async def owner(handle: LeaseHandle) -> None:
-    """Has a handle, with no block around."""
+    """Hold a handle without a context manager."""
     await trio.sleep_forever()
     handle.check()
 
@@ -172,8 +172,8 @@ async def test_collection_in_another_thread_releases_the_handle(
         handles = [await manager.register(backend.make(n, TTL), TTL, backend) for n in range(1, 51)]
         await trio.testing.wait_all_tasks_blocked()
         elsewhere(handles.clear)
-        await trio.sleep(0.1)  # the manager looks by itself only after a second
-        assert len(manager._registry._entries) == 0  # without asking the registry, which would look
+        await trio.sleep(0.1)  # shorter than the manager's one-second poll
+        assert len(manager._registry._entries) == 0  # a registry method would trigger cleanup itself
         calls = len(backend.calls)
         await trio.sleep(TTL)
         assert len(backend.calls) == calls
@@ -210,13 +210,13 @@ async def test_blocks_and_loss_waiters_keep_the_handle_alive(autojump_clock: Moc
             await lost.wait()
         assert not lost.is_set()
         del lost
-        await trio.lowlevel.checkpoint()  # Trio forgets the cancellation, and what its traceback refers to
+        await trio.lowlevel.checkpoint()  # lets Trio drop the cancellation and its traceback
         gc.collect()
         assert manager.snapshot().handles == 0
 
 
 async def test_a_task_that_is_dropped_in_a_block_leaves_nothing_in_the_registry(autojump_clock: MockClock) -> None:
-    """A generator that nobody ends: its block is never left, and its handle is collected all the same."""
+    """An abandoned generator never exits its block, but its handle is still collected."""
     async with running() as manager:
         backend = FakeBackend()
         handle = await manager.register(backend.make(1, TTL), TTL, backend)
@@ -251,7 +251,7 @@ async def test_collections_at_any_moment_leave_the_counts_right(autojump_clock: 
     async with running() as manager:
         backend = FakeBackend()
         before = gc.get_threshold()
-        gc.set_threshold(1)  # a collection at nearly every step of everything
+        gc.set_threshold(1)  # collect as often as possible
         try:
             for number in range(1, 40):
                 cycle: list[object] = [await manager.register(backend.make(number, 5), 5, backend)]

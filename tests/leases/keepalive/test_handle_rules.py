@@ -34,7 +34,7 @@ async def test_an_object_keeps_a_handle_while_it_is_in_use(autojump_clock: trio.
 @pytest.mark.row("channels:B2")
 @pytest.mark.parametrize("name", [name for name, kind in KINDS.items() if kind.lease == GIVEN])
 async def test_handles_keep_a_lease_alive_and_ids_do_not(autojump_clock: trio.testing.MockClock, name: str) -> None:
-    """The caller drops its handle while the object is in use. An allocator is told the id of a lease, and no more."""
+    """The caller drops its handle while the object is in use. An allocator receives only a lease ID."""
     async with Scene(KINDS[name]).open() as scene, scene.use():
         scene.lease = None
         gc.collect()
@@ -59,7 +59,7 @@ async def test_unregistered_lease_expires(
 
 
 def dropped(source: str) -> list[int]:
-    """The lines on which a handle is made that nobody keeps."""
+    """Find the lines that create a handle and discard it."""
     return [
         node.lineno
         for node in ast.walk(ast.parse(source))

@@ -95,7 +95,7 @@ async def test_shorter_reported_ttl_is_honored(autojump_clock: MockClock) -> Non
         assert all(9 <= gap <= 11 for gap in backend.gaps(1)[1:])
         backend.ttls[1] = 500.0
         await trio.sleep(40)
-        assert handle.remaining() <= TTL - 9  # the granted one is the most
+        assert handle.remaining() <= TTL - 9  # capped by the granted TTL
 
 
 # ---------------------------------------------------------------- failure
@@ -141,7 +141,7 @@ async def test_a_loss_is_announced_at_the_local_deadline_and_ends_the_retries(
             async with handle:
                 await trio.sleep_forever()
         assert trio.current_time() - start == pytest.approx(TTL - 9)
-        assert backend.alive(1)  # the holder gives up before the store does
+        assert backend.alive(1)  # the client's deadline precedes expiry on the server
         assert (caught.value.reason, handle.reason, handle.lost.is_set()) == ("expired", "expired", True)
         calls = len(backend.calls)
         assert calls > 8
@@ -321,7 +321,7 @@ async def test_backends_that_hang_delay_no_lease_of_another(autojump_clock: Mock
             assert sum(one.in_flight for one in stuck) <= 32
         assert {other.reason for other in others} == {"expired"}
         assert handle.reason is None
-        # When all begin to hang at once it waits for the limit of a call, and afterwards no more.
+        # If all hang at once, the delay is one call timeout and does not recur.
         assert all(gap <= 33 + 3.1 for gap in backend.gaps(1))
         snapshot = manager.snapshot()
         assert [lease.backend for lease in snapshot.leases] == ["fake:1"]
@@ -352,7 +352,7 @@ async def test_renewal_timeout_is_capped_at_a_quarter_of_the_ttl(autojump_clock:
         assert second - first == pytest.approx(limit + 0.2)
 
 
-# ---------------------------------------------------------------- replacement, and the end
+# ---------------------------------------------------------------- replacement and shutdown
 
 
 @pytest.mark.row("channels:A81")
@@ -424,6 +424,6 @@ async def test_warnings_are_rate_limited(autojump_clock: MockClock, caplog: pyte
         await trio.sleep(TTL)
         assert {handle.reason for handle in handles} == {"expired"}
     warnings = [record for record in caplog.records if record.levelno == logging.WARNING]
-    assert 3 <= len(warnings) <= 4  # the failure twice or three times, the loss once
+    assert 3 <= len(warnings) <= 4  # two or three failures and one loss
     assert all("fake:1" in record.getMessage() for record in warnings)
     assert warnings[-1].__dict__["reason"] == "expired"

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from leases import CoordinationStore
     from leases.memory import MemoryStore
 
-TTL = 3  # seconds; real ones on etcd
+TTL = 3  # seconds, in real time on etcd
 MARGIN = 0.3
 
 
@@ -53,7 +53,7 @@ async def test_lease_is_renewed_while_any_handle_exists(
     calls = recorder.count("keep_alive")
     released = trio.current_time()
     await eventually(lambda: _is_gone(store, "k"), within=3 * TTL, poll=0.1)
-    assert trio.current_time() - released > TTL / 2  # it went by its TTL
+    assert trio.current_time() - released > TTL / 2  # it expired by TTL
     assert recorder.count("keep_alive") == calls
     assert {name for name, _ in recorder.log} == {"keep_alive"}
 
@@ -117,7 +117,7 @@ async def test_a_loss_is_announced_while_the_store_still_has_the_lease(
     late = trio.current_time() - handle.deadline
     assert caught.value.reason == "expired"
     assert -0.001 < late < MARGIN
-    await store.time_to_live(handle.lease_id)  # raises if it is gone there
+    await store.time_to_live(handle.lease_id)  # raises if the lease has expired
     calls = recorder.count("keep_alive")
     recorder.state = "up"
     await trio.sleep(TTL)
@@ -186,7 +186,7 @@ async def test_partition_only_affects_the_isolated_process(
         assert (mine.reason, first.reason, second.reason) == ("expired", "expired", None)
         here.heal()
         assert store.state().leases == (shared.id,)
-        again = await one.register(shared.id, 30, here)  # it lived on, by the other
+        again = await one.register(shared.id, 30, here)  # the other manager kept it alive
         assert again.reason is None
         store.restart(empty=True)
         await second.lost.wait()

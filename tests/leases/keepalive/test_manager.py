@@ -157,7 +157,7 @@ async def test_two_clients_of_one_name_are_two_backends(autojump_clock: MockCloc
         assert second.reason is None
         assert all(27 <= gap <= 33 for gap in two.gaps(7)[1:])
         calls = len(one.calls)
-        # A new client of the same instance name is a backend of its own, too.
+        # A new client is a separate backend even with the same instance name.
         three = FakeBackend("kv:shop/instance-3")
         third = await manager.register(three.make(7, TTL), TTL, three)
         await trio.sleep(TTL)
@@ -416,7 +416,7 @@ async def test_a_ttl_below_the_minimum_is_not_granted(autojump_clock: MockClock)
         assert store.state().leases == ()
 
 
-# ---------------------------------------------------------------- run, and the end
+# ---------------------------------------------------------------- running and shutdown
 
 
 async def test_a_manager_that_does_not_run_registers_nothing(autojump_clock: MockClock) -> None:
@@ -429,7 +429,7 @@ async def test_a_manager_that_does_not_run_registers_nothing(autojump_clock: Moc
     assert backend.calls == []
     assert trio.current_time() == 2
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(manager.run)  # it has had no turn when the registration begins
+        nursery.start_soon(manager.run)  # not yet scheduled when registration starts
         await manager.register(1, TTL, backend)
         with pytest.raises(ManagerAlreadyRunning):
             await manager.run()
@@ -463,7 +463,7 @@ async def test_restart_resumes_renewals(autojump_clock: MockClock) -> None:
     assert told == []
     assert not short.lost.is_set()
     with pytest.raises(LeaseLost):
-        short.check()  # it looks at the clock, though nothing runs
+        short.check()  # checks the clock even when the manager is not running
     assert told == [now + 15]
     backend.script = []
     async with trio.open_nursery() as nursery:
@@ -553,8 +553,8 @@ async def test_time_in_which_the_machine_was_suspended_counts(autojump_clock: Mo
         suspended += 81
         with pytest.raises(LeaseLost):
             handle.check()
-        assert other.reason == "expired"  # one look is enough for all
-    # Without a look of the holder it is announced within a second.
+        assert other.reason == "expired"  # one check expires all handles
+    # Without a check by the holder, the loss is reported within a second.
     async with running(suspended=lambda: suspended) as manager:
         handle = await manager.register(backend.make(1, TTL), TTL, backend)
         suspended += 100
@@ -589,7 +589,7 @@ def test_the_meter_counts_from_when_it_was_made(monkeypatch: pytest.MonkeyPatch)
     assert meter() == 5.5
 
 
-# ---------------------------------------------------------------- settings, and what is told
+# ---------------------------------------------------------------- settings and reporting
 
 
 @pytest.mark.parametrize(
@@ -652,7 +652,7 @@ async def test_a_lease_that_ended_while_the_machine_slept_cannot_be_registered(a
         await store.revoke(first.lease_id)
         await trio.testing.wait_all_tasks_blocked()
         asleep = 60.0
-        with pytest.raises(LeaseNotFound):  # nobody was told of the loss yet
+        with pytest.raises(LeaseNotFound):  # the loss has not been reported yet
             await manager.register(first.lease_id, 10, store)
         assert first.reason == "expired"
         nursery.cancel_scope.cancel()

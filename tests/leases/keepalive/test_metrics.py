@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 def parsed(metrics: LeaseMetrics) -> dict[str, float]:
-    """Every number by its name alone; all are of one manager."""
+    """Return the samples of a single manager by metric name."""
     text = metrics.page()[2]
     assert text == generate_latest(metrics)  # type: ignore[arg-type]  # it only calls `collect`
     return {name: number for (name,), number in numbers_of(text, "tenure_leases_", manager="leases").items()}
@@ -34,11 +34,11 @@ async def test_metrics_match_the_manager(autojump_clock: MockClock) -> None:
         await trio.testing.wait_all_tasks_blocked()
         found = parsed(metrics)
         assert (found["running"], found["kept"], found["handles"]) == (1, 0, 0)
-        assert "first_loss_seconds" not in found  # without a lease there is none
+        assert "first_loss_seconds" not in found  # absent without leases
         handles = [await manager.register(lease, ttl, backend) for lease, ttl in ((1, 30), (2, 90), (2, 90))]
         found = parsed(metrics)
         assert (found["kept"], found["handles"], found["lost_total"]) == (2, 3, 0)
-        assert found["first_loss_seconds"] == pytest.approx(30, abs=4)  # it ends a little early, to be safe
+        assert found["first_loss_seconds"] == pytest.approx(30, abs=4)  # includes the safety margin
         await trio.sleep(95)
         found = parsed(metrics)
         assert found["renewals_total"] == manager.snapshot().renewals > 10

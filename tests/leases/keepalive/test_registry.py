@@ -25,7 +25,7 @@ STEADY = KeepaliveSettings(jitter=0.0, retry_jitter=0.0)
 
 
 class Named:
-    """A backend that nobody calls."""
+    """A placeholder backend that is never called."""
 
     limits = StoreLimits(min_ttl=1)
 
@@ -94,7 +94,7 @@ def test_expired_lease_is_reported_lost_before_reregistration() -> None:
 def test_release_just_before_the_deadline_reports_no_loss() -> None:
     leases = registry()
     contribution = add(leases, Named(), 1)
-    contribution.released = True  # by a garbage collection, while the loss is announced
+    contribution.released = True  # simulates garbage collection during the loss notification
     assert not contribution.lose("gone")
     assert contribution.reason is None
 
@@ -169,7 +169,7 @@ def test_shorter_ttl_brings_the_deadline_forward() -> None:
     leases = registry()
     contribution = add(leases, Named(), 1)
     other = add(leases, Named(), 2, ttl=60)
-    assert leases.due(20.0)[0].entries == (other.entry,)  # its deadline is at 54, in front of the other's 81
+    assert leases.due(20.0)[0].entries == (other.entry,)  # its deadline of 54 precedes the other's 81
     (renewal,) = leases.due(30.0)
     leases.finished(renewal, {1: 12.0}, None, 30.0, 30.0)
     assert leases.next_time(30.0) == 34  # a third of it
@@ -261,7 +261,7 @@ def test_degraded_backends_use_half_the_concurrency() -> None:
     flights = leases.due(30.5)
     assert [flight.state.uid for flight in flights if flight.degraded] == ["down:0", "down:1", "down:2"]
     assert sum(not flight.degraded for flight in flights) == 3  # six in all
-    assert leases.next_time(30.5) == 81  # there is room for none, so the next thing is a loss
+    assert leases.next_time(30.5) == 81  # no call slot is free, so the next event is an expiry
     for flight in flights:
         leases.finished(flight, {1: 90.0}, None, 30.5, 30.6)
     assert len(leases.due(30.6)) == 4
@@ -298,7 +298,7 @@ def test_closed_client_fails_over_to_another_client() -> None:
     (renewal,) = leases.due(30.0)
     assert renewal.backend is two
     leases.finished(renewal, {}, StoreClosed("b"), 30.0, 30.0)
-    assert leases.due(30.0) == []  # now it is a failure as others
+    assert leases.due(30.0) == []  # now handled as an ordinary failure
     (renewal,) = leases.due(30.2)
     leases.finished(renewal, {1: 90.0}, None, 30.2, 30.2)
     leases.release(first)

@@ -27,7 +27,7 @@ NEAR = 1e-5
 
 
 class Store:
-    """Leases of one backend, with the time at which each is gone."""
+    """The leases of one backend and their expiry times."""
 
     limits = StoreLimits(min_ttl=1)
 
@@ -69,7 +69,7 @@ CALM = FaultProfile(0.0, 0.0, 0.0, 0.0)
 
 @attrs.define(eq=False)
 class Held:
-    """A handle, as the model knows it."""
+    """The model of a handle."""
 
     contribution: HandleState
     store: Store
@@ -79,7 +79,7 @@ class Held:
 
 
 class World:
-    """Time, stores, the registry, and what is checked after each step."""
+    """A simulation of the clock, stores and registry that checks invariants after each step."""
 
     def __init__(self, seed: int, profile: FaultProfile) -> None:
         self.random = Random(seed)
@@ -95,7 +95,7 @@ class World:
         self.renewed: dict[tuple[str, int], float] = {}
         self.taken: Counter[tuple[str, int]] = Counter()
 
-    # -- what the driver does
+    # -- driver
 
     def at(self, time: float, action: Callable[[], None]) -> None:
         heappush(self.events, (time, next(self.numbers), action))
@@ -146,7 +146,7 @@ class World:
 
         self.at(answered if heard else sent + renewal.limit, land)
 
-    # -- what happens to it
+    # -- external events
 
     def hold(self, which: int, lease_id: int, ttl: int) -> None:
         store = self.stores[which]
@@ -174,9 +174,9 @@ class World:
             effective_ttl = held.store.ttls[held.lease_id]
             due = success + effective_ttl - max(effective_ttl / 10, 0.2)
             assert abs(entry.deadline - due) < NEAR
-            assert abs(self.now - due) < NEAR, "announced at the deadline, not later and not before"
+            assert abs(self.now - due) < NEAR, "loss must be reported exactly at the deadline"
         else:
-            assert key in self.revoked, "a store forgets nothing that a holder has not given up"
+            assert key in self.revoked, "the store dropped a held lease that was not revoked"
 
     def release(self, number: int) -> None:
         if self.held:
@@ -192,24 +192,26 @@ class World:
             self.revoked.add((store.uid, lease_id))
 
     def crash(self) -> None:
-        """The task that makes the calls ends, and another takes its place."""
+        """Simulate a restart of the renewal task."""
         flying, self.flying = self.flying, {}
         for renewal in flying.values():
             self.registry.abandoned(renewal, self.now)
         self.registry.resumed(self.now)
 
-    # -- what must hold
+    # -- invariants
 
     def check(self) -> None:
         snapshot = self.registry.snapshot(self.now, running=True, most=100)
         living = [held for held in self.held if not held.released and held.contribution.reason is None]
         for held in living:
             key = (held.store.uid, held.lease_id)
-            assert held.store.ends[held.lease_id] > self.now or key in self.revoked, "held, and gone"
+            assert held.store.ends[held.lease_id] > self.now or key in self.revoked, (
+                "a held lease has expired in the store"
+            )
             assert held.told == []
         assert all(len(held.told) <= 1 for held in self.held)
         leases = {(held.store.uid, held.lease_id) for held in living}
-        assert set(self.registry._entries) == leases, "an entry for each lease that is held, and no other"
+        assert set(self.registry._entries) == leases, "registry entries must match the held leases"
         assert snapshot.handles == len(living)
         assert sum(lease.contributions for lease in snapshot.leases) == len(living)
         assert snapshot.calls_in_flight == len(self.flying) <= SETTINGS.concurrency
@@ -267,7 +269,7 @@ def test_lease_is_valid_until_a_loss_is_reported(
                 world.crash()
     world.run(world.now + 20)
     world.profile = CALM
-    world.run(world.now + 30)  # calls of before have landed, and what failed was tried again
+    world.run(world.now + 30)  # lets in-flight calls and retries finish
     survivors = [held for held in world.held if not held.released and not held.told]
     world.run(world.now + 60)
     assert all(not held.told for held in survivors), "in calm profile nothing is lost"
@@ -276,7 +278,7 @@ def test_lease_is_valid_until_a_loss_is_reported(
     world.check()
     calls = [store.calls for store in world.stores]
     world.run(world.now + 200)
-    assert [store.calls for store in world.stores] == calls, "nothing is renewed after the last release"
+    assert [store.calls for store in world.stores] == calls, "a lease was renewed after its last release"
     assert len(world.registry._scheduler) == 0
 
 

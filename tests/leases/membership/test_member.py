@@ -65,7 +65,7 @@ def test_record_round_trip(info: MemberInfo) -> None:
 
 
 def test_records_of_the_first_format_are_read() -> None:
-    """Written by the version that made the format, and never again."""
+    """The fixture comes from the version that introduced the format. Never regenerate it."""
     full = (FORMATS / "full").read_bytes()
     assert unpacked(KeyValue("members/main/worker-7/000000000000002a", full, 3, 3, 1, 42)).info == MemberInfo(
         "worker-7", "wss://10.0.0.7:7000/tenure", frozenset({"gpu", "tubes"}), {"zone": "b", "größe": "2"}
@@ -145,7 +145,7 @@ def test_arbitrary_bytes_parse_or_raise_a_typed_error(value: bytes) -> None:
         pass
 
 
-# ---------------------------------------------------------------- what may be told
+# ---------------------------------------------------------------- metadata validation
 
 
 @pytest.mark.parametrize(
@@ -226,7 +226,7 @@ def test_joins_updates_and_leaves() -> None:
     assert isinstance(event, Updated)
     assert (event.before.address, event.member.address, event.member.incarnation) == ("x", "y", 5)
     assert roster.current["a"].address == "y"
-    assert roster.apply([Changed(replace(then, mod_revision=7))]) == []  # it tells the same
+    assert roster.apply([Changed(replace(then, mod_revision=7))]) == []  # same metadata
     assert roster.current["a"].revision == 7
     assert shown(roster.apply([Removed(first.key, 8)])) == [("Left", "a", 5)]
     assert roster.current == {}
@@ -239,7 +239,7 @@ def test_a_restarted_member_takes_the_place_of_its_dead_predecessor() -> None:
     assert shown(roster.apply([Changed(alive)])) == [("Left", "a", 5), ("Joined", "a", 9)]
     assert roster.current["a"].incarnation == 9
     assert [member.incarnation for member in roster.superseded()] == [5]
-    assert roster.apply([Removed(dead.key, 12)]) == []  # its TTL is over, and it was no member any more
+    assert roster.apply([Removed(dead.key, 12)]) == []  # expiry of a record that was already superseded
     assert roster.superseded() == ()
     assert shown(roster.apply([Removed(alive.key, 13)])) == [("Left", "a", 9)]
 
@@ -303,7 +303,7 @@ def test_roster_is_independent_of_event_batching(steps: list[tuple[str, int, str
             continue
         events = roster.replace(items) if how == "replace" else roster.apply(waiting)
         waiting.clear()
-        for event in events:  # of each name they alternate, and replay to what is
+        for event in events:  # events alternate per name, and replaying them gives the current state
             match event:
                 case Joined(member):
                     assert member.name not in there

@@ -48,7 +48,7 @@ pytestmark = pytest.mark.usefixtures("virtual_time")
 
 
 class Process:
-    """One that may be a member. `kill` ends it without a word."""
+    """A simulated member process. `kill` stops it without leaving the cluster."""
 
     def __init__(self, store: MemoryStore, client: MemoryClient, manager: LeaseManager, hub: WatchHub) -> None:
         self.store = store
@@ -139,7 +139,7 @@ async def test_members_can_share_a_supplied_lease() -> None:
                     async with join(one.client, one.manager, one.hub, "main", infos[0], lease=lease):
                         pytest.fail("that member is there")
                 assert len(await keys(one.store)) == 2  # and stays
-            lease.check()  # it is still the caller's
+            lease.check()  # the caller still owns the lease
         assert await keys(one.store) == []
 
 
@@ -187,7 +187,7 @@ async def test_a_restarted_process_joins_beside_the_record_of_its_dead_predecess
             with pytest.raises(Died):
                 async with one.join(address="old") as old:
                     assert await event(seen) == ("Joined", "a", old.incarnation)
-                    one.client.partition()  # dead, and its record is there for its TTL
+                    one.client.partition()  # its record remains until the TTL expires
                     raise Died
         async with two.join(address="new") as new:
             assert new.incarnation > old.incarnation
@@ -201,7 +201,7 @@ async def test_a_restarted_process_joins_beside_the_record_of_its_dead_predecess
             assert len(await keys(two.store)) == 1
             with trio.move_on_after(60) as scope:
                 await anext(seen)
-            assert scope.cancelled_caught  # of the predecessor nothing more is told
+            assert scope.cancelled_caught  # no further events for the predecessor
 
 
 class Died(Exception):
@@ -228,7 +228,7 @@ async def test_partitioned_member_detects_the_loss_before_its_peers() -> None:
                     one.client.partition(patience=1000)
                     await trio.sleep_forever()
             knew = trio.current_time()
-        assert knew == pytest.approx(membership.lease.deadline, abs=0.1)  # and does not try to delete what is lost
+        assert knew == pytest.approx(membership.lease.deadline, abs=0.1)  # without trying to delete the lost record
         assert caught.value.reason == membership.reason == "lease"
         assert (caught.value.cluster, caught.value.name) == ("main", "a")
         assert caught.value.incarnation == membership.incarnation
@@ -263,12 +263,12 @@ async def test_deleted_record_raises_membership_lost(how: str) -> None:
         assert caught.value.reason in ({"replaced": {"replaced", "deleted"}}.get(how) or {"deleted", "lease"})
         assert ended == ["cleaned up"]
         if how == "replaced":
-            assert await keys(one.store) == [key]  # what is not ours stays
+            assert await keys(one.store) == [key]  # another owner's key is not deleted
 
 
 async def test_deletion_before_the_watch_opens_is_detected() -> None:
     async with processes(1) as (one,), trio.open_nursery() as nursery:
-        one.client.faults.next("range", "slow", delay=2.0)  # the first list of the hub
+        one.client.faults.next("range", "slow", delay=2.0)  # delays the hub's initial listing
 
         async def delete() -> None:
             await trio.sleep(1)
@@ -286,7 +286,7 @@ async def test_leaving_deletes_its_own_record_only() -> None:
     async with processes(1) as (one,):
         async with one.join() as membership:
             one.client.faults.next("watch", "slow", delay=4.0)
-            one.client.lose_watches()  # so that the hub knows nothing yet
+            one.client.lose_watches()  # keeps the hub's view stale
             await one.store.delete(membership.member.key)
             await one.store.create(membership.member.key, b"somebody's", lease=0)
         assert await keys(one.store) == [membership.member.key]
@@ -316,7 +316,7 @@ async def test_normal_exit_after_a_loss_raises() -> None:
         assert caught.value.reason == "lease"
 
 
-# ---------------------------------------------------------------- telling something else
+# ---------------------------------------------------------------- metadata updates
 
 
 async def test_update_emits_an_updated_event() -> None:
@@ -415,7 +415,7 @@ async def test_concurrent_updates_are_serialized() -> None:
         assert item.mod_revision == membership.member.revision
 
 
-# ---------------------------------------------------------------- joining when it is hard
+# ---------------------------------------------------------------- joining under faults
 
 
 @pytest.mark.parametrize("fault", ["lost_reply", "lost_request", "late"])
@@ -488,7 +488,7 @@ async def test_invalid_join_makes_no_call() -> None:
                 pytest.fail("it is no cluster")
 
 
-# ---------------------------------------------------------------- what is seen
+# ---------------------------------------------------------------- observing members
 
 
 async def test_corrupt_record_is_listed_as_unreadable() -> None:

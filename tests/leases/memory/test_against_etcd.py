@@ -42,7 +42,7 @@ TTL = 600
 
 @pytest.fixture(scope="module")
 def servers() -> Iterator[dict[str, EtcdServer]]:
-    """Of its own, since a lease that another test left behind would move the revisions when it ends."""
+    """Provide dedicated servers, because another test's expiring lease would advance the revision."""
     opened: dict[str, EtcdServer] = {}
     yield opened
     for server in opened.values():
@@ -66,7 +66,7 @@ def other(request: pytest.FixtureRequest, servers: dict[str, EtcdServer]) -> Bac
 
 @attrs.define
 class Pair:
-    """The embedded store, and another whose revisions are `ahead`."""
+    """The embedded store and a second store whose revisions are offset by `ahead`."""
 
     memory: MemoryStore
     other: CoordinationStore
@@ -164,7 +164,7 @@ async def outcome(store: CoordinationStore, name: str, *arguments: object, **opt
 
 
 def back(answer: Any, ahead: int) -> Any:
-    """An answer as the embedded store would give it, whose revisions are smaller."""
+    """Translate a result to the revisions of the embedded store."""
     match answer:
         case tuple():
             return tuple(back(part, ahead) for part in answer)
@@ -184,14 +184,14 @@ def back(answer: Any, ahead: int) -> Any:
 
 
 def shifted(compare: Compare, ahead: int) -> Compare:
-    """The compare of the other store that asks for the same. A key that is not there has no revision anywhere."""
+    """Translate a comparison to the revisions of the other store. Absent keys have no revision in either."""
     if compare.field in ("create_revision", "mod_revision") and compare.operand:
         return Compare(compare.key, compare.field, compare.relation, int(compare.operand) + ahead)
     return compare
 
 
 async def changes(store: CoordinationStore, after: int, last: int) -> list[object]:
-    """All changes up to the last one. All of one revision come in one batch."""
+    """Read all changes, checking that no revision is split across batches."""
     found, batch = list[object](), Batch((), 0)
     async with store.watch("", after=after) as watch:
         while batch.revision < last:

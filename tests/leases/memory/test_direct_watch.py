@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 class BatchRecorder:
-    """A task that receives from a watch and is told directly: what it got, by which way, in order."""
+    """A watch consumer that records each batch and whether it arrived directly or through `receive`."""
 
     def __init__(self) -> None:
         self.revisions: list[tuple[str, int]] = []
@@ -86,7 +86,7 @@ async def test_faults_cause_no_lost_or_duplicate_events(autojump_clock: MockCloc
         await put(store)
         client.faults.next("receive", "slow", delay=3.0)
         await put(store)
-        await trio.testing.wait_all_tasks_blocked()  # and now it is slow
+        await trio.testing.wait_all_tasks_blocked()  # the consumer is now slow
         await put(store)
         await put(store)
         assert heard.revisions == [("told", 2), ("received", 3)]
@@ -98,7 +98,7 @@ async def test_faults_cause_no_lost_or_duplicate_events(autojump_clock: MockCloc
 
 
 async def test_listener_writes_are_delivered_in_order(mock_clock: MockClock) -> None:
-    """Time passes while it runs, and it looks at the store: a lease ends within the call that told the change."""
+    """A lease expires inside the change callback, which takes time and reads the store."""
     store = MemoryStore()
     first, second = BatchRecorder(), BatchRecorder()
 

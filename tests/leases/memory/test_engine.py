@@ -53,7 +53,7 @@ class Lease:
 
 
 class Model:
-    """etcd's meaning in the fewest words."""
+    """A minimal model of etcd semantics."""
 
     def __init__(self) -> None:
         self.states: dict[int, dict[str, KeyValue]] = {1: {}}
@@ -252,7 +252,7 @@ class Run:
                 assert batch.revision == batch.changes[-1].revision
                 seen += batch.changes
 
-    # ---------------------------------------------------------------- at the end
+    # ---------------------------------------------------------------- final checks
 
     def check_past(self) -> None:
         for revision, state in self.model.states.items():
@@ -309,7 +309,7 @@ def test_engine_matches_the_model(script: list[tuple[object, ...]]) -> None:
     run.check_watches()
 
 
-# ---------------------------------------------------------------- what is kept of the past
+# ---------------------------------------------------------------- history retention
 
 
 def put(engine: Engine, key: str, value: bytes = b"", lease: int = 0) -> int:
@@ -326,8 +326,8 @@ def test_history_is_bounded_and_consistent(kept: int, writes: list[tuple[str, bo
             item.key: item for item in store.page("", limit=0, after="", keys_only=False, revision=0).items
         }
     last = store.revision
-    assert store.compacted <= max(last - kept + 1, 0)  # so many can be read
-    assert last - store.compacted <= kept + kept // 8 + 1 or not store.compacted  # and hardly more
+    assert store.compacted <= max(last - kept + 1, 0)  # at least `kept` revisions are readable
+    assert last - store.compacted <= kept + kept // 8 + 1 or not store.compacted  # with little excess
     for revision in range(max(store.compacted, 1), last + 1):
         shown = store.page("", limit=0, after="", keys_only=False, revision=revision)
         assert {item.key: item for item in shown.items} == states[revision]
@@ -345,7 +345,7 @@ def test_old_versions_respect_the_size_limit() -> None:
         put(store, "other", b"")
         sizes.append(store.size)
     assert max(sizes) <= 10_000 + 2 * 1000 + 5
-    assert store.revision - store.compacted > 10  # it is not forgotten at every write
+    assert store.revision - store.compacted > 10  # compaction does not run on every write
 
 
 def test_compaction_removes_a_deleted_keys_history() -> None:
@@ -396,7 +396,7 @@ def test_a_watch_can_begin_at_the_compacted_revision_and_not_before() -> None:
     store.compact(gone)
     batch = store.watch("", gone - 1, lambda: None).read()
     assert batch is not None
-    assert batch.changes[0] == Removed("a", gone)  # etcd has lost it here: its issues 18089, 19179
+    assert batch.changes[0] == Removed("a", gone)  # etcd loses this event (etcd #18089, #19179)
     with pytest.raises(Compacted):
         store.watch("", gone - 2, lambda: None)
 
@@ -465,7 +465,7 @@ def test_full_store_rejects_writes_until_space_is_freed() -> None:
     put(store, "c")
     store.grant(5, 0, 0.0)
     with pytest.raises(StoreFull):
-        put(store, "b", b"x" * 100)  # the past of the key still counts
+        put(store, "b", b"x" * 100)  # the key's history still counts
     store.compact(store.revision)
     put(store, "b", b"x" * 100)
 
@@ -486,7 +486,7 @@ def test_renewals_do_not_grow_the_table_and_ended_leases_leave_it() -> None:
         table.remove(lease_id)
     assert len(table._heap) <= 2 * 1 + 64
     assert table.next_expiry() == 99 * 3.0 + 10
-    for lease_id in range(2000, 4000):  # granted and revoked, with ends far away
+    for lease_id in range(2000, 4000):  # grant and revoke leases with long TTLs
         table.add(lease_id, 10_000, 0.0)
         table.remove(lease_id)
     assert len(table._heap) <= 2 * 1 + 64

@@ -60,7 +60,7 @@ async def test_effect_of_each_fault_on_a_write(
     store = MemoryStore()
     client = store.client("client")
     client.faults.next("put", kind, delay=3)
-    await client.grant(5)  # another operation does not meet it
+    await client.grant(5)  # other operations do not trigger the fault
     before, done = trio.current_time(), FOREVER
 
     async def look() -> None:
@@ -120,7 +120,7 @@ async def test_lost_error_reply_is_outcome_unknown(autojump_clock: MockClock) ->
     with pytest.raises(OutcomeUnknown):
         await client.revoke(7)
     await trio.sleep(2)
-    await client.status()  # what came late was refused, and harms nobody
+    await client.status()  # the delayed request was rejected without side effects
 
 
 @pytest.mark.parametrize(
@@ -221,7 +221,7 @@ async def test_faults_of_one_client_do_not_reach_another(autojump_clock: MockClo
     one.faults.next("any", "error")
     one.faults.next("put", "lost_reply")
     await put(two)
-    with pytest.raises(OutcomeUnknown):  # what names the call goes first
+    with pytest.raises(OutcomeUnknown):  # an operation-specific fault takes precedence
         await put(one)
     with pytest.raises(StoreUnavailable):
         await one.status()
@@ -282,7 +282,7 @@ def test_invalid_fault_is_rejected(plant: Callable[[MemoryFaults], None]) -> Non
     assert [faults.draw("put") for _ in range(100)] == [None] * 100
 
 
-# ---------------------------------------------------------------- by seed
+# ---------------------------------------------------------------- seeded faults
 
 
 def drawn(seed: int, calls: list[Operation]) -> list[object]:
@@ -302,7 +302,7 @@ def test_the_same_seed_and_calls_meet_the_same_faults(seed: int, calls: list[Ope
     assert drawn(seed, calls) == alone
     others: list[Operation] = [operation for operation in more if operation not in set(calls)]
     mixed = drawn(seed, [*others, *calls])
-    assert mixed[len(others) :] == alone  # calls of other operations shift nothing
+    assert mixed[len(others) :] == alone  # other operations do not affect the sequence
 
 
 def test_client_faults_derive_from_the_store_seed() -> None:
@@ -403,7 +403,7 @@ async def test_lease_lifetime_follows_successful_renewals(
             assert not lives[-1]
         await trio.sleep(3)
     assert 5 < lives.count(True) < 95  # both happened
-    assert lives == sorted(lives, reverse=True)  # and nothing brought it back
+    assert lives == sorted(lives, reverse=True)  # an expired lease never revives
     with pytest.raises(LeaseNotFound):
         await store.time_to_live(7)
 

@@ -1,4 +1,4 @@
-"""The embedded store on Trio's clock: expiry, watches, cancellation, clients, going down and coming up."""
+"""The embedded store on the Trio clock: expiry, watches, cancellation, clients and restarts."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ call = pytest.mark.parametrize("call", [pytest.param(call, id=name) for name, ca
 
 
 async def filled(store: MemoryStore) -> None:
-    """One key that stays, and a lease of 10 s with a key, of which 4 s are over."""
+    """Create a permanent key and a key under a 10 s lease, then let 4 s pass."""
     await store.put("key", b"old", lease=NO_LEASE)
     await store.grant(10, lease_id=7)
     await store.put("leased", b"", lease=7)
@@ -290,7 +290,7 @@ async def test_closing_ends_the_watches_also_those_that_wait(autojump_clock: Moc
         await other.receive()
 
 
-# ---------------------------------------------------------------- cut off
+# ---------------------------------------------------------------- network partitions
 
 
 async def test_clients_are_several_processes_on_one_store(autojump_clock: MockClock) -> None:
@@ -349,7 +349,7 @@ async def test_call_waits_out_a_partition_within_patience(autojump_clock: MockCl
     await store.get("key")
 
 
-# ---------------------------------------------------------------- down and up
+# ---------------------------------------------------------------- stop and restart
 
 
 @call
@@ -377,7 +377,7 @@ async def test_restart_resets_lease_ttls(
 ) -> None:
     store = MemoryStore()
     await store.grant(3, lease_id=6)
-    await filled(store)  # and so 6 is over, though nobody has looked
+    await filled(store)  # lease 6 has now expired, although no call has observed it
     store.stop()
     await trio.sleep(100)
     store.start()
@@ -468,12 +468,12 @@ async def test_errors_name_the_public_operation(autojump_clock: MockClock) -> No
     with pytest.raises(CompareFailed) as failed:
         await store.commit(guards, [Delete("key")])
     assert (failed.value.keys, failed.value.revision) == (("key", "other"), 3)
-    assert not await store.delete("key", created_at=3)  # written then, and created before
+    assert not await store.delete("key", created_at=3)  # that is its modification revision, not its creation revision
     assert await store.count("k") == 1
     assert await store.delete("key", created_at=created)
     assert not await store.delete("key", created_at=created)
     assert not await store.delete("key")
     assert await store.delete_prefix("k") == 0
-    assert store.state().revision == 4  # what changes nothing makes no revision
+    assert store.state().revision == 4  # no-op writes do not advance the revision
     result = await store.commit([Compare.absent("key")], [Put("key", b"", lease=NO_LEASE)])
     assert (result.succeeded, result.revision, result.answers) == (True, 5, (None,))

@@ -16,14 +16,14 @@ if TYPE_CHECKING:
     from leases.payload import Parts
 
 CallName = Literal["put", "get", "delete", "usage", "names", "grant", "keep_alive", "time_to_live", "revoke"]
-"""The calls that can go wrong."""
+"""The operations that support fault injection."""
 
 _Answer = TypeVar("_Answer")
 
 
 @attrs.frozen
 class PayloadCall:
-    """A call that was made: its name, the leases it was about, and the names of values."""
+    """A recorded call: its operation, leases and value names."""
 
     name: CallName
     leases: tuple[int, ...] = ()
@@ -49,7 +49,7 @@ class FaultyPayloads:
         self.calls: list[PayloadCall] = []
         self._faults: dict[tuple[CallName, int], _Fault] = {}
 
-    # ---------------------------------------------------------------- the plan
+    # ---------------------------------------------------------------- fault configuration
 
     def fail(self, name: CallName, nth: int = 0, error: Exception | None = None, *, after: bool = False) -> None:
         """Raise this error, or StoreUnavailable."""
@@ -132,5 +132,5 @@ class FaultyPayloads:
         await self._call(PayloadCall("revoke", (lease_id,)), lambda: self.store.revoke(lease_id))
 
     async def aclose(self) -> None:
-        """The store stays open."""
+        """Leave the wrapped store open."""
         await trio.lowlevel.checkpoint()

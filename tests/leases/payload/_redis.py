@@ -31,7 +31,7 @@ Reply = bytes
 
 
 def find_redis() -> Path | None:
-    """The server on PATH: Valkey, or Redis."""
+    """Find Valkey or Redis on PATH."""
     found = shutil.which("valkey-server") or shutil.which("redis-server")
     return None if found is None else Path(found)
 
@@ -57,7 +57,7 @@ class RedisServer:
         self.log_file = self.place / "log"
         self.port = free_port()
         self._processes: list[subprocess.Popen[bytes]] = []  # at most one
-        # Also when the test fails, is collected, or the interpreter ends.
+        # Also runs after a test failure, on garbage collection and at interpreter exit.
         self._end = weakref.finalize(self, _end, self._processes, self.place)
 
     @property
@@ -91,7 +91,7 @@ class RedisServer:
         raise AssertionError(f"{self.program} does not start\n{self.log}")
 
     def launch(self) -> None:
-        """Start the process and wait for nothing."""
+        """Start the process without waiting for readiness."""
         assert not self.running
         with self.log_file.open("ab") as log:
             self._processes[:] = [
@@ -113,11 +113,11 @@ class RedisServer:
 
     @property
     def log(self) -> str:
-        """The end of what it has logged."""
+        """Return the tail of the server log."""
         return self.log_file.read_text(errors="replace")[-2000:]
 
     def ask(self, *words: str | bytes) -> Reply:
-        """The raw answer to a command, at most 64 KiB of it. Blocks."""
+        """Send a command, block, and return up to 64 KiB of the raw reply."""
         written = [word.encode() if isinstance(word, str) else word for word in words]
         with socket.create_connection(("127.0.0.1", self.port), 5) as connection:
             lines = [b"*%d" % len(written), *(line for word in written for line in (b"$%d" % len(word), word)), b""]
@@ -132,16 +132,16 @@ class RedisServer:
             return False
 
     async def ready(self) -> None:
-        """Wait until it answers."""
+        """Wait until the server responds."""
         await eventually(lambda: trio.to_thread.run_sync(self.answers), within=READY, poll=0.02)
 
     def kill(self) -> None:
-        """kill -9, and wait for the end of the process."""
+        """Send SIGKILL and wait for exit."""
         self._processes[0].kill()
         self._processes[0].wait(10)
 
     def pause(self) -> None:
-        """SIGSTOP: connections stay and nothing is answered."""
+        """Send SIGSTOP. Connections stay open."""
         process = self._processes[0]
         process.send_signal(signal.SIGSTOP)
         os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)

@@ -1,4 +1,4 @@
-"""Fixtures of the tests of payload stores."""
+"""Fixtures for the payload store tests."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ if TYPE_CHECKING:
 
 @pytest.fixture(scope="session")
 def redis_server() -> Iterator[RedisServer]:
-    """A server for tests that leave it as it is. One that breaks it starts one of its own."""
+    """Yield a shared server. Tests that reconfigure or stop a server must start their own."""
     with RedisServer() as server:
         yield server
 
 
 @pytest.fixture(params=[*VIRTUAL, *REAL])
 def payload_backend(request: pytest.FixtureRequest) -> Backend:
-    """Every backend. Those in this process run in virtual time."""
+    """Provide each backend. In-process backends use virtual time."""
     if request.param in VIRTUAL:
         request.getfixturevalue("virtual_time")
         return Backend(request.param)

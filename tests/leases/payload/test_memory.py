@@ -48,12 +48,12 @@ async def test_full_store_rejects_writes_without_eviction() -> None:
     with pytest.raises(StoreFull):
         await payloads.put(lease_id, {"b": (b"",), "c": (bytes(5000),)})
     assert list(await payloads.names(lease_id)) == ["a"]
-    await payloads.put(lease_id, {"a": (bytes(9000),)})  # in place of the first
+    await payloads.put(lease_id, {"a": (bytes(9000),)})  # replaces the first value
     with pytest.raises(StoreFull):
-        for number in range(100):  # an empty value is not free
+        for number in range(100):  # empty values count against the quota
             await payloads.put(lease_id, {f"{number}": (b"",)})
     with pytest.raises(StoreFull):
-        for _ in range(100):  # nor is a lease
+        for _ in range(100):  # so do leases
             await payloads.grant(5)
     await payloads.put(lease_id, {"a": (bytes(8000),)})  # makes room
 

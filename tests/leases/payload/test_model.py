@@ -17,11 +17,11 @@ if TYPE_CHECKING:
     from ._redis import RedisServer
 
 NAMES = st.sampled_from(["a", "a/b", "b", "ü", "+a", "ttl"])
-# Around the sizes at which a Redis has a value in one field, or in pieces.
+# Sizes near the threshold at which Redis values are split into chunks.
 PARTS = st.lists(
     st.binary(max_size=5) | st.sampled_from([bytes(65_530), bytes(65_536), b"x" * 65_537]), max_size=4
 ).map(tuple)
-LEASES = st.integers(0, 2)  # which of the leases that there are
+LEASES = st.integers(0, 2)  # an index into the existing leases
 STEP = st.one_of(
     st.tuples(st.just("put"), LEASES, st.dictionaries(NAMES, PARTS, max_size=3)),
     st.tuples(st.just("get"), LEASES, st.lists(NAMES, max_size=4)),
@@ -33,7 +33,7 @@ STEP = st.one_of(
 
 
 class Model:
-    """A payload store that is a dictionary of dictionaries. Leases never end by themselves."""
+    """A reference payload store made of nested dicts. Leases never expire."""
 
     def __init__(self) -> None:
         self.leases: dict[int, dict[str, Any]] = {}
@@ -81,7 +81,7 @@ async def do(payloads: PayloadStore, call: str, lease_id: int, given: Any) -> ob
 
 async def compare(payloads: PayloadStore, script: list[tuple[str, int, Any]]) -> None:
     model = Model()
-    first = (await payloads.grant(600)).id >> 2  # ids that nobody else has
+    first = (await payloads.grant(600)).id >> 2  # unused IDs
     for call, lease, given_ in [("grant", 0, None), ("grant", 1, None), *script]:
         expected = model.do(call, first + lease, given_)
         assert await do(payloads, call, first + lease, given_) == expected, call

@@ -49,7 +49,7 @@ LIMITS = attrs.evolve(REDIS_LIMITS, min_ttl=1)
 
 @pytest.fixture
 def own_server() -> Iterator[RedisServer]:
-    """A server that may be broken."""
+    """Yield a dedicated server that the test may break."""
     with RedisServer() as server:
         yield server
 
@@ -58,7 +58,7 @@ def key(lease_id: int) -> str:
     return f"tenure:payloads:{lease_id:016x}"
 
 
-# ---------------------------------------------------------------- servers that go and come
+# ---------------------------------------------------------------- outages and restarts
 
 
 async def test_client_reconnects_after_a_server_restart(own_server: RedisServer) -> None:
@@ -75,7 +75,7 @@ async def test_client_reconnects_after_a_server_restart(own_server: RedisServer)
                 await call
         own_server.launch()
         await own_server.ready()
-        assert await payloads.keep_alive([lease_id]) == {lease_id: 0.0}  # this one keeps nothing on disk
+        assert await payloads.keep_alive([lease_id]) == {lease_id: 0.0}  # this server has no persistence
         with pytest.raises(LeaseNotFound):
             await payloads.put(lease_id, {"a": (b"1",)})
         await payloads.put((await payloads.grant(60)).id, {"a": (b"1",)})
@@ -102,7 +102,7 @@ async def test_hung_server_times_out(own_server: RedisServer, caplog: pytest.Log
         with trio.fail_after(20):
             with pytest.raises(OutcomeUnknown):
                 await payloads.grant(60)
-            for _ in range(3):  # by a connection that was there, and by new ones
+            for _ in range(3):  # on both pooled and new connections
                 with pytest.raises(StoreUnavailable):
                     await payloads.get(lease_id, ["a"])
                 with pytest.raises(StoreUnavailable):
@@ -128,7 +128,7 @@ async def test_canceled_calls_to_a_hung_server_leak_nothing(own_server: RedisSer
                 nursery.start_soon(impatient)
         own_server.resume()
         await own_server.ready()
-        # Four for values, two for leases, and the one that asks.
+        # Four connections for values, two for leases, and one for this query.
         await eventually(lambda: own_server.ask("CLIENT", "LIST").count(b"\nid=") <= 7)
         async with trio.open_nursery() as nursery:
             for _ in range(8):
@@ -170,7 +170,7 @@ async def test_script_cache_flush_is_harmless(own_server: RedisServer) -> None:
         assert await payloads.delete(lease_id, ["a"]) == 1
 
 
-# ---------------------------------------------------------------- servers that refuse
+# ---------------------------------------------------------------- server errors
 
 
 async def test_full_store_rejects_writes_without_eviction(own_server: RedisServer) -> None:
@@ -182,7 +182,7 @@ async def test_full_store_rejects_writes_without_eviction(own_server: RedisServe
             for number in range(30):
                 await payloads.put(lease_id, {f"{number}": (bytes(1_000_000),)})
                 stored.append(f"{number}")
-        assert "compact" not in str(caught.value)  # what helps an etcd
+        assert "compact" not in str(caught.value)  # that advice applies only to etcd
         assert sorted(await payloads.names(lease_id)) == sorted(stored)
         assert await payloads.keep_alive([lease_id]) == {lease_id: 60.0}
         assert len(await payloads.get(lease_id, stored)) == len(stored)
@@ -193,7 +193,7 @@ async def test_full_store_rejects_writes_without_eviction(own_server: RedisServe
 async def test_eviction_policy_is_rejected(own_server: RedisServer) -> None:
     own_server.ask("CONFIG", "SET", "maxmemory-policy", "volatile-lru")
     async with RedisPayloads(own_server.url):
-        pass  # without a limit it pushes nothing out
+        pass  # no eviction without a memory limit
     own_server.ask("CONFIG", "SET", "maxmemory", "100mb")
     with pytest.raises(NotAStore, match="noeviction"):
         async with RedisPayloads(own_server.url):
@@ -333,7 +333,7 @@ async def test_tls(redis_server: RedisServer) -> None:
             with pytest.raises(CertificateRefused):
                 async with RedisPayloads(f"rediss://{place}?{options}"):
                     pass
-    with pytest.raises(StoreUnavailable):  # a Redis without TLS waits for the end of what it takes for a command
+    with pytest.raises(StoreUnavailable):  # plaintext Redis treats the handshake as an incomplete command
         async with RedisPayloads(f"rediss://{redis_server.endpoint}?timeout=0.5"):
             pass
 
@@ -345,7 +345,7 @@ async def test_without_coredis(monkeypatch: pytest.MonkeyPatch) -> None:
             pass
 
 
-# ---------------------------------------------------------------- what is stored
+# ---------------------------------------------------------------- storage layout
 
 
 async def test_foreign_and_damaged_values_are_named(redis_server: RedisServer) -> None:
@@ -488,7 +488,7 @@ async def test_a_closed_store_can_be_opened_again(redis_server: RedisServer) -> 
 
 @pytest.mark.parametrize("how", ["aclose", "cancel"])
 async def test_close_fails_calls_in_flight(own_server: RedisServer, how: str, caplog: pytest.LogCaptureFixture) -> None:
-    with trio.CancelScope() as scope, trio.fail_after(4):  # the limit of a call is 5 s
+    with trio.CancelScope() as scope, trio.fail_after(4):  # the call timeout is 5 s
         async with RedisPayloads(own_server.url) as payloads:
             lease_id = (await payloads.grant(60)).id
             own_server.pause()
@@ -498,7 +498,7 @@ async def test_close_fails_calls_in_flight(own_server: RedisServer, how: str, ca
                     with pytest.raises((StoreClosed, StoreUnavailable)):
                         await payloads.get(lease_id, ["a"])
 
-                for _ in range(3):  # one by the connection that is there, and two that wait for a login
+                for _ in range(3):  # one uses the pooled connection, and two wait for authentication
                     nursery.start_soon(fails)
                 await trio.sleep(0.2)
                 if how == "cancel":

@@ -23,13 +23,13 @@ if TYPE_CHECKING:
 
     from leases.payload import Parts
 
-SIZES = (300_000, 1_500_000, 5_000_000)  # two in a field of their own, and one in two pieces
-FIELDS = b":8\r\n"  # of a lease with one value of each: its TTL, three records, and these
+SIZES = (300_000, 1_500_000, 5_000_000)  # two single-field values and one with two chunks
+FIELDS = b":8\r\n"  # with one value of each size: the TTL, three records and four data fields
 
 
 @pytest.fixture
 def own_server() -> Iterator[RedisServer]:
-    """A server that may be changed."""
+    """Yield a dedicated server that the test may reconfigure."""
     with RedisServer() as server:
         yield server
 
@@ -39,12 +39,12 @@ def key(lease_id: int) -> str:
 
 
 def values(mark: bytes) -> dict[str, Parts]:
-    """One of each size."""
+    """Return one value of each size."""
     return {f"{size}": (b"head", mark * size) for size in SIZES}
 
 
 class Relay:
-    """Stands before a server, and lets through so many bytes of what it is sent; then every connection ends."""
+    """A proxy that forwards a limited number of request bytes, then closes all connections."""
 
     def __init__(self, port: int) -> None:
         self.passed = 0
@@ -53,7 +53,7 @@ class Relay:
 
     @asynccontextmanager
     async def open(self) -> AsyncGenerator[str, None]:
-        """The URL of a Redis that is reached by it."""
+        """Start the proxy and provide its Redis URL."""
         async with trio.open_nursery() as nursery:
             (listener,) = await nursery.start(partial(trio.serve_tcp, self._serve, 0, host="127.0.0.1"))
             yield f"redis://127.0.0.1:{listener.socket.getsockname()[1]}"
@@ -83,7 +83,7 @@ async def test_interrupted_put_is_atomic(own_server: RedisServer, lease: str) ->
             before = relay.passed
             await payloads.put(lease_id, new)
             whole = relay.passed - before
-        # Before the last bytes, in what follows the values, and in the middle of them.
+        # Cut just before the end, after the values, and within the values.
         for missing in (1, 12, 40, 200, 400, 700, whole // 3, whole - 50):
             await direct.put(lease_id, old)
             relay.most = inf
@@ -93,7 +93,8 @@ async def test_interrupted_put_is_atomic(own_server: RedisServer, lease: str) ->
                 relay.most = relay.passed + whole - missing
                 with pytest.raises(StoreUnavailable):
                     await payloads.put(lease_id, new)
-            await eventually(lambda: own_server.ask("CLIENT", "LIST").count(b"\nid=") <= 3)  # it has seen the end
+            # The server has seen the disconnect.
+            await eventually(lambda: own_server.ask("CLIENT", "LIST").count(b"\nid=") <= 3)
             if lease == "gone":
                 assert own_server.ask("EXISTS", key(lease_id)) == b":0\r\n"
                 await direct.grant(600, lease_id=lease_id)
@@ -126,7 +127,7 @@ async def test_full_server_preserves_the_old_value(own_server: RedisServer) -> N
         old = values(b"o")
         await payloads.put(lease_id, old)
         _, _, used = own_server.ask("INFO", "memory").decode().partition("used_memory:")
-        for more in (-100_000, 100_000, 2_000_000, 5_000_000):  # none at all, and less than what is on its way
+        for more in (-100_000, 100_000, 2_000_000, 5_000_000):  # no free memory, or less than the request needs
             own_server.ask("CONFIG", "SET", "maxmemory", f"{int(used.split()[0]) + more}")
             with pytest.raises(StoreFull):
                 await payloads.put(lease_id, values(b"n"))
@@ -165,7 +166,7 @@ async def test_a_value_is_stored_as_it_was_when_it_was_put(own_server: RedisServ
         own_server.pause()
         async with trio.open_nursery() as nursery:
             nursery.start_soon(payloads.put, lease_id, {"a": (memoryview(frame),)})
-            await wait_all_tasks_blocked()  # it is on its way, as far as there is room in the connection
+            await wait_all_tasks_blocked()  # the request is in flight, up to the socket buffer size
             frame[:] = b"n" * len(frame)
             own_server.resume()
         assert await payloads.get(lease_id, ["a"]) == {"a": (b"o" * len(frame),)}

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
     from ._backends import Backend
 
-LATE = 20.0  # seconds that a real store may take to end a lease
+LATE = 20.0  # allowed expiry delay of a real store, in seconds
 
 
 def plain(found: dict[str, Parts]) -> dict[str, tuple[bytes, ...]]:
@@ -232,7 +232,7 @@ async def test_put_does_not_recreate_an_expired_lease(payloads: PayloadStore) ->
     assert await payloads.keep_alive([lease_id]) == {lease_id: 0.0}
     with pytest.raises(LeaseNotFound):
         await payloads.revoke(lease_id)
-    assert (await payloads.grant(60, lease_id=lease_id)).id == lease_id  # nothing is left that takes the id
+    assert (await payloads.grant(60, lease_id=lease_id)).id == lease_id  # the ID is free again
     assert await payloads.get(lease_id, ["a"]) == {}
 
 
@@ -263,7 +263,7 @@ async def test_ids_of_leases(payloads: PayloadStore) -> None:
     assert (info.id, info.ttl) == (one, 60)
 
 
-# ---------------------------------------------------------------- several at a time
+# ---------------------------------------------------------------- concurrency
 
 
 async def test_two_clients_see_the_same(payload_backend: Backend) -> None:

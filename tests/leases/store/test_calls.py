@@ -37,7 +37,7 @@ async def watch(store: CoordinationStore) -> None:
         pass
 
 
-# Every call of the protocol, so that it would have an effect.
+# Every protocol method, with arguments that would have an effect.
 CALLS: dict[str, Call] = {
     "status": lambda store: store.status(),
     "get": lambda store: store.get("there"),
@@ -117,7 +117,7 @@ async def test_a_call_in_a_cancelled_scope_is_cancelled_and_has_no_effect(store:
     with trio.CancelScope() as scope:
         scope.cancel()
         await CALLS[name](store)
-    assert scope.cancelled_caught, "it is a checkpoint"
+    assert scope.cancelled_caught, "the call must be a checkpoint"
     assert await keys(store) == ["there"]
     assert (await store.keep_alive([5711])) == {5711: 0}
     assert (await store.get("there", revision=before)) is not None
@@ -137,7 +137,8 @@ async def test_calls_that_are_cancelled_at_any_moment_leave_a_store_that_works(s
     for number in range(60):
         with trio.move_on_after(0.0005 * (number % 12)):
             await store.transact([], [Put(f"{number:02}/{key}", key.encode(), lease=NO_LEASE) for key in "ab"])
-            await store.transact([Compare.absent("missing")], [Get("a"), List("")])  # kills etcd 3.5.1 if sent as it is
+            # Crashes etcd 3.5.1 if sent unmodified.
+            await store.transact([Compare.absent("missing")], [Get("a"), List("")])
             await store.range("", limit=10, after="0")
             await store.put(f"{number:02}/c", b"c", lease=NO_LEASE)
     assert trio.current_time() - begun < 10
@@ -148,10 +149,12 @@ async def test_calls_that_are_cancelled_at_any_moment_leave_a_store_that_works(s
         found.setdefault(item.key[:2], []).append((item.key[3:], item.value))
     whole = [("a", b"a"), ("b", b"b")]
     assert found.pop("af") == [("er", b"")]
-    assert all(items in (whole, [*whole, ("c", b"c")]) for items in found.values()), "a part of a transaction"
+    assert all(items in (whole, [*whole, ("c", b"c")]) for items in found.values()), (
+        "a transaction was partially applied"
+    )
 
 
-# ---------------------------------------------------------------- many at once
+# ---------------------------------------------------------------- concurrency
 
 
 async def test_many_calls_at_a_time_get_their_own_answers(store: CoordinationStore) -> None:
@@ -172,7 +175,7 @@ async def test_many_calls_at_a_time_get_their_own_answers(store: CoordinationSto
     assert await store.count("k/") == 60
 
 
-# ---------------------------------------------------------------- etcd alone
+# ---------------------------------------------------------------- etcd only
 
 
 etcd_only = pytest.mark.parametrize("backend", ["etcd-gateway", "etcd-etcd3py"], indirect=True)
@@ -205,7 +208,7 @@ async def test_call_to_a_paused_server_is_cancellable(backend: Backend, store: C
                 with trio.move_on_after(0.2) as scope:
                     await CALLS[name](store)
             except (StoreUnavailable, OutcomeUnknown):
-                continue  # its own limit was shorter
+                continue  # its own timeout expired first
             cancelled.append(scope.cancelled_caught)
         assert all(cancelled)
         assert cancelled

@@ -1,4 +1,4 @@
-"""Conformance of stores: the compares of transactions."""
+"""Store conformance: transaction comparisons."""
 
 from __future__ import annotations
 

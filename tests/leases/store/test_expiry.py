@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from leases import CoordinationStore
 
 TTL = 2
-LATE = 20.0  # seconds; how late a server under load may be
+LATE = 20.0  # allowed expiry delay of a loaded server, in seconds
 
 
 async def gone(store: CoordinationStore, lease: int) -> bool:
@@ -28,14 +28,14 @@ async def gone(store: CoordinationStore, lease: int) -> bool:
 
 
 async def granted(store: CoordinationStore, *keys: str) -> int:
-    """A lease of the shortest TTL with these keys; nothing of it may go before the TTL is over."""
+    """Grant a lease with the minimum TTL and attach these keys. None may expire early."""
     lease = (await store.grant(TTL)).id
     await store.transact([], [Put(key, b"", lease=lease) for key in keys])
     return lease
 
 
 async def all_keys_go_together(store: CoordinationStore) -> None:
-    """At one revision, in one batch, not before the TTL is over; keepalive says 0 then, and a put under it fails."""
+    """Check that keys expire in one revision and batch, after the TTL. Keepalive then returns 0, and puts fail."""
     revision = await store.put("together/unbound", b"", lease=NO_LEASE)
     begun = trio.current_time()
     lease = await granted(store, *(f"together/{number}" for number in range(5)))
@@ -73,7 +73,7 @@ async def a_lease_without_keys_goes_too(store: CoordinationStore) -> None:
 
 
 async def a_rebound_key_stays(store: CoordinationStore) -> None:
-    """Row A84: what is bound to B when A expires is not A's to take along."""
+    """Row A84: a key rebound to lease B survives the expiry of lease A."""
     first = await granted(store, "rebound/a", "rebound/only-a")
     second = (await store.grant(1000)).id
     revision = await store.put("rebound/a", b"B", lease=second)
@@ -98,7 +98,7 @@ async def an_unbound_key_stays(store: CoordinationStore) -> None:
 
 
 async def a_lease_that_is_kept_alive_stays(store: CoordinationStore) -> None:
-    ttl = TTL + 1  # some room for a machine that stalls
+    ttl = TTL + 1  # margin for a stalled machine
     lease = (await store.grant(ttl)).id
     await store.put("kept/a", b"", lease=lease)
     begun = trio.current_time()

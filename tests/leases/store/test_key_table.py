@@ -59,8 +59,7 @@ CLAIMS, MEMBERS, IDS = "claims/{name...}/{lease}", "members/{cluster}/{name}/{le
 
 
 class Scene:
-    """A process in which one object is created, used and closed. `store` is the object's; `lease` is what the caller
-    has given to it, if it was given one."""
+    """A process that creates, uses and closes one object, with its `store` and optional caller's `lease`."""
 
     def __init__(self, kind: Kind) -> None:
         self.kind = kind
@@ -83,7 +82,7 @@ class Scene:
             yield self
 
     def use(self) -> AbstractAsyncContextManager[None]:
-        """The object, created and used; the end of the block closes it."""
+        """Create and use the object, and close it on exit."""
         return self.kind.use(self)
 
     def lease_name(self, lease: int) -> str | None:
@@ -145,8 +144,7 @@ async def ids(scene: Scene) -> AsyncGenerator[None, None]:
 
 @attrs.frozen
 class Kind:
-    """A kind of object: what uses it, what the table calls it and its parts, the layout of its key, the lease that this
-    is bound to, and the labels of the handles that keep that lease while the object is in use."""
+    """An object type under test: its driver, key table names, key layout, lease, and the labels of its lease handles."""
 
     use: Callable[[Scene], AbstractAsyncContextManager[None]]
     roles: tuple[str, ...]
@@ -184,7 +182,7 @@ async def test_objects_conform_to_the_key_table(autojump_clock: trio.testing.Moc
         assert {by for by, _ in scene.log.deleted()} == ({"object"} if has_owner else set())
         if scene.lease is not None:
             await trio.sleep(2 * TTL)
-            scene.lease.check()  # it is the caller's, and lives on
+            scene.lease.check()  # the caller's lease stays alive
     await trio.sleep(TTL)
     assert await scene.log.look() == ((item,) if kind.lease is None else ())
 
@@ -202,7 +200,7 @@ async def test_only_permanent_keys_survive_a_crash(autojump_clock: trio.testing.
             life.cancel()
             await trio.sleep_forever()
     (item,) = await scene.log.look()
-    assert len(scene.log.writes) == writes  # nobody could delete anything
+    assert len(scene.log.writes) == writes  # no delete was possible
     await trio.sleep(TTL)
     left = await scene.log.look()
     assert left == ((item,) if kind.lease is None else ())
@@ -240,12 +238,11 @@ async def test_unsuccessful_waiter_deletes_its_key(autojump_clock: trio.testing.
         assert scene.log.violations(LEASE_KEYS) == []
 
 
-# ---------------------------------------------------------------- what breaks the rules is found
+# ---------------------------------------------------------------- violation detection
 
 
 class Planted:
-    """Two parties, `a` and `b`, which may write anything, each with a lease of its own; both pass for a claim, a member
-    and an allocator."""
+    """Two unrestricted writers, `a` and `b`. Each has its own lease and the claim, member and allocator roles."""
 
     def __init__(self) -> None:
         self.memory = MemoryStore(seed=1)
@@ -260,7 +257,7 @@ class Planted:
         return self
 
     async def found(self, given: int = 0) -> set[tuple[str, str]]:
-        """Kinds of violations, and by whom."""
+        """Return the kind and party of each violation."""
         left = await self.log.look()
         violations = self.log.violations(LEASE_KEYS, left=left, leases={given: GIVEN})
         return {(violation.kind, violation.by) for violation in violations}
@@ -291,7 +288,7 @@ DELETES: dict[str, Act] = {
 async def test_audit_detects_an_unknown_key(autojump_clock: trio.testing.MockClock, write: Act) -> None:
     planted = await Planted().grant()
     await write(planted.a, "claim/orders", planted.lease_a)
-    await planted.memory.delete("claim/orders")  # unseen: what was written counts
+    await planted.memory.delete("claim/orders")  # unrecorded, so the recorded write still counts
     assert await planted.found() == {("unknown", "a")}
 
 
@@ -300,9 +297,9 @@ async def test_audit_detects_the_wrong_lease(autojump_clock: trio.testing.MockCl
     planted = await Planted().grant()
     lease_a, lease_b = planted.lease_a, planted.lease_b
     bound = {
-        key_of("orders", lease_b): lease_a,  # it names another
-        key_of("ledger", lease_b): lease_b,  # it is somebody else's
-        counter_key("orders"): lease_a,  # it is the writer's own, and the table wants one that was given
+        key_of("orders", lease_b): lease_a,  # the key names a different lease
+        key_of("ledger", lease_b): lease_b,  # another party's lease
+        counter_key("orders"): lease_a,  # the writer's own lease, where the table requires a supplied one
     }
     for key, lease in bound.items():
         await write(planted.a, key, lease)

@@ -243,5 +243,5 @@ async def test_invalid_lease_id_or_revision_is_rejected(store: CoordinationStore
 async def test_the_lease_of_a_write_must_be_named(store: CoordinationStore) -> None:
     with pytest.raises(TypeError):
         await cast("Any", store).put("a", b"")
-    assert not issubclass(KeyExists, LeaseContractViolation)  # an answer of the store, not a mistake
+    assert not issubclass(KeyExists, LeaseContractViolation)  # an operational error, not misuse
     assert await store.get("a") is None

@@ -53,7 +53,7 @@ async def test_the_caller_chooses_an_id(store: CoordinationStore, lease_id: int)
     assert caught.value.lease_id == lease_id
     assert await lease_of(store, "a") == lease_id
     await store.revoke(lease_id)
-    # Ended, it may be granted again, and has nothing of what it had.
+    # The ID can be granted again, without its former keys.
     assert (await store.grant(TTL, lease_id=lease_id)).id == lease_id
     assert await keys_of(store, lease_id) == ()
     assert await store.get("a") is None
@@ -78,7 +78,7 @@ async def test_a_ttl_at_the_limits_is_granted(store: CoordinationStore) -> None:
         await store.revoke(granted.id)
 
 
-# ---------------------------------------------------------------- what is bound
+# ---------------------------------------------------------------- key attachment
 
 
 async def test_lease_keys_are_returned_sorted(store: CoordinationStore) -> None:
@@ -121,7 +121,7 @@ async def test_a_key_follows_its_latest_lease(store: CoordinationStore) -> None:
     await store.revoke(first)
     assert await store.get("b") is None
     assert await lease_of(store, "a") == second
-    # Bound again to what it was bound to before.
+    # Rebind the key to its original lease.
     third = (await store.grant(TTL)).id
     await store.put("a", b"", lease=third)
     await store.put("a", b"", lease=second)
@@ -151,7 +151,7 @@ async def test_leases_are_shared_between_clients(
         assert (await store.keep_alive([lease]))[lease] > 0
         with pytest.raises(LeaseExists):
             await store.grant(TTL, lease_id=lease)
-    # The end of a client ends nothing that is stored.
+    # Closing a client does not affect stored data.
     await store.put("b", b"", lease=lease)
     assert await keys_of(store, lease) == ("a", "b")
     await store.revoke(lease)

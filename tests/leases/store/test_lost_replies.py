@@ -34,12 +34,12 @@ pytestmark = pytest.mark.parametrize("backend", ["etcd-gateway", "etcd-etcd3py"]
 
 LEASE = 4812
 TTL = 1000
-SOON = 20.0  # seconds; the bound of each call
+SOON = 20.0  # call timeout in seconds
 
 
 @asynccontextmanager
 async def through_a_proxy(backend: Backend, *more: str) -> AsyncGenerator[tuple[CoordinationStore, TcpProxy], None]:
-    """A store that has made connections already, and the proxy that they go through."""
+    """Yield a store with established connections, and the proxy that carries them."""
     assert backend.server is not None
     async with open_proxy(backend.server.endpoint) as proxy, backend.open_etcd(proxy.endpoint, *more) as store:
         await store.put("there", b"", lease=NO_LEASE)
@@ -85,7 +85,7 @@ async def test_unanswered_write_is_unknown_and_applied_once(
         assert cut.done.is_set()
         assert name in caught.value.operation
         assert (await version(store, "there"), await version(store, "new")) == DONE[name]
-        # The same store goes on, and nothing comes late.
+        # The store stays usable, and no delayed write arrives.
         await cut_off.put("after", b"", lease=NO_LEASE)
         assert (await version(store, "there"), await version(store, "new")) == DONE[name]
         assert await version(store, "after") == 1
@@ -102,7 +102,7 @@ async def test_a_write_is_not_repeated_on_another_endpoint(backend: Backend, sto
                 await cut_off.put("there", b"", lease=NO_LEASE)
             except OutcomeUnknown:
                 unknown = True
-        # It went one way or the other, since either endpoint may be the first.
+        # Both outcomes are valid, because either endpoint may be tried first.
         assert unknown is cut.done.is_set()
         assert await version(store, "there") == before + 1
 
@@ -162,9 +162,9 @@ async def test_a_read_without_an_answer_is_asked_again_or_fails_without_effect(
     }
     read = reads[name]
     async with through_a_proxy(backend) as (cut_off, proxy):
-        for after in (0, 40):  # nothing of it, and a part of its head
+        for after in (0, 40):  # cut before the first byte, and within the headers
             cut = proxy.cut_answer(after, request=b"/v3/")
-            answer: object = {}  # what `keep_alive` says if nothing was answered
+            answer: object = {}  # the result of `keep_alive` without a reply
             with trio.fail_after(SOON):
                 try:
                     answer = await read(cut_off)
@@ -266,5 +266,5 @@ async def test_slow_fragmented_reply_succeeds(backend: Backend) -> None:
 
 
 def nobody() -> str:
-    """An endpoint where nobody listens."""
+    """Return an endpoint with no listener."""
     return f"127.0.0.1:{free_port()}"

@@ -19,13 +19,13 @@ HIGHEST = "\U0010ffff"
 
 
 async def fill(store: CoordinationStore, *keys: str) -> int:
-    """Writes the keys, each with itself as value; the revision."""
+    """Write each key with itself as the value, and return the revision."""
     puts = [Put(key, key.encode(), lease=NO_LEASE) for key in keys]
     return (await store.transact([], puts)).revision
 
 
 async def compact(store: CoordinationStore) -> int:
-    """Forgets what was before now, on a store that others have written to; the revision."""
+    """Compact a possibly shared store to its current revision, and return that revision."""
     revision = await fill(store, "compacted")
     await store.compact(revision)
     return revision
@@ -125,7 +125,7 @@ async def test_range_after_returns_subsequent_keys(store: CoordinationStore) -> 
         ("", ["p/a", "p/a\0", "p/b", "p/c"]),
         ("p/a", ["p/a\0", "p/b", "p/c"]),
         ("p/a\0", ["p/b", "p/c"]),
-        ("p/aa", ["p/b", "p/c"]),  # need not be there
+        ("p/aa", ["p/b", "p/c"]),  # the key need not exist
         ("p/c", []),
         ("a", ["p/a", "p/a\0", "p/b", "p/c"]),  # nor be under the prefix
         ("q", []),
@@ -223,7 +223,7 @@ def ordered(keys: Iterable[str], prefix: str) -> list[str]:
 @settings(max_examples=12, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(keys=st.sets(KEYS, max_size=30), prefix=st.one_of(st.just(""), KEYS), limit=st.integers(1, 7))
 async def test_pages_cover_the_whole_prefix(backend: Backend, keys: set[str], prefix: str, limit: int) -> None:
-    # Opened here, since the fixtures of a test live as long as one example.
+    # Opened here, because Trio fixtures last for only one example.
     async with backend.open("example") as store:
         for key in names(await store.range("")):
             await store.delete(key)

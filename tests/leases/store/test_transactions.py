@@ -47,7 +47,7 @@ async def written(store: CoordinationStore) -> dict[str, bytes]:
     return {item.key: item.value for item in (await store.range("")).items}
 
 
-# ---------------------------------------------------------------- branches and answers
+# ---------------------------------------------------------------- branches and results
 
 
 async def test_one_of_two_branches_is_taken(store: CoordinationStore) -> None:
@@ -153,7 +153,7 @@ async def test_failed_commit_returns_its_reads(store: CoordinationStore) -> None
     assert isinstance(bare, Page)
     assert [(item.key, item.value) for item in bare.items] == [("p/a", b"")]
     assert caught.value.revision == revision
-    # What holds is done, and answered as if there were no reads.
+    # A successful transaction runs and returns as if there were no reads.
     result = await store.commit([Compare.present("p/a")], [put("p/b"), Get("p/a")], reads)
     assert result == TransactionResult(True, result.revision, (None, item))
 
@@ -167,7 +167,7 @@ async def test_a_commit_that_fails_writes_nothing(store: CoordinationStore, othe
     assert await written(store) == {"a": b""}
 
 
-# ---------------------------------------------------------------- what is refused
+# ---------------------------------------------------------------- rejected transactions
 
 
 async def test_operation_limit_is_128(store: CoordinationStore) -> None:
@@ -240,7 +240,7 @@ async def test_an_unknown_lease_refuses_the_whole_transaction(store: Coordinatio
         await store.transact([], [put("a"), put("b", lease=4711), put("c")])
     assert caught.value.lease_id == 4711
     assert await written(store) == {}
-    # Of the branch that is not taken nothing is asked.
+    # The branch that is not taken is not checked.
     result = await store.transact([], [put("a")], [put("b", lease=4711)])
     assert result.succeeded
 
@@ -297,7 +297,7 @@ async def test_bad_parts_are_refused_and_nothing_is_done(
     assert await written(store) == {}
 
 
-# ---------------------------------------------------------------- many at once
+# ---------------------------------------------------------------- concurrency
 
 
 async def test_compare_and_swap_by_fifty_tasks_loses_no_increment(store: CoordinationStore) -> None:
@@ -327,7 +327,7 @@ async def test_compare_and_swap_by_fifty_tasks_loses_no_increment(store: Coordin
     item = await store.get("counter")
     assert item is not None
     assert (item.value, item.version) == (b"50", 50)
-    assert tries > 50, "nobody was in the way of anybody"
+    assert tries > 50, "the test produced no contention"
 
 
 async def test_of_fifty_creates_one_succeeds(store: CoordinationStore) -> None:

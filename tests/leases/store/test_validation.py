@@ -256,7 +256,7 @@ def test_fast_path_covers_common_operations() -> None:
     assert _fast_write_size(Delete("a"), LIMITS) == 1
 
 
-# ---------------------------------------------------------------- at the store
+# ---------------------------------------------------------------- validation by the store
 
 BAD: dict[str, Callable[[MemoryStore], Awaitable[object]]] = {
     "get": lambda store: store.get(""),
@@ -287,7 +287,7 @@ async def test_a_store_checks_every_call_before_it_does_anything(
     call: Callable[[MemoryStore], Awaitable[object]],
 ) -> None:
     store = MemoryStore(limits=LIMITS)
-    store.stop()  # so that a call that gets through says StoreUnavailable
+    store.stop()  # a call that passes validation now raises StoreUnavailable
     with pytest.raises(LeaseContractViolation):
         await call(store)
     with pytest.raises(LeaseContractViolation):

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
     from leases import Change, CoordinationStore, WatchStream
 
-SOON = 10.0  # seconds; the bound of each wait for something that happens at once
+SOON = 10.0  # timeout in seconds for events that should be immediate
 
 
 def put(key: str, value: bytes = b"") -> Put:
@@ -57,9 +57,9 @@ async def take(stream: WatchStream, count: int) -> list[Change]:
 
 def check(batch: Batch, *, after: int) -> None:
     revisions = [change.revision for change in batch.changes]
-    assert revisions, "a batch has changes"
+    assert revisions, "empty batch"
     assert revisions == sorted(revisions)
-    assert revisions[0] > after, "all changes of one revision are in one batch"
+    assert revisions[0] > after, "a revision was split across batches"
     assert batch.revision == revisions[-1]
 
 
@@ -70,7 +70,7 @@ async def nothing(stream: WatchStream) -> None:
         pytest.fail(f"there is {batch}")
 
 
-# ---------------------------------------------------------------- what comes
+# ---------------------------------------------------------------- event delivery
 
 
 async def test_changes_come_as_they_happen(store: CoordinationStore) -> None:
@@ -202,7 +202,7 @@ async def test_the_item_of_a_change_has_its_lease(store: CoordinationStore) -> N
 
 async def test_a_thousand_changes_come_in_order_and_once(store: CoordinationStore) -> None:
     before = await now(store)
-    for round_ in range(10):  # ten are waiting, ten come live
+    for round_ in range(10):  # ten historical changes and ten live ones
         await store.transact([], [put(f"{number:03}", b"%d" % round_) for number in range(50)])
     async with store.watch("", after=before) as stream, trio.open_nursery() as nursery:
 
@@ -218,7 +218,7 @@ async def test_a_thousand_changes_come_in_order_and_once(store: CoordinationStor
     assert len({change.revision for change in found}) == 20
 
 
-# ---------------------------------------------------------------- cancelling, several, leaving
+# ---------------------------------------------------------------- cancellation, concurrency and closing
 
 
 async def test_a_cancelled_receive_loses_nothing(store: CoordinationStore) -> None:
@@ -291,7 +291,7 @@ async def test_block_exit_closes_the_watch_immediately(store: CoordinationStore)
             with trio.move_on_after(0.01):
                 await stream.receive()
     assert trio.current_time() - begun < 5
-    with pytest.raises(ZeroDivisionError):  # the error of the body, and nothing around it
+    with pytest.raises(ZeroDivisionError):  # the body's error propagates unwrapped
         async with store.watch("", after=before):
             _ = 1 / 0
     with trio.CancelScope() as scope:
@@ -328,10 +328,10 @@ async def test_closing_the_store_ends_its_watches(
         await waiting.wait()
         await other.aclose()
         await eventually(lambda: ends, within=SOON)
-    assert (await store.range("")).items == ()  # the other client has lost nothing
+    assert (await store.range("")).items == ()  # the other client is unaffected
 
 
-# ---------------------------------------------------------------- compaction and the future
+# ---------------------------------------------------------------- compacted and future revisions
 
 
 async def test_compacted_revisions_cannot_be_watched(store: CoordinationStore) -> None:
@@ -365,5 +365,5 @@ async def test_a_revision_that_is_not_reached_cannot_be_watched(store: Coordinat
         async with store.watch("", after=last + 1):
             pytest.fail("it is open")
     assert caught.value.revision == last + 1
-    async with store.watch("", after=last) as stream:  # it is the next one that is refused, not this one
+    async with store.watch("", after=last) as stream:  # only the next revision is rejected
         await nothing(stream)

@@ -1,4 +1,4 @@
-"""The hub: one watch for each prefix, shared, and ended with its last view."""
+"""The watch hub: one shared watch per prefix, closed with its last view."""
 
 from __future__ import annotations
 
@@ -153,7 +153,7 @@ async def test_slow_reader_does_not_block_others() -> None:
 
 
 async def test_a_predicate_that_calls_the_store_s_callers_back_holds_up_nothing() -> None:
-    """A listener that enters views and starts work only asks for it: nothing it does is waited for by the hub."""
+    """A listener only schedules new views and work, so the hub never waits for it."""
     async with played() as process, trio.open_nursery() as nursery:
         done = trio.Event()
 
@@ -168,7 +168,7 @@ async def test_a_predicate_that_calls_the_store_s_callers_back_holds_up_nothing(
             await done.wait()
 
 
-# ---------------------------------------------------------------- the first list
+# ---------------------------------------------------------------- initial listing
 
 
 async def test_view_waits_for_the_hub_to_run_and_warns(caplog: pytest.LogCaptureFixture) -> None:
@@ -220,7 +220,7 @@ async def test_initial_list_error_reaches_all_waiters(operation: str) -> None:
         assert raised[0] is not raised[1]
         assert process.hub.snapshot().prefixes == ()
         assert watches(process) == 0
-        async with process.hub.view("p/") as view:  # and whoever comes then asks again
+        async with process.hub.view("p/") as view:  # a later view retries
             assert view.synced
 
 
@@ -232,7 +232,7 @@ async def test_new_view_retries_after_a_rejected_list() -> None:
                 async with process.hub.view("p/"):
                     pytest.fail("it was refused")
 
-        for _ in range(20):  # in some of these, the refused one has not left yet
+        for _ in range(20):  # in some iterations, the rejected view has not exited yet
             process.client.faults.next("range", "error", error=PermissionRefused("memory", "guest", "range"))
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(enter)
@@ -324,7 +324,7 @@ async def test_cancelled_hub_closes_its_watches_and_can_be_restarted() -> None:
 
 
 class Broken(MemoryStore):
-    """A store with a mistake in it."""
+    """A store with an injected bug."""
 
     broken = False
 

@@ -47,7 +47,7 @@ def server() -> Iterator[EtcdServer]:
 
 @attrs.define
 class EtcdSetup:
-    """A store that is not disturbed, and a hub on one that goes through a proxy."""
+    """A directly connected store, and a hub that connects through a proxy."""
 
     server: EtcdServer
     store: CoordinationStore
@@ -80,7 +80,7 @@ async def on(server: EtcdServer) -> AsyncGenerator[EtcdSetup, None]:
 
 
 async def read_events(view: PrefixView, number: int) -> list[tuple[str, str]]:
-    """The next so many changes, within the time of a slow machine."""
+    """Read the given number of changes, with a generous timeout."""
     found: list[Change | Resynced] = []
     with trio.fail_after(30):
         while len(found) < number:
@@ -127,7 +127,7 @@ async def test_a_paused_etcd_makes_the_view_stale_and_nothing_is_lost(server: Et
 
 
 async def test_idle_timeout_detects_a_dead_connection(server: EtcdServer) -> None:
-    """The proxy forgets what it has, as a router does; new connections are passed."""
+    """The proxy silently drops existing connections, as a router can, but accepts new ones."""
     async with on(server) as each, each.hub.view("p/") as view:
         each.proxy.blackhole()
         await each.put("p/a")

@@ -62,7 +62,7 @@ async def test_lost_watch_resumes_after_the_last_change() -> None:
 
 
 async def test_a_watch_lost_as_it_opens_skips_nothing() -> None:
-    """Where it goes on is what was delivered, not what the store was at when it answered that the watch is there."""
+    """The watch resumes from the last delivered revision, not the revision in the creation response."""
     async with played() as process, process.hub.view("p/") as view:
         process.client.lose_watches()
         await process.put("p/a")
@@ -98,12 +98,12 @@ async def test_outage_is_retried_with_backoff(caplog: pytest.LogCaptureFixture) 
         await trio.sleep(600)
         attempts = counts(process).lost
         assert 600 / 3 <= attempts <= 600 / 1 + 10  # the pauses are 1 to 3 seconds after the first few
-        assert set(view.items) == {"p/a"}  # old, and not gone
+        assert set(view.items) == {"p/a"}  # stale but still available
         process.store.start()
         await process.put("p/b")
         assert brief(await read_events(view)) == [("+p/b", 3)]
         assert counts(process).lists == 1
-    assert 600 / 30 - 2 <= len(caplog.records) <= 600 / 30 + 1  # one in half a minute
+    assert 600 / 30 - 2 <= len(caplog.records) <= 600 / 30 + 1  # one per 30 seconds
     assert caplog.records[1].__dict__["suppressed"] > 5
 
 
@@ -157,7 +157,7 @@ async def test_idle_streams_reopen_and_stay_fresh() -> None:
 async def test_a_store_that_hangs_makes_the_view_stale() -> None:
     async with played() as process, process.hub.view("p/") as view:
         process.client.faults.next("receive", "slow", delay=100_000.0)
-        await process.put("p/a")  # the next receive hangs, and so does what comes after it
+        await process.put("p/a")  # all further receives hang
         await anext(view)
         process.client.faults.next("watch", "slow", delay=100_000.0, times=3)
         confirmed = trio.current_time()
@@ -215,7 +215,7 @@ async def test_compaction_relists_and_reports_the_difference() -> None:
 
 
 async def test_compaction_without_changes_emits_resynced() -> None:
-    """A key may have come and gone: who counts changes must know that some may have passed."""
+    """A key may have been created and deleted in the gap, so readers must learn that changes may be missing."""
     async with played() as process, process.hub.view("p/") as view:
         process.client.partition()
         await process.put("p/a")
@@ -236,7 +236,7 @@ async def test_constant_compaction_does_not_busy_loop() -> None:
         await view.until(lambda view: "p/a" in view.items)
 
 
-# ---------------------------------------------------------------- another store
+# ---------------------------------------------------------------- store replacement
 
 
 async def test_a_restart_with_its_data_changes_nothing() -> None:
@@ -288,12 +288,12 @@ async def test_revision_rollback_is_treated_as_data_loss(call: str) -> None:
 
 @pytest.mark.parametrize("call", ["watch", "status"])
 async def test_a_store_that_is_swapped_between_the_list_and_the_watch_is_noticed(call: str) -> None:
-    """The list of the old one is never shown as what the new one holds."""
+    """The old store's listing is never presented as the new store's content."""
     async with played() as process:
         for number in range(4):
             await process.put(f"p/{number}", b"old")
         await process.hub.store.status()
-        async with process.hub.view("q/"):  # now the hub knows which store it is
+        async with process.hub.view("q/"):  # the hub now knows the cluster ID
 
             async def swap() -> None:
                 await trio.sleep(1)
@@ -310,11 +310,11 @@ async def test_a_store_that_is_swapped_between_the_list_and_the_watch_is_noticed
                     assert view.cluster == (await process.store.status()).cluster
 
 
-# ---------------------------------------------------------------- events that a store forgets to tell
+# ---------------------------------------------------------------- missing events
 
 
 class Forgetful(MemoryStore):
-    """A store that does not tell of some removals, as etcd does around a compaction (etcd #18089)."""
+    """A store that omits some delete events, as etcd does around a compaction (etcd #18089)."""
 
     forgotten: frozenset[str] = frozenset()
 

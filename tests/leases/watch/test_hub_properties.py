@@ -59,7 +59,7 @@ class Truth:
 
 @attrs.define
 class Reader:
-    """Replays what a view tells, and checks each of it against the truth."""
+    """A reader that replays a view's events and checks each against the store history."""
 
     view: PrefixView
     truth: Truth

@@ -78,7 +78,7 @@ def test_removal_of_an_unknown_key_is_skipped() -> None:
     assert mirror.revision == 8
 
 
-# ---------------------------------------------------------------- lists that replace
+# ---------------------------------------------------------------- relisting
 
 
 def test_difference_is_ordered_by_revision() -> None:
@@ -121,7 +121,7 @@ def test_data_loss_resets_the_cache() -> None:
     assert not filled(7, item("a", 6)).replace(listing(9, item("a", 6)), "one").anew
 
 
-# ---------------------------------------------------------------- whatever is seen, the end is the same
+# ---------------------------------------------------------------- convergence
 
 KEYS = st.sampled_from(["a", "b", "c"])
 STEPS = st.lists(
@@ -157,7 +157,7 @@ class Store:
 
 @given(STEPS)
 def test_replayed_changes_reproduce_the_state(steps: list[tuple[str, str, str]]) -> None:
-    """Watched, passed over and listed, or told twice: replayed, the changes give the store, and no key goes back."""
+    """With watched, missed or duplicated changes, replay reproduces the store and no key regresses."""
     store, mirror = Store(), PrefixCache()
     mirror.replace(listing(1), "one")
     replayed: dict[str, KeyValue] = {}
@@ -171,7 +171,7 @@ def test_replayed_changes_reproduce_the_state(steps: list[tuple[str, str, str]])
         if seen == "list":
             changes = mirror.replace(listing(store.revision, *store.items.values()), "one").changes
             missed.clear()
-        elif seen == "miss" or missed:  # what follows cannot be had before the next list
+        elif seen == "miss" or missed:  # after a gap, changes are unavailable until the next listing
             missed.append(batch)
             continue
         else:

@@ -15,7 +15,7 @@ from leases._watch._prefix_cache import PrefixCache
 
 @attrs.define
 class Source:
-    """Stands for the list and watch behind a view."""
+    """A stub for the listing and watch behind a view."""
 
     prefix: str = "p/"
     cache: PrefixCache = attrs.field(factory=lambda: PrefixCache(cluster="one", filled=True, revision=1))
@@ -23,7 +23,7 @@ class Source:
 
 
 class ViewDriver:
-    """A view, and the one who tells it."""
+    """A view and a driver that feeds it changes."""
 
     def __init__(self, size: int = 4) -> None:
         self.source = Source()
@@ -88,7 +88,7 @@ async def test_slow_reader_gets_one_resynced_event(
     told.put("c")
     assert not told.fitted
     told.put("d")
-    assert told.fitted  # the mark stands for it
+    assert told.fitted  # the resync marker covers it
     mark = await anext(told.view)
     assert mark == Resynced(told.view.revision, "one", False)
     assert set(told.view.items) == {"p/a", "p/b", "p/c", "p/d"}
@@ -99,7 +99,7 @@ async def test_slow_reader_gets_one_resynced_event(
 async def test_resynced_follows_queued_changes(autojump_clock: trio.testing.MockClock) -> None:
     told = ViewDriver()
     first = told.put("a", resynced=False)
-    told.put("b")  # behind the mark: the reader sees it in items
+    told.put("b")  # after the marker, so the reader sees it in `items`
     assert await taken(told.view) == [first, Resynced(3, "one", False)]
     told.put("c", resynced=True)
     told.put("d", resynced=False)
@@ -191,7 +191,7 @@ async def test_predicate_error_affects_only_its_until_call() -> None:
     assert "p/a" in told.view.items
 
 
-# ---------------------------------------------------------------- listeners, the end
+# ---------------------------------------------------------------- listeners and closing
 
 
 async def test_listeners_run_until_unregistered(caplog: pytest.LogCaptureFixture) -> None:
@@ -205,7 +205,7 @@ async def test_listeners_run_until_unregistered(caplog: pytest.LogCaptureFixture
     unsubscribe = told.view.on_change(lambda changes, resynced: heard.append((changes, resynced)))
     with caplog.at_level(logging.ERROR, "tenure.leases.hub"):
         first, second = told.put("a"), told.put("b", resynced=False)
-    assert heard == [((first,), None), ((second,), False)]  # also what did not fit into the queue
+    assert heard == [((first,), None), ((second,), False)]  # includes changes that overflowed the queue
     assert [record.getMessage() for record in caplog.records] == [
         "A listener on the view of 'p/' raised an exception"
     ] * 2

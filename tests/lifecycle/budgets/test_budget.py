@@ -1,4 +1,4 @@
-"""Budgets: reservation up the tree, the control reserve, rates, the rules of their limits."""
+"""Budgets: hierarchical reservation, the control reserve, rate limits and validation."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from lifecycle import BudgetRule, Dimension
 
 
-# ---------------------------------------------------------------- all the way up, or not at all
+# ---------------------------------------------------------------- atomic reservation
 
 
 @pytest.mark.row("runtime:R88")
@@ -82,7 +82,7 @@ def test_rejection_at_a_leaf_leaves_ancestors_unchanged() -> None:
                 leaf.reserve()
             assert (caught.value.exhausted, caught.value.dimension) == ("root/middle/leaf", "count")
     assert [(c, b, k, a + 1) for c, b, k, a in before] == state(root, middle)
-    # Two of the tokens are used at each level, however often the leaf has refused.
+    # Each level has spent two tokens, regardless of rejections at the leaf.
     assert middle.try_reserve(count=3) is None
     middle.reserve(count=2).release()
     assert root.try_reserve(count=2) is None
@@ -224,10 +224,10 @@ def test_only_control_work_can_use_the_control_reserve() -> None:
     control = leaf.reserve(40, control=True)
     assert held(root) == (4, 100)
     assert (root.snapshot().control_count, root.snapshot().control_bytes) == (1, 40)
-    assert leaf.try_reserve(control=True) is None  # all is used
+    assert leaf.try_reserve(control=True) is None  # exhausted
     for permit in (*data, control):
         permit.release()
-    # The same for bytes; and control work may use what is not reserved.
+    # Bytes behave the same way, and control work may use unreserved capacity.
     with leaf.reserve(60), pytest.raises(BudgetExhausted) as caught:
         leaf.reserve(1)
     assert caught.value.dimension == "bytes"
@@ -238,7 +238,7 @@ def test_only_control_work_can_use_the_control_reserve() -> None:
 
 def test_control_usage_beyond_the_reserve_is_not_counted_twice() -> None:
     budget = Budget.root("root", count=4, control_reserve=Reserve(count=2))
-    with budget.reserve(count=2, control=True):  # as much as is reserved
+    with budget.reserve(count=2, control=True):  # exactly the reserve
         assert budget.try_reserve(count=2) is not None
     gc.collect()
 
@@ -261,7 +261,7 @@ def test_rate_tokens_refill_over_time_and_not_on_release() -> None:
     clock.now += 0.01
     budget.reserve().release()
     assert budget.try_reserve() is None
-    clock.now += 100  # no more than the burst is saved up
+    clock.now += 100  # tokens are capped at the burst size
     for _ in range(3):
         budget.reserve().release()
     assert budget.try_reserve() is None
@@ -287,11 +287,11 @@ def test_control_has_reserved_tokens_and_promotion_refunds_the_data_token() -> N
     permits = [budget.reserve(), budget.reserve()]
     assert budget.try_reserve() is None  # the third token is for control
     permits[0].promote()
-    with budget.reserve():  # by the data token that the promotion has given back, and the last of all tokens
+    with budget.reserve():  # uses the refunded data token and the last overall token
         assert budget.try_reserve(control=True) is None
     for permit in permits:
         permit.release()
-    clock.now += 0.2  # two for all, one of them for data
+    clock.now += 0.2  # refills two tokens, one of them usable for data
     budget.reserve().release()
     assert budget.try_reserve() is None
     budget.reserve(control=True).release()
@@ -339,7 +339,7 @@ def test_rebind_is_atomic_and_keeps_common_ancestors_charged() -> None:
     one, other = both.child("one"), both.child("other")
     deep = other.child("deep", bytes=50)
     permit = one.reserve(60)
-    above = state(root, both)  # full: if it were released or charged again, it would show
+    above = state(root, both)  # full, so a release or second charge would be visible
     permit.rebind(other)
     assert (permit.path, held(one), held(other)) == ("root/both/other", (0, 0), (1, 60))
     assert state(root, both) == above
@@ -351,7 +351,7 @@ def test_rebind_is_atomic_and_keeps_common_ancestors_charged() -> None:
     assert (permit.path, permit.held) == ("root/both/other", True)
     permit.rebind(root)  # up
     assert (held(both), held(other), state(root)) == ((0, 0), (0, 0), above[:1])
-    permit.rebind(one)  # and down: a new admission at the levels below
+    permit.rebind(one)  # moving down requires admission at the lower levels
     assert (held(both), state(root)) == ((1, 60), above[:1])
     permit.rebind(one)
     permit.release()
@@ -380,7 +380,7 @@ def test_permit_resize_is_atomic_across_levels(control: bool) -> None:
     leaf = root.child("leaf", bytes=90)
     permit = leaf.reserve(10, control=control)
     admitted = leaf.snapshot().admitted_count
-    for nbytes in (80, 80, 5, 90):  # its count and its rate are used up, and are not asked again
+    for nbytes in (80, 80, 5, 90):  # resizing does not recheck the exhausted count and rate
         permit.resize(nbytes)
         assert permit.bytes == nbytes
         assert held(root) == held(leaf) == (1, nbytes)
@@ -444,7 +444,7 @@ def test_released_permit_allows_only_another_release() -> None:
     assert "released" in repr(permit)
 
 
-# ---------------------------------------------------------------- nothing leaks
+# ---------------------------------------------------------------- leaks
 
 
 @pytest.mark.row("runtime:R94")
@@ -465,7 +465,7 @@ async def test_permit_is_released_on_cancellation_error_or_abort() -> None:
     with pytest.raises(ZeroDivisionError), budget.reserve(5):
         raise ZeroDivisionError
     assert held(budget) == (0, 0)
-    async with trio.open_nursery() as nursery:  # the owner ends everything
+    async with trio.open_nursery() as nursery:  # the owner cancels all holders
         nursery.start_soon(hold, trio.CancelScope())
         await wait_all_tasks_blocked()
         nursery.cancel_scope.cancel()
@@ -479,7 +479,7 @@ def test_garbage_collected_permit_is_released_and_counted() -> None:
     leaf = root.child("leaf")
     leaf.reserve(9, count=2)
     gc.collect()
-    leaf.reserve(count=2).release()  # there was room again
+    leaf.reserve(count=2).release()  # capacity was released
     assert held(root) == (0, 0)
     assert (leaf.snapshot().leaked_count, root.snapshot().leaked_count) == (2, 0)
 
@@ -505,7 +505,7 @@ async def test_permit_collected_in_another_thread_wakes_waiters() -> None:
     assert (held(budget), budget.snapshot().leaked_count) == ((0, 0), 1)
 
 
-# ---------------------------------------------------------------- the rules
+# ---------------------------------------------------------------- validation
 
 CHILDREN: list[tuple[dict[str, Any], BudgetRule, Dimension | None]] = [
     ({"name": "  "}, "name_blank", None),
@@ -544,7 +544,7 @@ def test_invalid_budget_error_includes_its_path(
 ) -> None:
     root = Budget.root("root", count=10, bytes=1000, rate=Rate(5, 5), max_age=60)
     root.child("taken")
-    between = root.child("between")  # its limits are those above it
+    between = root.child("between")  # inherits its limits
     for parent in (root,) if rule == "name_in_use" else (root, between):
         given = {"name": "new", **given}
         make = getattr(parent, kind)
@@ -573,7 +573,7 @@ def test_root_budget_is_validated_and_names_are_stripped() -> None:
     assert (budget.path, budget.name) == ("top/a/b", "b")
     assert budget.parent is not None
     assert (budget.parent.path, budget.parent.limits.bytes) == ("top/a", None)
-    force = budget.limits_in_force  # what is left out is as above
+    force = budget.limits_in_force  # omitted limits are inherited
     assert (force.count, force.bytes, force.rate, force.max_age) == (10, 5, Rate(1, 1), 3)
 
 

@@ -49,7 +49,7 @@ def test_closed_key_rejects_every_admission_method() -> None:
             budget.key("new")
     assert foreign.path == "root/outside"
     assert held(escaped) == held(below) == (1, 7)
-    # What is held may be moved within, moved out, and released.
+    # Existing permits can still be rebound, inside or outside the key, and released.
     permit.rebind(escaped)
     permit.rebind(below)
     permit.rebind(outside)
@@ -130,7 +130,7 @@ async def test_a_stale_generation_neither_charges_nor_releases_a_newer_one() -> 
     root = Budget.root("root", key_capacity=1)
     old = root.key("tenant", count=1)
     escaped = old.budget
-    assert (await old.retire(-inf)).released  # nothing held: at once, whatever the time
+    assert (await old.retire(-inf)).released  # with no permits held, the deadline is irrelevant
     new = root.key("tenant", count=1)
     permit = new.budget.reserve()
     for _ in range(2):
@@ -156,7 +156,7 @@ async def test_tree_is_limited_to_4096_keys_and_retiring_frees_one() -> None:
     with pytest.raises(BudgetKeysExhausted) as caught:
         root.key("more")
     assert (caught.value.path, caught.value.capacity) == ("root/more", 4096)
-    keys[7].close()  # closed is not retired
+    keys[7].close()  # a closed key counts until it is retired
     with pytest.raises(BudgetKeysExhausted):
         root.key("more")
     await keys[7].retire()

@@ -1,4 +1,4 @@
-"""Waiting for a budget: first come, first served, for capacity and for rate."""
+"""FIFO waiting for budget capacity and rate tokens."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from tests.lifecycle._budgets import held
 
 
 class Waiters:
-    """Tasks that wait for permits and note the order in which they get them."""
+    """Tasks that wait for permits and record the order of the grants."""
 
     def __init__(self, nursery: trio.Nursery) -> None:
         self.nursery = nursery
@@ -53,13 +53,13 @@ async def test_waiters_are_fifo_across_budgets() -> None:
         waiters = Waiters(nursery)
         await waiters.start("a", one)
         await waiters.start("b", other)
-        await waiters.start("c", one)  # for its own level first
+        await waiters.start("c", one)  # blocks on its own budget first
         await waiters.start("d", other)
         await waiters.start("e", other)
         assert waiters.order == ["a", "b"]
         assert root.snapshot().waiting == 3
         assert (one.snapshot().waiting, other.snapshot().waiting) == (1, 2)
-        await waiters.release("a")  # c came before d, though it stood in another line
+        await waiters.release("a")  # c arrived before d, although it waited at another level
         await waiters.release("b")
         await waiters.release("c")
         assert waiters.order == ["a", "b", "c", "d", "e"]
@@ -79,7 +79,7 @@ async def test_large_request_is_not_starved_by_small_ones() -> None:
         await waiters.start("large", one, 9)
         await waiters.start("small", other, 1)  # would fit
         assert waiters.order == ["a", "b"]
-        with root.reserve(2):  # what does not wait takes what is free
+        with root.reserve(2):  # nonblocking requests may overtake waiters
             pass
         await waiters.release("a")
         assert waiters.order == ["a", "b"]
@@ -112,7 +112,7 @@ async def test_control_waiters_have_priority_over_data_waiters() -> None:
         assert waiters.order == ["a", "control"]
         await waiters.start("more control", root, control=True, count=2)
         await waiters.start("more data", root)
-        await waiters.release("control")  # one is free: not enough for the control work, and kept for it
+        await waiters.release("control")  # the one free permit is held back for the control waiter, which needs more
         assert waiters.order == ["a", "control"]
         await waiters.release("a")
         assert set(waiters.order[2:]) == {"more control", "data"}
@@ -147,10 +147,10 @@ async def test_waiter_keeps_its_arrival_order_when_changing_queues() -> None:
     first = one.reserve()
     async with trio.open_nursery() as nursery:
         waiters = Waiters(nursery)
-        await waiters.start("a", one)  # in the line of its own level
+        await waiters.start("a", one)  # blocked on its own budget
         second = other.reserve()
-        await waiters.start("b", other)  # in the line of the root
-        first.rebind(other)  # room at the level of the first, none at the root
+        await waiters.start("b", other)  # blocked on the root
+        first.rebind(other)  # frees capacity in the first budget, but not in the root
         await wait_all_tasks_blocked()
         assert waiters.order == []
         second.release()
@@ -228,8 +228,8 @@ async def test_acquire_respects_its_deadline(autojump_clock: MockClock) -> None:
     assert root.snapshot().waiting == 0
     permit.release()
     with pytest.raises(WaitExpired):
-        await root.acquire(deadline=trio.current_time())  # it has come, though there is room
-    # A tie is lost: the room that is made at the deadline is too late.
+        await root.acquire(deadline=trio.current_time())  # expired, although capacity is free
+    # The deadline wins a tie with a release.
     permit = root.reserve()
     end = trio.current_time() + 5
     async with trio.open_nursery() as nursery:

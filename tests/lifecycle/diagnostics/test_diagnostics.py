@@ -78,7 +78,7 @@ async def test_exports_contain_no_user_supplied_names(tmp_path: Path) -> None:
         assert SECRET not in export
         assert str(tmp_path) not in export
     for what in ("scope", "task", "soon", "budget", "schedule", "resource", "file", "lane", "call"):
-        assert f"{SECRET}-{what}" in shown.to_json()  # they were there to be hidden
+        assert f"{SECRET}-{what}" in shown.to_json()  # proves that there were names to redact
 
 
 # ---------------------------------------------------------------- scopes and sections

@@ -38,7 +38,7 @@ Series = tuple[str, tuple[tuple[str, str], ...]]
 
 
 def parsed(metrics: RuntimeMetrics) -> dict[Series, float]:
-    """Every sample, as Prometheus reads the page; each series there once."""
+    """Parse the page as Prometheus does, checking that each series is unique."""
     found: dict[Series, float] = {}
     for family in text_string_to_metric_families(metrics.render()[1].decode()):
         for sample in family.samples:
@@ -49,7 +49,7 @@ def parsed(metrics: RuntimeMetrics) -> dict[Series, float]:
 
 
 def full(context: ServiceContext) -> DiagnosticsSources:
-    """Sources for every section."""
+    """Create sources for every section."""
     schedules = context.schedules("schedules")
     return DiagnosticsSources.of(context, schedules=(schedules,), metadata=(), service=ServiceLifecycle())
 
@@ -93,7 +93,7 @@ async def test_metric_values_match_the_snapshot() -> None:
     assert found["tenure_memory_limit_bytes", (("source", "configured"),)] == 5000
     assert found["tenure_budget_held", (("unit", "bytes"),)] == 70
     assert found["tenure_budget_limit", (("unit", "bytes"),)] == 5000
-    assert ("tenure_budget_limit", (("unit", "permits"),)) not in found  # without a limit there is no number
+    assert ("tenure_budget_limit", (("unit", "permits"),)) not in found  # an unlimited budget exports no limit
     assert found["tenure_budget_events_total", (("event", "admitted"),)] == 1
     assert found["tenure_blocking_capacity", ()] == 8
 

@@ -106,7 +106,7 @@ async def test_details_are_truncated_exactly_at_the_scan_budget() -> None:
         assert sorted(scopes) == ["local", "subtree", "subtree"]
     async with open_runtime() as context:
         empty = context.diagnostics().details
-        assert (empty.entries, empty.truncated) == ((), True)  # nobody has looked
+        assert (empty.entries, empty.truncated) == ((), True)  # no scan was performed
 
 
 @pytest.mark.row("runtime:R132")
@@ -130,7 +130,7 @@ def test_counts_agree_and_bounds_hold_in_any_tree(
             for handle, cancelled in handles:
                 if cancelled:
                     handle.cancel()
-            for _ in range(3):  # in the middle of their ends, and after them
+            for _ in range(3):  # during and after task completion
                 check(parts[seen % len(parts)], scan, most)
                 await trio.lowlevel.checkpoint()
             await trio.testing.wait_all_tasks_blocked()
@@ -154,7 +154,7 @@ def test_counts_agree_and_bounds_hold_in_any_tree(
     trio.run(program, clock=trio.testing.MockClock(autojump_threshold=0))
 
 
-# ---------------------------------------------------------------- shared by the process
+# ---------------------------------------------------------------- process-wide resources
 
 
 @pytest.mark.row("runtime:R131")
@@ -291,7 +291,7 @@ async def test_schedule_section_uses_the_smallest_scope_covering_its_registries(
         assert scope() == scope(own) == "local"
         assert scope(below) == scope(own, below) == "subtree"
         assert scope(beside) == scope(own, beside) == "process"
-        assert scope(own, own.observer(["x"])) == "process"  # an observer does not say where its registry is
+        assert scope(own, own.observer(["x"])) == "process"  # an observer does not expose the scope of its registry
 
 
 async def test_schedule_totals_are_complete_and_details_are_truncated(

@@ -1,7 +1,7 @@
-"""A process that is killed at any step of a replacement, on a real file system.
+"""Kill a process at each step of an atomic write on a real file system.
 
-The page cache outlives the process, so this proves less than the power cuts of `test_power_cut`; but it is the
-real kernel, with real names, locks and signals.
+The page cache survives the process, so this proves less than `test_power_cut`, but it exercises the kernel's real
+renames, locks and signals.
 """
 
 from __future__ import annotations
@@ -24,8 +24,8 @@ if TYPE_CHECKING:
 
 LAYER = LocalFiles()
 
-# Forks one child for each call that a replacement makes and each way to die in it: before it, after half of what it
-# would write, after it. The child kills itself; a child that comes through ends the count.
+# Forks one child per file operation and crash point: before the operation, halfway through a write, or after it. Each
+# child kills itself. The loop stops at the first child that survives.
 PROGRAM = """
 import json, os, signal, sys
 from pathlib import Path
@@ -65,7 +65,7 @@ for when in ("before", "torn", "after"):
 
 @pytest.fixture(scope="module")
 def killed(tmp_path_factory: pytest.TempPathFactory) -> tuple[list[list[str]], list[Path]]:
-    """What the calls of the children that came through were, and the directories of all."""
+    """Return the calls made by the surviving children, and the directories of all children."""
     root = tmp_path_factory.mktemp("killed")
     done = subprocess.run(
         [sys.executable, "-c", PROGRAM, str(root)], cwd=ROOT, capture_output=True, text=True, timeout=60, check=False
@@ -117,7 +117,7 @@ def test_a_kill_at_any_step_leaves_the_old_file_or_the_new_one(killed: tuple[lis
 
 
 def start_again(place: Path, renamed: bool) -> int:
-    """As the next process does. Returns how many temporary files it has found."""
+    """Recover as a restarted process would, and return the number of temporary files found."""
     left = [name for name in files_in(place / "sub") if name != "meta"]
     assert len(left) <= 1
     assert not (left and renamed)
@@ -159,7 +159,7 @@ def test_external_kill_loses_no_acknowledged_write(tmp_path: Path) -> None:
 
 
 def acknowledgements(target: Path, generation: int, lines: int) -> Iterator[int]:
-    """What a writer acknowledges: it is killed after so many lines, or a little later."""
+    """Collect a writer's acknowledgments, killing it at or shortly after the given number of lines."""
     command = [sys.executable, "-c", WRITER, str(target), str(generation)]
     with subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, text=True) as writer:
         assert writer.stdout is not None

@@ -130,7 +130,7 @@ def _is(descriptor: str, path: Path) -> bool:
         return False
 
 
-# -- the one in memory is like the real one
+# -- in-memory layer against the real file system
 
 NAMES = st.sampled_from(["a", "b", "d", "d/a", "d/b", "d/e", "d/e/a"])
 STEP = st.one_of(

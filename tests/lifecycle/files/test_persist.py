@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 LAYER = LocalFiles()
 When = Literal["before", "torn", "after"]
 
-# The calls of one replacement, in order, and the step that each is part of.
+# The file operations of one atomic write, in order, each with its protocol step.
 STEPS: list[tuple[FileOperation, PersistStep]] = [
     ("create", "create_temporary"),
     ("lock", "create_temporary"),
@@ -37,7 +37,7 @@ def mode_of(path: Path) -> int:
     return stat.S_IMODE(path.stat().st_mode)
 
 
-# -- what is replaced, and what stays
+# -- content and file attributes
 
 
 def test_persist_replaces_content_and_leaves_no_temporary_file(tmp_path: Path) -> None:
@@ -100,7 +100,7 @@ def test_persist_follows_and_preserves_symlinks(tmp_path: Path) -> None:
     (tmp_path / "real").mkdir()
     (tmp_path / "there").symlink_to("real/meta")
     (tmp_path / "chain").symlink_to(tmp_path / "there")
-    persist(LAYER, tmp_path / "chain", b"first")  # it leads to nowhere as yet
+    persist(LAYER, tmp_path / "chain", b"first")  # still a dangling symlink
     persist(LAYER, tmp_path / "there", b"second")
     assert (tmp_path / "real" / "meta").read_bytes() == b"second"
     assert (tmp_path / "there").is_symlink()
@@ -203,7 +203,7 @@ def test_every_io_error_reports_whether_the_target_may_have_changed(
     target.write_bytes(b"old")
     operation, step = STEPS[number - 1]
     layer = FailingFiles(LAYER, number, errno=code, when=when)
-    if operation == "lock":  # a file system without locks is no reason not to write
+    if operation == "lock":  # writes must work on file systems without locks
         persist(layer, target, b"new content")
         assert target.read_bytes() == b"new content"
         return
@@ -224,7 +224,7 @@ def test_every_io_error_reports_whether_the_target_may_have_changed(
 
 
 def leftovers(operation: FileOperation, when: When, place: Path) -> list[str]:
-    """A file whose creation has been reported as a failure is known to nobody: it is for the next sweep."""
+    """Sweep and return the file, if any, that was created although its creation reported an error."""
     if operation == "create" and when == "after":
         return list(sweep_temporaries(LAYER, place).removed)
     return []
@@ -277,7 +277,7 @@ def test_unexpected_exception_leaves_no_temporary_file(tmp_path: Path) -> None:
 
 @pytest.mark.row("runtime:R115")
 def test_write_after_a_failure_uses_a_new_temporary_file(tmp_path: Path) -> None:
-    """A second sync of a file whose first one failed may return with nothing written."""
+    """After a failed fsync, a second fsync can succeed without writing anything."""
     target = tmp_path / "meta"
     layer = FailingFiles(LAYER, 1, errno=errno.EIO, only={"sync"})
     with pytest.raises(PersistFailed):
@@ -288,7 +288,7 @@ def test_write_after_a_failure_uses_a_new_temporary_file(tmp_path: Path) -> None
     assert target.read_bytes() == b"new"
 
 
-# -- a disk that is really full
+# -- real ENOSPC
 
 
 @pytest.fixture

@@ -30,7 +30,7 @@ DATA = b"some content, " * 60  # more than a block
 
 
 def recover(layer: FileLayer) -> int | None:
-    """What an owner does on start."""
+    """Run the owner's startup recovery."""
     with lock_directory(layer, TARGET.parent):
         sweep_temporaries(layer, TARGET.parent)
         assert [name for name in layer.names(TARGET.parent) if name.endswith("-tmp")] == []
@@ -69,7 +69,7 @@ def test_power_loss_during_recovery_loses_no_acknowledged_write() -> None:
 
 @pytest.mark.row("runtime:R119")
 def test_data_read_after_a_crash_survives_a_power_cut() -> None:
-    """A process dies between the rename and the sync: the next one sees the new file, and acts on it."""
+    """A process dies between rename and fsync. Its successor reads the new file and acts on it."""
     cut = PowerCut()
     write(cut, persist, range(1, 2))
     cut.begin(2)
@@ -129,7 +129,7 @@ def test_uncommitted_write_never_appears_after_power_loss(
     raise AssertionError("a replacement has less than twenty calls")
 
 
-# -- planted mistakes
+# -- injected bugs
 
 
 def no_file_sync(layer: FileLayer, target: Path, data: bytes) -> None:
@@ -182,7 +182,7 @@ def test_checker_detects_injected_write_protocol_bugs(replace: Callable[[FileLay
     cut.layer().make_directory(TARGET.parent)
     cut.layer().sync_directory(TARGET.parent.parent)
     write(cut, replace, range(1, 3))
-    assert recover(cut.layer()) == 2  # without a power cut all is well
+    assert recover(cut.layer()) == 2  # the bug shows only after power loss
     with pytest.raises(PowerCutFailed):
         cut.check(recover)
 
@@ -226,13 +226,13 @@ def test_checker_detects_recovery_that_trusts_unsynced_data() -> None:
         cut.check(trusting)
 
 
-# -- an append-only log on the same layer, with segments whose room is taken in advance
+# -- append-only log with preallocated segments
 
 SEGMENT, HEAD = 256, struct.Struct("<II")
 
 
 class Log:
-    """As small as it can be: records with length and checksum, one after another, in segments."""
+    """A minimal segmented log of length-prefixed, checksummed records."""
 
     def __init__(self, layer: FileLayer, directory: Path) -> None:
         self.layer = layer
@@ -241,7 +241,7 @@ class Log:
         self.end = SEGMENT
 
     def append(self, values: list[bytes]) -> None:
-        """A group, made durable together."""
+        """Append records with one group commit."""
         for value in values:
             record = HEAD.pack(len(value), zlib.crc32(value)) + value
             if self.end + len(record) > SEGMENT:

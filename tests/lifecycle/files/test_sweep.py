@@ -28,7 +28,7 @@ LAYER = LocalFiles()
 
 
 def abandon(directory: Path, name: str = "meta") -> str:
-    """Leaves what a process that dies before the rename leaves."""
+    """Leave a temporary file, as a crash before the rename would."""
 
     def interrupt(call: FileCall) -> None:
         raise OSError(errno.EIO, "gone")
@@ -158,7 +158,7 @@ def test_sweep_creates_and_fsyncs_the_directory_and_its_parent(tmp_path: Path) -
         sweep_temporaries(broken, tmp_path / "new")
 
 
-# -- one owner
+# -- directory locks
 
 
 def test_directory_lock_is_exclusive(tmp_path: Path) -> None:
@@ -201,7 +201,7 @@ def test_higher_fencing_token_evicts_the_stale_directory_owner(tmp_path: Path) -
                 lock_directory(LAYER, tmp_path, token=token)
             assert caught.value.holder == os.getpid()
     with lock_directory(LAYER, tmp_path), pytest.raises(DirectoryInUse):
-        lock_directory(LAYER, tmp_path, token=9)  # its owner has lost nothing
+        lock_directory(LAYER, tmp_path, token=9)  # the current owner is not stale
 
 
 OWNER = """

@@ -1,4 +1,4 @@
-"""Functions that the tests send to other processes, which import this module."""
+"""Importable functions for the tests to run in worker processes."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pathlib import Path
 
 
 class Odd(Exception):
-    """An exception that can be packed and not unpacked."""
+    """An exception that can be pickled but not unpickled."""
 
     def __init__(self, one: int, two: int) -> None:
         super().__init__("odd")
@@ -51,7 +51,7 @@ def length(data: bytes) -> int:
 
 
 def hang(folder: str) -> None:
-    """Say which process this is and which one it has started, and never end."""
+    """Report the PIDs of this process and its child, then hang."""
     child = subprocess.Popen([sys.executable, "-c", "import time; time.sleep(1000)"])
     fresh = Path(folder, "fresh")
     fresh.write_text(f"{os.getpid()} {child.pid}")

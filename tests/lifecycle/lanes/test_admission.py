@@ -26,8 +26,11 @@ def systems(draw: st.DrawFn) -> tuple[int, list[LaneRule]]:
 
 
 def may_start(admission: LaneAdmission, share: LaneUsage) -> bool:
-    """The rule for a newcomer of a lane, in its own words: below capacity and ceiling, and more slots free than the
-    other lanes with waiters lack of their reservations."""
+    """Return whether a new call may start, independently of the implementation.
+
+    The pool and the lane must be below their limits, and the free slots must exceed the unmet reservations of other
+    lanes that have waiters.
+    """
     free = admission.capacity - admission.running
     lacking = sum(
         max(0, other.reserved - other.running) for other in admission.usages if other is not share and other.queue
@@ -36,7 +39,7 @@ def may_start(admission: LaneAdmission, share: LaneUsage) -> bool:
 
 
 def next_waiter(admission: LaneAdmission) -> LaneTicket | None:
-    """Who gets the next slot: of lanes below their reservation, or else of all, who came first."""
+    """Return the oldest waiter, preferring lanes that are below their reservation."""
     heads = [(share, next(iter(share.queue))) for share in admission.usages if share.queue]
     heads = [(share, head) for share, head in heads if share.running < share.limit]
     below = [(share, head) for share, head in heads if share.running < share.reserved]
@@ -44,7 +47,7 @@ def next_waiter(admission: LaneAdmission) -> LaneTicket | None:
 
 
 class History:
-    """Drives one admission at random and checks every step."""
+    """A driver that applies random operations to a `LaneAdmission` and checks each step."""
 
     def __init__(self, capacity: int, rules: list[LaneRule], seed: int) -> None:
         self.admission = LaneAdmission(capacity, rules)
@@ -81,7 +84,7 @@ class History:
         moved = [other for other in self.tickets if before[other] != "holding" and other.ticket_state == "holding"]
         assert moved == ([] if granted is None else [granted])
         assert granted is None or held
-        assert self.admission.leave(ticket) is None  # again: nothing to give back
+        assert self.admission.leave(ticket) is None  # leaving twice releases nothing
 
     def check(self) -> None:
         admission = self.admission
@@ -90,12 +93,13 @@ class History:
             own = [ticket for ticket in self.tickets if ticket.lane == number]
             places = [[t for t in own if t.ticket_state == place] for place in ("holding", "queued", "overflow")]
             assert share.running == len(places[0]) <= share.limit
-            assert list(share.queue) == places[1]  # in the order in which they came
+            assert list(share.queue) == places[1]  # FIFO
             assert list(share.overflow) == places[2]
             assert len(places[1]) <= share.depth
             assert not places[2] or len(places[1]) == share.depth
             if share.queue:
-                assert share.running == share.limit or admission.running == admission.capacity  # nobody waits in vain
+                # No call waits while it could run.
+                assert share.running == share.limit or admission.running == admission.capacity
                 assert share.oldest_wait(self.now) == self.now - places[1][0].since
             else:
                 assert share.oldest_wait(self.now) == 0.0
@@ -123,7 +127,7 @@ def test_freed_slot_goes_to_exactly_the_next_waiter(system: tuple[int, list[Lane
         holders = [ticket for ticket in history.tickets if ticket.ticket_state == "holding"]
         leaver = rng.choice(holders)
         share = admission.usages[leaver.lane]
-        # As it is when the slot is free and has not been given on.
+        # Reconstruct the state after the slot is freed and before it is granted.
         share.running -= 1
         expected = next_waiter(admission)
         share.running += 1
@@ -143,7 +147,7 @@ def test_new_call_may_overtake_waiters_of_a_lane_at_its_limit() -> None:
 def test_borrowed_slots_are_not_preempted_and_reservations_need_a_waiter() -> None:
     admission = LaneAdmission(3, [LaneRule(3, 4, 1), LaneRule(3, 4, 1), LaneRule(3, 4, 1)])
     lent = [LaneTicket(0) for _ in range(3)]
-    assert [admission.offer(ticket, 0.0) for ticket in lent] == ["holding"] * 3  # idle capacity is anybody's
+    assert [admission.offer(ticket, 0.0) for ticket in lent] == ["holding"] * 3  # any lane may borrow idle capacity
     more, one, two = LaneTicket(0), LaneTicket(1), LaneTicket(2)
     assert [admission.offer(ticket, 1.0) for ticket in (more, two, one)] == ["queued"] * 3
     assert [ticket.ticket_state for ticket in lent] == ["holding"] * 3

@@ -52,7 +52,7 @@ async def runtime() -> AsyncGenerator[tuple[ServiceContext, trio.Nursery], None]
 
 
 class Value:
-    """Something that a closure is given. Says in `order` when it goes, and what else is there still."""
+    """A call argument that records in `order` when it is finalized, and what is still held then."""
 
 
 # ---------------------------------------------------------------- after the caller stops waiting
@@ -64,7 +64,7 @@ async def test_abandoned_call_releases_arguments_then_slot_then_record(gate: Gat
     async with runtime() as (context, nursery):
         lane = context.lanes.storage_io
         value = Value()
-        # Runs in the thread, when the last one who holds the value lets go of it.
+        # Runs in the worker thread when the last reference is dropped.
         weakref.finalize(value, lambda: seen.append((lane.snapshot().lane_running, len(lane.snapshot().tasks))))
         with pytest.raises(LaneTaskTimedOut):
             await lane.run(gate, value, task_timeout=0.01, name="late")
@@ -112,7 +112,7 @@ async def test_abandoned_call_that_fails_is_logged_and_released(gate: Gate, capl
         messages = [record.getMessage() for record in caplog.records]
         assert messages == ["lane storage_io: fail failed after its caller had stopped waiting"]
         assert lane.snapshot().failed == 1
-        # A record of the log holds the exception, and that its frames: keep none.
+        # Captured log records would keep the exception's frames alive.
         with caplog.at_level(logging.CRITICAL, "tenure.lifecycle"):
             value = Value()
             gone = weakref.ref(value)
@@ -204,7 +204,7 @@ async def test_call_that_outlives_the_trio_run_is_tracked_until_it_returns(gate:
     left: list[Lanes] = []
 
     async def program() -> None:
-        shared = Lanes(LaneSettings.uniform(ONE, 3))  # not the runtime's own, which it would wait for
+        shared = Lanes(LaneSettings.uniform(ONE, 3))  # separate lanes, because the runtime waits for its own
         left.append(shared)
         async with open_runtime(CONFIG) as context:
             with pytest.raises(LaneTaskTimedOut):
@@ -215,7 +215,7 @@ async def test_call_that_outlives_the_trio_run_is_tracked_until_it_returns(gate:
     shared = left[0]
     (call,) = shared.running_closures()
     assert (call.name, call.state) == ("stuck", "timed_out_still_running")
-    assert 0 <= call.elapsed <= LONG  # though the clock that it began on is gone
+    assert 0 <= call.elapsed <= LONG  # although its Trio clock no longer exists
     assert "Gate.__call__" in call.stack[-1]
     assert shared.snapshot().blocking_still_running == 1
     gate.go.set()
@@ -223,7 +223,7 @@ async def test_call_that_outlives_the_trio_run_is_tracked_until_it_returns(gate:
     assert shared.blocking_still_running == shared.snapshot().blocking_still_running == 0
 
 
-# ---------------------------------------------------------------- the call itself
+# ---------------------------------------------------------------- calls
 
 
 async def test_call_inherits_the_context_variables_of_its_caller() -> None:
@@ -302,8 +302,8 @@ async def test_a_cancelled_caller_starts_nothing() -> None:
 async def test_races_between_slot_grant_and_task_resume(
     gate: Gate, how: str, mock_clock: trio.testing.MockClock
 ) -> None:
-    """The slot comes and, before the waiter has had its turn, its time ends, its scope stops or it is cancelled."""
-    mock_clock.rate = 1  # a clock that runs, and can be moved
+    """A slot is granted, but a timeout, scope stop or cancellation occurs before the waiter is scheduled."""
+    mock_clock.rate = 1  # runs in real time, and can also jump
     ran: list[str] = []
     ends: list[str] = []
     async with runtime() as (context, nursery):
@@ -332,7 +332,7 @@ async def test_races_between_slot_grant_and_task_resume(
         await eventually(lambda: lane.snapshot().queued == 1, within=LONG)
         pool = lane._pool
         holder, waiting = tuple(pool.calls)
-        # As when the thread has returned, in one step with what follows.
+        # Simulate the thread returning in the same scheduler step as the next event.
         pool.release(holder)
         assert waiting.ticket_state == "holding"
         if how == "grant then stop":
@@ -378,7 +378,7 @@ async def test_drain_lease_waits_for_queue_space_freed_by_close(gate: Gate) -> N
 
         nursery.start_soon(context.lanes.storage_io.run, gate)
         await gate.until_began()
-        nursery.start_soon(normal)  # the queue, which has room for one, is full
+        nursery.start_soon(normal)  # fills the one-entry queue
         await eventually(lambda: lane.snapshot().queued == 1, within=LONG)
         nursery.start_soon(final)
         await eventually(lambda: lane.snapshot().queued == 2, within=LONG)
@@ -428,7 +428,7 @@ async def test_shutdown_deadline_overrides_a_later_drain_lease_call_deadline(gat
 
         async def final() -> None:
             with trio.CancelScope(shield=True):
-                for _ in range(2):  # one that runs, and one that waits for its slot
+                for _ in range(2):  # one running, one queued
                     try:
                         await lease.run(gate, deadline=trio.current_time() + 10 * LONG)
                     except (LaneTaskTimedOut, LaneQueueTimedOut, LeaseExpired) as exc:
@@ -436,12 +436,12 @@ async def test_shutdown_deadline_overrides_a_later_drain_lease_call_deadline(gat
 
         nursery.start_soon(final)
         await gate.until_began()
-        part.group.freeze(0.0, "test")  # its end is now
+        part.group.freeze(0.0, "test")  # expires immediately
         await eventually(lambda: len(ends) == 2, within=LONG)
         assert isinstance(ends[0], LaneTaskTimedOut)
         assert ends[0].by_deadline
         assert isinstance(ends[1], LeaseExpired)
-        assert lease.left == 2  # what ran is used, what did not is not
+        assert lease.left == 2  # only the call that ran used the allowance
         gate.go.set()
 
 
@@ -464,11 +464,11 @@ async def test_drain_lease_requires_at_least_one_call() -> None:
                 context.lanes.cpu.drain_lease(deadline, allowance)
 
 
-# ---------------------------------------------------------------- callers from elsewhere
+# ---------------------------------------------------------------- cross-thread calls
 
 
 def in_thread(call: Callable[[], object]) -> list[object]:
-    """Run `call` in a thread of no Trio program; the list holds its end when it has come."""
+    """Run `call` in a non-Trio thread, and return a list that receives its outcome."""
     ends: list[object] = []
 
     def run() -> None:
@@ -602,7 +602,7 @@ async def test_isolated_lane_stops_with_its_scope_and_appears_in_the_report(gate
         user.group.close()
         with pytest.raises(LaneClosed):
             await other.run(id, 1)
-        with pytest.raises(LaneQueueTimedOut):  # its owner's goes on, though its one slot is taken
+        with pytest.raises(LaneQueueTimedOut):  # the owner's handle is still open, but the only slot is busy
             await lane.run(id, 1, queue_timeout=0.01)
         owner.group.close()
         with pytest.raises(LaneClosed):

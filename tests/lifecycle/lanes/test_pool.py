@@ -1,4 +1,4 @@
-"""Blocking lanes with real threads. Every closure is held by a gate: nothing depends on how fast a thread is."""
+"""Lanes with real threads. Calls block until released, so the tests do not depend on thread timing."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ ONE = LanePolicy(max_concurrency=1, max_queue=8, queue_timeout=LONG, task_timeou
 
 
 class Gates:
-    """Closures that are held until they are let go, and that say in which order they began."""
+    """Callables that record their start order and block until released."""
 
     def __init__(self) -> None:
         self.began: list[str] = []
@@ -78,13 +78,13 @@ class Gates:
             gate.set()
 
     async def until(self, *names: str) -> None:
-        """Wait until these have begun, in this order after what had begun before them."""
+        """Wait until the named calls have started next, in this order."""
         await eventually(lambda: self.began[-len(names) :] == list(names), within=LONG)
 
 
 @asynccontextmanager
 async def lanes(gates: Gates, settings: LaneSettings) -> AsyncGenerator[tuple[ServiceContext, trio.Nursery], None]:
-    """A runtime with these lanes and a nursery for callers; whatever happens, the gates are opened at the end."""
+    """Yield a runtime and a nursery for callers. Always release blocked calls on exit."""
     config = RuntimeConfig(signals=False, lanes=settings, memory_limit=1 << 20, shutdown_within=LONG)
     async with open_runtime(config) as context:
         try:
@@ -103,7 +103,7 @@ async def queued(lane: Lane, count: int) -> None:
     await eventually(lambda: lane.snapshot().queued == count, within=LONG)
 
 
-# ---------------------------------------------------------------- threads and their bounds
+# ---------------------------------------------------------------- thread limits
 
 
 @pytest.mark.row("runtime:R5")
@@ -216,9 +216,9 @@ def test_slot_granted_to_a_departed_waiter_passes_to_the_next() -> None:
     admission = LaneAdmission(3, [LaneRule(limit=1, depth=8, reserved=1)] * 3)
     tickets = [LaneTicket(0) for _ in range(4)]
     assert [admission.offer(ticket, now) for now, ticket in enumerate(tickets)] == ["holding"] + ["queued"] * 3
-    assert admission.leave(tickets[0]) is tickets[1]  # one of three, the first
+    assert admission.leave(tickets[0]) is tickets[1]  # the first of three waiters
     assert [ticket.ticket_state for ticket in tickets] == ["outside", "holding", "queued", "queued"]
-    assert admission.leave(tickets[1]) is tickets[2]  # it was cancelled, and had not had its turn
+    assert admission.leave(tickets[1]) is tickets[2]  # cancelled before it was scheduled
     assert admission.leave(tickets[3]) is None
     assert admission.running == 1
     assert admission.leave(tickets[2]) is None
@@ -243,7 +243,7 @@ async def test_slot_granted_to_a_departed_caller_is_reassigned() -> None:
         nursery.start_soon(lane.run, gates.closure("next"))
         await queued(lane, 2)
         gates.release("held")
-        # The slot is handed on in the step that frees it: cancel before the one who got it has had a turn.
+        # A freed slot is granted synchronously, so cancel before the recipient is scheduled.
         await eventually(lambda: lane.snapshot().queued < 2 or scope.cancel_called, within=LONG)
         scope.cancel()
         gates.release("gone")
@@ -331,7 +331,7 @@ async def test_a_call_past_its_deadline_never_runs() -> None:
             assert caught.value.by_deadline
         nursery.start_soon(lane.run, gates.closure("held"))
         await gates.until("held")
-        with pytest.raises(LaneQueueTimedOut):  # it comes while the call waits
+        with pytest.raises(LaneQueueTimedOut):  # the deadline expires while the call is queued
             await lane.run(gates.closure("never"), deadline=trio.current_time() + 0.01)
         assert lane.snapshot().queued == 0
     assert gates.began == ["held"]
@@ -385,11 +385,11 @@ async def test_closing_a_scope_rejects_its_calls_and_waiters_and_spares_siblings
         nursery.start_soon(two.lanes.storage_io.run, gates.closure("sibling"))
         await queued(one.lanes.storage_io, 2)
         one.group.close()
-        await eventually(lambda: len(refused) == 1, within=5)  # long before its time-out
+        await eventually(lambda: len(refused) == 1, within=5)  # long before its timeout
         assert refused[0].scope == "/one"
         with pytest.raises(LaneClosed):
             await one.lanes.storage_io.run(gates.closure("never"))
-        assert gates.active == 1  # what runs goes on
+        assert gates.active == 1  # the running call continues
         gates.release("held")
         await gates.until("sibling")
         gates.release("sibling")
@@ -411,7 +411,7 @@ async def test_drain_lease_allows_a_fixed_number_of_calls_after_close() -> None:
         assert await lease.run(lambda: 1) == 1
         with pytest.raises(LaneQueueTimedOut):
             await lease.run(lambda: 0, deadline=trio.current_time() - 1)
-        assert lease.left == 1  # the deadline of one call used nothing
+        assert lease.left == 1  # an expired call does not use the allowance
         assert await lease.run(lambda: 2) == 2
         with pytest.raises(LeaseExhausted) as caught:
             await lease.run(lambda: 3)
@@ -473,7 +473,7 @@ async def test_cross_thread_call_runs_only_while_the_owning_trio_run_is_alive() 
 
         assert await trio.to_thread.run_sync(from_thread) == 5
         assert await trio.to_thread.run_sync(trio.run, elsewhere) == 6
-        assert lane.snapshot().completed == 2  # by the owner's accounts
+        assert lane.snapshot().completed == 2  # counted by the owning runtime
         with pytest.raises(LaneMisused, match="await run"):
             lane.call_from_thread(lambda: 0)
     ran: list[int] = []
@@ -516,7 +516,7 @@ async def test_isolated_lane_shutdown_wakes_waiters_and_can_be_awaited_repeatedl
         await gates.until("held")
         nursery.start_soon(waits)
         await queued(lane, 1)
-        assert context.lanes.shared.snapshot().running == 0  # a capacity of its own
+        assert context.lanes.shared.snapshot().running == 0  # isolated lanes have separate capacity
         first = await lane.shutdown(trio.current_time() + 0.01)
         assert (first.completed, first.pending) == (False, 1)
         assert refused == ["never"]

@@ -50,7 +50,7 @@ async def runtime(policy: LanePolicy = ONE) -> AsyncGenerator[tuple[ServiceConte
 
 
 def exists(pid: int) -> bool:
-    """Whether there is such a process, that has not ended."""
+    """Return whether the process exists and has not exited."""
     try:
         state = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
     except (FileNotFoundError, ProcessLookupError):
@@ -59,7 +59,7 @@ def exists(pid: int) -> bool:
 
 
 async def hanging(folder: Path) -> tuple[int, int]:
-    """The ids of the process that hangs and of the one that it has started."""
+    """Return the PIDs of the hung worker and its child."""
     file = folder / "pids"
     await eventually(file.exists, within=LONG)
     one, two = map(int, file.read_text().split())
@@ -70,7 +70,7 @@ async def hanging(folder: Path) -> tuple[int, int]:
 
 async def test_worker_process_is_reused_between_calls() -> None:
     async with runtime() as (_, lane, _):
-        assert lane.pids == ()  # none is started before it is needed
+        assert lane.pids == ()  # workers start lazily
         pid = await lane.run(work.pid)
         assert pid != os.getpid()
         assert lane.pids == (pid,)
@@ -113,7 +113,7 @@ async def test_timeout_kills_the_worker_and_its_descendants(tmp_path: Path) -> N
         await eventually(lambda: not any(map(exists, pids)), within=LONG)
         await eventually(lambda: lane.snapshot().lane_running == 0, within=LONG)
         assert not ended[0].by_deadline
-        assert await lane.run(work.pid) not in pids  # the slot is free, and there is another process
+        assert await lane.run(work.pid) not in pids  # a new worker takes the freed slot
 
 
 async def test_cancellation_kills_the_worker_and_frees_its_slot_after_exit(tmp_path: Path) -> None:
@@ -155,7 +155,7 @@ async def test_scope_exit_kills_running_workers(tmp_path: Path) -> None:
         part.group.close()
         with pytest.raises(LaneClosed):
             await lane.run(work.pid)
-        assert exists(pids[0])  # told to stop, it goes on until the work deadline
+        assert exists(pids[0])  # keeps running until the work deadline
         part.group.close("kill")
         await eventually(lambda: part.group.over, within=LONG)
         assert not exists(pids[0])

@@ -27,7 +27,7 @@ CONFIG = RuntimeConfig(signals=False, lanes=SETTINGS, memory_limit=1 << 20, shut
 
 
 def until_stopped(stop: ThreadStop) -> str:
-    assert stop.wait(LONG), "nobody asked the thread to stop"
+    assert stop.wait(LONG), "the thread received no stop request"
     return "clean"
 
 
@@ -36,7 +36,7 @@ def start(context: ServiceContext, name: str = "loop") -> DedicatedThread[str]:
 
 
 async def begun(thread: DedicatedThread[str]) -> None:
-    """From its first step a task of this kind is in its thread, or about to start it."""
+    """Wait for the task's first step, after which its thread is running or about to start."""
     await eventually(lambda: thread.task is not None)
 
 
@@ -49,7 +49,7 @@ async def test_thread_is_stopped_and_joined_with_its_owner() -> None:
         part.group.close()
         assert thread.stop.requested
         assert await thread.join() == "clean"
-        assert await thread.wait() == "cancelled"  # as a service that was asked to stop
+        assert await thread.wait() == "cancelled"  # like a service that returns after a stop request
         await eventually(lambda: part.group.over)
         assert context.lanes.shared.dedicated_threads == 0
     report = context.runtime.report
@@ -150,7 +150,7 @@ async def test_thread_never_starts_in_a_closed_scope_or_after_early_cancellation
         await thread.wait()
         assert context.lanes.shared.dedicated_threads == 0
         told = context.component("told")
-        told.group.cancel()  # and its gate is open
+        told.group.cancel()  # admission stays open
         late = start(told)
         assert late.stop.requested
         assert await late.join() == "clean"

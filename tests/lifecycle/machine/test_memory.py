@@ -47,7 +47,7 @@ def v1(path: str, limits: dict[str, str | OSError], *, root: str = "/", point: s
     return machine
 
 
-# ---------------------------------------------------------------- version 2
+# ---------------------------------------------------------------- cgroup v2
 
 
 @pytest.mark.row("runtime:R97")
@@ -88,7 +88,7 @@ def test_soft_limits_and_unrelated_cgroups_are_ignored() -> None:
 
 @pytest.mark.row("runtime:R97")
 def test_escaped_mount_paths_are_decoded() -> None:
-    # A blank, a tab, a newline and a backslash, in the mount point and in the group that is mounted there.
+    # Space, tab, newline and backslash, in both the mount point and the mounted cgroup.
     machine = v2(
         "/the group/in\\side",
         {"/mnt/a b\tc\nd\\e/in\\side/memory.max": "77\n"},
@@ -103,7 +103,7 @@ def test_cgroup_name_may_contain_a_colon() -> None:
     assert detect_memory_limit(machine=machine).bytes == 5
 
 
-# ---------------------------------------------------------------- version 1
+# ---------------------------------------------------------------- cgroup v1
 
 
 @pytest.mark.row("runtime:R97")
@@ -153,7 +153,7 @@ def test_smaller_of_the_cgroup_v1_and_v2_limits_applies() -> None:
 @pytest.mark.row("runtime:R97")
 @pytest.mark.parametrize("make", [v2, v1])
 def test_limit_is_found_when_a_container_mounts_only_its_own_cgroup(make: Callable[..., Machine]) -> None:
-    # The host's names in the membership, and the container's group as the root of the mount.
+    # The membership file uses host paths, and the container's cgroup is the mount root.
     name = "memory.max" if make is v2 else "memory.limit_in_bytes"
     point = V2 if make is v2 else V1
     machine = make("/docker/abc/inner", {f"{point}/{name}": "600", f"{point}/inner/{name}": "700"}, root="/docker/abc")
@@ -166,10 +166,10 @@ def test_limit_is_found_when_a_container_mounts_only_its_own_cgroup(make: Callab
     [
         ("/", "/", "/memory.max"),  # the usual namespace
         ("/", "/a", "/a/memory.max"),
-        ("/..", "/../other", "/other/memory.max"),  # outside its namespace, and the mount begins there too
-        ("/..", "/", "/memory.max"),  # the mount begins above the namespace: what is there holds, the rest is hidden
+        ("/..", "/../other", "/other/memory.max"),  # both the process and the mount root are outside the namespace
+        ("/..", "/", "/memory.max"),  # mounted above the namespace, so only the mount root's limit is visible
         ("/../..", "/../a", "/memory.max"),
-        ("/docker/abc", "/kubepods/x", "/memory.max"),  # seen from elsewhere: the container's own
+        ("/docker/abc", "/kubepods/x", "/memory.max"),  # unrelated path: fall back to the container's cgroup
     ],
 )
 def test_limit_is_detected_in_cgroup_namespaces(root: str, path: str, file: str) -> None:
@@ -206,7 +206,7 @@ def test_malformed_proc_lines_are_ignored() -> None:
     assert detect_memory_limit(machine=machine).bytes == 9
 
 
-# ---------------------------------------------------------------- what is missing, unreadable or wrong
+# ---------------------------------------------------------------- missing, unreadable and invalid input
 
 
 @pytest.mark.row("runtime:R97")
@@ -263,7 +263,7 @@ def test_invalid_memory_limit_variable_is_an_error(text: str) -> None:
         detect_memory_limit(machine=machine)
     assert caught.value.variable == MEMORY_VARIABLE == "TENURE_PROCESS_MEMORY_LIMIT_BYTES"
     assert isinstance(caught.value, OperationalError)
-    assert len(str(caught.value)) < 300  # the value is not in it
+    assert len(str(caught.value)) < 300  # the value is omitted
     assert machine.asked == []
 
 
@@ -294,7 +294,7 @@ def test_undetectable_memory_limit_is_an_error() -> None:
     assert "memory_limit" in str(caught.value)
 
 
-# ---------------------------------------------------------------- this machine
+# ---------------------------------------------------------------- real host
 
 
 @pytest.mark.row("runtime:R97")
@@ -311,7 +311,7 @@ def test_the_limit_of_this_process_is_detected(monkeypatch: pytest.MonkeyPatch) 
 def test_detection_reads_the_real_host_files(tmp_path: Path) -> None:
     machine = LocalMachine()
     (tmp_path / "file").write_bytes(b"a\xff\n")
-    assert machine.read_file(str(tmp_path / "file")) == "a\udcff\n"  # any bytes may be in a name
+    assert machine.read_file(str(tmp_path / "file")) == "a\udcff\n"  # names may contain arbitrary bytes
     assert machine.read_file(str(tmp_path / "none")) is None
     assert machine.read_file(str(tmp_path / "file" / "below")) is None
     with pytest.raises(OSError):
@@ -331,7 +331,7 @@ def test_detection_reads_the_real_host_files(tmp_path: Path) -> None:
         (MemoryPolicy.whole(headroom=999), 1),
         (MemoryPolicy.explicit(600), 600),
         (MemoryPolicy.explicit(1000), 1000),
-        (MemoryPolicy.explicit(5000), 1000),  # the limit holds over what was wished for
+        (MemoryPolicy.explicit(5000), 1000),  # the limit caps the requested size
         (MemoryPolicy.explicit(600, headroom=400), 600),
         (MemoryPolicy.explicit(600, headroom=500), 500),
         (MemoryPolicy.fraction(1, 2), 500),

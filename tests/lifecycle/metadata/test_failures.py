@@ -1,4 +1,4 @@
-"""The metadata writer: what a failed write means, and how a fence is cleared."""
+"""Metadata write failures and fence recovery."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ async def test_a_write_that_fails_before_its_commit_is_not_durable(
         assert one.confirmed("state") is None
         snapshot = one.snapshot()
         assert (snapshot.pending_operations, snapshot.pending_bytes, snapshot.failed) == (0, 0, 1)
-        # Nothing is remembered of it: the resource may have another target now, and the disk can be mended.
+        # The failure leaves no state: the resource can change its target, and the disk can recover.
         assert snapshot.resources == ()
         assert one.targets.stats().retained == 0
         again = accepted(one.submit(MetadataWrite("state", 1, tmp_path / "elsewhere", b"other")))
@@ -110,11 +110,11 @@ async def test_directory_fsync_failure_gives_commit_unknown_and_fences_the_resou
             assert fenced.value.generation == 2
         with pytest.raises(MetadataFenced):
             one.submit_next("state", path, b"three")
-        # What is known goes on to be answered, and other resources are not concerned.
+        # Known outcomes are still reported, and other resources are unaffected.
         layer.broken.clear()
         assert accepted(one.submit(MetadataWrite("state", 1, path, b"one"))).outcome == Durable(1)
         assert await accepted(one.submit(MetadataWrite("other", 1, tmp_path / "other", b""))).durable() == 1
-        # The fence goes with a re-read after a sync that worked, and with nothing less.
+        # Clearing the fence requires a reread after a successful fsync.
         layer.broken.add("sync_directory")
         with pytest.raises(EnvelopeUnreadable):
             await one.clear_fence("state")
@@ -129,7 +129,7 @@ async def test_directory_fsync_failure_gives_commit_unknown_and_fences_the_resou
 
 
 async def fenced_writer(store: Store, nursery: trio.Nursery, durable: bool = True) -> Any:
-    """A writer whose resource `a` is durable at 1, if at all, and of which nobody knows whether 2 was committed."""
+    """Create a writer where generation 2 of `a` has an unknown commit outcome, optionally after a durable one."""
     one = writer(store)
     nursery.start_soon(one.run)
     store.failures[("a", 2)] = commit_unknown
@@ -253,7 +253,7 @@ async def test_reread_keeps_the_fence_while_writes_are_pending() -> None:
             one.submit(write("a", 3))
         store.let_go("b")
         assert isinstance((await second.observe()).outcome, FailedBeforeCommit)
-        # The later one failed for sure, and settles nothing.
+        # The later write definitely failed, so it does not resolve the fence.
         assert one.snapshot().resources[0].fenced == 1
         assert await one.clear_fence("a") is None
 
@@ -338,7 +338,7 @@ async def test_receipts_and_their_errors_do_not_retain_content() -> None:
     seen: list[Any] = []
 
     class Watched:
-        """A local of a frame that the traceback of the failure holds."""
+        """A local variable that the failure's traceback would keep alive."""
 
     class Layer:
         def write(self, target: Path, generation: int, data: bytes) -> None:

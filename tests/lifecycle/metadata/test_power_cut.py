@@ -25,7 +25,7 @@ TARGET = Path("/data/state")
 
 
 def recover(layer: FileLayer) -> int | None:
-    """The generation that a new process would go on with; `read` makes it durable."""
+    """Return the generation that a restarted process would load. `read` makes it durable."""
     found = FileStore(layer).read(TARGET)
     if found is None:
         return None
@@ -38,7 +38,7 @@ def content(generation: int) -> bytes:
 
 
 class Recorded:
-    """Submits, and tells the cut what was begun and what was called durable."""
+    """A submitter that reports started and acknowledged writes to the power loss simulator."""
 
     def __init__(self, cut: PowerCut, one: MetadataWriter) -> None:
         self.cut = cut
@@ -92,7 +92,7 @@ async def test_checker_detects_a_store_that_reports_durability_early() -> None:
 @pytest.mark.parametrize("at", range(1, 11))
 async def test_generation_confirmed_by_clear_fence_survives_a_power_cut(at: int) -> None:
     cut = PowerCut()
-    # The directory cannot be synced for two calls from some call on: at a write, a sweep, or the re-read itself.
+    # Fail two consecutive directory fsyncs, which may hit a write, a sweep or the reread.
     one = writer(FileStore(FailingFiles(cut.layer(), at, times=2, only={"sync_directory"})), run_blocking=at_once)
     recorded = Recorded(cut, one)
     fenced = 0
@@ -114,7 +114,7 @@ async def test_generation_confirmed_by_clear_fence_survives_a_power_cut(at: int)
 
 
 async def test_load_fsyncs_the_file_before_reporting_it_durable() -> None:
-    """The process before died between the rename and the sync of the directory."""
+    """The previous process died between the rename and the directory fsync."""
     cut = PowerCut()
 
     class Dies(Exception):

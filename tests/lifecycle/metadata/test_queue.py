@@ -1,4 +1,4 @@
-"""The policy of the metadata writer against a plain model, step by step, without any I/O."""
+"""The sans-I/O metadata queue, compared step by step with a reference model."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ NEVER_BEGUN = "never begun"
 
 @attrs.define(eq=False)
 class Asked:
-    """A receipt, in the model."""
+    """The model of a receipt."""
 
     generation: int
     outcome: Any = None
@@ -58,7 +58,7 @@ class Resource:
 
 
 class Model:
-    """What the writer promises, said plainly: receipts move from list to list, nothing is shared."""
+    """A reference model that moves receipts between lists instead of sharing state."""
 
     def __init__(self, limits: MetadataSettings, budget: tuple[int, int]) -> None:
         self.limits = limits
@@ -165,8 +165,8 @@ class Model:
 SUBMIT = st.tuples(
     st.just("submit"),
     st.sampled_from("ab"),
-    st.sampled_from([1, 1, 1, 2, 0, 0, -1, -2]),  # newer, the same, older, than all of the resource
-    st.sampled_from([b"", b"", b"x", b"xxx"]),  # of the same generation, mostly the same content
+    st.sampled_from([1, 1, 1, 2, 0, 0, -1, -2]),  # offset from the resource's highest generation
+    st.sampled_from([b"", b"", b"x", b"xxx"]),  # equal generations usually get equal content
 )
 TAKE = st.tuples(st.just("take"))
 SETTLE = st.tuples(st.just("settle"), st.integers(0, 2), st.sampled_from(["durable", "failed", "failed", "unknown"]))
@@ -179,7 +179,7 @@ END = st.sampled_from(["stop", "give up", "go on"])
 
 
 class Pair:
-    """The queue and its model, which are told the same."""
+    """The queue and its model, driven with the same operations."""
 
     def __init__(self, limits: MetadataSettings, budget: tuple[int, int]) -> None:
         self.targets = MetadataTargets()
@@ -223,7 +223,7 @@ class Pair:
         else:
             assert work is not None
             assert (work.write.resource, work.write.generation, work.write.data) == expected
-            # What may be in the file is never followed by something older.
+            # An older generation is never written after one that may have committed.
             assert expected[1] > self.committed[expected[0]]
             self.taken += 1
             self.works.append(work)
@@ -284,7 +284,7 @@ class Pair:
             assert self.idle
 
     def finish(self) -> None:
-        """Whatever has come before, all receipts get an outcome once what is pending has ended."""
+        """Finish all pending writes, and check that every receipt has an outcome."""
         while True:
             self.take()
             if not self.works:
@@ -373,10 +373,10 @@ def test_receipts_of_a_withdrawn_write_follow_its_replacement() -> None:
     work = take()
     third = submit(3)
     failure = FailedBeforeCommit(2, "planted")
-    queue.settle(work, failure)  # 1 follows 3
+    queue.settle(work, failure)  # 1 now waits for 3
     work = take()
     fourth = submit(4)
-    queue.withdraw(work)  # 3, and 1 with it, follows 4
+    queue.withdraw(work)  # 1 and 3 now wait for 4
     assert [receipt.outcome for receipt in (first, second, third, fourth)] == [None, failure, None, None]
     queue.settle(take(), Durable(4))
     outcomes = [receipt.outcome for receipt in (first, second, third, fourth)]

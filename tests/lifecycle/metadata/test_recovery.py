@@ -38,7 +38,7 @@ async def test_load_adopts_the_stored_generation(tmp_path: Path) -> None:
     async with running(two):
         assert await two.load("state", path) == LoadedMetadata(7, b"seven")
         assert two.confirmed("state") == 7
-        # What is not newer needs no write, and the next generation goes on.
+        # Stale generations need no write, and numbering continues from the stored one.
         assert accepted(two.submit(MetadataWrite("state", 6, path, b"six"))).outcome == Durable(7)
         assert accepted(two.submit(MetadataWrite("state", 7, path, b"seven"))).outcome == Durable(7)
         with pytest.raises(GenerationConflict):

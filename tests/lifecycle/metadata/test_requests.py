@@ -1,4 +1,4 @@
-"""The metadata writer: generations, requests that break a rule, deadlines, settings."""
+"""Validation of metadata generations, requests, deadlines and settings."""
 
 from __future__ import annotations
 
@@ -119,7 +119,7 @@ async def test_expired_deadline_rejects_without_side_effects(autojump_clock: tri
     assert exceeded.value.operation == "submit"
     with pytest.raises(MetadataDeadlineExceeded):
         one.submit_next("a", target("a"), b"", deadline=deadline)
-    # It is looked at before anything else.
+    # The deadline is checked first.
     one.stop_admission()
     with pytest.raises(MetadataDeadlineExceeded):
         one.submit(write("a", 1), deadline=deadline)

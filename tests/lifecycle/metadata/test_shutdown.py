@@ -39,11 +39,11 @@ from tests.lifecycle._metadata import (
     writer,
 )
 
-# -- late closures
+# -- writes that outlive their timeout
 
 
 async def impatient(fn: Callable[..., Any], *args: Any) -> Any:
-    """A lane that waits a moment only, and leaves the thread alone."""
+    """Run the call with a short timeout, abandoning its thread on expiry."""
     with trio.fail_after(0.05):
         return await trio.to_thread.run_sync(fn, *args, abandon_on_cancel=True)
 
@@ -61,7 +61,7 @@ async def test_timed_out_write_holds_its_budget_and_target_until_the_thread_retu
         await store.until_begun("a", 1)
         assert await receipt.observe(trio.current_time() + 0.3) == Unobserved(1)
         assert Unobserved(1).requires_reconciliation
-        # The lane has given up by now; the thread goes on.
+        # The lane has timed out, but the thread is still running.
         newer = accepted(one.submit(write("a", 2, b"67")))
         await accepted(one.submit(write("b", 1, b""))).durable()
         snapshot = one.snapshot()
@@ -91,7 +91,7 @@ async def test_write_that_fails_after_its_timeout_settles_with_the_real_outcome(
     async with running(one):
         receipt = accepted(one.submit(write("a", 1)))
         assert await receipt.observe(trio.current_time() + 0.3) == Unobserved(1)
-        # With one write at a time, the late one is that one.
+        # The abandoned write still occupies the only write slot.
         other = accepted(one.submit(write("b", 1)))
         await wait_all_tasks_blocked()
         assert store.begun == [("a", 1)]
@@ -195,7 +195,7 @@ async def test_concurrent_writer_runs_are_rejected() -> None:
             await one.run()
 
 
-# -- the end
+# -- shutdown
 
 
 @pytest.mark.row("runtime:R117")

@@ -59,7 +59,7 @@ async def test_target_conflict_error_returns_the_rejected_request(tmp_path: Path
         assert (answer.request.resource, answer.request.data) == ("b", b"data")
         assert one.snapshot().pending_operations == 1
         store.let_go()
-        # Also when it is durable and nothing is pending.
+        # The conflict remains once the resource is durable and idle.
         await accepted(one.submit(write("a", 1))).durable()
         assert isinstance(one.submit(write("a", 2, at=target("elsewhere"))), TargetConflict)
 
@@ -83,7 +83,7 @@ async def test_targets_are_bound_across_the_writers_of_a_registry() -> None:
             assert answer.request is request
             assert answer.why == why
         assert other.snapshot().pending_operations == 0
-        # A writer that is closed keeps its target as long as it works, and a successor goes on where it stopped.
+        # A closed writer keeps its target while writes are pending. Its successor continues from its state.
         one.stop_admission()
         assert isinstance(other.submit(write("a", 2)), TargetConflict)
         store.let_go()
@@ -100,7 +100,7 @@ async def test_path_aliases_resolve_to_one_target(tmp_path: Path) -> None:
         await accepted(one.submit(MetadataWrite("a", 1, tmp_path / "link", b"one"))).durable()
         answer = one.submit(MetadataWrite("b", 1, tmp_path / "real", b"two"))
         assert isinstance(answer, TargetConflict)
-        # And one resource may say it either way.
+        # A single resource may use either path.
         assert await accepted(one.submit(MetadataWrite("a", 2, tmp_path / "real", b"two"))).durable() == 2
         assert await accepted(one.submit(MetadataWrite("a", 3, tmp_path / "x" / ".." / "real", b"3"))).durable() == 3
     assert (tmp_path / "link").is_symlink()
@@ -130,7 +130,7 @@ async def test_a_resource_is_retired_only_when_closed_idle_unfenced_and_unchange
         del store.failures[("a", 1)]
         store.files[target("a")] = LoadedMetadata(1, b"a 1")
         assert await one.clear_fence("a") == 1
-        # A successor has taken it over: what the first one knew is no longer all.
+        # A successor has taken over, so the first writer's state is stale.
         await accepted(other.submit(write("a", 2))).durable()
         assert one.retire("a") == "history_changed"
         assert other.retire("a") == "admission_open"
@@ -186,7 +186,7 @@ async def test_running_writer_can_close_and_retire_individual_resources() -> Non
                 one.submit(write(f"r{n}", 2))
             assert one.retire(f"r{n}") == "retired"
         assert one.snapshot().resources == ()
-        # The name and the file are free for another identity, which begins at the beginning.
+        # The name and file can be reused, with generations starting over.
         assert await accepted(one.submit(write("another", 1, at=target("r1")))).durable() == 1
 
 
@@ -203,7 +203,7 @@ async def test_a_resource_that_is_closed_for_one_writer_can_be_taken_over_by_ano
             one.submit(write("a", 3))
         assert one.snapshot().resources == ()
         assert one.retire("a") == "history_changed"
-        # It has let go of it for good, and meets the other one.
+        # The first writer released the resource permanently and now conflicts with the second.
         assert isinstance(one.submit(write("a", 3)), TargetConflict)
 
 

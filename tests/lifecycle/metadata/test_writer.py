@@ -137,11 +137,11 @@ async def test_operation_and_byte_limits_are_independent_and_allow_replacements(
         accepted(one.submit(write("a", 1, b"1111")))
         await store.until_begun("a", 1)
         accepted(one.submit(write("a", 2, b"22")))
-        # What is in flight counts too.
+        # In-flight writes count too.
         with pytest.raises(MetadataQueueFull) as full:
             one.submit(write("b", 1, b""))
         assert full.value.limit == 2
-        # A replacement takes no further operation, and its bytes count without those of the replaced one.
+        # A replacement uses no extra operation, and the replaced bytes no longer count.
         accepted(one.submit(write("a", 3, b"333333")))
         assert (one.snapshot().pending_operations, one.snapshot().pending_bytes) == (2, 10)
         with pytest.raises(MetadataBytesExceeded) as bytes_:
@@ -318,7 +318,7 @@ async def test_write_concurrency_limit_is_enforced() -> None:
     assert len(store.done) == 3
 
 
-# -- what is shown
+# -- snapshots
 
 
 async def test_snapshot_sorts_resources_by_name() -> None:

@@ -48,7 +48,7 @@ def test_coalesce_latest_replaces_all_items_when_its_budget_is_full() -> None:
 
 
 def full(root: Budget, **limits: Any) -> BudgetedQueue[str]:
-    """A queue that holds a, b and c, and no more by its own budget."""
+    """Return a queue whose own budget is filled by a, b and c."""
     queue = queue_of(root.child("queue", count=3, bytes=10, **limits), coalesce_latest())
     for item in "abc":
         assert queue.try_push(item)
@@ -56,7 +56,7 @@ def full(root: Budget, **limits: Any) -> BudgetedQueue[str]:
 
 
 def refuse(queue: BudgetedQueue[str], item: str, exhausted: str, dimension: str, pending: list[str]) -> None:
-    """A push is refused, and all that is queued stays."""
+    """Assert that a push is rejected and the queue is unchanged."""
     before = queue.snapshot()
     refusal = rejected(queue.try_push(item))
     assert refusal.item is item
@@ -85,7 +85,7 @@ def test_full_ancestor_or_oversized_item_leaves_the_queue_unchanged() -> None:
 @pytest.mark.row("runtime:R102")
 def test_failed_coalescing_drops_nothing() -> None:
     clock = Clock()
-    # Held by items that were taken out: all of the count, or some of the bytes.
+    # Received items still hold the whole count or part of the bytes.
     queue = full(Budget.root("root", clock=clock))
     taken = [queue.try_recv_budgeted() for _ in range(3)]
     refuse(queue, "d", "root/queue", "count", [])
@@ -96,18 +96,18 @@ def test_failed_coalescing_drops_nothing() -> None:
     queue.try_push("123")
     refuse(queue, "123456", "root", "bytes", ["123"])
     assert one is not None
-    # The count is what refuses first; once that is out of the way, there is no token.
+    # The count limit rejects first, then the rate limit.
     queue = full(Budget.root("root", clock=clock), rate=Rate(1, 3))
     refuse(queue, "d", "root/queue", "rate", ["a", "b", "c"])
     assert queue.snapshot().throttled_count == 1
-    # The same above: it has room for the item, but no token for it.
+    # Likewise for an ancestor with free capacity but no rate token.
     queue = full(Budget.root("root", rate=Rate(1, 3), clock=clock))
     refuse(queue, "d", "root", "rate", ["a", "b", "c"])
 
 
 @pytest.mark.row("runtime:R102")
 def test_data_item_replaces_nothing_if_it_would_not_fit() -> None:
-    # Control items hold the reserve; without them there is still no more than its share for data.
+    # Dropping control items frees only the reserve, which data cannot use.
     budget = Budget.root("root", bytes=10, control_reserve=Reserve(bytes=6), clock=Clock())
     queue = queue_of(budget, coalesce_latest())
     queue.try_push("12345678", control=True)
@@ -128,7 +128,7 @@ def test_coalesce_replaces_the_item_with_the_same_key() -> None:
     assert held(budget) == (3, 7)
     refusal = rejected(queue.try_push("d1"))
     assert refusal.item == "d1"
-    assert not queue.try_push("c1234")  # more bytes than there are, with the old one gone
+    assert not queue.try_push("c1234")  # too large even after removing the old item
     assert queue.try_push("c23") == Pushed("coalesced", 1)
     assert queue.try_recv() == "a2"
     assert queue.try_push("a3") == Pushed("enqueued")
@@ -211,7 +211,7 @@ async def test_stale_items_are_dropped_on_push_and_receive(autojump_clock: MockC
     await trio.sleep(1)
     queue.try_push("b")
     await trio.sleep(3.9)
-    refusal = rejected(queue.try_push("c"))  # full of fresh ones
+    refusal = rejected(queue.try_push("c"))  # full of unexpired items
     assert isinstance(refusal.error, BudgetExhausted)
     await trio.sleep(0.1)  # a is 5 seconds old now
     assert queue.try_push("c") == Pushed("dropped_stale", 1)
@@ -297,7 +297,7 @@ def test_full_ancestor_throttling_and_oversized_items_do_not_close_the_queue() -
     root = Budget.root("root", count=3, bytes=100, clock=clock)
     queue = queue_of(root.child("queue", count=3, bytes=10, rate=Rate(1, 2)), close_slow_consumer(5))
     queue.try_push("a")
-    with root.reserve(count=2):  # a noisy neighbour
+    with root.reserve(count=2):  # an unrelated consumer of the root budget
         refuse_open(queue, "root", "count")
     with root.reserve(99):
         refuse_open(queue, "root", "bytes")

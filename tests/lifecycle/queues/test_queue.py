@@ -83,7 +83,7 @@ def test_overload_keeps_depth_and_bytes_bounded_and_retains_old_items() -> None:
         shot = queue.snapshot()
         assert shot.depth <= 6
         assert shot.retained_bytes <= 30
-        clock.now += 100  # far beyond max_age, of which this policy knows nothing
+        clock.now += 100  # far beyond max_age, which this policy ignores
     assert len(accepted) == 6
     shot = queue.snapshot()
     assert (shot.rejected_count, shot.dropped_count, shot.throttled_count, shot.closed) == (10, 0, 0, False)
@@ -143,7 +143,7 @@ def test_invalid_items_are_rejected() -> None:
     assert state(budget) == [(0, 0, 0, 0)]
 
 
-# ---------------------------------------------------------------- the charge
+# ---------------------------------------------------------------- accounting
 
 
 @pytest.mark.row("runtime:R104")
@@ -238,7 +238,7 @@ def test_budgeted_push_charges_common_ancestors_once(policy: Any) -> None:
     assert taken is not None
     item, moved, _ = taken.into_parts()
     assert (item, moved.count, moved.bytes) == ("abc", 1, 40)
-    moved.rebind(source)  # and on to the next
+    moved.rebind(source)  # the permit can be rebound again
     assert (held(source), held(budget), state(root)) == ((1, 40), (0, 0), before)
     moved.release()
 
@@ -262,7 +262,7 @@ def test_foreign_or_rejected_permit_is_unchanged(policy: Any) -> None:
     assert isinstance(refusal.error, BudgetExhausted)
     assert (refusal.error.exhausted, refusal.error.never_fits) == (budget.path, True)
     assert (permit.held, permit.path, permit.count) == (True, "root", 3)
-    # A closed budget destroys nothing, whatever the policy, even if all is stale and full.
+    # A closed budget drops no items under any policy, even if the queue is full and stale.
     with budget.reserve():
         key.close()
         clock.now += 100
@@ -361,7 +361,7 @@ async def test_blocked_consumers_are_served_in_fifo_order() -> None:
             await wait_all_tasks_blocked()
         for item in "abc":
             queue.try_push(item)
-        assert queue.try_recv() is None  # each has its own already
+        assert queue.try_recv() is None  # each item went directly to a receiver
     assert sorted(got) == [(0, "a"), (1, "b"), (2, "c")]
 
 

@@ -1,4 +1,4 @@
-"""Budgeted queues: pushes that wait."""
+"""Budgeted queues: blocking pushes and backpressure."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from .test_queue import pop_all, queue_of, rejected
 
 
 class Pushers:
-    """Tasks that push, and what became of it."""
+    """Producer tasks and the outcomes of their pushes."""
 
     def __init__(self, nursery: trio.Nursery) -> None:
         self.nursery = nursery
@@ -91,11 +91,12 @@ async def test_any_release_that_frees_capacity_wakes_a_blocked_push(how: str) ->
         else:
             permits.clear()
             assert middle.snapshot().leaked_count == 2
-        assert queue.snapshot().depth >= 1  # in the same step: the task need not run for it
+        assert queue.snapshot().depth >= 1  # enqueued synchronously, before the producer is scheduled
         await wait_all_tasks_blocked()
         assert pushers.outcomes == {item: Pushed("enqueued")}
     assert queue.snapshot().waiters == 0
-    assert queue.snapshot().rejected_count == root.snapshot().rejected_count == 0  # a wait is no rejection
+    # Waiting does not count as a rejection.
+    assert queue.snapshot().rejected_count == root.snapshot().rejected_count == 0
     assert pop_all(queue)[-1] is item
 
 
@@ -124,7 +125,7 @@ async def test_oversized_and_throttled_pushes_fail_immediately() -> None:
     root = Budget.root("root", bytes=10, control_reserve=Reserve(bytes=4))
     queue = queue_of(root.child("queue", bytes=8), "wait")
     queue.try_push("a")
-    for item, exhausted in [("123456789", "root"), ("1234567", "root")]:  # the reserve of the budget above counts
+    for item, exhausted in [("123456789", "root"), ("1234567", "root")]:  # the ancestor's reserve applies
         with pytest.raises(BudgetExhausted) as caught:
             await queue.push(item)
         assert caught.value.item is item
@@ -210,7 +211,7 @@ async def test_expired_deadline_wins_over_free_capacity(autojump_clock: MockCloc
         with pytest.raises(WaitExpired) as caught:
             await queue.push(item, deadline=deadline)
         assert caught.value.item is item
-    with trio.move_on_at(trio.current_time() - 1) as scope:  # the caller's own scope likewise
+    with trio.move_on_at(trio.current_time() - 1) as scope:  # likewise for the caller's cancel scope
         await queue.push(item)
     assert scope.cancelled_caught
     shot = queue.snapshot()
@@ -286,7 +287,7 @@ async def test_consumer_wakes_while_a_producer_is_blocked(keeps: bool) -> None:
     with root.reserve(5):
         async with trio.open_nursery() as nursery:
             pushers = Pushers(nursery)
-            await pushers.start(queue, "large!")  # waits for the budget above
+            await pushers.start(queue, "large!")  # blocks on the parent budget
             nursery.start_soon(consume)
             await wait_all_tasks_blocked()
             assert got == []
@@ -319,7 +320,7 @@ async def test_unblocked_push_wakes_a_waiting_receiver() -> None:
         for _ in range(3):
             nursery.start_soon(consume)
         await wait_all_tasks_blocked()
-        permit.release()  # each is handed over, which makes room for the next
+        permit.release()  # each direct delivery frees capacity for the next
         await wait_all_tasks_blocked()
         assert sorted(map(str, got)) == ["large1", "large2", "large3"]
         assert set(pushers.outcomes) == {"large1", "large2", "large3"}

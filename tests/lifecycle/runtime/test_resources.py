@@ -162,7 +162,7 @@ async def test_a_thread_may_be_the_first_to_use_a_lane() -> None:
         assert context.lanes.cpu.snapshot().completed == 1
 
 
-# ---------------------------------------------------------------- the end, when a thread still runs
+# ---------------------------------------------------------------- shutdown with a running thread
 
 
 def one_slot(timeout: float) -> LaneSettings:
@@ -216,7 +216,7 @@ async def test_call_past_the_deadline_is_reported_with_its_stack() -> None:
     (report,) = reports
     assert not report.is_healthy()
     assert report.outcome == "overrun"
-    assert report.totals().is_healthy()  # no task was left, only the closure
+    assert report.totals().is_healthy()  # only the blocking call remains
     (call,) = report.blocking
     assert (call.name, call.lane, call.state) == ("read the index", "storage_io", "timed_out_still_running")
     assert 0 < call.elapsed < inf

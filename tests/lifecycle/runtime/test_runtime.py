@@ -31,7 +31,7 @@ QUIET = RuntimeConfig(signals=False, on_overrun="wait", shutdown_within=10)
 
 
 def built(**changes: object) -> Runtime:
-    """A runtime on a virtual clock, which neither takes signals nor ends the process."""
+    """Build a runtime with a virtual clock that neither handles signals nor exits the process."""
     config = attrs.evolve(QUIET, **changes)  # type: ignore[arg-type]
     return Runtime.plan(config).build(clock=trio.testing.MockClock(autojump_threshold=0))
 
@@ -171,7 +171,7 @@ def test_a_runtime_that_is_never_run_or_left_by_an_exception_logs_one_report() -
     assert [report.outcome for report in reports] == ["completed"]
 
 
-# -- what leaves
+# -- exception propagation
 
 
 def test_main_exception_cancels_the_tree_and_propagates_with_the_report() -> None:
@@ -319,7 +319,7 @@ def test_thousands_of_failures_are_counted_and_a_bounded_number_is_kept() -> Non
     assert len(report.annotations) == 65
 
 
-# -- the way to the end
+# -- shutdown sequence
 
 
 def test_main_sees_the_stop_and_is_cancelled_only_when_the_tree_has_ended() -> None:
@@ -433,7 +433,7 @@ def test_zero_shutdown_timeout_accounts_for_every_task() -> None:
     assert report.elapsed == 0
 
 
-# -- inside a host
+# -- embedding in a Trio program
 
 
 async def test_open_runtime_provides_the_report_after_exit(autojump_clock: trio.testing.MockClock) -> None:
@@ -604,7 +604,7 @@ async def test_shutdown_request_and_report_are_logged_with_structured_fields(
     assert [getattr(report, field) for field in fields] == ["shop", "finished", "completed", True, {}]
 
 
-# -- signals that cannot be taken
+# -- unavailable signal handling
 
 
 @pytest.mark.row("runtime:R128")

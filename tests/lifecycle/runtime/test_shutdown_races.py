@@ -30,7 +30,7 @@ CONFIG = RuntimeConfig(signals=False, shutdown_within=10, memory_limit=1 << 20)
 
 
 @pytest.mark.parametrize("style", ["spawn", "start_soon"])
-@pytest.mark.parametrize("_", range(8))  # the order within a turn is random
+@pytest.mark.parametrize("_", range(8))  # Trio randomizes the order within a scheduler batch
 async def test_task_spawned_during_nursery_close_is_tracked_to_completion(style: str, _: int) -> None:
     ran: list[int] = []
 
@@ -83,13 +83,13 @@ async def test_shutdown_awaits_a_late_drain_lease_call_on_an_already_checked_lan
         lease = lane.drain_lease(inf, 1)
         part.group.cancel()
         shared = context.lanes.shared
-        assert shared.snapshot().blocking_still_running == 0  # stopped and empty: it is dropped
+        assert shared.snapshot().blocking_still_running == 0  # a stopped, empty lane is unregistered
         with trio.CancelScope() as scope:
             async with trio.open_nursery() as nursery:
                 try:
                     nursery.start_soon(lease.run, gate.wait)
                     await eventually(lambda: shared.blocking_still_running == 1, within=30)
-                    scope.cancel()  # nobody waits for it any more
+                    scope.cancel()  # abandons the call
                 except BaseException:
                     gate.set()
                     raise

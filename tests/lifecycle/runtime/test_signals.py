@@ -57,12 +57,12 @@ def run(main, **options):
 
 
 def take_interrupts() -> None:
-    """As at a terminal: a shell may have started the tests in the background, where they are ignored."""
+    """Restore SIGINT, which a shell ignores for background jobs."""
     signal.signal(signal.SIGINT, signal.SIG_DFL)
 
 
 class Child:
-    """The program above with a main of the test's own, in a process of its own."""
+    """A subprocess that runs the program above with a test-specific main function."""
 
     def __init__(self, body: str) -> None:
         self.process = subprocess.Popen(

@@ -21,7 +21,7 @@ def most_pending(missed: MissedTicks) -> int:
 
 
 class Machine(RuleBasedStateMachine):
-    """Against a plain account of what has happened."""
+    """A state machine that checks the backlog against simple counters."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -121,7 +121,7 @@ def test_with_fixed_limits_the_active_runs_never_exceed_the_slots(
             backlog.ended()
             backlog.take()
         assert backlog.active <= slots
-        assert not (backlog.pending and backlog.active < slots)  # nothing waits beside a free slot
+        assert not (backlog.pending and backlog.active < slots)  # no run is queued while a slot is free
 
 
 @pytest.mark.row("runtime:R61")
@@ -141,7 +141,7 @@ def test_backlog_of_a_stuck_serial_job_is_independent_of_tick_batching(batches: 
         assert (backlog.pending, backlog.skips) == (extra, ticks - extra)
         if missed == "coalesce_latest":
             backlog.ended()
-            assert backlog.take() == [float(len(batches))]  # for the latest
+            assert backlog.take() == [float(len(batches))]  # the latest tick
 
 
 def test_slot_cannot_be_released_twice() -> None:

@@ -79,7 +79,7 @@ async def test_pause_skips_ticks_without_shifting_later_ones() -> None:
         assert schedule.pause()
         assert not schedule.pause()
         await trio.sleep(35)
-        assert (schedule.state, job.starts, job.ends) == ("paused", [0, 10], [1, 11])  # the run in hand went on
+        assert (schedule.state, job.starts, job.ends) == ("paused", [0, 10], [1, 11])  # the in-flight run continued
         assert schedule.snapshot().next_due is None
         assert schedule.run_now() == "started"
         await trio.sleep(2)
@@ -112,7 +112,7 @@ async def test_pause_drops_queued_runs_and_fixed_delay_is_due_on_resume() -> Non
     assert schedule.snapshot().passed_over == 0
 
 
-# -- live change
+# -- reconfiguration
 
 
 @pytest.mark.row("runtime:R73")
@@ -166,10 +166,10 @@ async def test_reconfigure_while_runs_are_active() -> None:
         schedule.reconfigure(attrs.evolve(schedule.settings, max_active=1, missed="skip"))
         assert schedule.snapshot().pending == 0
         await trio.sleep(8)
-        assert (schedule.active, schedule.snapshot().timed_out) == (1, 2)  # the first keeps its limit: none
+        assert (schedule.active, schedule.snapshot().timed_out) == (1, 2)  # the first run still has no timeout
         await trio.sleep(60)
     assert schedule.snapshot().overlaps == 2
-    assert schedule.snapshot().skips == 7  # two that waited, and those at 50 to 90
+    assert schedule.snapshot().skips == 7  # two queued runs, plus the ticks from 50 to 90
     assert job.starts == [0, 45, 45, 100, 110]
 
 

@@ -32,7 +32,7 @@ DAY = 24 * HOUR
 
 
 async def runs_of(cron: Cron, start: datetime, seconds: float, **options: Any) -> list[str]:
-    """When a schedule runs, by the wall clock in the zone of `start`."""
+    """Return the schedule's run times in the time zone of `start`."""
     wall = Wall(start)
     job = Job(wall=wall)
     async with driven(Schedule("job", job, cron, wall_clock=wall, **options)):
@@ -101,7 +101,7 @@ async def test_naive_wall_clock_is_rejected() -> None:
         await Schedule("job", Job(), Cron("* * * * *"), wall_clock=lambda: datetime(2026, 1, 1)).run()
 
 
-# -- a clock that its zone changes: on 29 March 2026 at 2:00 to 3:00, on 25 October at 3:00 back to 2:00
+# -- DST in 2026: 2:00 to 3:00 on March 29, and 3:00 back to 2:00 on October 25
 
 
 @pytest.mark.row("runtime:R73")
@@ -111,11 +111,11 @@ async def test_fixed_time_skipped_by_dst_runs_after_the_gap() -> None:
     times = await runs_of(Cron("30 2 * * *", BERLIN), start, 2.5 * DAY)
     assert times == ["28 02:30:00", "29 03:00:00", "30 02:30:00"]
     times = await runs_of(Cron("0,15,30 2 * * *", BERLIN), start + timedelta(hours=12), DAY)
-    assert times == ["29 03:00:00"]  # once for all of them
+    assert times == ["29 03:00:00"]  # one run for all skipped times
     times = await runs_of(Cron("30 59 2 29 3 *", BERLIN), start, 2 * DAY)
-    assert times == ["29 03:00:00"]  # with seconds it is the same
+    assert times == ["29 03:00:00"]  # likewise with a seconds field
     times = await runs_of(Cron("0 2,3 * * *", BERLIN), start + timedelta(hours=12), DAY)
-    assert times == ["29 03:00:00"]  # two times that fall together
+    assert times == ["29 03:00:00"]  # two times that coincide
 
 
 @pytest.mark.row("runtime:R73")
@@ -167,11 +167,11 @@ zones = st.sampled_from(
         ("Europe/Berlin", utc(2026, 3, 28)),
         ("Europe/Berlin", utc(2026, 10, 24)),
         ("America/New_York", utc(2026, 10, 31)),
-        ("Australia/Lord_Howe", utc(2026, 4, 4)),  # half an hour
+        ("Australia/Lord_Howe", utc(2026, 4, 4)),  # a 30-minute transition
         ("Australia/Lord_Howe", utc(2026, 10, 3)),
         ("America/Sao_Paulo", utc(2018, 11, 3)),  # at midnight
         ("America/Sao_Paulo", utc(2018, 2, 17)),
-        ("Pacific/Apia", utc(2011, 12, 29)),  # a day left out
+        ("Pacific/Apia", utc(2011, 12, 29)),  # a skipped day
         ("Asia/Kathmandu", utc(2026, 1, 1)),
     ]
 )
@@ -198,7 +198,7 @@ def test_ticks_around_dst_transitions_match_the_reference_model(
 
 
 def by_the_minute(expression: tuple[str, str], zone: ZoneInfo, since: datetime, length: timedelta) -> list[datetime]:
-    """The rule of `Cron` by brute force: look at each minute."""
+    """Compute the expected `Cron` ticks by checking every minute."""
     minutes, hours = numbers(expression[0], 60), numbers(expression[1], 24)
     fixed = "*" not in expression[0][:1] + expression[1][:1]
     begin = since - timedelta(days=2)
@@ -209,7 +209,7 @@ def by_the_minute(expression: tuple[str, str], zone: ZoneInfo, since: datetime, 
         at = begin + timedelta(minutes=number)
         local = at.astimezone(zone).replace(tzinfo=None)
         wanted = [local]
-        if fixed and local > before:  # with those that a gap has left out
+        if fixed and local > before:  # include times skipped by a DST gap
             wanted += [before + timedelta(minutes=n) for n in range(1, int((local - before).total_seconds()) // 60)]
         before = local
         due = [w for w in wanted if w.minute in minutes and w.hour in hours and not (fixed and w in done)]
@@ -228,7 +228,7 @@ def numbers(field: str, end: int) -> set[int]:
     return {int(part) for part in field.split(",")}
 
 
-# -- a wall clock that is set
+# -- wall clock jumps
 
 
 @pytest.mark.row("runtime:R73")
@@ -240,7 +240,7 @@ async def test_forward_clock_jump_runs_once_and_applies_the_missed_tick_policy(m
     async with driven(Schedule("job", job, Cron("0 * * * *"), missed=missed, wall_clock=wall)) as schedule:
         await trio.sleep(10)
         wall.step(hours=9)
-        await trio.sleep(31)  # it is noticed by then
+        await trio.sleep(31)  # long enough to detect the jump
         assert job.times[0][:5] == "03 21"
         assert len(job.times) == runs
         assert schedule.snapshot().skips == 9 - runs
@@ -321,7 +321,7 @@ def test_clock_slew_runs_each_tick_once(steps: list[tuple[float, float]]) -> Non
         assert sum(ticks) == max(0, int((reached - first) // 600) + 1)
 
 
-# -- the rest of a schedule
+# -- schedule controls
 
 
 @pytest.mark.row("runtime:R73")

@@ -30,7 +30,7 @@ from tests.lifecycle._schedules import Job, component, fails, virtual
 
 @asynccontextmanager
 async def registry(**options: int) -> AsyncGenerator[Schedules, None]:
-    """A registry of a component of its own."""
+    """Yield a registry in a new component."""
     async with component() as context:
         yield Schedules(context.group, **options)
 
@@ -90,7 +90,8 @@ async def test_duplicate_name_does_not_replace_the_existing_schedule() -> None:
         assert (job.starts, other.starts) == ([0, 10, 20, 30], [])
         schedule.stop()
         await trio.sleep(5)
-        assert schedules.add(Schedule("job", other, FixedRate(1))) == "already_present"  # also when it has ended
+        # Even after the schedule has finished.
+        assert schedules.add(Schedule("job", other, FixedRate(1))) == "already_present"
         assert schedules.snapshot()[0].runs == 4
 
 
@@ -148,7 +149,7 @@ async def test_completed_schedules_are_cleared_after_driver_and_runs_exit() -> N
         assert names(schedules) == ["one", "two"]
         two.stop()
         await trio.sleep(1)
-        with pytest.raises(SchedulesActive):  # its run is in hand
+        with pytest.raises(SchedulesActive):  # its run is in flight
             schedules.clear_completed()
         await trio.sleep(30)
         assert schedules.clear_completed() == 2

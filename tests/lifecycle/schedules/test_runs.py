@@ -20,7 +20,7 @@ from lifecycle import (
 )
 from tests.lifecycle._schedules import Job, component, driven, fails, virtual
 
-# -- how a run ends
+# -- run outcomes
 
 
 def constructs_badly() -> Awaitable[None]:
@@ -227,12 +227,12 @@ async def test_on_failure_raise_propagates_the_original_exception(
         assert raised.value is error
         assert schedule.state == "idle"
         assert trio.current_time() == began + 10
-        assert schedule.active == (1 if in_group else 0)  # of the group, which decides about it
+        assert schedule.active == (1 if in_group else 0)  # the group owns the run and controls its cancellation
         assert "run of schedule" not in caplog.text
         context.group.close("kill")
 
 
-# -- the end
+# -- shutdown
 
 
 @pytest.mark.row("runtime:R68")
@@ -298,7 +298,7 @@ async def test_report_names_a_stuck_run() -> None:
         (remaining,) = report.remaining
         assert remaining.path.endswith("/scheduled-run:compaction")
         assert any("deaf" in line for line in remaining.stack)
-        assert schedule.active == 1  # its slot is held by what still runs
+        assert schedule.active == 1  # the stuck run holds its slot
         release.set()
         await context.group.wait_over()
         assert schedule.active == 0

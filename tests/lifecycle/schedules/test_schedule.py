@@ -122,7 +122,7 @@ async def test_max_active_is_enforced_and_overlaps_are_counted(slots: int) -> No
     async with driven(Schedule("job", job, FixedRate(10), max_active=slots)) as schedule:
         await trio.sleep(199)
         snapshot = schedule.snapshot()
-    assert job.most == min(slots, 4)  # four fit side by side
+    assert job.most == min(slots, 4)  # at most four runs overlap
     assert snapshot.overlaps == (0 if slots == 1 else len(job.starts) - 1)
     assert len(job.starts) == {1: 5, 2: 10, 5: 20}[slots]
     assert len(job.starts) + snapshot.skips == 20
@@ -206,7 +206,7 @@ async def test_invalid_schedule_error_names_the_field(make: Callable[[], object]
         make()
 
 
-# -- the picture
+# -- snapshots
 
 
 @pytest.mark.row("runtime:R73")
@@ -219,10 +219,10 @@ async def test_the_snapshot_has_histograms_of_run_times_and_start_delays() -> No
     assert (snapshot.name, snapshot.mode, snapshot.state, snapshot.running) == ("job", "fixed_rate", "running", False)
     assert snapshot.next_due == 6
     assert snapshot.run_times.bounds == (0.001, 0.01, 0.1, 1, 10, 60, 600, 3600)
-    assert snapshot.run_times.counts == (2, 0, 0, 0, 0, 1, 0, 0, 0)  # 25 s; twice nothing
+    assert snapshot.run_times.counts == (2, 0, 0, 0, 0, 1, 0, 0, 0)  # one run of 25 s and two of 0 s
     assert (snapshot.run_times.count, snapshot.run_times.total) == (3, 25)
     assert (snapshot.last_elapsed, snapshot.max_elapsed) == (0, 25)
-    assert snapshot.start_delays.counts == (2, 0, 0, 0, 1, 0, 0, 0, 0)  # the one for the tick at 20, at 25
+    assert snapshot.start_delays.counts == (2, 0, 0, 0, 1, 0, 0, 0, 0)  # the tick at 20 started at 25
     assert snapshot.last_start_delay == 0
 
 

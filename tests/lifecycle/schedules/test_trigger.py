@@ -34,13 +34,13 @@ def test_jitter_is_bounded_and_causes_no_drift(
     for pause in data.draw(st.lists(st.floats(min_value=0, max_value=5), min_size=1, max_size=30)):
         now += pause * period
         look = trigger.look(last, Now(now, 0), name, 0)
-        assert look == trigger.look(last, Now(now, 0), name, 3)  # pure, and it does not look at the runs
+        assert look == trigger.look(last, Now(now, 0), name, 3)  # pure, and independent of the runs
         assert look.upcoming == look.wake > now
         taken += look.due
         if look.due:
             assert look.tick is not None
-            assert look.tick.number == taken - 1  # none is left out, none comes twice
-            assert look.tick.time == grid(trigger, begun, look.tick.number)  # exactly: nothing adds up
+            assert look.tick.number == taken - 1  # no tick is skipped or repeated
+            assert look.tick.time == grid(trigger, begun, look.tick.number)  # exact: rounding errors do not accumulate
             assert 0 <= look.expected - look.tick.time <= jitter * (1 + 1e-9) + 1e-9
             assert look.expected <= now
         last = TriggerState(last.begun, look.tick)
@@ -104,4 +104,4 @@ def test_fixed_delay_is_due_one_period_after_the_last_run_ends(
     early = trigger.look(last, Now(ended, 0), "job", 0)
     assert (early.due, early.wake, early.tick) == (0, due, tick)
     busy = trigger.look(last, Now(due + 1e9, 0), "job", 1)
-    assert (busy.due, busy.wake) == (0, float("inf"))  # the end of the run is waited for
+    assert (busy.due, busy.wake) == (0, float("inf"))  # waits for the run to finish

@@ -31,12 +31,12 @@ DEGRADE = RuntimeConfig(signals=False, on_poison="degrade")
 
 
 class Planted(Exception):
-    """What the tests lose their tasks by."""
+    """An exception injected to fail a task."""
 
 
 @asynccontextmanager
 async def runtime() -> AsyncGenerator[ServiceContext, None]:
-    """A runtime that goes on after a failure; the planted ones are looked at by the test and not raised."""
+    """Open a runtime that survives task failures, leaving injected ones for the test to inspect."""
     try:
         async with open_runtime(DEGRADE) as context:
             yield context
@@ -56,7 +56,7 @@ async def until_stopping(context: ServiceContext) -> None:
     await context.stopping.wait()
 
 
-# -- what counts
+# -- failure classification
 
 
 @pytest.mark.row("runtime:R53")
@@ -169,7 +169,7 @@ async def test_a_failure_is_recorded_before_a_waiter_of_its_task_is_woken(
     assert max(seen) == 2
 
 
-# -- which one is kept
+# -- failure retention
 
 
 @pytest.mark.row("runtime:R55")
@@ -184,7 +184,7 @@ async def test_the_first_failure_is_kept_and_later_ones_are_counted(autojump_clo
     assert pending is not None
     assert (pending.task, pending.kind, pending.at, pending.sequence) == ("/a", "unrecoverable", 0.0, 1)
     assert (pending.occurrences, failures.occurrences, failures.sequence) == (2, 2, 2)
-    # The channel was full at the second: that notice is lost, and nothing else.
+    # The channel was full at the second failure, so only that notification is lost.
     assert notices.receive_nowait().task == "/a"
     with pytest.raises(trio.WouldBlock):
         notices.receive_nowait()
@@ -235,7 +235,7 @@ async def test_wait_returns_a_pending_failure_without_consuming_it(
         assert await failures.wait() is failures.pending
 
 
-# -- who handles it
+# -- monitors
 
 
 @pytest.mark.row("runtime:R56")
@@ -273,7 +273,7 @@ async def test_a_monitor_and_a_critical_task_never_share_a_group(autojump_clock:
         monitor = spawn_monitor(group, failures, print)
         with pytest.raises(MonitorMisplaced):
             spawn_critical_service(group, failures, nothing)
-        spawn_critical(group, CriticalFailures(), nothing)  # another set is another matter
+        spawn_critical(group, CriticalFailures(), nothing)  # allowed with a different failure set
         await trio.lowlevel.checkpoint()
         monitor.cancel()
         await monitor.wait()
@@ -289,7 +289,7 @@ async def test_idle_monitor_stops_with_its_group_and_keeps_pending_failures(
         watch = context.component("watch")
         monitor = spawn_monitor(watch.group, failures, handled.append)
         await trio.sleep(1)
-        failures.record("/a")  # the monitor is awake, and told to stop before it gets its turn
+        failures.record("/a")  # wakes the monitor, which is stopped before it is scheduled
         watch.group.close()
         assert await monitor.wait() == "cancelled"
         assert handled == []
@@ -352,7 +352,7 @@ async def test_simultaneous_failures_report_the_first_and_the_total_count(
     assert handled == [(1, 32)]
 
 
-# -- what it does to the service
+# -- failure policies
 
 
 @pytest.mark.row("runtime:R57")

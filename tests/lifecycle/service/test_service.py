@@ -1,4 +1,4 @@
-"""The lifecycle of a service: its states, the frozen request, readiness and liveness, an atomic start, the observer."""
+"""Service states, shutdown requests, readiness, liveness, atomic startup and observers."""
 
 from __future__ import annotations
 
@@ -36,11 +36,11 @@ QUIET = RuntimeConfig(signals=False, shutdown_within=10)
 
 
 class Planted(Exception):
-    """What the tests make a server fail with."""
+    """An exception injected to fail a server."""
 
 
 class Server:
-    """A server without a port, which keeps a diary."""
+    """A fake server that records its calls."""
 
     def __init__(self, name: str = "server", bind: Callable[[], object] = lambda: None, binding: float = 0) -> None:
         self.name = name
@@ -91,7 +91,7 @@ def tasks_under(context: ServiceContext) -> list[str]:
 
 
 def in_state(state: ServiceState) -> ServiceLifecycle:
-    """A service that has come to `state` by the shortest way."""
+    """Bring a service to `state` with the fewest transitions."""
     service = ServiceLifecycle(clock=lambda: 0.0)
     if state in ("ready", "maintenance"):
         service.mark_ready()
@@ -107,7 +107,7 @@ def in_state(state: ServiceState) -> ServiceLifecycle:
     return service
 
 
-# -- the table
+# -- transition table
 
 CALLS = ["mark_ready", "begin_maintenance", "end_maintenance", "request_shutdown", "mark_stopped", "mark_failed"]
 REFUSED = None
@@ -144,7 +144,7 @@ def test_state_transitions_match_the_transition_table(call: str, place: tuple[in
     if call != "request_shutdown":
         assert result is (state != expected)
     if state == expected:
-        assert service.entered == entered  # nothing was entered again
+        assert service.entered == entered  # no state was reentered
     else:
         assert service.entered == {**entered, expected: entered.get(expected, 0) + 1}
 
@@ -180,7 +180,7 @@ def test_observer_sees_a_contiguous_sequence_of_transitions(calls: list[str]) ->
     assert [step.next for step in seen[:-1] if step.next in ("stopped", "failed")] == []
 
 
-# -- the frozen request
+# -- shutdown requests
 
 
 @pytest.mark.row("runtime:R123")
@@ -239,7 +239,7 @@ async def test_service_in_a_late_stopping_group_drains_with_the_runtime(
 ) -> None:
     async with runtime() as context:
         owner = context.group.spawn_service(until_stopping, context)
-        owned = context.group.child("actor", owner)  # its owner stops it, in its own order
+        owned = context.group.child("actor", owner)  # its owner decides when it stops
         service = ServiceLifecycle()
         await service.start(ServiceContext(owned, context.runtime))
         context.runtime.request_shutdown("signal")
@@ -392,7 +392,7 @@ async def test_stale_progress_fails_liveness_until_progress_resumes(
     assert service.is_live
     await trio.sleep(0.001)
     assert not service.is_live
-    assert service.is_ready  # another answer to another question
+    assert service.is_ready  # readiness is independent of liveness
     service.record_progress()
     assert service.is_live
     await trio.sleep(4)
@@ -426,7 +426,7 @@ async def test_blocked_event_loop_fails_liveness(
         service = ServiceLifecycle()
         await service.start(context)
         await trio.testing.wait_all_tasks_blocked()
-        mock_clock.jump(30.5)  # in blocking code: the heartbeat gets no turn
+        mock_clock.jump(30.5)  # simulates blocking code that starves the heartbeat
         assert not service.is_live
         await trio.testing.wait_all_tasks_blocked()
         assert service.is_live
@@ -442,7 +442,7 @@ def test_terminated_service_is_not_live(end: ServiceState) -> None:
     assert not service.is_live
 
 
-# -- the start
+# -- startup
 
 
 @pytest.mark.row("runtime:R126")
@@ -545,7 +545,7 @@ async def test_a_service_whose_shutdown_was_requested_does_not_start(autojump_cl
             assert (refused.value.call, refused.value.state) == ("start", state)
 
 
-# -- the drain
+# -- draining
 
 
 async def test_servers_run_until_all_other_tasks_have_finished(
@@ -556,7 +556,7 @@ async def test_servers_run_until_all_other_tasks_have_finished(
     async with runtime() as context:
         other = ServiceLifecycle()
         await service.start(context, server)
-        await other.start(context)  # two of them do not wait for one another
+        await other.start(context)  # two services must not wait for each other
 
         async def last() -> None:
             await trio.sleep(4)
@@ -643,7 +643,7 @@ async def test_observer_runs_after_the_transition_and_may_reenter(
         def observer(step: ServiceTransition) -> None:
             seen.append((step.previous, step.next, service.state, context.group.state))
             if step.next == "ready":
-                service.request_shutdown("by the observer")  # told after this call has returned
+                service.request_shutdown("by the observer")  # notified after this call returns
                 assert len(seen) == 1
             raise Planted
 
@@ -654,7 +654,7 @@ async def test_observer_runs_after_the_transition_and_may_reenter(
         assert service.state == "draining"
     assert seen == [
         ("starting", "ready", "ready", "open"),
-        ("ready", "draining", "draining", "closed"),  # the gates were closed before it was told
+        ("ready", "draining", "draining", "closed"),  # admission closed before the notification
         ("draining", "stopped", "stopped", "closed"),
     ]
     assert caplog.text.count("the service observer failed") == 3

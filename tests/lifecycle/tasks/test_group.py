@@ -47,7 +47,7 @@ async def fail(message: str = "planted") -> None:
 
 @asynccontextmanager
 async def runtime(config: RuntimeConfig | None = None) -> AsyncGenerator[ServiceContext, None]:
-    """A runtime whose planted task failures are looked at by the test, not raised."""
+    """Open a runtime, leaving injected task failures for the test to inspect."""
     try:
         async with open_runtime(config) as context:
             yield context
@@ -62,7 +62,7 @@ def report_of(context: ServiceContext) -> ShutdownReport:
 
 
 def everywhere(simulated: Callable[[], Awaitable[None]]) -> None:
-    """One example of a property: a fresh virtual clock and a fresh Trio program."""
+    """Run one property test example in a new Trio run with a virtual clock."""
     trio.run(simulated, clock=trio.testing.MockClock(autojump_threshold=0))
 
 
@@ -114,7 +114,7 @@ async def test_a_task_cancelled_before_its_first_step_never_runs_and_counts_as_a
             handle.cancel()
             assert freed() is not None
             assert await handle.wait() == "aborted"
-            assert freed() is None  # what it was given has gone with it
+            assert freed() is None  # the task's arguments were freed
             assert context.group.task_count == 0
     assert ran == []
     assert report_of(context).totals() == Outcomes(aborted=3)
@@ -206,7 +206,7 @@ async def test_only_tasks_cancelled_by_the_deadline_count_as_timed_out(autojump_
     assert (totals.aborted, totals.leaked) == (2, 1)
 
 
-# -- the gate
+# -- admission
 
 
 @pytest.mark.row("runtime:R17")
@@ -377,7 +377,7 @@ async def test_a_failure_while_closing_does_not_poison(autojump_clock: trio.test
     assert shut.totals() == Outcomes(panicked=1, cancelled=1)
 
 
-# -- the end of a subtree
+# -- subtree shutdown
 
 
 @pytest.mark.row("runtime:R31")
@@ -606,7 +606,7 @@ async def test_a_tree_4096_deep_that_does_not_stop_is_cancelled_at_the_work_dead
 async def test_100_000_short_lived_children_are_not_retained() -> None:
     async def churn(context: ServiceContext, waves: int) -> None:
         for _ in range(waves):
-            # One in ten has a task, which has it make a nursery too.
+            # Every tenth child spawns a task, which also creates a nursery.
             for number in range(1000):
                 part = context.component("part")
                 if number % 10 == 0:
@@ -625,7 +625,7 @@ async def test_100_000_short_lived_children_are_not_retained() -> None:
             grown = tracemalloc.get_traced_memory()[0] - before
         finally:
             tracemalloc.stop()
-        # A record of each child would be megabytes.
+        # Retaining a record per child would take megabytes.
         assert grown < 100_000
         await churn(context, 80)
         assert context.group.component_count == 0

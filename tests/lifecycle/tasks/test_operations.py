@@ -48,10 +48,10 @@ def spawn(
     return group.spawn_draining_operation(operation, fn)
 
 
-# ---------------------------------------------------------------- who ends what
+# ---------------------------------------------------------------- cancellation sources
 
 RUNS = None
-"""The task goes on."""
+"""The task keeps running."""
 
 MATRIX: dict[tuple[Style, Event], str | None] = {
     ("service", "owner cancel"): RUNS,
@@ -105,7 +105,7 @@ async def test_each_spawn_style_responds_to_its_own_cancellation_sources(
             await task.wait()
         assert task.outcome == MATRIX[style, event]
         ended = {task.outcome: 1} if task.outcome is not None else {}
-        # Told and then overtaken by the work deadline: only these have timed out.
+        # Only tasks that were asked to stop and then hit the work deadline count as timed out.
         assert group.outcomes == Outcomes(**ended, timed_out=ended.get("aborted", 0))
         assert operation.outcomes == COUNTED.get((style, event), OperationOutcomes())
         if event == "deadline" and task.outcome is not None:
@@ -176,7 +176,7 @@ async def test_cancel_reaches_running_tasks_after_others_have_finished() -> None
         assert [await first.wait(), await third.wait()] == ["cancelled", "cancelled"]
 
 
-# ---------------------------------------------------------------- what counts when several things happen at once
+# ---------------------------------------------------------------- precedence of simultaneous events
 
 HOW: dict[str, OperationOutcomes] = {
     "owner": OperationOutcomes(owner_cancelled=1),
@@ -184,7 +184,7 @@ HOW: dict[str, OperationOutcomes] = {
     "deadline": OperationOutcomes(deadline_exceeded=1),
     "completion": OperationOutcomes(completed=1),
 }
-"""What each event alone comes to. The first of those that happened at one instant counts."""
+"""The outcome of each event on its own, in order of precedence for simultaneous events."""
 
 SUBSETS = [set_ for length in range(1, 5) for set_ in itertools.combinations(HOW, length)]
 
@@ -199,7 +199,7 @@ async def at_one_instant(
         spawn_one = group.spawn_operation if style == "operation" else group.spawn_draining_operation
         task = spawn_one(operation, done.wait)
         await trio.testing.wait_all_tasks_blocked()
-        for event in events:  # all of it before the task has a turn
+        for event in events:  # all before the task is scheduled
             if event == "owner":
                 group.cancel()
             elif event == "cancel":
@@ -265,7 +265,7 @@ async def test_task_cancelled_by_an_enclosing_scope_is_not_completed(
         await tasks[0].join()
 
 
-# ---------------------------------------------------------------- one owner, one gate
+# ---------------------------------------------------------------- ownership and admission
 
 
 @pytest.mark.row("runtime:R43")
@@ -381,7 +381,7 @@ async def test_deadline_tightens_for_running_tasks_and_never_extends(
     assert operation.outcomes == OperationOutcomes(deadline_exceeded=1)
 
 
-# ---------------------------------------------------------------- counted once each
+# ---------------------------------------------------------------- outcome counts
 
 
 @pytest.mark.row("runtime:R46")
@@ -519,8 +519,8 @@ async def test_relative_wait_exceeds_its_timeout_by_at_most_one_second(autojump_
         assert not await operation.wait(group, 2)
         assert trio.current_time() - begun == pytest.approx(3)
         assert group.contains(stuck)
-        assert not operation.cancelled  # the operation itself goes on
-        assert await operation.wait(group, 60)  # a later wait sees the end
+        assert not operation.cancelled  # the operation stays active
+        assert await operation.wait(group, 60)  # a later wait observes completion
         assert operation.outcomes == OperationOutcomes(aborted=1)
 
 

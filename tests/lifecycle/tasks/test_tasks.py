@@ -153,7 +153,7 @@ async def test_dropped_token_is_unsubscribed() -> None:
         assert not any(token.is_set() for token in kept)
         group.cancel()
         assert called == [2]
-        group.at_stop(lambda: called.append(3))  # told already: at once
+        group.at_stop(lambda: called.append(3))  # already stopping, so it is called immediately
         group.close()
         assert called == [2, 3]
 
@@ -261,7 +261,7 @@ async def test_group_does_not_recognize_a_task_of_another_group(autojump_clock: 
         assert task.outcome is None
         task.cancel()
         await task.wait()
-        assert not await one.wait_task(task, 60)  # a stranger also when it has ended
+        assert not await one.wait_task(task, 60)  # still unknown to this group after it finishes
 
 
 @pytest.mark.row("runtime:R27")
@@ -316,7 +316,7 @@ async def test_group_is_closed_before_stop_waiters_wake() -> None:
         states: list[str] = [part.group.state]
 
         def watch() -> None:
-            # Every gate of the subtree is closed before anybody hears of it.
+            # Admission closes in the whole subtree before any notification.
             states.extend([part.group.state, below.group.state])
 
         part.group.at_stop(watch)
@@ -395,7 +395,7 @@ async def test_a_tree_4096_levels_deep_is_cancelled_reported_and_shut_down(
         snapshot = context.diagnostics()
         assert snapshot.to_json()
     assert later.group.state == "completed"
-    del context, top, deep, later, tasks, report, snapshot  # the chain goes link by link, without a recursion
+    del context, top, deep, later, tasks, report, snapshot  # deallocation must not recurse
     assert alive(TaskGroup) <= before
 
 
@@ -453,7 +453,7 @@ async def test_tasks_without_a_handle_are_cancelled_at_the_deadline_or_reported(
         group.start_soon(forever)
         group.start_soon(deaf, 30, name="deaf")
         await trio.testing.wait_all_tasks_blocked()
-        group.cancel()  # no handle, no cancel of theirs: they are not told
+        group.cancel()  # cancel does not affect tasks without a handle
         await trio.sleep(5)
         assert group.task_count == 2
         report = await group.shutdown(10)
@@ -524,7 +524,7 @@ async def test_enclosing_cancellation_ends_tasks_and_later_spawns_are_still_trac
                 with trio.CancelScope(shield=True):
                     await trio.testing.wait_all_tasks_blocked()
                     assert (group.state, group.task_count) == ("open", 0)
-                    group.start_soon(run)  # its nursery has ended with the host
+                    group.start_soon(run)  # the enclosing cancellation closed the previous nursery
                     await trio.testing.wait_all_tasks_blocked()
                     assert group.task_count == 0
     report = context.runtime.report
@@ -564,7 +564,7 @@ async def test_cleanup_failure_after_the_deadline_is_a_panic(autojump_clock: tri
             await trio.testing.wait_all_tasks_blocked()
             report = await group.shutdown(10)
             assert report.totals() == Outcomes(panicked=1, aborted=1, timed_out=1)
-            assert group.state == "completed"  # it was closed before: no poison
+            assert group.state == "completed"  # a closed group is not poisoned
 
 
 async def test_system_exit_from_a_task_without_a_handle_propagates_with_full_counts() -> None:

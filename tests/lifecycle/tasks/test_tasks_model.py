@@ -78,7 +78,7 @@ async def run_body(body: Body, number: int, group: TaskGroup) -> int:
 
 
 class Model:
-    """The runtime under test beside what is known of it from outside."""
+    """The runtime under test and a model of its observable state."""
 
     def __init__(self, nursery: trio.Nursery, context: ServiceContext) -> None:
         self.nursery = nursery
@@ -170,7 +170,7 @@ class Model:
             pass
 
     def check(self) -> None:
-        """What holds between any two steps."""
+        """Check the invariants between steps."""
         for number, operation in enumerate(self.operations):
             assert operation.outcomes.total + operation.active == self.accepted_by[number]
         root = self.contexts[0].group
@@ -239,7 +239,7 @@ GENTLE: tuple[Act, ...] = ("component", "wait", "cancel task", "abort", "wait op
 
 
 def random_program(rng: random.Random) -> list[Step]:
-    """A long one, with more starts than ends."""
+    """Generate a long program that starts more tasks than it ends."""
     program: list[Step] = []
     for _ in range(rng.randrange(80)):
         if rng.random() < 0.6:

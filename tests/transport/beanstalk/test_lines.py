@@ -254,5 +254,5 @@ def test_job_too_big_takes_precedence_over_trailing_text() -> None:
     for line in (b"put 0 0 1 4 junk", b"put 0 0 1 4junk", b"put 0 0 1 4 "):
         assert parser.receive(line + b"\r\nabcd\r\nstats\r\n") == [RefusedPut(b"JOB_TOO_BIG\r\n"), Stats()]
     for line in (b"put 0 0 1 3 junk", b"put 0 0 1 3junk", b"put 0 0 1 3 "):
-        for _ in range(2):  # nothing of it is remembered
+        for _ in range(2):  # no state carries over
             assert parser.receive(line + b"\r\nabc\r\nstats\r\n") == [BAD_PUT, UNKNOWN, Stats()]

@@ -174,7 +174,7 @@ def slowly(stream: bytes) -> list[Command]:
         line, _, stream = stream.partition(b"\r\n")
         parser = CommandParser(MOST)
         alone = parser.receive(line + b"\r\n")
-        if alone:  # any line but a good header is a command by itself
+        if alone:  # every line except a valid header is a complete command
             commands += alone
             continue
         size = int(line.split()[4].rstrip(b"junk"))

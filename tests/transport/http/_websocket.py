@@ -19,7 +19,7 @@ UPGRADE = (
 
 
 class Closed(Exception):
-    """The server has closed it, with this code and reason."""
+    """The server closed the WebSocket with this code and reason."""
 
     def __init__(self, code: int, reason: str | None) -> None:
         super().__init__(code, reason)
@@ -27,7 +27,7 @@ class Closed(Exception):
 
 
 class Websocket:
-    """A websocket that is open."""
+    """An open WebSocket."""
 
     def __init__(self, stream: trio.SocketStream, trailing: bytes) -> None:
         self._stream = stream
@@ -45,7 +45,7 @@ class Websocket:
             await self._stream.send_all(self._frames.send(event))
 
     async def hear(self) -> str:
-        """The next message. Raises `Closed`."""
+        """Receive the next message, or raise `Closed`."""
         parts: list[str] = []
         with trio.fail_after(20):
             while True:
@@ -76,7 +76,7 @@ class Websocket:
 async def websocket(
     server: Listening, path: str, protocol: str, *lines: str, host: str = "localhost"
 ) -> AsyncGenerator[Websocket]:
-    """A websocket for the length of a block."""
+    """Open a WebSocket for the duration of the block."""
     assert server.address is not None
     async with await trio.open_tcp_stream(*server.address) as stream:
         head = [

@@ -1,4 +1,4 @@
-"""Metrics and diagnostics as pages of the HTTP surface."""
+"""The metrics and diagnostics HTTP endpoints."""
 
 from __future__ import annotations
 

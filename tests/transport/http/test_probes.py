@@ -98,7 +98,7 @@ async def test_drainz_requests_shutdown_once_and_responds(token: Path) -> None:
     async with serving(token) as (_, service, probe):
         assert (await ask(probe, "POST", "/drainz", BEARER)).status == 200
         with trio.fail_after(5):
-            await trio.sleep_forever()  # left by the end of the tree
+            await trio.sleep_forever()  # cancelled when shutdown completes
 
 
 @pytest.mark.row("runtime:R127")
@@ -211,7 +211,7 @@ async def test_world_readable_token_logs_warning(token: Path, caplog: pytest.Log
     assert TOKEN not in caplog.text
 
 
-# -- a start that fails
+# -- startup failures
 
 
 @pytest.mark.row("runtime:R126")
@@ -274,7 +274,7 @@ async def test_a_server_that_was_bound_gives_its_port_back_when_the_next_one_fai
             assert tasks_under(context) == []
 
 
-# -- where it listens
+# -- listen addresses
 
 
 async def test_probes_default_to_loopback(token: Path, caplog: pytest.LogCaptureFixture) -> None:
@@ -318,7 +318,7 @@ async def test_idle_client_does_not_delay_shutdown() -> None:
         for stream in (idle, half):
             async with stream:
                 assert await read_all(stream) == b""
-    assert service.state == "stopped"  # and not cut short at the deadline
+    assert service.state == "stopped"  # stopped gracefully before the deadline
 
 
 async def test_close_finishes_response_in_flight() -> None:

@@ -177,7 +177,7 @@ async def test_of_65_connections_at_a_time_64_are_open_and_the_last_one_waits_it
             await streams.pop().aclose()
         assert replies[0].status == 200
         await eventually(lambda: server.connections == 63)
-        async with trio.open_nursery() as nursery:  # those that were open all the time are served too
+        async with trio.open_nursery() as nursery:  # previously opened connections are served too
             for stream in streams:
                 nursery.start_soon(stream.send_all, request("GET", "/ok"))
         for stream in streams:
@@ -207,7 +207,7 @@ async def test_65_clients_at_once_are_all_answered() -> None:
     assert 1 <= most <= 8
 
 
-# -- pages that fail
+# -- handler errors
 
 
 @pytest.mark.parametrize(
@@ -297,11 +297,11 @@ def test_any_bytes_on_a_connection_get_one_answer_and_harm_no_other(raws: list[b
 
             async def bad(raw: bytes) -> None:
                 answer = b""
-                with trio.move_on_after(inf if eof else 0.02):  # without an end the server waits for more: leave it
+                with trio.move_on_after(inf if eof else 0.02):  # without EOF, the server waits for more input
                     answer = await talk(server, raw, eof=eof)
                 if answer:
                     assert Reply.of(answer).status in (200, 400, 404, 405, 408, 413, 431, 501, 505)
-                    assert answer.count(b"HTTP/1.1 ") <= 2  # and 100 before it
+                    assert answer.count(b"HTTP/1.1 ") <= 2  # the response may follow a 100 Continue
 
             for raw in raws:
                 if b"100-continue" not in raw:

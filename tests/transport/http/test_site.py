@@ -130,7 +130,7 @@ async def test_view_receives_the_query_and_its_failure_gets_a_response() -> None
 async def test_unknown_host_header_is_rejected(host: str, status: int) -> None:
     async with serving(App(), hosts="Shop.example") as server:
         assert (await ask(server, "/", host=host)).status == status
-        assert (await ask(server, "/livez", host=host)).status == 200  # probes call by any name
+        assert (await ask(server, "/livez", host=host)).status == 200  # probes may send any Host header
 
 
 @pytest.mark.parametrize(

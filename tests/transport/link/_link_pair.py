@@ -68,7 +68,7 @@ class Raw:
         await self.stream.send_all(self.websocket.send(event))  # type: ignore[arg-type]
 
     async def next(self) -> object:
-        """The next event of the websocket; None after the end."""
+        """Return the next WebSocket event, or None after EOF."""
         while not self.events:
             data = await self.stream.receive_some()
             if not data:
@@ -100,7 +100,7 @@ class Raw:
                 await self.send(BytesMessage(data=answer))
 
     async def drain(self) -> None:
-        """Read, and throw away, until the end."""
+        """Discard input until EOF."""
         try:
             while await self.stream.receive_some():
                 pass

@@ -1,10 +1,10 @@
-"""What a link costs against raw TCP and plain trio-websocket, between two processes on loopback.
+"""Benchmark links against raw TCP and trio-websocket, between two processes on loopback.
 
     python -m tests.transport.link.measure [rounds]
 
-Prints the median of the rounds: messages or requests a second, the CPU time that one took in both processes, and how
-much better the link was (the median of each round's pair). Every way has the same callers: as many tasks as there are
-requests in flight, each with one request after the other. `unmasked` is the link with `mask=False`.
+Prints medians over the rounds: messages or requests per second, CPU time per message across both processes, and the
+link's speedup (paired by round). Every transport uses one sequential caller task per in-flight request. `unmasked` is
+the link with `mask=False`.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ class Way(Protocol):
 
 
 class Tcp:
-    """A length before each message, one `send_all` for each."""
+    """A TCP transport with one length prefix and one `send_all` per message."""
 
     def __init__(self, stream: trio.SocketStream) -> None:
         self.stream = stream
@@ -50,7 +50,7 @@ class Tcp:
             await self.stream.send_all(NUMBER.pack(len(message)) + message)
 
     async def read(self, receive: Callable[[bytes], bytes | None]) -> None:
-        """`receive` gets every message, and may answer it."""
+        """Pass each message to `receive`, which may reply."""
         buffer = bytearray()
         while data := await self.stream.receive_some(1 << 17):
             buffer += data
@@ -67,7 +67,7 @@ class Tcp:
 
 
 class Websocket:
-    """One `send_message` for each, all settings as they come."""
+    """A trio-websocket transport with default settings and one `send_message` per message."""
 
     def __init__(self, socket: trio_websocket.WebSocketConnection) -> None:
         self.socket = socket
@@ -165,7 +165,7 @@ async def connected(way: str, port: int, receive: Callable[[bytes], bytes | None
 
 
 async def one_way(way: str, port: int, size: int, number: int) -> float:
-    """Messages a second."""
+    """Measure messages per second."""
     done = trio.Event()
 
     def receive(message: bytes) -> None:
@@ -182,7 +182,7 @@ async def one_way(way: str, port: int, size: int, number: int) -> float:
 
 
 async def asking(way: str, port: int, flight: int, number: int) -> float:
-    """Requests a second, of 100 bytes and back."""
+    """Measure 100-byte round trips per second."""
     waiting: dict[bytes, trio.Event] = {}
 
     def receive(message: bytes) -> None:
@@ -205,7 +205,7 @@ async def asking(way: str, port: int, flight: int, number: int) -> float:
 
 
 def cpu(processes: list[int]) -> float:
-    """Seconds that their main threads have run, as Linux counts them."""
+    """Return the CPU seconds of the processes' main threads, as reported by Linux."""
     return sum(int(Path(f"/proc/{process}/schedstat").read_text().split()[0]) for process in processes) / 1e9
 
 

@@ -20,7 +20,7 @@ EVENTS = MESSAGES | st.sampled_from((
 
 
 def pair(kind: ConnectionType, ours: WSConnection) -> WSConnection:
-    """The library's other end, after the handshake."""
+    """Return the library's peer connection after the handshake."""
     other = WSConnection(ConnectionType.SERVER if kind is ConnectionType.CLIENT else ConnectionType.CLIENT)
     client, server = (ours, other) if kind is ConnectionType.CLIENT else (other, ours)
     server.receive_data(client.send(Request(host="x", target="/")))
@@ -31,7 +31,7 @@ def pair(kind: ConnectionType, ours: WSConnection) -> WSConnection:
 
 
 def shape(events: list[Event]) -> list[tuple[object, ...]]:
-    """The events, with the parts of a message put together."""
+    """Return the events with fragmented messages reassembled."""
     found: list[tuple[object, ...]] = []
     part = b""
     for event in events:
@@ -63,7 +63,7 @@ def test_fast_path_decodes_like_wsproto(kind: ConnectionType, events: list[Event
             break
     found: tuple[list[Event], list[Event]] = ([], [])
     at = index = 0
-    least = len(data) // 300  # byte by byte only what is short
+    least = len(data) // 300  # only short inputs are fed byte by byte
     while at < len(data):
         piece = data[at : at + max(least, cuts[index % len(cuts)])]
         at, index = at + len(piece), index + 1

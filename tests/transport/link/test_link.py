@@ -71,7 +71,7 @@ async def test_close_flushes_queued_frames(autojump_clock: trio.testing.MockCloc
 
 async def test_blocked_post_raises_when_link_closes(autojump_clock: trio.testing.MockClock) -> None:
     async with linked(LinkSettings(bulk_queue=1000, window=1 << 20)) as (dialer, acceptor):
-        acceptor.link.hold(1 << 30)  # takes what it has granted, and grants nothing more
+        acceptor.link.hold(1 << 30)  # accepts the outstanding credit and grants no more
         heard: list[Why] = []
 
         async def post() -> None:
@@ -108,7 +108,7 @@ async def test_a_slow_consumer_of_bulk_stops_bulk_only(autojump_clock: trio.test
 
 
 async def test_a_control_frame_does_not_wait_for_a_payload(autojump_clock: trio.testing.MockClock) -> None:
-    """Over a stream that is read a chunk at a time, it comes before the rest of the payload."""
+    """When the stream is read chunk by chunk, the control frame arrives before the rest of the payload."""
     async with linked() as (dialer, acceptor):
         dialer.link.post(bytes(3 << 20), Lane.BULK)
         await trio.lowlevel.checkpoint()
@@ -235,13 +235,13 @@ async def test_close_times_out_if_peer_does_not_read(autojump_clock: trio.testin
 async def test_queue_time_counts_against_frame_deadline(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
-    """It is posted before there is a link, which comes up three seconds later."""
+    """The frame is posted three seconds before the link connects."""
     ours, theirs = trio.testing.memory_stream_pair()
     expired: list[tuple[Link, Frame]] = []
 
     def expire(link: Link, frame: Frame) -> None:
         expired.append((link, frame))
-        link.post(b"sorry")  # the writer, which had nothing else to write, must see it
+        link.post(b"sorry")  # must wake the idle writer
 
     rare = LinkSettings(beat=100, suspect=200, dead=300)  # no heartbeat wakes the writer
     acceptor = End(theirs, "b", dials=False, settings=rare)

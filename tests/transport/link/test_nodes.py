@@ -89,7 +89,7 @@ async def test_dialer_reconnects_and_detects_restart() -> None:
             link.post(b"1")
             await eventually(lambda: b.frames == [("a", b"1")])
         await eventually(lambda: len(a.links) == 0)
-        async with accepting(b, address):  # the same run listens again
+        async with accepting(b, address):  # the same incarnation listens again
             await eventually(lambda: a.links.to("b"))
         await eventually(lambda: len(a.links) == 0)
         async with accepting(Node("b"), address):
@@ -122,7 +122,7 @@ async def test_simultaneous_dials_keep_one_link() -> None:
         dials = [dialer.dials for dialer in dialers]
         ours = a.links.to("b")
         assert ours is not None
-        for number in range(30):  # and so it stays: this takes many times the wait before a dial
+        for number in range(30):  # stays stable for many reconnect intervals
             ours.post(b"%d" % number)
             await eventually(lambda: b.frames[-1:] == [("a", b"%d" % number)])  # noqa: B023
         assert settled()
@@ -139,7 +139,7 @@ async def test_new_incarnation_replaces_existing_link() -> None:
         dialer = new.dialer(acceptor.address)
         nursery.start_soon(dialer.run)
         await eventually(lambda: b.opened == [("a", False), ("a", True)])
-        await eventually(lambda: acceptor.refused["stale"] > 1)  # the old one tries again, in vain
+        await eventually(lambda: acceptor.refused["stale"] > 1)  # the old node's retries are rejected
         link = b.links.to("a")
         assert link is not None
         assert link.peer is not None
@@ -158,7 +158,7 @@ async def test_dialer_records_failure_and_retries(caplog: pytest.LogCaptureFixtu
         assert caplog.text.count("Retrying.") == 1
         nursery.cancel_scope.cancel()
     async with trio.open_nursery() as nursery:
-        dialer = a.dialer(acceptor.address)  # nobody listens there now
+        dialer = a.dialer(acceptor.address)  # the address has no listener now
         nursery.start_soon(dialer.run)
         await eventually(lambda: type(dialer.failure) is ConnectFailed)
         nursery.cancel_scope.cancel()
@@ -170,7 +170,7 @@ async def test_dialer_records_failure_and_retries(caplog: pytest.LogCaptureFixtu
 def contexts(
     authority: trustme.CA, *, mutual: bool = True, accepts: str = "b", dials: str = "a"
 ) -> tuple[ssl.SSLContext, ssl.SSLContext]:
-    """For a node that accepts and one that dials, with certificates for these ids."""
+    """Create server and client TLS contexts with certificates for these node IDs."""
     server, client = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.create_default_context()
     authority.issue_cert("127.0.0.1", accepts).configure_cert(server)
     authority.configure_trust(client)
@@ -240,7 +240,7 @@ async def test_dialer_yields_to_peer_and_can_be_stopped() -> None:
         patient.stop()
         await trio.sleep(0.1)
         assert link.is_up
-        link.close()  # the dialer ends with it, and with that the block
+        link.close()  # stops the dialer, which ends the block
 
 
 @pytest.mark.parametrize("stranger", ["no certificate", "another authority"])

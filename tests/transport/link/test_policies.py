@@ -48,7 +48,7 @@ def test_failure_detector_ignores_local_pause() -> None:
         dog.poll(now)
     dog.poll(1000)  # stopped for a quarter of an hour
     assert not dog.dead
-    dog.heard(1000)  # what had come meanwhile is read now
+    dog.heard(1000)  # buffered input is read now
     dog.poll(1001)
     assert dog.silence == 1
 
@@ -84,7 +84,7 @@ def test_implausible_round_trips_are_ignored() -> None:
         trip.received(b"short", 1)
 
 
-# -- dialing again
+# -- reconnection
 
 
 def test_redial_backoff_grows_and_resets() -> None:
@@ -115,7 +115,7 @@ def test_a_sender_never_starves_and_never_has_more_than_the_window(steps: list[t
             window.let_go(held.popleft())
         credit += window.grant()
         assert credit <= 1000
-        assert credit > 0 or sum(held) >= 999  # only what is held stops it
+        assert credit > 0 or sum(held) >= 999  # only held bytes withhold credit
     while held:
         window.let_go(held.popleft())
     credit += window.grant()
@@ -179,7 +179,7 @@ def test_blocked_frames_are_admitted_in_order() -> None:
     box.bulk.post(b"a" * 100)
     large = box.bulk.add_blocked(b"b" * 190, lambda: admitted.append("large"))
     small = box.bulk.add_blocked(b"c", lambda: admitted.append("small"))
-    assert box.bulk.post(b"d") == 0  # there would be room, but others wait
+    assert box.bulk.post(b"d") == 0  # would fit, but must not overtake waiters
     for _ in range(2):
         box.next(0)
     assert admitted == ["large"]
@@ -216,7 +216,7 @@ def test_every_frame_leaves_whole_and_in_the_order_of_its_lane(
 
 
 def test_a_bulk_frame_waits_for_the_control_frames_before_it_and_for_no_others() -> None:
-    """The last of them may be the one that gives a number to a name in it."""
+    """The last of those frames may define an atom that this frame uses."""
     box = outbox(control=10**6, message=100)
     for _ in range(3):
         box.control.post(b"c" * 100)
@@ -231,7 +231,7 @@ def test_a_bulk_frame_waits_for_the_control_frames_before_it_and_for_no_others()
 
 
 def asks(bundle: bytes) -> list[tuple[int, float]]:
-    """The id of each frame in it, of both lanes, and the seconds that it has left."""
+    """Return the ID and remaining timeout of each frame in both lanes."""
     control, others = read_bundle(bundle)
     frames = [read_frame(data, 0) for data in (*control, *(data for _, data in others))]
     return [(frame.id, frame.deadline) for frame in frames if frame is not None]
@@ -292,7 +292,7 @@ def peer(node: str, *, dialed: bool, incarnation: int = 1) -> Peer:
 
 
 def test_peer_tables_choose_same_connection() -> None:
-    """Whatever the order in which the two connections are finished on either side."""
+    """Covers every order in which the two handshakes can finish on either side."""
     for first_at_a, first_at_b in itertools.product((True, False), repeat=2):
         kept = []
         for me, other, first in (("a", "b", first_at_a), ("b", "a", first_at_b)):
@@ -314,13 +314,13 @@ def test_stale_incarnation_is_rejected() -> None:
     old, new = peer("b", dialed=False), peer("b", dialed=False, incarnation=2)
     assert not seats.take(old)
     seats.leave(old)
-    assert not seats.take(peer("b", dialed=True))  # the same run again
+    assert not seats.take(peer("b", dialed=True))  # the same incarnation again
     seats.check(new)
     assert seats.take(new)
     with pytest.raises(StaleIncarnation):
         seats.check(old)
     seats.leave(old)
-    seats.check(peer("b", dialed=False, incarnation=2))  # the dialer itself says that its last one is gone
+    seats.check(peer("b", dialed=False, incarnation=2))  # a redial implies that the dialer's previous link is gone
 
 
 # -- settings

@@ -47,7 +47,7 @@ def ignore(link: Link, frame: bytes, lane: Lane) -> None:
 
 
 def streams() -> tuple[trio.SocketStream, trio.SocketStream]:
-    """A pair with the buffers of real sockets."""
+    """Create a stream pair with real socket buffers."""
     one, other = (trio.SocketStream(trio.socket.from_stdlib_socket(end)) for end in socket.socketpair())
     return one, other
 
@@ -295,7 +295,7 @@ async def test_close_frame_without_eof_closes_link(
 
 
 class LinkLostOf:
-    """Equal to such an error."""
+    """A matcher that compares equal to the expected `LinkLost`."""
 
     def __init__(self, *args: object) -> None:
         self.args = args
@@ -338,7 +338,7 @@ async def test_ping_racing_with_close_is_harmless(autojump_clock: trio.testing.M
         link.close()
         while not isinstance(event := await raw.next(), CloseConnection):
             assert event is not None
-        await raw.stream.send_all(b"\x89\x00")  # was under way when their close came
+        await raw.stream.send_all(b"\x89\x00")  # was in flight when the peer's close arrived
         await raw.send(event.response())
 
     async with trio.open_nursery() as nursery:
@@ -439,7 +439,7 @@ async def test_heartbeats_accumulate_no_ping_state(autojump_clock: trio.testing.
 async def test_receive_callback_error_closes_only_its_link(caplog: pytest.LogCaptureFixture) -> None:
     def receive(link: Link, frame: bytes, lane: Lane) -> None:
         if frame == b"bad":
-            raise KeyError("a mistake")  # the library takes a KeyError for its own
+            raise KeyError("a mistake")  # the library would mistake a KeyError for one of its own
 
     links = Links(identity("server"), receive)
     async with trio.open_nursery() as nursery:
@@ -461,14 +461,14 @@ async def test_receive_callback_error_closes_only_its_link(caplog: pytest.LogCap
 
 
 async def test_frame_racing_with_close_may_be_delivered(autojump_clock: trio.testing.MockClock) -> None:
-    """A post that races the peer's close returns; afterwards the link says which frames the peer may know."""
+    """A post that races the peer's close returns, and the link then reports which frames may have arrived."""
     async with linked() as (dialer, acceptor):
         sent = dialer.link.post(b"first")
         await eventually(lambda: acceptor.frames == [b"first"])
         acceptor.link.cut()
         late = dialer.link.post(b"second")
         await eventually(lambda: dialer.link.lost)
-        later = dialer.link.post  # it takes nothing more
+        later = dialer.link.post  # the link accepts no more frames
         with pytest.raises(LinkLost):
             later(b"third")
         assert acceptor.frames == [b"first"]

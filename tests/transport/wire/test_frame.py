@@ -88,7 +88,7 @@ def test_frame_deadline_is_clamped(deadline: float, left: float) -> None:
     assert read(Frame(Operation.ASK, deadline=deadline).write(10.0)).deadline == left
 
 
-# ---------------------------------------------------------------- what is refused
+# ---------------------------------------------------------------- rejected transactions
 
 
 def test_an_operation_that_must_be_known_is_refused_and_another_is_skipped() -> None:

@@ -17,7 +17,7 @@ pack = msgspec.msgpack.encode
 
 @attrs.frozen
 class Item:
-    """Read by msgspec alone."""
+    """A class that msgspec deserializes directly."""
 
     name: str
     count: int = 1
@@ -37,7 +37,7 @@ class Simple:
 
 @attrs.frozen
 class Hooked:
-    """The same, read by functions of cattrs, since it has a converter."""
+    """An equivalent class that needs cattrs because it has a converter."""
 
     name: str = attrs.field(converter=str)
     count: int = 1

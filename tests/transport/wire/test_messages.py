@@ -53,7 +53,7 @@ class Put:
 
 @attrs.frozen
 class Percent:
-    """A class with a rule of its own."""
+    """A class with custom validation."""
 
     value: int = attrs.field(converter=int, validator=[attrs.validators.ge(0), attrs.validators.le(100)])
 
@@ -65,7 +65,7 @@ class Plain:
 
 
 class Link:
-    """Both ends of a link, each with classes of its own."""
+    """Both ends of a link, each with its own message classes."""
 
     def __init__(self, here: Messages, there: Messages | None = None, most: int = 100) -> None:
         self.here, self.there = here, there or here
@@ -160,7 +160,7 @@ def test_a_registry_knows_its_classes() -> None:
 
 @attrs.frozen
 class NewDeposit:
-    """A later version: a field more, and one less."""
+    """A later version with one field added and one removed."""
 
     amount: int
     currency: str = "EUR"
@@ -168,7 +168,7 @@ class NewDeposit:
 
 @attrs.frozen
 class NewPut:
-    """A later version: with more bytes, in another order."""
+    """A later version with more bytes fields, in a different order."""
 
     thumb: bytes = b"no thumb"
     tube: str = ""
@@ -177,7 +177,7 @@ class NewPut:
 
 @attrs.frozen
 class StrictDeposit:
-    """A mistake: a new field without a default."""
+    """An incompatible version with a new field that has no default."""
 
     amount: int
     currency: str
@@ -248,7 +248,7 @@ def test_the_limit_of_packed_fields_holds_on_both_sides() -> None:
         small.write_answer(Deposit, message.note)
     with pytest.raises(MessageRefused, match="limit is 100"):
         small.read_answer(Deposit, *large.write_answer(Deposit, message.note))
-    for room in (100, 0):  # the longest message fits into a frame, also beside the name of its class
+    for room in (100, 0):  # the largest message fits in a frame together with its class name
         link = Link(most, most=room)
         longest = Deposit(5, "x" * ((1 << 20) - 2048 - 20))
         frame = read_frame(Frame(Operation.TELL, 0, 0, 0, math.inf, *most.write(longest, link.sent)).write(0), 0)

@@ -62,7 +62,7 @@ class Box(Generic[T]):
 
 @attrs.frozen
 class Labelled(Box[K], Generic[K, T]):
-    """What `Box` calls T is K here."""
+    """A generic class that passes K as the T parameter of `Box`."""
 
     label: T | None = None
 
@@ -155,7 +155,10 @@ WORKS: list[tuple[Any, Any]] = [
 
 
 def holder(kind: Any, *, slots: bool) -> type[Any]:
-    """A class with a field of this type. With slots, msgspec may do all the work; without, cattrs has a part in it."""
+    """Create a class with one field of this type.
+
+    With slots, msgspec may handle it alone; without, cattrs is needed.
+    """
     made = attrs.make_class("Holder", {"value": attrs.field(type=kind)}, slots=slots, frozen=True)
     made.__module__ = __name__
     return made
@@ -215,7 +218,7 @@ def test_a_type_that_cannot_be_sent_is_refused_when_its_class_is_added(kind: Any
 
 @attrs.frozen
 class Private:
-    """Fields as attrs has them: a private one, one that is computed, a constant of the class."""
+    """An attrs class with a private field, a computed field and a class constant."""
 
     _secret: int
     double: int = attrs.field(init=False)

@@ -83,7 +83,7 @@ async def main(name: str, links: dict[str, Any], store: str = "", ttl: int = 2, 
     async with open_system(shutdown_within=5) as system, trio.open_nursery() as nursery:
         node.export(await system.spawn(Speaker, name, Lines("heard"), name="speaker"), "speaker")
         if store:
-            from actors.node import Cluster  # most processes need no leases, and so start sooner
+            from actors.node import Cluster  # imported lazily, since most processes need no leases
             from leases import Leases
 
             opened = await nursery.start(_hold, store)
@@ -100,7 +100,7 @@ async def main(name: str, links: dict[str, Any], store: str = "", ttl: int = 2, 
 async def _hold(url: str, *, task_status: trio.TaskStatus[Any]) -> None:
     from leases import StoreLimits, StoreUnavailable, open_store
 
-    while True:  # a busy machine may have no time for a new connection
+    while True:  # connecting can time out on a loaded machine
         try:
             async with open_store(url, limits=StoreLimits(min_ttl=2)) as store:
                 task_status.started(store)

@@ -48,7 +48,7 @@ class Worker(Actor[Job]):
 
 
 class Foreman(Worker):
-    """A worker of another kind."""
+    """A second worker type."""
 
 
 async def hire(*members: Member, name: str = "worker") -> dict[str, list[int]]:

@@ -49,7 +49,7 @@ if TYPE_CHECKING:
 WITHIN = 60.0
 """The timeout in seconds, generous for loaded machines."""
 
-TOKEN = b"a token for tests"  # that of `Raw` too
+TOKEN = b"a token for tests"  # must match the token of `Raw`
 
 
 @attrs.frozen
@@ -220,7 +220,7 @@ class Rogue:
         return found[0]
 
     async def speaker(self, link: Link) -> str:
-        """The address of the bank's speaker."""
+        """Return the address of the target node's echo actor."""
         link.press(Frame(Operation.FIND, 1, meta=pack(Find("speaker", "Speaker"))))
         return msgspec.msgpack.decode((await self.answer(Operation.REPLY, 1)).meta, type=Found).address
 

@@ -83,7 +83,7 @@ async def test_new_incarnation_replaces_stale_member(place: Place, autojump_cloc
     async with place.members("a", "b") as (a, _), place.member("c") as old:
         await a.cluster.until(lambda members: len(members) == 3 and members[2].is_linked)
         ends = await a.watch(await a.node.find("speaker", Speaker, at="c"))
-        async with place.member("c") as new:  # as after a crash: the old record is there still
+        async with place.member("c") as new:  # as after a crash, the old record still exists
             await a.cluster.until(lambda members: members[2].incarnation == new.cluster.members[-1].incarnation)
             await a.cluster.until(lambda members: members[2].is_linked)
             assert ends == [("//c/speaker", "lost")]

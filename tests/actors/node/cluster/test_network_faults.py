@@ -26,8 +26,8 @@ SOME = "numgen random mod 100 < 10 drop"
 FAULTS: dict[str, tuple[float, dict[str, str]]] = {
     "well": (0, {}),
     "distant": (0, {}),  # 0.2 s of latency, with jitter
-    "brief": (0.7, {"comes": "drop", "leaves": "drop"}),  # shorter than the silence that ends a link
-    "short": (2.5, {"comes": "drop", "leaves": "drop"}),  # the link ends, and another one comes in time
+    "brief": (0.7, {"comes": "drop", "leaves": "drop"}),  # shorter than the heartbeat timeout
+    "short": (2.5, {"comes": "drop", "leaves": "drop"}),  # the link closes and is replaced in time
     "long": (8, {"comes": "drop", "leaves": "drop"}),
     "deaf": (8, {"comes": "drop"}),
     "mute": (8, {"leaves": "drop"}),
@@ -38,7 +38,7 @@ FAULTS: dict[str, tuple[float, dict[str, str]]] = {
 
 
 async def test_each_fault_is_noticed_once_by_both_sides_and_by_nobody_else() -> None:
-    """One node is linked to all others, and each of these has another fault, at the same time."""
+    """One node is linked to all the others, and each link has a different fault at the same time."""
     with Network("hub", *FAULTS) as network:
         network.delay("distant", 100, jitter=50)
         async with AsyncExitStack() as stack:

@@ -58,7 +58,7 @@ async def test_unresponsive_child_is_killed_and_reported(tmp_path: Path) -> None
 
 
 async def test_child_inherits_shutdown_deadline(tmp_path: Path) -> None:
-    """A handler that waits there is cancelled in time for the clean-up and for the report."""
+    """A blocked handler in the child process is cancelled in time for cleanup and the report."""
     log = tmp_path / "log"
     async with open_system(shutdown_within=2) as system:
         ref = await system.spawn(in_process(Worker), str(log), name="worker")
@@ -68,7 +68,7 @@ async def test_child_inherits_shutdown_deadline(tmp_path: Path) -> None:
     assert lines(log) == ["sleeps", "is cancelled", "ends: killed"]
     assert system.report is not None
     (process,) = [node for node in system.report.walk() if node.name == f"process-{pid}"]
-    assert process.outcome != "killed"  # it has reported
+    assert process.outcome != "killed"  # the child sent its report
     assert process.totals().timed_out == 1
 
 
@@ -102,7 +102,7 @@ async def test_child_ignores_termination_signals() -> None:
     async with open_system(shutdown_within=LONG) as system:
         ref = await system.spawn(in_process(Worker), "/dev/null")
         pid = await ref.ask(WhoAreYou())
-        assert os.getsid(pid) == pid  # Ctrl-C at the terminal never gets there
+        assert os.getsid(pid) == pid  # a separate session does not receive the terminal's Ctrl-C
         for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
             os.kill(pid, number)
         assert await ref.ask(Square(2)) == 4
@@ -140,7 +140,7 @@ async def test_child_stop_outside_shutdown_has_no_deadline(tmp_path: Path) -> No
         nursery.start_soon(stop)
         await trio.sleep(1)
         assert ends == []
-        assert await other.ask(Square(2)) == 4  # others go on
+        assert await other.ask(Square(2)) == 4  # other actors keep running
         go.touch()
         await eventually(lambda: ends == ["stopped"], within=LONG)
         await other.stop()

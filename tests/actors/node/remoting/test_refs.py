@@ -119,7 +119,7 @@ async def test_remote_errors_match_local_errors(autojump_clock: trio.abc.Clock) 
         assert isinstance(cause, RemoteFailure)
         assert (cause.kind, cause.text) == ("Crash", "as it was told")
         assert "fail" in cause.trace
-        assert await ref.ask(Ask(1)) == 1  # it was restarted, and the ref is good
+        assert await ref.ask(Ask(1)) == 1  # the ref stays valid across the restart
 
 
 async def test_unserializable_reply_fails_only_its_request(autojump_clock: trio.abc.Clock) -> None:

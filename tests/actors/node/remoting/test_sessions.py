@@ -75,7 +75,7 @@ async def test_a_request_on_a_broken_link_has_an_unknown_outcome(autojump_clock:
             assert isinstance(outcomes[0], DeliveryUnknown)
             pair.cable.plug()
         assert await ref.ask(Ask(2)) == 2
-        assert log == [1, 2]  # nobody waited any more: the handler was cancelled
+        assert log == [1, 2]  # the ask was abandoned, so the handler was cancelled
 
 
 async def test_unsent_request_raises_not_delivered(autojump_clock: trio.abc.Clock) -> None:
@@ -166,7 +166,7 @@ async def test_link_handover_preserves_messages_and_order(
 ) -> None:
     log: list[Any] = []
     async with open_pair(plugged=False) as pair:
-        pair.cable.plug(turned=True)  # dialed by b: the one that a dials is kept in its place
+        pair.cable.plug(turned=True)  # dialed by b, so the link dialed by a replaces it
         await pair.a.wait_for("b")
         ref = await exported(pair, log)
         numbers = iter(range(10_000))
@@ -221,7 +221,7 @@ async def test_terminated_reports_lost_actor(autojump_clock: trio.abc.Clock) -> 
         await ref.wait_stopped()
         seen: list[Any] = []
         watcher = await pair.here.spawn(Watcher, seen)
-        await watch(watcher, ref)  # after its end
+        await watch(watcher, ref)  # after it has terminated
         await wait_all_tasks_blocked()
         ((told, reason),) = seen
         assert isinstance(Terminated(told, reason).reason.cause, NodeLost)

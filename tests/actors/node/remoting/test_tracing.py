@@ -15,7 +15,7 @@ from tests.actors.node._pair import Ask, Note, Pair, Recorder, Return, open_pair
 
 
 class Relay(Request[int]):
-    """Asks the actor that `a` has found, and tells it something."""
+    """A request to send an ask and a tell to the actor that `a` looked up."""
 
 
 class Relays(Actor[Relay]):
@@ -59,7 +59,7 @@ def spans() -> Spans:
 
 
 async def relayed(pair: Pair, log: list[Any]) -> None:
-    """Ask an actor here that asks and tells one there."""
+    """Ask a local actor that sends an ask and a tell to a remote one."""
     pair.b.export(await pair.there.spawn(Recorder, log, name="far"), "far")
     near = await pair.here.spawn(Relays, await pair.find("far", Recorder), name="near")
     assert await near.ask(Relay()) == 7

@@ -127,7 +127,8 @@ class _Conversation:
             await talk.do(step)
         answers = [await talk.answers() for talk in self._talks]
         with trio.move_on_after(GRACE):
-            while any(answer.keys() != answers[0].keys() for answer in answers):  # someone is about to be served
+            # A waiting client is about to get a reply.
+            while any(answer.keys() != answers[0].keys() for answer in answers):
                 for talk, answer in zip(self._talks, answers, strict=True):
                     answer |= await talk.answers()
         expected, *others = [talk.plain(answer) for talk, answer in zip(self._talks, answers, strict=True)]

@@ -89,7 +89,7 @@ def _commands(times: Times) -> Commands:
     releases = delays if times is SHORT else st.just(b"0") | long
     ends = st.sampled_from([b"\r\n"] * 9 + [b"xx"])
     puts = st.builds(_put, _priorities, delays, st.sampled_from(times.ttr), _bodies, ends)
-    # `one_of` would count equal ones once.
+    # `one_of` would deduplicate equal strategies.
     kinds: list[Commands] = [
         *[puts] * 4,
         *[_line(b"reserve-with-timeout", st.just(b"0"))] * 4,

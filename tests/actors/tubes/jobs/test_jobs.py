@@ -305,7 +305,7 @@ def test_buried_jobs_keep_their_order_over_any_number_of_starts() -> None:
     assert list(harness.store.tubes[b"default"].buried) == [4, 3, 2, 1]
 
 
-# ---------------------------------------------------------------- at several owners
+# ---------------------------------------------------------------- multiple owners
 
 
 def test_offer_becomes_a_reservation_only_when_claimed(harness: StoreHarness) -> None:

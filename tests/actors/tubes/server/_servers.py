@@ -89,7 +89,7 @@ class Served:
             ids += store.jobs
             for name in store.tubes:
                 assert self.state.slot_of(name) == number, f"{name!r} is at owner {number}, and not its own"
-        assert len(ids) == len(set(ids)), "a job is at two owners"
+        assert len(ids) == len(set(ids)), "a job has two owners"
 
     def jobs(self) -> dict[int, str]:
         """Return the state of every job."""

@@ -33,7 +33,7 @@ async def watching(served: Served, tubes: list[str]) -> tuple[TubeClient, trio.S
     return client, ours
 
 
-# ---------------------------------------------------------------- the end of a connection
+# ---------------------------------------------------------------- disconnection
 
 
 @pytest.mark.parametrize("count", [1, 3])

@@ -443,7 +443,7 @@ class ClientHistory:
         there = served.jobs().keys()
         assert not there & self.deleted
         assert self.put - self.deleted - self.unsure <= there, "jobs are lost"
-        assert len(there - self.put) <= self.lost_puts, "there are jobs that nobody has put"
+        assert len(there - self.put) <= self.lost_puts, "found jobs that were never put"
 
 
 async def test_stats_are_complete_during_an_owner_restart(served: Served) -> None:

@@ -68,7 +68,7 @@ async def test_job_passes_to_the_next_waiter_when_the_first_gives_up(system: Sys
         await wait_all_tasks_blocked()
         served.check()
         if leaves == "connection":
-            assert late.result == TubeJob(1, b""), "the first has left, with the job or without"
+            assert late.result == TubeJob(1, b""), "the job must be available after the first client disconnects"
         else:
             assert (early.result, late.result).count(TubeJob(1, b"")) == 1
         assert served.jobs() == {1: "reserved"}

@@ -194,7 +194,7 @@ async def test_killed_frontend_affects_only_its_own_clients(directory: Path) -> 
         puts = (await other.stats())["cmd-put"]
         pid = await server.kill("frontend-0")
         assert await outcome(mine.list_tube_used()) is TubeDisconnected
-        back = [(await other.reserve(int(LONGEST))).id for _ in range(3)]  # also what nobody had reserved
+        back = [(await other.reserve(int(LONGEST))).id for _ in range(3)]  # includes jobs that were never reserved
         assert set(held[:2]) < set(back)
         assert (await other.stats_tube(one))["current-using"] == 0
         assert (await other.stats_job(held[2]))["state"] == "reserved"

@@ -81,7 +81,7 @@ async def test_restart_restores_jobs(tmp_path: Path, slots: int) -> None:
     async with open_test_system() as system, serving(system, slots, **settings) as served:
         client = await served.connect()
         assert await client.list_tubes() == ["default"]
-        assert await client.put(b"") == 18, "ids go on though no job is left"
+        assert await client.put(b"") == 18, "IDs must keep increasing after all jobs are deleted"
 
 
 @pytest.mark.row("tubes:H13")
@@ -138,7 +138,7 @@ async def test_mismatched_directory_is_refused_and_unchanged(tmp_path: Path) -> 
             with pytest.raises(StartFailed) as caught:
                 async with serving(other, 4, directory=tmp_path):
                     pass
-            assert isinstance(caught.value.cause, TubesError), "one server at a time"
+            assert isinstance(caught.value.cause, TubesError), "a second server must be rejected"
         assert await (await served.connect()).put(b"") == 17
     before = contents(tmp_path)
     async with open_test_system(unhealthy=True, unread_failures=True) as system:

@@ -120,7 +120,8 @@ async def test_clients_that_vanish_while_they_wait_leave_their_jobs() -> None:
                         return (await producer.stats())["current-waiting"] == count
 
                     await eventually(is_waiting, within=30)
-                    gone.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, b"\x01\0\0\0\0\0\0\0")  # it ends by a reset
+                    # Closes with a TCP reset.
+                    gone.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, b"\x01\0\0\0\0\0\0\0")
                 await eventually(lambda: is_waiting(0), within=30)
                 job = await producer.put(b"")
                 assert (await producer.stats_job(job))["reserves"] == 0

@@ -155,12 +155,12 @@ def test_reserve_never_both_succeeds_and_times_out(slots: int, count: int, seed:
                     assert (figures["state"], figures["reserves"]) == ("reserved", 1)
                 await worker.delete(job)
                 assert served.jobs() == {}
-        assert len(told) == 2, "the test is to see both ends"
+        assert len(told) == 2, "the test must cover both outcomes"
 
     run()
 
 
-# ---------------------------------------------------------------- many at once
+# ---------------------------------------------------------------- concurrency
 
 
 @pytest.mark.row("tubes:H1")

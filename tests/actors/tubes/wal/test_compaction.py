@@ -71,7 +71,7 @@ async def test_one_old_job_does_not_keep_all_files(tmp_path: Path) -> None:
     log._close_files()
     assert all_kept(saved) == harness.recorder.history[-1]
     assert [(job.state, job.file) for job in saved] == [("buried", old.file)]
-    assert log.highest == 2001  # no id is given twice, though those jobs have left no trace
+    assert log.highest == 2001  # IDs of compacted jobs are not reused
 
 
 @pytest.mark.row("tubes:H13")
@@ -93,7 +93,7 @@ async def test_burial_order_survives_compaction_and_restart(autojump_clock: trio
                 assert job is not None
                 store.bury(guest, job.id, 0)
                 order.append(job.id)
-            for number in order[1:6:2]:  # some go, out of the middle
+            for number in order[1:6:2]:  # remove some from the middle
                 store.delete(guest, number)
                 order.remove(number)
             for _ in range(60):  # everything else is moved

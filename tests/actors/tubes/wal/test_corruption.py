@@ -109,7 +109,7 @@ async def test_torn_write_is_discarded_and_logged(tmp_path: Path, caplog: pytest
         assert path.name in caplog.text
         caplog.clear()
         assert all_kept(found(tmp_path)) == lost
-        assert not caplog.records  # once is enough
+        assert not caplog.records  # the warning is not repeated
     # The log accepts new records afterward.
     async with playing(FILES, SETTINGS, tmp_path) as after:
         await after.put(b"new")

@@ -30,7 +30,7 @@ def test_acknowledged_changes_survive_sigkill(tmp_path: Path, policy: str) -> No
             told += writer.stdout.readlines()
         for word, number in (line.split() for line in told if line.endswith("\n")):
             if word == "put":
-                assert int(number) not in kept | gone  # no id is given twice
+                assert int(number) not in kept | gone  # IDs are never reused
                 kept.add(int(number))
             elif word == "deleting":
                 kept.discard(int(number))
