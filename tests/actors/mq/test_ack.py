@@ -158,7 +158,7 @@ async def test_a_payload_that_cannot_be_read_stops_nobody(shared: Shared, a: Pro
         async with a.kv.consumer("jobs", dead_letters=True) as dead:
             (letter,) = await take(dead, 1)
             assert letter.fate is not None
-            assert ("gone" if harm == "gone" else "cannot be read") in letter.fate.reason
+            assert ("gone" if harm == "gone" else "Cannot read a stored payload") in letter.fate.reason
             await letter.ack()
             await dead.flush()
         assert (await a.kv.channel("jobs")).dead_letters.messages == 0

@@ -108,15 +108,15 @@ async def get_what_is_not_there(a: Process) -> None:
 
 PROVOKED: dict[type[ChannelError], tuple[Provoke, str]] = {
     _errors.PayloadRefused: (refuse_a_payload, "'part'"),
-    _errors.PayloadDamaged: (read_what_is_no_payload, "damaged"),
+    _errors.PayloadDamaged: (read_what_is_no_payload, "corrupt"),
     _errors.SettingRefused: (ask_for_what_cannot_be, "capacity=0"),
     _errors.ChannelDiffers: (ask_for_another_channel, "capacity=1"),
-    _errors.PayloadTooLarge: (put_too_much, "limit is 10"),
-    _errors.ChannelNotFound: (join_what_is_not_there, "channel 7"),
+    _errors.PayloadTooLarge: (put_too_much, "limit of 10 bytes"),
+    _errors.ChannelNotFound: (join_what_is_not_there, "Channel 7"),
     _errors.ChannelBroken: (join_what_is_broken, "channel 1"),
     _errors.ConsumerPresent: (be_the_second_consumer, "a has it"),
     _errors.ChannelClosed: (use_what_is_closed, "'x' (1)"),
-    _errors.DeliveryOver: (settle_twice, "settle each message once"),
+    _errors.DeliveryOver: (settle_twice, "Settle each message once"),
     _errors.PutInterrupted: (interrupt_a_put, "put it again"),
     _errors.ClientClosed: (use_a_closed_client, "client a"),
     _errors.CloseFailed: (close_what_cannot_be_closed, "ZeroDivisionError"),
@@ -175,7 +175,7 @@ def _reads_text(test: ast.AST, name: str) -> bool:
 @pytest.mark.row("channels:A107")
 def test_nothing_is_decided_by_the_text_of_an_error() -> None:
     folder = Path(actors.mq.__file__).parent
-    modules = sorted(folder.glob("*.py"))
+    modules = sorted(folder.rglob("*.py"))
     assert len(modules) > 30
     assert {path.name: lines for path in modules if (lines := text_decisions(path.read_text()))} == {}
 

@@ -83,25 +83,25 @@ def test_a_tensor_comes_as_an_array() -> None:
 @pytest.mark.parametrize(
     ("value", "says"),
     [
-        (numpy.zeros(2, "M8[s]"), r"its elements are datetime64\[s\]; convert them"),
-        (numpy.zeros(2, ">f8" if sys.byteorder == "little" else "<f8"), "its elements are .f8"),
-        (numpy.zeros(2, object), "its elements are object"),
-        (numpy.zeros(2, "g"), "its elements are "),
-        (numpy.zeros(2, "U3"), "its elements are "),
-        (numpy.zeros(2, [("a", "i4"), ("b", "f8")]), "its elements are "),
-        (numpy.zeros((3, 4)).T, r"one after the other; send numpy.ascontiguousarray\(...\)"),
-        (numpy.ma.masked_array([1, 2], [True, False]), "it is a MaskedArray of numpy"),
-        (numpy.float64(1), r"it is a float64 of numpy; send its item\(\)"),
+        (numpy.zeros(2, "M8[s]"), r"dtype datetime64\[s\] is not supported; use astype"),
+        (numpy.zeros(2, ">f8" if sys.byteorder == "little" else "<f8"), "dtype .f8"),
+        (numpy.zeros(2, object), "dtype object"),
+        (numpy.zeros(2, "g"), "dtype "),
+        (numpy.zeros(2, "U3"), "dtype "),
+        (numpy.zeros(2, [("a", "i4"), ("b", "f8")]), "dtype "),
+        (numpy.zeros((3, 4)).T, r"not C-contiguous; use numpy.ascontiguousarray\(...\)"),
+        (numpy.ma.masked_array([1, 2], [True, False]), "NumPy type MaskedArray is not supported"),
+        (numpy.float64(1), r"NumPy type float64 is not supported; use item\(\)"),
         (
             memoryview(numpy.zeros(2, "D")),
-            "it is a buffer of format 'Zd'; send one of plain numbers, or an array of numpy",
+            "buffer format 'Zd' is not supported; use a numeric buffer or a NumPy array",
         ),
-        (Tensor(TypeError("it is on another device")), r"numpy cannot read \(it is on another device\)"),
-        (Tensor(numpy.zeros(2, "M8[s]")), "its elements are datetime64"),
+        (Tensor(TypeError("it is on another device")), r"NumPy cannot read this Tensor \(it is on another device\)"),
+        (Tensor(numpy.zeros(2, "M8[s]")), "dtype datetime64"),
     ],
 )
 def test_an_array_that_cannot_be_sent_is_refused(value: Any, says: str) -> None:
-    with pytest.raises(PayloadRefused, match=f"'x' in the payload cannot be sent: .*{says}"):
+    with pytest.raises(PayloadRefused, match=f"Cannot serialize 'x' in the payload: .*{says}"):
         pack({"x": value})
 
 
