@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING
 
 import attrs
 
-from actors.mq._channel._records import size_of
 from leases import Compare, CompareFailed, Delete, Get, LeaseNotFound, OutcomeUnknown, Put
 
 from ._channel._capacity import CapacityReservation, CapacityTracker
@@ -17,7 +16,7 @@ from ._channel._join import find_channel, join_channel, wrong_payload_store
 from ._channel._keys import DEAD, ChannelKeys, moved_name
 from ._channel._limits import PrefixScan
 from ._channel._members import sub_order
-from ._channel._records import FORMAT, Batch, Meta, SubChannelRecord, encode_packed, read
+from ._channel._records import Batch, Meta, SubChannelRecord, batch_format, encode_packed, read, size_of
 from ._channel._retention import revoke_lease, revoke_retired_lease
 from ._channel._retry import StoreRetry
 from ._channel._settings import ChannelSettings
@@ -147,7 +146,7 @@ class _Redrive:
             reservation.add(sub, 1, size_of(body))
             number, before = positions.get((sub, producer), (0, 0))
             positions[sub, producer] = (number + 1, before + size_of(body))
-            batch = encode_packed(Batch(FORMAT, stores.clock.now(), 1, [body], before=before))
+            batch = encode_packed(Batch(batch_format([body]), stores.clock.now(), 1, [body], before=before))
             compares.append(Compare.present(letter.key))
             actions += [
                 Delete(letter.key),

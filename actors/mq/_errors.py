@@ -15,7 +15,10 @@ class ChannelError(ActorError):
 
 @attrs.define(eq=False)
 class PayloadRefused(ChannelError, ValueError):
-    """A payload or its headers (`place`) cannot be serialized. `part` is the offending key, or None for the whole."""
+    """A payload or its headers (`place`) cannot be serialized.
+
+    `part` is the offending key or field, a path such as `"items[2].price"`, or None for the whole.
+    """
 
     part: object
     problem: str
@@ -28,7 +31,10 @@ class PayloadRefused(ChannelError, ValueError):
 
 @attrs.define(eq=False)
 class PayloadDamaged(ChannelError):
-    """A stored payload is corrupt or incomplete. If `format` is set, it is intact but needs a newer Tenure."""
+    """A stored payload is corrupt or incomplete, or does not match the class given to `Message.decode`.
+
+    If `format` is set, it is intact but needs a newer Tenure.
+    """
 
     problem: str
     format: int | None = None

@@ -9,6 +9,7 @@ from random import Random
 from typing import TYPE_CHECKING, Final
 
 import trio
+from lifecycle._metrics._discovery import observed
 
 from actors._core._open_system import open_system
 from actors._supervision._backoff import Backoff
@@ -113,8 +114,9 @@ async def _client(stores: ClientContext, system: System, close_within: float) ->
     supervision = await _supervise(stores, system)
     client = KvClient(stores, supervision, close_within)
     try:
-        yield client
-        await client.aclose()
+        with observed("channels", client):
+            yield client
+            await client.aclose()
     finally:
         client.children.begin_closing()
         with trio.CancelScope(shield=True):  # takes seconds at most, and must precede closing the stores

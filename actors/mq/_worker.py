@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Unpack, final
+from typing import TYPE_CHECKING, Any, Final, TypeVar, Unpack, final, overload
 
 import trio
 
@@ -15,6 +15,7 @@ from ._channel._retry import StoreRetry
 from ._channel._settings import ChannelSettings, check_integer
 from ._consumer._message import Message
 from ._errors import ChannelBroken, ChannelClosed, ClientClosed, ConsumerPresent, DeliveryOver, SettingRefused
+from ._payload._typed import check_payload_class
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -24,6 +25,8 @@ if TYPE_CHECKING:
     from ._client import ChannelOptions, KvClient
     from ._consumer._consumer import Consumer
 
+T = TypeVar("T")
+
 _ACK_WITHIN: Final = 1800.0
 
 
@@ -31,7 +34,8 @@ _ACK_WITHIN: Final = 1800.0
 class ChannelWorker(QueueWorkerBase[Message]):
     """An actor body that calls `await handler(message)` for each message of a channel.
 
-    Run it with `system.supervise(one_for_one(), Child(worker))`. Up to `concurrency` handlers run at a time.
+    Run it with `system.supervise(one_for_one(), Child(worker))`. Up to `concurrency` handlers run at a time. With
+    `message_type`, the handler receives `message.decode(message_type)`, and a decoding error counts as a failure.
 
     A message is acknowledged when its handler returns, unless the handler has settled it. If the handler raises, the
     exception is logged and the message is retried after a delay from `backoff`; after `max_deliveries` failures it
@@ -45,12 +49,39 @@ class ChannelWorker(QueueWorkerBase[Message]):
     ChannelDiffers if the channel has other settings, and with ChannelNotFound if `channel` is an unknown id.
     """
 
+    @overload
     def __init__(
         self,
         client: KvClient,
         channel: str | int,
         handler: Callable[[Message], Awaitable[object]],
         *,
+        message_type: None = None,
+        concurrency: int = 1,
+        backoff: Backoff = DEFAULT_BACKOFF,
+        **settings: Unpack[ChannelOptions],
+    ) -> None: ...
+
+    @overload
+    def __init__(
+        self,
+        client: KvClient,
+        channel: str | int,
+        handler: Callable[[T], Awaitable[object]],
+        *,
+        message_type: type[T],
+        concurrency: int = 1,
+        backoff: Backoff = DEFAULT_BACKOFF,
+        **settings: Unpack[ChannelOptions],
+    ) -> None: ...
+
+    def __init__(
+        self,
+        client: KvClient,
+        channel: str | int,
+        handler: Callable[[Any], Awaitable[object]],
+        *,
+        message_type: type[object] | None = None,
         concurrency: int = 1,
         backoff: Backoff = DEFAULT_BACKOFF,
         **settings: Unpack[ChannelOptions],
@@ -61,7 +92,7 @@ class ChannelWorker(QueueWorkerBase[Message]):
         if not isinstance(backoff, Backoff):  # pyright: ignore[reportUnnecessaryIsInstance]
             raise SettingRefused("backoff", backoff, "it must be a Backoff, such as Backoff(1.0)")
         ChannelSettings.of(settings)
-        super().__init__(handler, concurrency, backoff)
+        super().__init__(handler if message_type is None else _decoding(handler, message_type), concurrency, backoff)
         self._client = client
         self._channel = channel
         self._settings = settings
@@ -146,6 +177,14 @@ class _Stopper:
                 await self.finished.wait()
                 return
             self._cell.end("kill")
+
+
+def _decoding(handler: Callable[[T], Awaitable[object]], cls: type[T]) -> Callable[[Message], Awaitable[object]]:
+    try:
+        check_payload_class(cls)
+    except TypeError as error:
+        raise SettingRefused("message_type", cls, str(error)) from error
+    return lambda message: handler(message.decode(cls))
 
 
 async def _next(run: WorkerRun, consumer: Consumer) -> Message | None:

@@ -18,6 +18,9 @@ MEMBER: Final = "member"
 DEAD: Final = "dead"
 """The sub-channel that holds the dead letters."""
 
+BITMAP_SEPARATOR: Final = "~"
+"""Separates the producer from the block number in the offsets key of an `AckBitmap`."""
+
 PAGE_SIZE: Final = 4000
 """Small records per range read. It is large because each read also costs time for all keys after the page."""
 
@@ -109,6 +112,11 @@ def moved_name(producer: str, mover: str) -> str:
     These keys stay under the producer's prefix, because payload cleanup looks there for references.
     """
     return f"{producer}/moved-{mover}"
+
+
+def bitmap_name(producer: str, block: int) -> str:
+    """Return the name that replaces `producer` in the offsets key of an `AckBitmap`. It sorts after `producer`."""
+    return f"{producer}{BITMAP_SEPARATOR}{block}"
 
 
 def producer_of(name: str) -> str:

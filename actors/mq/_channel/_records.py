@@ -17,7 +17,17 @@ if TYPE_CHECKING:
     from leases import KeyValue
 
 FORMAT: Final = 1
-"""The format of the records that this version writes, and the newest that it reads."""
+"""The format that every version reads. Records use it whenever possible."""
+
+EXTENDED_FORMAT: Final = 2
+"""The format of an `AckBitmap`, and of a `Batch` that holds a payload of format 2.
+
+Such a batch has the same fields as any other. The number makes older consumers leave it in the store. They would
+otherwise turn its messages into dead letters, which the dead-letter limit may drop.
+"""
+
+_EXTENDED_HEAD: Final = b"\x93\x02"  # the start of a payload of format 2: an array of three items, the first being 2
+_EXTENDED_SUFFIX: Final = ".v2"  # the end of its name in the payload store
 
 Kind = Literal["mpsc", "mpmc"]
 Scope = Literal["channel", "sub-channel"]
@@ -165,6 +175,13 @@ class Offsets(Struct, array_like=True):
     returns: dict[int, int] = field(default_factory=dict)
 
 
+class AckBitmap(Struct, array_like=True):
+    """The overflow of `Offsets.done` for one block of message numbers: one bit per number, little-endian."""
+
+    format: int
+    bits: bytes
+
+
 class Total(Struct, array_like=True):
     """A counter of messages and bytes. A freed counter also records how many messages were in flight."""
 
@@ -174,7 +191,7 @@ class Total(Struct, array_like=True):
     in_hand: int = 0
 
 
-R = TypeVar("R", Meta, MemberRecord, SubChannelRecord, Batch, Offsets, Total)
+R = TypeVar("R", Meta, MemberRecord, SubChannelRecord, Batch, Offsets, AckBitmap, Total)
 
 encode_json = msgspec.json.Encoder().encode
 encode_packed = msgspec.msgpack.Encoder().encode
@@ -183,8 +200,9 @@ _JSON: Final[dict[type[Any], msgspec.json.Decoder[Any]]] = {
     kind: msgspec.json.Decoder(kind) for kind in (Meta, MemberRecord, SubChannelRecord)
 }
 _PACKED: Final[dict[type[Any], msgspec.msgpack.Decoder[Any]]] = {
-    kind: msgspec.msgpack.Decoder(kind) for kind in (Batch, Offsets, Total)
+    kind: msgspec.msgpack.Decoder(kind) for kind in (Batch, Offsets, AckBitmap, Total)
 }
+_NEWEST: Final[dict[type[Any], int]] = {Batch: EXTENDED_FORMAT, AckBitmap: EXTENDED_FORMAT}
 
 
 def read(kind: type[R], store: str, item: KeyValue) -> R:
@@ -195,7 +213,7 @@ def read(kind: type[R], store: str, item: KeyValue) -> R:
     except msgspec.MsgspecError as error:
         _refuse_newer(kind, store, item)
         raise RecordDamaged(store, item.key, f"it is not a valid {kind.__name__} record") from error
-    if record.format != FORMAT:
+    if record.format != FORMAT and record.format != _NEWEST.get(kind):
         _refuse_newer(kind, store, item)
         raise RecordDamaged(store, item.key, f"unknown format {record.format}")
     return record
@@ -210,8 +228,22 @@ def _refuse_newer(kind: type[Any], store: str, item: KeyValue) -> None:
             found = msgspec.msgpack.decode(item.value, type=list[Any])[0]
     except (msgspec.MsgspecError, IndexError):
         return
-    if isinstance(found, int) and found > FORMAT:
-        raise NewerFormat(store, item.key, found, FORMAT)
+    newest = _NEWEST.get(kind, FORMAT)
+    if isinstance(found, int) and found > newest:
+        raise NewerFormat(store, item.key, found, newest)
+
+
+def payload_name(member: str, number: int, head: bytes) -> str:
+    """Return the name of a payload in the payload store. It shows the format, so that `batch_format` needs no fetch."""
+    return f"{member}/{number}{_EXTENDED_SUFFIX if head.startswith(_EXTENDED_HEAD) else ''}"
+
+
+def batch_format(bodies: list[bytes | PayloadRef]) -> int:
+    """Return the format number of a batch with these bodies."""
+    for body in bodies:
+        if body[:2] == _EXTENDED_HEAD if isinstance(body, bytes) else body.name.endswith(_EXTENDED_SUFFIX):
+            return EXTENDED_FORMAT
+    return FORMAT
 
 
 def size_of(body: bytes | PayloadRef) -> int:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 import attrs
 
-from actors.mq._channel._keys import DEAD
+from actors.mq._channel._keys import DEAD, bitmap_name
 from actors.mq._channel._records import DeliveryOptions, Offsets, Origin, Total
 from lifecycle._util._struct import replace
 
@@ -83,9 +83,8 @@ class Backlog:
         self._trial: UnackedMessage | None = None  # the suspect on trial
         self._next_trial: UnackedMessage | None = None  # the same, while it is ready for delivery
         self._suspects: list[UnackedMessage] = []  # waiting for that trial to end
-        self._settled: deque[UnackedMessage | ProducerProgress] = (
-            deque()
-        )  # finished messages, and the producers of failed ones, in order
+        # Finished messages, and the producers of failed ones, in order.
+        self._settled: deque[UnackedMessage | ProducerProgress] = deque()
         self._planned: int = 0  # how many were taken from `_settled`
         self._forgotten: list[str] = []
         self._paged_out: int = 0  # messages that do not count as resident
@@ -100,6 +99,10 @@ class Backlog:
     def load(self, producer: str, offsets: Offsets) -> None:
         """Set a producer's offsets as the previous owner left them."""
         self.producers[producer] = ProducerProgress(producer, offsets)
+
+    def load_bitmap(self, producer: str, block: int, bits: int) -> None:
+        """Add a stored `AckBitmap`, after the producer's offsets."""
+        self.producers.setdefault(producer, ProducerProgress(producer)).bitmaps[block] = bits
 
     def arrived(self, key: str, producer: str, first: int, batch: Batch, now: float) -> None:
         """Add a batch that was just put, or that existed when this consumer took over."""
@@ -155,8 +158,8 @@ class Backlog:
     ) -> list[UnackedMessage]:
         """Create the unfinished messages of a batch: all of them, or those that belong to `page`."""
         key, _, first, batch = record
-        bodies, done = batch.bodies, progress.done
-        numbers = [number for number in range(first, first + len(bodies)) if number not in done]
+        bodies = batch.bodies
+        numbers = progress.unfinished(first, len(bodies))
         entry = self.entries.get(key) or StoredBatch(
             key, progress, first, len(bodies), len(numbers), batch.at, batch.fate, batch.bundle
         )
@@ -204,7 +207,7 @@ class Backlog:
         progress = self.producers.pop(producer, None)
         if progress is not None:
             self._changed.pop(progress, None)
-            self._forgotten.append(producer)
+            self._forgotten += [producer, *(bitmap_name(producer, block) for block in progress.bitmaps)]
 
     @property
     def is_empty(self) -> bool:
@@ -320,6 +323,10 @@ class Backlog:
             if self._is_deliverable(trial, now):
                 return self._deliver(trial, now)
         while (item := self._next(now)) is not None:
+            if self._unmarked and item.priority < self._held[-1].priority:  # it must not overtake the held message
+                self._queue.refund_turn(item)
+                self._queue.put_back(item)
+                break
             if self._is_deliverable(item, now):
                 return self._deliver(item, now)
             self.has_skipped = True
@@ -501,7 +508,7 @@ class Backlog:
 
     def changes(self, max_keys: int, max_bytes: float = inf) -> OffsetCommit:
         """Build the next commit, within about these limits. Call `written` or `not_written` before the next one."""
-        changes, self._failed_changes = self._failed_changes or OffsetCommit(), None
+        changes, self._failed_changes = self._failed_changes or OffsetCommit(max_bytes), None
         settled = self._settled
         while self._forgotten and changes.keys < max_keys:  # first, in case the producer has come back since
             changes.forgotten.append(self._forgotten.pop())

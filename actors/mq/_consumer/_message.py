@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
 
 from trio.lowlevel import current_task
 
 from actors.mq._channel._keys import producer_of
 from actors.mq._errors import DeliveryOver
+from actors.mq._payload._typed import decode_as
 
 if TYPE_CHECKING:
     from actors.mq._channel._records import Fate
@@ -16,12 +17,14 @@ if TYPE_CHECKING:
     from ._progress import UnackedMessage
     from ._subchannel_reader import SubChannelReader
 
+T = TypeVar("T")
+
 
 class Message:
     """A delivered message. Settle it once, with `ack` or `nack`.
 
-    It is redelivered if it is not settled within `ack_within` seconds or before its consumer closes. The methods raise
-    DeliveryOver once this delivery has ended.
+    It is redelivered if it is not settled within `ack_within` seconds or before its consumer closes. Settling or
+    extending it raises DeliveryOver once this delivery has ended.
     """
 
     __slots__ = ("_attempt", "_feed", "_item", "deliveries", "headers", "payload")
@@ -33,7 +36,7 @@ class Message:
         self.deliveries: int = item.deliveries
         """The number of known deliveries, including this one. Above 1, it may have been partly or fully handled."""
         self.payload: Content = content.payload
-        """The message body: `bytes` or a dictionary."""
+        """The message body. For a typed message it is an opaque value that `put` accepts; read it with `decode`."""
         self.headers: dict[str, Scalar] = content.headers
         """The headers given to `put`."""
 
@@ -71,13 +74,23 @@ class Message:
         """The cause of a dead letter, or None for other messages."""
         return self._item.entry.fate
 
+    def decode(self, cls: type[T], /, *others: type[T]) -> T:
+        """Return the payload as an instance of `cls`, or of the first of `others` that matches.
+
+        A typed message matches the class with the same `__name__`, in any module, and that class's validators run.
+        Other payloads match their built-in type, such as `str` or `dict`. This does not settle the message.
+
+        Raises PayloadDamaged if no class matches or a field is invalid, and TypeError for an unsupported class.
+        """
+        return decode_as(self.payload, (cls, *others))
+
     async def ack(self) -> None:
         """Acknowledge the message. Not a checkpoint.
 
         The ack is written within milliseconds, and a crash before that causes a redelivery. `Consumer.flush` waits for
         the write.
         """
-        feed, item = self._in_hand()
+        feed, item = self._current_delivery()
         item.acked_by = current_task()
         feed.backlog.ack(item)
         feed.settled()
@@ -88,20 +101,20 @@ class Message:
         The message is redelivered after `delay` seconds, or with no delay before its producer's later messages. After
         `max_deliveries` failures it becomes a dead letter.
         """
-        feed, item = self._in_hand()
+        feed, item = self._current_delivery()
         feed.nack(item, float(delay))
 
     def put_back(self) -> None:
         """Requeue the message without counting this delivery."""
-        feed, item = self._in_hand()
+        feed, item = self._current_delivery()
         feed.put_back(item)
 
     def extend(self) -> None:
         """Restart the `ack_within` timeout."""
-        feed, item = self._in_hand()
+        feed, item = self._current_delivery()
         feed.extend(item)
 
-    def _in_hand(self) -> tuple[SubChannelReader, UnackedMessage]:
+    def _current_delivery(self) -> tuple[SubChannelReader, UnackedMessage]:
         if not self.is_in_hand:
             raise DeliveryOver(self.id)
         return self._feed, self._item

@@ -8,8 +8,8 @@ import attrs
 
 from actors.mq._channel._capacity import CapacityReservation, CapacityTracker
 from actors.mq._channel._keys import moved_name, producer_of
-from actors.mq._channel._records import FORMAT, Batch, SubChannelRecord, Total, encode_packed, read
-from leases import Compare, Delete, Put
+from actors.mq._channel._records import Batch, SubChannelRecord, Total, batch_format, encode_packed, read
+from leases import Compare, Delete, NewerFormat, Put, RecordDamaged
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -52,7 +52,11 @@ class MovePlanner:
         batches: dict[tuple[str, str], list[UnackedMessage]] = {}
         for wanted in dict.fromkeys(item.move_to for item in items):
             group = [item for item in items if item.move_to == wanted]
-            target = wanted if wanted != self._sub and await self._reserve(plan, wanted, group) else self._sub
+            try:
+                target = wanted if wanted != self._sub and await self._reserve(plan, wanted, group) else self._sub
+            except (RecordDamaged, NewerFormat) as error:  # retrying this plan would block all later acknowledgments
+                self._membership.retry("share the backlog").warn(error)
+                target = self._sub
             for item in group:
                 batches.setdefault((target, producer_of(item.entry.progress.producer)), []).append(item)
         for (target, producer), group in batches.items():
@@ -90,11 +94,12 @@ class MovePlanner:
     def _add_batch(self, plan: MovePlan, target: str, producer: str, items: Sequence[UnackedMessage]) -> None:
         first, before = self._positions.get((target, producer), (0, 0))
         origins = [item.origin for item in items if item.origin is not None]
+        bodies = [item.body for item in items]
         batch = Batch(
-            FORMAT,
+            batch_format(bodies),
             min(origin.at for origin in origins),
             items[0].entry.progress.weight,
-            [item.body for item in items],
+            bodies,
             {index: item.traits for index, item in enumerate(items) if item.traits is not None} or None,
             before=before,
             origins=origins,

@@ -7,6 +7,8 @@ from typing import TYPE_CHECKING
 from actors.mq._channel._limits import MESSAGE_OVERHEAD
 from actors.mq._channel._records import PayloadRef
 
+from ._progress import BLOCK
+
 if TYPE_CHECKING:
     from actors.mq._channel._records import Offsets
 
@@ -20,6 +22,8 @@ class OffsetCommit:
     """
 
     __slots__ = (
+        "_max_done",
+        "bitmaps",
         "changed",
         "dead",
         "entries",
@@ -34,7 +38,9 @@ class OffsetCommit:
         "size",
     )
 
-    def __init__(self) -> None:
+    def __init__(self, max_bytes: float) -> None:
+        self._max_done = max_bytes / 32  # a number takes up to 9 bytes, so the list fills under a third of a commit
+        self.bitmaps: dict[tuple[ProducerProgress, int], None] = {}  # the blocks to write or delete
         self.changed: dict[ProducerProgress, None] = {}
         self.producers: list[tuple[ProducerProgress, Offsets]] = []  # the records to store
         self.entries: list[StoredBatch] = []
@@ -43,9 +49,8 @@ class OffsetCommit:
         self.held: list[UnackedMessage] = []
         self.items: list[UnackedMessage] = []  # the messages that it settles
         self.moved: list[UnackedMessage] = []
-        self.routes: set[tuple[str, ProducerProgress]] = (
-            set()
-        )  # each needs a batch, and may need a counter and a delete
+        # Each route of moved messages needs a batch, and may need a counter and a delete.
+        self.routes: set[tuple[str, ProducerProgress]] = set()
         self.forgotten: list[str] = []  # producers whose offsets are deleted
         self.size: int = 0  # approximate bytes of its values
         self.position: int = 0  # `Backlog.stored` once it is written
@@ -53,7 +58,8 @@ class OffsetCommit:
     @property
     def keys(self) -> int:
         """The number of keys that it writes or deletes."""
-        return len(self.changed) + len(self.entries) + len(self.dead) + len(self.forgotten) + 3 * len(self.routes)
+        offsets = len(self.changed) + len(self.bitmaps) + len(self.forgotten)
+        return offsets + len(self.entries) + len(self.dead) + 3 * len(self.routes)
 
     def add_producer(self, progress: ProducerProgress) -> None:
         """Include a producer's offsets."""
@@ -64,7 +70,10 @@ class OffsetCommit:
     def add(self, item: UnackedMessage) -> None:
         """Include a finished, dead-lettered or moved message."""
         entry = item.entry
-        entry.progress.finish(item)
+        for block in entry.progress.finish(item, self._max_done):
+            if (entry.progress, block) not in self.bitmaps:
+                self.bitmaps[entry.progress, block] = None
+                self.size += MESSAGE_OVERHEAD + BLOCK // 8
         self.items.append(item)
         if entry.progress not in self.changed:
             self.add_producer(entry.progress)

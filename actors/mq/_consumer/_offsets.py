@@ -6,8 +6,19 @@ from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from actors.mq._channel._engine import CHANNEL_ENDED
-from actors.mq._channel._keys import DEAD, PAGE_SIZE, producer_of
-from actors.mq._channel._records import FORMAT, Batch, Fate, Offsets, Total, encode_packed, read
+from actors.mq._channel._keys import BITMAP_SEPARATOR, DEAD, PAGE_SIZE, bitmap_name, producer_of
+from actors.mq._channel._records import (
+    EXTENDED_FORMAT,
+    FORMAT,
+    AckBitmap,
+    Batch,
+    Fate,
+    Offsets,
+    Total,
+    batch_format,
+    encode_packed,
+    read,
+)
 from leases import (
     Compare,
     CompareFailed,
@@ -23,6 +34,7 @@ from leases import (
 
 from ._dead_letters import DeadLetterLimit
 from ._moves import MovePlan, MovePlanner
+from ._progress import BLOCK
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -98,7 +110,13 @@ class OffsetWriter:
         while more:
             page = await retry.call(partial(store.range, prefix, limit=PAGE_SIZE, after=after))
             for item in page.items:
-                backlog.load(item.key.removeprefix(prefix), read(Offsets, store.uid, item))
+                name = item.key.removeprefix(prefix)
+                producer, _, block = name.partition(BITMAP_SEPARATOR)
+                if block.isdecimal():
+                    bits = int.from_bytes(read(AckBitmap, store.uid, item).bits, "little")
+                    backlog.load_bitmap(producer, int(block), bits)
+                else:
+                    backlog.load(name, read(Offsets, store.uid, item))
                 after = item.key
             more = page.more
 
@@ -193,6 +211,10 @@ class OffsetWriter:
             offsets[progress.producer] = Put(
                 keys.offsets(self._sub, progress.producer), encode_packed(record), lease=lease
             )
+        for progress, block in changes.bitmaps:
+            name, bits = bitmap_name(progress.producer, block), progress.bitmaps.get(block, 0)
+            key, bitmap = keys.offsets(self._sub, name), AckBitmap(EXTENDED_FORMAT, bits.to_bytes(BLOCK // 8, "little"))
+            offsets[name] = Put(key, encode_packed(bitmap), lease=lease) if bits else Delete(key)
         actions = [*offsets.values(), *(Delete(entry.key) for entry in changes.entries)]
         actions += [self._dead_letter(item) for item in changes.dead]
         if moves is not None:
@@ -210,7 +232,7 @@ class OffsetWriter:
             self._membership.dead_letters += 1
         number = int(item.id_in(self._sub).rpartition("/")[2])  # its number before any move
         fate = item.entry.fate or Fate(item.reason, item.failures, producer_of(item.entry.progress.producer), number)
-        batch = Batch(FORMAT, item.put_at, 1, [item.body], None, fate)
+        batch = Batch(batch_format([item.body]), item.put_at, 1, [item.body], None, fate)
         key = keys.batch(DEAD, member, self._dead[item])
         return Put(key, encode_packed(batch), lease=self._membership.meta.shared_lease)
 

@@ -61,7 +61,7 @@ def index_batch(
 
 
 def _by_category(progress: ProducerProgress, record: BatchRecord) -> dict[tuple[int, bool], list[int]]:
-    indexes = [index for index in range(len(record.batch.bodies)) if record.first + index not in progress.done]
+    indexes = [number - record.first for number in progress.unfinished(record.first, len(record.batch.bodies))]
     if record.batch.traits is None:
         return {(0, False): indexes} if indexes else {}
     groups: dict[tuple[int, bool], list[int]] = {}

@@ -2,17 +2,22 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from actors.mq._channel._records import Offsets, PayloadRef
 from lifecycle._util._struct import Struct
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     import trio
 
     from actors.mq._channel._records import Batch, DeliveryOptions, Fate, Origin
 
     from ._ready_queue import ProducerQueue
+
+BLOCK: Final = 4096
+"""Message numbers per `AckBitmap`. This is part of the stored format."""
 
 
 class BatchRecord(NamedTuple):
@@ -25,17 +30,22 @@ class BatchRecord(NamedTuple):
 
 
 class ProducerProgress:
-    """The delivery progress of one producer's messages in one sub-channel."""
+    """The delivery progress of one producer's messages in one sub-channel.
+
+    A finished message of an unfinished batch is in `done` or, once that is full, in `bitmaps`. One delayed message
+    keeps its whole batch unfinished, so their number has no limit, and each bitmap is stored under a key of its own.
+    """
 
     __slots__ = (
-        "done", "failures", "indexed", "is_closed", "lanes", "marked", "next_batch", "offsets", "open_pages", "pages",
-        "producer", "rank", "reached", "stream", "suspect_below", "suspects", "trials", "weight",
+        "bitmaps", "done", "failures", "indexed", "is_closed", "lanes", "marked", "next_batch", "offsets", "open_pages",
+        "pages", "producer", "rank", "reached", "stream", "suspect_below", "suspects", "trials", "weight",
     )  # fmt: skip
 
     def __init__(self, producer: str, offsets: Offsets | None = None) -> None:
         self.producer: str = producer
         self.offsets: Offsets = Offsets() if offsets is None else offsets
         self.done: set[int] = set(self.offsets.done)
+        self.bitmaps: dict[int, int] = {}  # by block
         self.failures: dict[int, int] = dict(self.offsets.failures)
         self.trials: dict[int, int] = dict(self.offsets.trials)
         self.suspect_below: int = self.offsets.handed
@@ -71,8 +81,16 @@ class ProducerProgress:
         else:
             del self.trials[number]
 
-    def finish(self, item: UnackedMessage) -> None:
-        """Record a finished message in the offsets."""
+    def unfinished(self, first: int, count: int) -> list[int]:
+        """Return the numbers of a stored batch's unfinished messages."""
+        done, bitmaps = self.done, self.bitmaps
+        numbers = [number for number in range(first, first + count) if number not in done]
+        if bitmaps:
+            return [number for number in numbers if not (bitmaps.get(number // BLOCK, 0) >> (number % BLOCK)) & 1]
+        return numbers
+
+    def finish(self, item: UnackedMessage, max_done: float) -> Sequence[int]:
+        """Record a finished message in the offsets. Return the blocks whose bitmaps have changed."""
         offsets, number = self.offsets, item.number
         if number >= offsets.next:
             offsets.next = number + 1
@@ -85,10 +103,25 @@ class ProducerProgress:
             offsets.returns.pop(number, None)
         if self.trials:
             self.trials.pop(number, None)
-        if not item.is_last:
+        if item.is_last:
+            return self._forget_batch(item.entry) if self.done or self.bitmaps else ()
+        if len(self.done) < max_done:
             self.done.add(number)
-        elif self.done:
-            self.done.difference_update(range(item.entry.first, item.entry.first + item.entry.count))
+            return ()
+        block, bit = divmod(number, BLOCK)
+        self.bitmaps[block] = self.bitmaps.get(block, 0) | (1 << bit)
+        return (block,)
+
+    def _forget_batch(self, batch: StoredBatch) -> list[int]:
+        first, end = batch.first, batch.first + batch.count
+        self.done.difference_update(range(first, end))
+        blocks = [block for block in range(first // BLOCK, (end - 1) // BLOCK + 1) if block in self.bitmaps]
+        for block in blocks:
+            low, high = max(0, first - block * BLOCK), end - block * BLOCK
+            self.bitmaps[block] &= ~((1 << high) - (1 << low))
+            if not self.bitmaps[block]:
+                del self.bitmaps[block]
+        return blocks
 
     def to_write(self, ahead: int) -> Offsets:
         """Return the offsets to store, with the high-water mark `ahead` of the next delivery."""
@@ -98,6 +131,8 @@ class ProducerProgress:
             offsets.handed = self.suspect_below if self.suspects else 0
         elif offsets.handed < reached + ahead // 2:
             offsets.handed = reached + ahead
+        if 0 < offsets.put < offsets.count:  # an older consumer has counted the batches that it skipped as finished
+            offsets.count, offsets.size = offsets.put, offsets.put_size
         offsets.done = sorted(self.done)
         offsets.failures = self.failures
         offsets.trials = self.trials
@@ -192,7 +227,7 @@ class BacklogPage(Struct, eq=False):
     items: list[UnackedMessage] | None = None  # set once it is loaded
     is_wanted: bool = False  # whether loading has begun
     is_postponed: bool = False  # whether it waits for `due`
-    is_held: bool = False  # whether its turn record_put before it was loaded
+    is_held: bool = False  # whether its turn came before it was loaded
     blocks_others: bool = True  # whether other producers then wait too, to keep weights and priorities exact
 
     @property

@@ -53,9 +53,9 @@ class ReadyQueue:
                 return lane.ready.popleft()
         return None
 
-    def refund_turn(self, page: BacklogPage) -> None:
-        """Give back the turn that `page` has just used: only messages count toward a producer's weight."""
-        lane = self._lane(page)
+    def refund_turn(self, item: UnackedMessage | BacklogPage) -> None:
+        """Give back the turn that `item` has just used: only deliveries count toward a producer's weight."""
+        lane = self._lane(item)
         lane.turn -= 1.0 / lane.weight
 
     def page_after(self, page: BacklogPage) -> BacklogPage | None:

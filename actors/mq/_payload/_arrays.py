@@ -6,7 +6,7 @@ import importlib
 import math
 import struct
 import sys
-from typing import TYPE_CHECKING, Annotated, Any, Protocol
+from typing import TYPE_CHECKING, Annotated, Any
 
 import msgspec
 
@@ -20,15 +20,6 @@ PLAIN = frozenset("?bBchHiIlLqQfd")
 
 SUBSTITUTES = {"e": ("H", ()), "F": ("f", (2,)), "D": ("d", (2,))}
 """For NumPy-only element types: the substitute format and extra dimensions that expose their bits without NumPy."""
-
-
-SENDABLE = "supported payloads are bytes and flat mappings of str to bool, int, float, str, bytes and arrays"
-
-
-class Tensor(Protocol):
-    """An array that supports DLPack but not the buffer protocol."""
-
-    def __dlpack__(self) -> object: ...
 
 
 class UnsupportedValue(Exception):
@@ -108,7 +99,7 @@ def _as_numpy(numpy: Any, value: object) -> Any:
     """Convert a tensor to a NumPy array, without copying if it is in CPU memory."""
     name = type(value).__name__
     if not hasattr(value, "__dlpack__"):
-        raise UnsupportedValue(f"type {name} is not supported; {SENDABLE}")
+        raise UnsupportedValue(f"type {name} is not supported here; convert it, or use a field of a typed message")
     if numpy is None:
         raise UnsupportedValue(f"type {name} requires NumPy; import numpy first")
     try:

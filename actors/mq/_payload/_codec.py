@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Literal, TypeAlias
+from typing import TYPE_CHECKING, Any, Literal, TypeAlias, cast
 
 import msgspec
 
 from actors.mq._errors import PayloadDamaged, PayloadRefused
 from lifecycle._util._struct import Struct, field
 
-from ._arrays import CorruptPayload, Tensor, UnsupportedValue, flatten
+from ._arrays import CorruptPayload, UnsupportedValue, flatten
 from ._entries import (
     OUT_OF_BAND as OUT_OF_BAND,
     PLAIN_HEAD,
@@ -19,13 +19,15 @@ from ._entries import (
     Entry,
     Scalar as Scalar,
     ScalarEntry,
-    encoded,
+    check_key,
     put_aside,
     read,
     read_scalar,
     take,
     write,
 )
+from ._nested import NestedEntry, read_nested, write_mapping, write_nested
+from ._typed import ObjectEntry, SerializedObject, TypedMessage, is_message_class, read_object, write_object
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -35,16 +37,18 @@ else:
     Buffer = object  # Python 3.11 has no type for it
 
 FORMAT = 1
-"""The format number of payload heads."""
+"""The payload format of bytes and flat mappings, which every version reads."""
+
+EXTENDED_FORMAT = 2
+"""The format of all other payloads, and the newest that this version reads."""
 
 Headers: TypeAlias = Mapping[str, Scalar]
 """Message headers: a flat mapping of names to scalars."""
-Payload: TypeAlias = Buffer | Mapping[str, Scalar | Buffer | Tensor]
-"""A message body: a bytes-like object, or a flat mapping of names to scalars, buffers and arrays."""
+Payload: TypeAlias = Buffer | Scalar | Mapping[str, object] | list[Any] | tuple[object, ...] | TypedMessage
+"""A message body: a bytes-like object, a string, a number, nested data or a typed message; see `Producer.put`."""
 
-
-Content: TypeAlias = "bytes | dict[str, Scalar | Buffer]"
-"""A deserialized payload: `bytes`, or a dictionary whose arrays are `memoryview` or NumPy arrays."""
+Content: TypeAlias = "bytes | dict[str, Any] | Any"
+"""A deserialized payload. `Any` stands for format 2, so that code that expects only format 1 passes type checking."""
 
 
 class Packed(Struct, frozen=True):
@@ -77,6 +81,12 @@ class _Head(Struct, array_like=True, forbid_unknown_fields=True):
     headers: dict[str, ScalarEntry] = field(default_factory=dict)
 
 
+class _ExtendedHead(Struct, array_like=True, forbid_unknown_fields=True):
+    format: Literal[2]
+    payload: NestedEntry | ObjectEntry
+    headers: dict[str, ScalarEntry]
+
+
 class _Numbered(Struct, array_like=True):
     """The prefix that the heads of all formats share."""
 
@@ -85,6 +95,7 @@ class _Numbered(Struct, array_like=True):
 
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(_Head).decode
+_decode_extended = msgspec.msgpack.Decoder(_ExtendedHead).decode
 _decode_number = msgspec.msgpack.Decoder(_Numbered).decode
 _UNREADABLE = (msgspec.DecodeError, UnicodeDecodeError, RecursionError)
 
@@ -92,17 +103,16 @@ _UNREADABLE = (msgspec.DecodeError, UnicodeDecodeError, RecursionError)
 def pack(payload: Payload, headers: Headers | None = None) -> Packed:
     """Serialize a payload and its headers. Raises PayloadRefused, which names the offending value.
 
-    A payload is a bytes-like object, or a flat mapping of `str` to bool, int (up to 64 bits), float, str, bytes and
-    arrays. An array is a contiguous numeric buffer, a NumPy array or, if NumPy is imported, a tensor that it can read.
-    Headers are such a mapping without arrays.
+    Integers have up to 64 bits. An array is a contiguous numeric buffer, a NumPy array or, if NumPy is imported, a
+    tensor that it can read. Headers are a flat mapping of `str` to bool, int, float, str and bytes.
 
     Values of at least `OUT_OF_BAND` bytes are not copied, and must not change until the payload is stored.
     """
     if type(payload) is bytes and not headers and len(payload) < OUT_OF_BAND:
         return Packed(_encode((FORMAT, payload)))
     buffers: Buffers = []
-    body = _write_all("payload", payload, buffers) if isinstance(payload, Mapping) else _write_bytes(payload, buffers)
-    head = _encode((FORMAT, body, _write_all("headers", headers or {}, buffers)))
+    version, body = _write_payload(payload, buffers)
+    head = _encode((version, body, _write_all("headers", headers or {}, buffers)))
     return Packed(head, tuple(buffers))
 
 
@@ -115,10 +125,10 @@ def unpack(head: bytes | memoryview, buffers: Sequence[bytes | memoryview] = ())
     """
     try:
         known = _decode(head)
-    except _UNREADABLE as error:
-        raise _unreadable_head(head) from error
-    if known.format != FORMAT:
-        raise _unreadable_head(head)
+    except _UNREADABLE:
+        known = None
+    if known is None or known.format != FORMAT:
+        return _unpack_extended(head, buffers)
     body = known.payload
     if type(body) is bytes and not known.headers and not buffers:
         return Unpacked(body, {})
@@ -128,12 +138,49 @@ def unpack(head: bytes | memoryview, buffers: Sequence[bytes | memoryview] = ())
             payload: bytes | dict[str, Scalar | Buffer] = {key: read(entry, rest) for key, entry in body.items()}
         else:
             payload = bytes(take(body, rest))
-        headers = {key: read_scalar(entry, rest) for key, entry in known.headers.items()}
+        return _with_headers(payload, known.headers, rest)
     except CorruptPayload as error:
         raise PayloadDamaged(str(error)) from error
+
+
+def _unpack_extended(head: bytes | memoryview, buffers: Sequence[bytes | memoryview]) -> Unpacked:
+    try:
+        known = _decode_extended(head)
+    except _UNREADABLE as error:
+        raise _unreadable_head(head) from error
+    body, rest = known.payload, list(reversed(buffers))
+    try:
+        payload = read_object(body, rest) if isinstance(body, ObjectEntry) else read_nested(body, rest)
+        return _with_headers(payload, known.headers, rest)
+    except CorruptPayload as error:
+        raise PayloadDamaged(str(error)) from error
+
+
+def _with_headers(payload: Content, entries: dict[str, ScalarEntry], rest: Buffers) -> Unpacked:
+    headers = {key: read_scalar(entry, rest) for key, entry in entries.items()}
     if rest:
-        raise PayloadDamaged(f"it has {len(rest)} buffers too many")
+        raise CorruptPayload(f"it has {len(rest)} buffers too many")
     return Unpacked(payload, headers)
+
+
+def _write_payload(payload: object, buffers: Buffers) -> tuple[int, object]:
+    """Return the oldest format that can hold a payload, and its encoding in that format."""
+    cls = type(payload)
+    if isinstance(payload, Mapping):
+        values = cast("Mapping[str, object]", payload)
+        try:
+            return FORMAT, _write_all("payload", values, buffers)
+        except PayloadRefused:
+            buffers.clear()
+        return EXTENDED_FORMAT, write_mapping(values, buffers)
+    if cls in (str, list, tuple, int, float, bool):
+        return EXTENDED_FORMAT, write_nested(payload, buffers)
+    try:
+        return FORMAT, _write_bytes(payload, buffers)
+    except PayloadRefused:
+        if cls is not SerializedObject and not is_message_class(cls):
+            raise
+    return EXTENDED_FORMAT, write_object(payload, buffers)
 
 
 def _write_bytes(payload: object, buffers: Buffers) -> bytes | int:
@@ -154,9 +201,7 @@ def _write_all(
     entries: dict[str, Entry] = {}
     for key, value in values.items():
         try:
-            if type(key) is not str:
-                raise UnsupportedValue(f"keys must be str, not {type(key).__name__}")
-            encoded(key)
+            check_key(key)
             entries[key] = entry = write(value, buffers)
             if place == "headers" and isinstance(entry, ArrayEntry):
                 raise UnsupportedValue("headers cannot contain an array; put it in the payload")
@@ -171,6 +216,6 @@ def _unreadable_head(head: bytes | memoryview) -> PayloadDamaged:
         number = _decode_number(head).format
     except _UNREADABLE:
         number = 0
-    if number <= FORMAT:
+    if number <= EXTENDED_FORMAT:
         return PayloadDamaged("its header is corrupt or was not written by a channel")
-    return PayloadDamaged(f"it has format {number}, but this version reads {FORMAT}; upgrade Tenure", number)
+    return PayloadDamaged(f"it has format {number}, but this version reads {EXTENDED_FORMAT}; upgrade Tenure", number)

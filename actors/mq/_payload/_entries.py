@@ -101,6 +101,13 @@ def take(data: bytes | int, buffers: Buffers) -> bytes | memoryview:
     return buffer
 
 
+def check_key(key: object) -> None:
+    """Raise UnsupportedValue unless `key` is a valid mapping key."""
+    if type(key) is not str:
+        raise UnsupportedValue(f"keys must be str, not {type(key).__name__}")
+    encoded(key)
+
+
 def encoded(text: str) -> bytes:
     """Encode a string as UTF-8. Raises UnsupportedValue."""
     try:

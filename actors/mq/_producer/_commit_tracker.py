@@ -164,10 +164,10 @@ class CommitTracker:
                 self.on_gone(gone)
             elif answers:
                 self._learn(write_batch, answers)
-            self.on_work()  # another producer may have carried the write_batch while this one's loop was parked
+            self.on_work()  # another producer may have committed the write while this one's loop was parked
 
     def on_rejected(self, write_batch: WriteBatch, error: Exception) -> None:
-        """Fail a write that the store on_not_applied, and all messages queued behind it, so that none overtakes it."""
+        """Fail a write that the store refused, and all messages queued behind it, so that none overtakes it."""
         if self._in_flight is write_batch:
             self.unprepare(write_batch)
             self.refuse_waiting(error)
@@ -228,7 +228,7 @@ class CommitTracker:
                 is_member, (_, put, done) = True, result.answers
                 self._buffer.revision = result.revision
                 break
-        if self._in_flight is not write_batch:  # the reply on_committed after all
+        if self._in_flight is not write_batch:  # the reply arrived after all
             return
         self._in_flight = None
         # Consumers delete the offsets of departed producers, so for these a missing record proves nothing.

@@ -9,7 +9,7 @@ import trio
 
 from actors.mq._channel._engine import CHANNEL_ENDED, EndpointEngine
 from actors.mq._channel._members import ChannelMembers
-from actors.mq._channel._records import DeliveryOptions, PayloadRef
+from actors.mq._channel._records import DeliveryOptions, PayloadRef, payload_name
 from actors.mq._channel._retry import REFUSALS
 from actors.mq._channel._settings import check_integer
 from actors.mq._errors import ChannelClosed, PayloadTooLarge, PutInterrupted, SettingRefused
@@ -208,7 +208,7 @@ class ProducerEngine(EndpointEngine):
         if not content.buffers and size <= self._stores.inline:
             return content.head
         self._payload_count += 1
-        name = f"{self.membership.member}/{self._payload_count}"
+        name = payload_name(self.membership.member, self._payload_count, content.head)
         stored[name] = content
         return PayloadRef(name, size)
 

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final, final
 
 import trio
 
 from actors.mq._channel._endpoint import ChannelEndpoint
+from actors.mq._errors import PayloadRefused
 
 from ._engine import Outgoing
 
@@ -67,7 +69,10 @@ class Producer(ChannelEndpoint):
         delay: float = 0.0,
         priority: int = 0,
     ) -> None:
-        """Store a message: `bytes`, or a flat mapping of strings to scalars, bytes and arrays.
+        """Store a message.
+
+        `payload` is bytes, a string, a number, nested data (dictionaries with string keys, lists and tuples of these,
+        None and arrays), or an instance of an attrs class, a dataclass or a Pydantic model; see `Message.decode`.
 
         When it returns, the message is stored exactly once. It waits while the channel or a store is full or
         unreachable, so use a cancel scope for a timeout. If cancelled, the `PutInterrupted` in the exception's
@@ -82,9 +87,15 @@ class Producer(ChannelEndpoint):
         await self._publisher.put_one(payload, headers, ttl, delay, priority)
         self._publisher.traffic.handled += 1
 
-    async def put_many(self, messages: Iterable[Outgoing | bytes]) -> None:
+    async def put_many(self, messages: Iterable[Outgoing | Payload]) -> None:
         """Store messages in order, faster than separate calls; see `put`. After an error, some may be stored."""
         outgoing = [message if isinstance(message, Outgoing) else Outgoing(message) for message in messages]
+        # Iterating over a single payload yields characters, integers, keys or fields, which are valid payloads too.
+        is_payload = isinstance(messages, (str, bytes, bytearray, memoryview, Mapping)) or hasattr(
+            messages, "model_dump"
+        )
+        if is_payload and any(isinstance(one.payload, (str, int, tuple)) for one in outgoing):
+            raise PayloadRefused(None, "put_many() takes an iterable of messages; use put() for a single one")
         await self._publisher.put(outgoing)
         self._publisher.traffic.handled += len(outgoing)
 

@@ -9,7 +9,7 @@ from zlib import crc32
 from actors.mq._channel._capacity import CapacityReservation
 from actors.mq._channel._limits import MESSAGE_OVERHEAD
 from actors.mq._channel._members import sub_order
-from actors.mq._channel._records import FORMAT, Batch, DeliveryOptions, encode_packed
+from actors.mq._channel._records import Batch, DeliveryOptions, batch_format, encode_packed
 from leases import Compare, Get, Put
 
 if TYPE_CHECKING:
@@ -271,7 +271,8 @@ class SendBuffer:
             bodies.append(message.body)
             if message.traits is not None:
                 traits[index] = message.traits
-        batch = Batch(FORMAT, now, self.weight, bodies, traits or None, None, self._sizes.get(name, 0), "", self.stream)
+        before = self._sizes.get(name, 0)
+        batch = Batch(batch_format(bodies), now, self.weight, bodies, traits or None, None, before, "", self.stream)
         write_batch.counts[name] = len(pending)
         write_batch.sizes[name] = size
         write_batch.compares.append(Compare.unmodified(keys.sub(name), sub.revision))

@@ -6,8 +6,8 @@ from contextlib import AsyncExitStack
 from typing import TYPE_CHECKING, Final
 
 from actors.mq._channel._clock import WallClock
-from actors.mq._channel._keys import DEAD, ChannelKeys, name_key, producer_of
-from actors.mq._channel._records import MemberRecord, Meta, Offsets, SubChannelRecord, Total
+from actors.mq._channel._keys import BITMAP_SEPARATOR, DEAD, ChannelKeys, name_key, producer_of
+from actors.mq._channel._records import AckBitmap, MemberRecord, Meta, Offsets, SubChannelRecord, Total
 from actors.mq._channel._settings import ChannelSettings, settings_of
 from actors.mq._errors import ChannelNotFound, SettingRefused
 from leases import Compacted, LeaseNotFound, open_payloads, open_store
@@ -213,8 +213,9 @@ async def _offsets(reader: RevisionReader, prefix: str) -> dict[str, dict[str, O
     found: dict[str, dict[str, Offsets]] = {}
     for item in await reader.items(prefix):
         sub, _, producer = item.key.removeprefix(prefix).partition("/")
-        offsets = reader.read(Offsets, item)
-        if offsets is not None:
+        if BITMAP_SEPARATOR in producer:
+            reader.read(AckBitmap, item)  # only to report a corrupt one
+        elif (offsets := reader.read(Offsets, item)) is not None:
             found.setdefault(sub, {})[producer] = offsets
     return found
 

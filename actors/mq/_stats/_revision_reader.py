@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from actors.mq._channel._keys import PAGE_SIZE
-from actors.mq._channel._records import Batch, MemberRecord, Meta, Offsets, SubChannelRecord, Total, read
+from actors.mq._channel._records import AckBitmap, Batch, MemberRecord, Meta, Offsets, SubChannelRecord, Total, read
 from leases import StoreError
 
 from ._snapshots import DamagedRecord
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 LAST: Final = "\U0010ffff"
 """Appended to a prefix, this sorts after all keys that have the prefix."""
 
-R = TypeVar("R", Meta, MemberRecord, SubChannelRecord, Batch, Offsets, Total)
+R = TypeVar("R", Meta, MemberRecord, SubChannelRecord, Batch, Offsets, AckBitmap, Total)
 
 
 class RevisionReader:

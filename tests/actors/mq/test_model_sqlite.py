@@ -1,4 +1,5 @@
 """The channel model holds on the SQLite store."""
+
 from __future__ import annotations
 
 from pathlib import Path

@@ -181,17 +181,15 @@ class Tensor:
 @pytest.mark.parametrize(
     ("value", "says"),
     [
-        ({"nested": 1}, "it is a dict; what can be sent is bytes, or a flat mapping"),
-        ([1], "it is a list"),
-        (None, "it is a NoneType"),
-        (1 << 64, "more than 64 bits; send it as text"),
-        (-(1 << 63) - 1, "more than 64 bits"),
-        ("\ud800", "half a surrogate pair"),
-        (Colour.RED, "it is a Colour"),
-        (Name("x"), "it is a Name"),
-        (memoryview(bytes(8))[::2], "do not lie one after the other; send a copy"),
-        (array.array("u", "x"), "it is a buffer of format 'w'"),
-        (struct, "it is a module"),
+        ({1}, "type set is not supported"),
+        (1 << 64, "exceeds 64 bits; use a string"),
+        (-(1 << 63) - 1, "exceeds 64 bits"),
+        ("\ud800", "unpaired surrogate"),
+        (Colour.RED, "type Colour is not supported"),
+        (Name("x"), "type Name is not supported"),
+        (memoryview(bytes(8))[::2], "not C-contiguous; use a contiguous copy"),
+        (array.array("u", "x"), "buffer format 'w' is not supported"),
+        (struct, "type module is not supported"),
     ],
 )
 @pytest.mark.parametrize("place", ["payload", "headers"])
@@ -200,12 +198,18 @@ def test_a_value_that_cannot_be_sent_is_named(value: Any, says: str, place: str)
     with pytest.raises(PayloadRefused) as caught:
         pack(values) if place == "payload" else pack(b"", values)
     assert (caught.value.part, caught.value.place) == ("bad", place)
-    assert str(caught.value).startswith(f"'bad' in the {place} cannot be sent: ")
+    assert str(caught.value).startswith(f"Cannot serialize 'bad' in the {place}: ")
     assert says in str(caught.value)
 
 
+@pytest.mark.parametrize("value", [{"nested": 1}, [1], None])
+def test_headers_refuse_nested_data(value: Any) -> None:
+    with pytest.raises(PayloadRefused, match=f"'bad' in the headers: type {type(value).__name__} is not supported"):
+        pack(b"", {"bad": value})
+
+
 def test_headers_have_no_arrays() -> None:
-    with pytest.raises(PayloadRefused, match=r"'x' in the headers cannot be sent: it is an array; send it in the payl"):
+    with pytest.raises(PayloadRefused, match=r"'x' in the headers: headers cannot contain an array; put it in the"):
         pack(b"", {"x": bytearray(b"x")})  # type: ignore[dict-item]
 
 
@@ -217,17 +221,17 @@ def test_a_key_that_is_no_text_is_refused(key: Any) -> None:
 
 
 @pytest.mark.parametrize(
-    "payload", ["text", 1, None, [b"x"], array.array("d", [1.0]), memoryview(b"1234").cast("B", (2, 2))]
+    "payload", [object(), None, {b"x"}, array.array("d", [1.0]), memoryview(b"1234").cast("B", (2, 2))]
 )
 def test_a_whole_that_is_no_bytes_is_refused(payload: Any) -> None:
-    with pytest.raises(PayloadRefused, match="the payload cannot be sent: it is a") as caught:
+    with pytest.raises(PayloadRefused, match=r"Cannot serialize the payload: (type|an array)") as caught:
         pack(payload)
     assert caught.value.part is None
 
 
 def test_a_tensor_needs_numpy(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delitem(sys.modules, "numpy", raising=False)
-    with pytest.raises(PayloadRefused, match="it is a Tensor, which takes numpy to send; import numpy first"):
+    with pytest.raises(PayloadRefused, match="type Tensor requires NumPy; import numpy first"):
         pack({"x": Tensor(None)})
 
 
@@ -240,6 +244,7 @@ SAMPLES = [
         {"a": array.array("d", [1, 2]), "b": "ä" * OUT_OF_BAND, "c": memoryview(bytes(24)).cast("h", (3, 4)), "d": b"z"}
     ),
     pack({"frame": memoryview(bytes(2 * OUT_OF_BAND)).cast("i", (4, OUT_OF_BAND // 8))}),
+    pack({"nested": [None, ("x", {"y": b"z" * OUT_OF_BAND})]}, {"id": 1}),
 ]
 
 
@@ -248,7 +253,7 @@ def told(head: bytes, buffers: Any = ()) -> None:
     try:
         unpack(head, buffers)
     except PayloadDamaged as error:
-        assert str(error).startswith("a stored payload cannot be read: ")
+        assert str(error).startswith("Cannot read a stored payload: ")
 
 
 @given(st.binary(), st.lists(st.binary(), max_size=2))
@@ -317,9 +322,9 @@ def test_buffers_that_do_not_fit_are_told(packed: Packed) -> None:
     (buffer,) = packed.buffers
     with pytest.raises(PayloadDamaged, match="a buffer is missing"):
         unpack(packed.head)
-    with pytest.raises(PayloadDamaged, match=rf"a buffer has {len(buffer) - 1} bytes, and not {len(buffer)}"):
+    with pytest.raises(PayloadDamaged, match=rf"a buffer has {len(buffer) - 1} bytes instead of {len(buffer)}"):
         unpack(packed.head, [buffer[1:]])
-    with pytest.raises(PayloadDamaged, match=rf"a buffer has {len(buffer) + 1} bytes, and not {len(buffer)}"):
+    with pytest.raises(PayloadDamaged, match=rf"a buffer has {len(buffer) + 1} bytes instead of {len(buffer)}"):
         unpack(packed.head, [bytes(buffer) + b"x"])
     with pytest.raises(PayloadDamaged, match="it has 1 buffers too many"):
         unpack(packed.head, [buffer, b""])
@@ -332,7 +337,7 @@ def test_small_bytes_have_no_buffers() -> None:
 
 def test_text_that_is_not_utf_8_is_told() -> None:
     packed = pack({"text": "x" * OUT_OF_BAND})
-    with pytest.raises(PayloadDamaged, match="a text is not UTF-8"):
+    with pytest.raises(PayloadDamaged, match="a string is not valid UTF-8"):
         unpack(packed.head, [b"\xff" * OUT_OF_BAND])
 
 
@@ -356,15 +361,15 @@ def test_damage_is_told_in_few_words(layout: list[Any]) -> None:
 def test_an_array_of_another_byte_order_is_told() -> None:
     other = ">" if sys.byteorder == "little" else "<"
     head = msgspec.msgpack.encode([FORMAT, {"x": [2, bytes(8), [other, "d", [1], False]]}])
-    with pytest.raises(PayloadDamaged, match=f"this machine has no array elements '{other}d'"):
+    with pytest.raises(PayloadDamaged, match=f"unsupported array element type '{other}d'"):
         unpack(head)
 
 
 @pytest.mark.parametrize("rest", [[b"payload"], [{"new": "form"}, 1, 2, 3], []])
 def test_a_newer_format_is_refused_with_both_numbers(rest: list[Any]) -> None:
-    with pytest.raises(PayloadDamaged, match=f"it has format {FORMAT + 1}, and this program reads {FORMAT}") as caught:
-        unpack(msgspec.msgpack.encode([FORMAT + 1, *rest]))
-    assert caught.value.format == FORMAT + 1
+    with pytest.raises(PayloadDamaged, match="it has format 3, but this version reads 2") as caught:
+        unpack(msgspec.msgpack.encode([3, *rest]))
+    assert caught.value.format == 3
 
 
 @pytest.mark.parametrize("head", [b"", *map(msgspec.msgpack.encode, ([0, b"x"], [FORMAT, 1.5], "text", {"x": 1}))])

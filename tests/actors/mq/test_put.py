@@ -109,7 +109,7 @@ async def test_a_put_that_failed_leaves_no_gap(shared: Shared, a: Process) -> No
             await producer.put(bytes(10_001))
         assert large.value.limit == 10_000 < large.value.size
         with pytest.raises(PayloadRefused):
-            await producer.put_many([b"not this one either", Outgoing({"a": {"nested": 1}})])  # type: ignore[dict-item]
+            await producer.put_many([b"not this one either", Outgoing({"a": {1, 2}})])  # type: ignore[dict-item]
         await producer.put_many(numbers(3, first=1))
         assert await consume(frames, 4) == numbers(4)
         assert await is_empty(frames)
@@ -130,7 +130,7 @@ async def test_a_flat_mapping_comes_as_it_was(a: Process) -> None:
         assert {key: type(value) for key, value in message.payload.items()} == {k: type(v) for k, v in sent.items()}
         assert message.headers == {"nr": 1, "of": "all"}
         with pytest.raises(PayloadRefused) as caught:
-            await producer.put({"good": 1, "bad": {"nested": 1}})  # type: ignore[dict-item]
+            await producer.put({"good": 1, "bad": {1, 2}})  # type: ignore[dict-item]
         assert caught.value.part == "bad"
 
 

@@ -88,9 +88,10 @@ def test_a_later_format_is_refused_by_its_number(kind: type[Any]) -> None:
 @pytest.mark.parametrize("kind", [Batch, Offsets, Total])
 @pytest.mark.parametrize("rest", [[], ["it", {"is": "other"}], [1, 1, [b"x"]]])
 def test_a_later_packed_format_is_refused_by_its_number(kind: type[Any], rest: list[Any]) -> None:
+    newer = 3 if kind is Batch else 2
     with pytest.raises(NewerFormat) as caught:
-        record(kind, msgspec.msgpack.encode([2, *rest]))
-    assert caught.value.found == 2
+        record(kind, msgspec.msgpack.encode([newer, *rest]))
+    assert caught.value.found == newer
 
 
 @pytest.mark.parametrize("kind", [Meta, MemberRecord, SubChannelRecord, Batch, Offsets, Total])

@@ -9,9 +9,10 @@ from collections import Counter
 import pytest
 import trio
 
-from actors.mq import Outgoing
+from actors.mq import Outgoing, open_kv_client
+from leases import MemoryStore, StoreLimits
 
-from ._clients import consume, in_every_way, is_empty, numbers, take
+from ._clients import consume, in_every_way, is_empty, keys_of, numbers, take
 
 embedded_and_remote = pytest.mark.parametrize("shared", ["inline", "inline beside fetched"], indirect=True)
 
@@ -126,3 +127,37 @@ async def test_nack_delay_survives_a_restart(shared, a, count):
             assert {(one.payload, one.deliveries) for one in await take(consumer, count)} == {
                 (one, 2) for one in numbers(count)
             }
+
+
+@pytest.mark.parametrize("options", [{"delay": 1000}, {"priority": -1}])
+async def test_acks_are_written_when_every_batch_keeps_one_message(virtual_time, options):
+    """A list of all 12,000 acknowledged numbers would exceed the store's value limit."""
+    store = MemoryStore(limits=StoreLimits(max_value=16_384))
+    async with open_kv_client(store) as kv, kv.producer("jobs") as producer:
+        for first in range(0, 12_000, 100):
+            await producer.put_many([Outgoing(b"late %d" % first, **options), *numbers(100, first)])
+        for first in (0, 6000):
+            async with kv.consumer("jobs") as consumer:
+                assert await consume(consumer, 6000) == numbers(6000, first)
+                with trio.fail_after(5):
+                    await consumer.flush()
+        channel = await kv.channel("jobs")
+        assert (channel.messages, channel.damaged) == (120, ())
+        async with kv.consumer("jobs") as consumer:
+            assert await consume(consumer, 120, within=2000) == [b"late %d" % n for n in range(0, 12_000, 100)]
+            assert await is_empty(consumer)
+        keys = keys_of(producer)
+        assert (await store.count(keys.logs), await store.count(keys.offsets("1"))) == (0, 1)
+
+
+async def test_corrupt_record_of_a_move_target_does_not_block_acks(shared, a, b):
+    async with a.kv.producer("jobs", scope="sub-channel") as producer, a.kv.consumer("jobs") as busy:
+        await producer.put_many(numbers(4))
+        message, keys = await busy.get(), keys_of(producer)
+        await shared.store.put(keys.taken("2"), b"corrupt", lease=(await shared.store.get(keys.meta)).lease)
+        async with b.kv.consumer("jobs") as idle:
+            assert await is_empty(idle, 3)
+        await message.ack()
+        with trio.fail_after(5):
+            await busy.flush()
+        assert sorted(await consume(busy, 3)) == numbers(3, 1)

@@ -78,10 +78,20 @@ async def serve(open_client):
         nursery.start_soon(keep_open, KvClient.consumer, consume)
 
 
+async def drain(open_client):
+    """Acknowledge messages up to the one whose payload is `last`."""
+    async with open_client() as kv, kv.consumer("jobs") as consumer:
+        async for message in consumer:
+            await message.ack()
+            if message.payload == b"last":
+                return
+
+
 async def main(etcd, redis, command):
     assert Path(actors.__file__).is_relative_to(Path.cwd()), "the released code was not imported"
     importlib.import_module("etcd3")  # the release counts this import against its first call's timeout
-    await {"write": write, "serve": serve}[command](partial(open_kv_client, etcd, payload=redis, limits=LIMITS))
+    run = {"write": write, "serve": serve, "drain": drain}[command]
+    await run(partial(open_kv_client, etcd, payload=redis, limits=LIMITS))
 
 
 if __name__ == "__main__":

@@ -128,5 +128,21 @@ async def test_old_and_new_members_share_a_channel(release, site, creator):
         nursery.cancel_scope.cancel()
 
 
+async def test_released_consumer_leaves_new_payload_kinds_in_the_channel(release, site):
+    payloads = ["text", {"nested": [None]}, "large" * 10_000]
+    async with site.look() as kv, kv.producer("jobs", max_dead_letters=1) as producer:
+        for payload in [*payloads, {"flat": 1}, b"last"]:
+            await producer.put(payload)
+        with trio.fail_after(TIMEOUT):
+            await released(release, site, "drain")()
+            async with kv.consumer("jobs") as consumer:
+                for payload in payloads:
+                    message = await consumer.get()
+                    assert message.payload == payload
+                    await message.ack()
+        channel = await kv.channel("jobs")
+        assert (channel.messages, channel.dead_letters.messages) == (0, 0)
+
+
 def has_received(got, put, start):
     return len(set(got) & set(put[start:])) >= 6
