@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import asynccontextmanager
+from datetime import timedelta
 from typing import TYPE_CHECKING
 
 from lifecycle._util._background import running
@@ -46,25 +47,27 @@ class Leases:
         self.manager: LeaseManager = LeaseManager() if manager is None else manager
         self.hub: WatchHub = WatchHub(store) if hub is None else hub
 
-    async def grant(self, ttl: int, *, label: str = "") -> LeaseHandle:
+    async def grant(self, ttl: int | timedelta, *, label: str = "") -> LeaseHandle:
         """Create a lease of `ttl` seconds and return its handle; see `LeaseManager.grant`."""
         return await self.manager.grant(self.store, ttl, label=label)
 
-    async def register(self, lease_id: int, ttl: int, *, probe: bool = True, label: str = "") -> LeaseHandle:
+    async def register(
+        self, lease_id: int, ttl: int | timedelta, *, probe: bool = True, label: str = ""
+    ) -> LeaseHandle:
         """Return a handle that keeps an existing lease alive; see `LeaseManager.register`."""
         return await self.manager.register(lease_id, ttl, self.store, probe=probe, label=label)
 
     def claim(
-        self, name: str, *, ttl: int | None = None, lease: LeaseHandle | None = None, value: bytes = b""
+        self, name: str, *, ttl: int | timedelta | None = None, lease: LeaseHandle | None = None, value: bytes = b""
     ) -> Claim:
         """Create a distributed lock with a fencing token; see `Claim`."""
         return Claim(self.store, self.manager, self.hub, name, ttl=ttl, lease=lease, value=value)
 
-    def mutex(self, name: str, *, ttl: int | None = None) -> Mutex:
+    def mutex(self, name: str, *, ttl: int | timedelta | None = None) -> Mutex:
         """Create a distributed lock that tasks can share; see `Mutex`."""
         return Mutex(self.store, self.manager, self.hub, name, ttl=ttl)
 
-    def election(self, name: str, *, ttl: int | None = None) -> Election:
+    def election(self, name: str, *, ttl: int | timedelta | None = None) -> Election:
         """Create a leader election; see `Election`."""
         return Election(self.store, self.manager, self.hub, name, ttl=ttl)
 
@@ -75,7 +78,12 @@ class Leases:
         return IdAllocator(self.store, name, lease=lease, block=block, start=start, cache=cache)
 
     def join(
-        self, info: MemberInfo, *, cluster: str = "default", ttl: int | None = None, lease: LeaseHandle | None = None
+        self,
+        info: MemberInfo,
+        *,
+        cluster: str = "default",
+        ttl: int | timedelta | None = None,
+        lease: LeaseHandle | None = None,
     ) -> AbstractAsyncContextManager[Membership]:
         """Join a cluster for the duration of an `async with` block; see `join`."""
         return join(self.store, self.manager, self.hub, cluster, info, ttl=ttl, lease=lease)

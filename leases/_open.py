@@ -5,6 +5,8 @@ from __future__ import annotations
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
+from lifecycle._util._parse import normalize_url
+
 from ._errors import StoreUrlInvalid
 
 if TYPE_CHECKING:
@@ -43,8 +45,8 @@ async def open_store(
 
 
 def _from_url(url: str, limits: StoreLimits | None) -> AbstractAsyncContextManager[CoordinationStore]:
-    scheme = url.lstrip().partition(":")[0]
-    if url == EMBEDDED:
+    scheme = normalize_url(url).partition(":")[0]
+    if normalize_url(url).rstrip("/") == EMBEDDED:
         from .memory import MemoryStore
 
         return MemoryStore() if limits is None else MemoryStore(limits=limits)

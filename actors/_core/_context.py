@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import contextmanager
+from datetime import timedelta
 from math import inf
 from typing import TYPE_CHECKING, Generic, TypeVar, TypeVarTuple, final, overload
 
@@ -10,6 +11,7 @@ import trio
 
 from actors._mailbox._queue import INLINE
 from lifecycle import ServiceContext
+from lifecycle._util._durations import to_optional_seconds, to_seconds
 
 from ._current import CURRENT
 from ._spawner import Spawner
@@ -186,10 +188,10 @@ class ActorContext(Spawner, Generic[M_contra]):
         self.cell_.extras.unwatch(ref.box_.cell)
 
     @overload
-    def send_after(self, delay: float, msg: M_contra, /) -> Timer: ...
+    def send_after(self, delay: float | timedelta, msg: M_contra, /) -> Timer: ...
     @overload
-    def send_after(self, delay: float, msg: M, /, to: Ref[M]) -> Timer: ...
-    def send_after(self, delay: float, msg: object, /, to: AnyRef | None = None) -> Timer:
+    def send_after(self, delay: float | timedelta, msg: M, /, to: Ref[M]) -> Timer: ...
+    def send_after(self, delay: float | timedelta, msg: object, /, to: AnyRef | None = None) -> Timer:
         """Send `msg` after `delay` seconds to `to`, which defaults to this actor.
 
         The timer is cancelled when this actor stops or restarts. If the mailbox is full, the message waits for space.
@@ -200,21 +202,34 @@ class ActorContext(Spawner, Generic[M_contra]):
 
     @overload
     def send_every(
-        self, period: float, msg: M_contra, /, *, mode: Mode = "fixed_delay", first: float | None = None
+        self,
+        period: float | timedelta,
+        msg: M_contra,
+        /,
+        *,
+        mode: Mode = "fixed_delay",
+        first: float | timedelta | None = None,
     ) -> Timer: ...
     @overload
     def send_every(
-        self, period: float, msg: M, /, *, to: Ref[M], mode: Mode = "fixed_delay", first: float | None = None
+        self,
+        period: float | timedelta,
+        msg: M,
+        /,
+        *,
+        to: Ref[M],
+        mode: Mode = "fixed_delay",
+        first: float | timedelta | None = None,
     ) -> Timer: ...
     def send_every(
         self,
-        period: float,
+        period: float | timedelta,
         msg: object,
         /,
         *,
         to: AnyRef | None = None,
         mode: Mode = "fixed_delay",
-        first: float | None = None,
+        first: float | timedelta | None = None,
     ) -> Timer:
         """Send `msg` every `period` seconds, starting after `first` seconds (default: one period).
 
@@ -222,6 +237,8 @@ class ActorContext(Spawner, Generic[M_contra]):
         drift. While a tick is unread, further ticks are skipped and counted in `Timer.missed`. Otherwise like
         `send_after`.
         """
+        period = to_seconds(period)
+        first = to_optional_seconds(first)
         cell = self.cell_
         delay = period if first is None else first
         return cell.system.timers.start(cell, cell if to is None else to.box_.cell, msg, delay, period, mode)
@@ -246,12 +263,13 @@ class ActorContext(Spawner, Generic[M_contra]):
         """
         return self.node_().group().spawn_service(_helper, self.cell_, fn, args, name=name or _name(fn))
 
-    def cleanup(self, within: float | None = None) -> AbstractContextManager[trio.CancelScope]:
+    def cleanup(self, within: float | timedelta | None = None) -> AbstractContextManager[trio.CancelScope]:
         """Return a shielded cancel scope for async cleanup, such as in a function actor's `finally` block.
 
         The scope times out after `within` seconds (default: the system's `shutdown_within`) or at the shutdown
         deadline, whichever comes first.
         """
+        within = to_optional_seconds(within)
         return _cleanup(self.cell_, within)
 
 

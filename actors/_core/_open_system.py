@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from contextlib import asynccontextmanager
+from datetime import timedelta
 from typing import TYPE_CHECKING, Literal, Self, final
 
 import trio
 
 from lifecycle import RuntimeConfig, open_runtime
+from lifecycle._util._durations import to_seconds
 
 from ._system import System
 
@@ -82,7 +84,7 @@ async def open_system(
     /,
     *,
     name: str = "system",
-    shutdown_within: float = 30.0,
+    shutdown_within: float | timedelta = 30.0,
     inline: bool = True,
     slices: Literal["time", "count"] = "time",
     tracer: Tracer | None = None,
@@ -108,6 +110,7 @@ async def open_system(
     Spawning during shutdown raises `SystemStopped`. If that exception leaves the block, it counts as a normal exit, so
     a signal during startup is not a failure.
     """
+    shutdown_within = to_seconds(shutdown_within)
     options = (shutdown_within, inline, slices, tracer, seed)
     leaving: _BlockExit | None = None
     stray: BaseException | None = None

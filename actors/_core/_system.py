@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import random
 from collections import deque
+from datetime import timedelta
 from threading import get_ident
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, final
 from weakref import WeakKeyDictionary
@@ -14,6 +15,7 @@ import trio
 from actors._errors import RestartLimitExceeded, SystemStopped, WouldDeadlock, WrongThread
 from actors._mailbox._dead_letters import DeadLetters
 from lifecycle import leaves, scope_until
+from lifecycle._util._durations import to_optional_seconds, to_seconds
 from lifecycle._util._exceptions import interrupted_error
 
 from ._asks import CancellationQueue
@@ -52,9 +54,10 @@ class System(Spawner):
     """An actor system, created by `open_system`. Actors spawned on it form the top level of its tree."""
 
     def __init__(
-        self, service: ServiceContext, shutdown_within: float, inline: bool, slices: Literal["time", "count"],
-        tracer: Tracer | None, seed: int | None, owns_runtime: bool,
+        self, service: ServiceContext, shutdown_within: float | timedelta, inline: bool,
+        slices: Literal["time", "count"], tracer: Tracer | None, seed: int | None, owns_runtime: bool,
     ) -> None:  # fmt: skip
+        shutdown_within = to_seconds(shutdown_within)
         self.service = service
         """The service context that owns the actor tree."""
         self.group: TaskGroup = service.group
@@ -183,8 +186,9 @@ class System(Spawner):
         """Return the current time on Trio's clock."""
         return trio.current_time()
 
-    def cleanup(self, within: float | None = None) -> AbstractContextManager[trio.CancelScope]:
+    def cleanup(self, within: float | timedelta | None = None) -> AbstractContextManager[trio.CancelScope]:
         """Return a shielded cancel scope with a timeout. See `ActorContext.cleanup`."""
+        within = to_optional_seconds(within)
         return self.group.tree.cleanup(self.group, self.within_ if within is None else within)
 
     def count_crash(self, cell: Cell, exc: Exception, event: str = "crashed") -> None:

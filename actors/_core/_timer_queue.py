@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import heapq
 import math
+from datetime import timedelta
 from typing import Generic, TypeVar
 
 import attrs
@@ -109,10 +110,13 @@ def fixed_rate(first: float, period: float, number: int, now: float) -> Tick:
     return Tick(chosen, first + chosen * period, chosen - following)
 
 
-def check_delay(delay: float) -> None:
-    """Raise `TimerInvalid` unless `delay` is finite and not negative."""
-    if not is_number(delay) or delay < 0:
-        raise TimerInvalid(f"Timer delay must be a finite number of seconds, at least 0 (got {delay!r})")
+def check_delay(delay: float | timedelta) -> float:
+    """Return `delay` in seconds. Raises `TimerInvalid` unless it is finite and not negative."""
+    if is_number(delay) and delay >= 0:
+        return delay
+    if isinstance(delay, timedelta):
+        return check_delay(delay.total_seconds())
+    raise TimerInvalid(f"Timer delay must be a finite number of seconds, at least 0 (got {delay!r})")
 
 
 def check_period(period: float) -> None:

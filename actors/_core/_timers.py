@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from itertools import chain
 from math import inf
 from typing import TYPE_CHECKING, Any, Literal, final
@@ -157,14 +158,20 @@ class Timers:
         return self._queue.cancel(entry)
 
     def start(
-        self, cell: Cell, to: Cell, message: Any, delay: float, period: float | None = None, mode: Mode = "fixed_delay"
+        self,
+        cell: Cell,
+        to: Cell,
+        message: Any,
+        delay: float | timedelta,
+        period: float | None = None,
+        mode: Mode = "fixed_delay",
     ) -> Timer:
         """Start a timer owned by `cell`. Raise `TimerInvalid`, `TooManyTimers` or `ActorStopped`."""
         cell.check_thread()
         to.check_thread()
         if cell.exit is not None:
             raise ActorStopped(cell.path, cell.exit)
-        check_delay(delay)
+        delay = check_delay(delay)
         if period is not None:
             check_period(period)
         if mode not in ("fixed_delay", "fixed_rate"):

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Literal
 
 import attrs
 
 from actors._errors import InvalidMailbox
+from lifecycle._util._durations import to_seconds
 from lifecycle._util._validation import is_integer, is_number
 
 if TYPE_CHECKING:
@@ -47,8 +49,9 @@ def coalesce(key: Callable[[Any], Hashable]) -> CoalescePolicy:
     return CoalescePolicy(key)
 
 
-def drop_stale(age: float) -> DropStalePolicy:
+def drop_stale(age: float | timedelta) -> DropStalePolicy:
     """Return a mailbox policy that drops messages queued for more than `age` seconds."""
+    age = to_seconds(age)
     return DropStalePolicy(age)
 
 

@@ -8,6 +8,7 @@ import attrs
 
 from actors._errors import InvalidBackoff
 from lifecycle._util._backoff import backoff_delay
+from lifecycle._util._durations import to_seconds
 from lifecycle._util._validation import is_number
 
 if TYPE_CHECKING:
@@ -22,8 +23,8 @@ class Backoff:
     and is still capped at `max`. Invalid settings raise `InvalidBackoff`.
     """
 
-    initial: float
-    max: float = 60.0
+    initial: float = attrs.field(converter=to_seconds)
+    max: float = attrs.field(default=60.0, converter=to_seconds)
     factor: float = 2.0
     jitter: float = 0.0
 

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from typing import TYPE_CHECKING, Generic, Never, TypeAlias, TypeVar, TypeVarTuple, final, overload
 
 from actors._core._actor import is_actor
 from actors._core._namespace import check_name
 from actors._errors import InvalidStrategy, NotABody
+from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._validation import is_number
 
 if TYPE_CHECKING:
@@ -36,20 +38,21 @@ class Child(Generic[M_contra]):
     @overload
     def __init__(
         self, body: Callable[[*Ts], Actor[M_contra]], /, *args: *Ts, name: str | None = None,
-        restart: RestartKind = "permanent", shutdown: float | None = None, mailbox: Mailbox | None = None,
+        restart: RestartKind = "permanent", shutdown: float | timedelta | None = None, mailbox: Mailbox | None = None,
         inline: bool | None = None,
     ) -> None: ...  # fmt: skip
     @overload
     def __init__(
         self, body: Callable[[Inbox[M_contra], *Ts], Awaitable[None]], /, *args: *Ts, name: str | None = None,
-        restart: RestartKind = "permanent", shutdown: float | None = None, mailbox: Mailbox | None = None,
+        restart: RestartKind = "permanent", shutdown: float | timedelta | None = None, mailbox: Mailbox | None = None,
         inline: bool | None = None,
     ) -> None: ...  # fmt: skip
     def __init__(
         self, body: Callable[..., object], /, *args: object, name: str | None = None,
-        restart: RestartKind = "permanent", shutdown: float | None = None, mailbox: Mailbox | None = None,
+        restart: RestartKind = "permanent", shutdown: float | timedelta | None = None, mailbox: Mailbox | None = None,
         inline: bool | None = None,
     ) -> None:  # fmt: skip
+        shutdown = to_optional_seconds(shutdown)
         if is_actor(body) and restart != "temporary":
             raise NotABody(repr(body), "an instance, which cannot be recreated on restart")
         if name is not None:

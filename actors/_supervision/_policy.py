@@ -8,12 +8,14 @@ from __future__ import annotations
 import math
 from collections import deque
 from collections.abc import Mapping
+from datetime import timedelta
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Literal, TypeAlias, cast, get_args
 
 import attrs
 
 from actors._errors import ChildEnded, InvalidIntensity, InvalidStrategy
+from lifecycle._util._durations import to_seconds
 from lifecycle._util._validation import is_integer, is_number
 
 from ._backoff import Backoff
@@ -37,7 +39,7 @@ class Strategy:
 
     kind: StrategyKind
     max_restarts: int = 3
-    within: float = 5.0
+    within: float = attrs.field(default=5.0, converter=to_seconds)
     backoff: Backoff | None = None
     on: Mapping[type[Exception], Directive] = attrs.field(factory=dict[type[Exception], Directive], hash=False)
 
@@ -72,7 +74,7 @@ class Strategy:
 
 def one_for_one(
     max_restarts: int = 3,
-    within: float = 5.0,
+    within: float | timedelta = 5.0,
     backoff: Backoff | None = None,
     on: Mapping[type[Exception], Directive] | None = None,
 ) -> Strategy:
@@ -87,7 +89,7 @@ def one_for_one(
 
 def one_for_all(
     max_restarts: int = 3,
-    within: float = 5.0,
+    within: float | timedelta = 5.0,
     backoff: Backoff | None = None,
     on: Mapping[type[Exception], Directive] | None = None,
 ) -> Strategy:
@@ -97,7 +99,7 @@ def one_for_all(
 
 def rest_for_one(
     max_restarts: int = 3,
-    within: float = 5.0,
+    within: float | timedelta = 5.0,
     backoff: Backoff | None = None,
     on: Mapping[type[Exception], Directive] | None = None,
 ) -> Strategy:

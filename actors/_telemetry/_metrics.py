@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from math import inf
 from typing import TYPE_CHECKING, Final, final, get_args
 
@@ -9,6 +10,7 @@ from actors._core._message import DeadReason
 from actors._errors import InvalidSetting
 from lifecycle._metrics._collector import Collector
 from lifecycle._metrics._metric import NAMES, Metric
+from lifecycle._util._durations import to_seconds
 
 from ._stats import ActorStats
 
@@ -67,7 +69,8 @@ class ActorMetrics(Collector):
     Raises `MetricsUnavailable` if prometheus-client is not installed, `InvalidSetting` or `SystemStopped`.
     """
 
-    def __init__(self, system: System, *, every: float = 5.0) -> None:
+    def __init__(self, system: System, *, every: float | timedelta = 5.0) -> None:
+        every = to_seconds(every)
         if not 0 < every < inf:
             raise InvalidSetting(f"`every` must be a finite number of seconds above 0 (got {every!r})")
         super().__init__(METRICS)

@@ -6,13 +6,14 @@ import argparse
 import math
 import os
 from collections.abc import Callable, Iterator, Mapping
-from typing import NoReturn
+from typing import NoReturn, TypeVar
+
+from lifecycle._util._parse import BOOLEANS, parse_duration, parse_size
 
 from . import _help
 from ._registry import COMMANDS
 
-TRUE_VALUES = ("true", "t", "yes", "y", "1")
-FALSE_VALUES = ("false", "f", "no", "n", "0")
+N = TypeVar("N", bound=float)
 
 
 class Parser(argparse.ArgumentParser):
@@ -48,7 +49,7 @@ class Parser(argparse.ArgumentParser):
         words = list(self._normalize(arguments[:end]))
         given = {word.partition("=")[0] for word in words}
         for option, variable in self.environment.items():
-            if option not in given and (value := os.environ.get(variable)):
+            if option not in given and (value := os.environ.get(variable, "").strip()):
                 words.append(f"{option}={value}")
         words += arguments[end:]
         options, unknown = self.parse_known_args(words)
@@ -70,9 +71,9 @@ class Parser(argparse.ArgumentParser):
             name = name.replace("_", "-")
             if not word.startswith("--") or name not in actions:
                 yield word
-            elif actions[name].nargs != 0 or value.lower() not in TRUE_VALUES + FALSE_VALUES:
+            elif actions[name].nargs != 0 or value.lower() not in BOOLEANS:
                 yield name + equals + value
-            elif value.lower() in TRUE_VALUES:
+            elif BOOLEANS[value.lower()]:
                 yield name
 
     def error(self, message: str) -> NoReturn:
@@ -144,6 +145,41 @@ def number(minimum: float, maximum: float) -> Callable[[str], float]:
             value = math.nan
         if not minimum <= value <= maximum:
             raise argparse.ArgumentTypeError(f"{text!r} is not a number from {minimum:g} to {maximum:g}")
+        return value
+
+    return read
+
+
+def duration(minimum: float, maximum: float, unit: str = "s") -> Callable[[str], float]:
+    """Return an argparse type for a duration. The inclusive range, the result and a bare number are in `unit`."""
+    return _in_range(lambda text: parse_duration(text, unit), minimum, maximum, unit)
+
+
+def whole_seconds(minimum: int, maximum: int) -> Callable[[str], int]:
+    """Like `duration`, but reject fractions of a second."""
+
+    def parse(text: str) -> int:
+        seconds = parse_duration(text)
+        if not seconds.is_integer():
+            raise ValueError("expected a whole number of seconds")
+        return int(seconds)
+
+    return _in_range(parse, minimum, maximum, "s")
+
+
+def size(minimum: int, maximum: int) -> Callable[[str], int]:
+    """Return an argparse type for a size in the inclusive range, in bytes."""
+    return _in_range(parse_size, minimum, maximum, "bytes")
+
+
+def _in_range(parse: Callable[[str], N], minimum: float, maximum: float, unit: str) -> Callable[[str], N]:
+    def read(text: str) -> N:
+        try:
+            value = parse(text)
+        except ValueError as error:
+            raise argparse.ArgumentTypeError(f"{text!r} is invalid: {error}") from None
+        if not minimum <= value <= maximum:
+            raise argparse.ArgumentTypeError(f"{text!r} is not a number from {minimum} to {maximum} {unit}")
         return value
 
     return read

@@ -11,6 +11,8 @@ from typing import TextIO
 
 import attrs
 
+from lifecycle._util._durations import to_seconds
+
 
 def standard_library() -> Path:
     """Return the source directory of Python's standard library."""
@@ -30,13 +32,13 @@ class Settings:
     """Fraction of attempts that crash a worker, from 0 to 1."""
     seed: int = 1
     """Random seed for the injected crashes."""
-    within: float = 10.0
+    within: float = attrs.field(default=10.0, converter=to_seconds)
     """Graceful shutdown timeout in seconds."""
     limit: int | None = None
     """Maximum number of files to count."""
-    every: float = 1.0
+    every: float = attrs.field(default=1.0, converter=to_seconds)
     """Checkpoint interval in seconds."""
-    pace: float = 0.0
+    pace: float = attrs.field(default=0.0, converter=to_seconds)
     """Seconds to spread the work over, to make it watchable. 0 runs at full speed."""
     fresh: bool = False
     """Whether to start over instead of resuming from the checkpoint."""

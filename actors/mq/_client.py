@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import asynccontextmanager
+from datetime import timedelta
 from typing import TYPE_CHECKING, Final, TypedDict, TypeVar, Unpack
 from weakref import WeakSet
 
@@ -11,6 +12,7 @@ import trio
 from actors._core._current import current_cell
 from actors._core._shutdown_order import SHUTDOWN_POLL_INTERVAL, wait_for_other_actors
 from actors._supervision._child import Child
+from lifecycle._util._durations import to_seconds
 
 from .._errors import ActorStopped, StartFailed
 from . import _admin
@@ -48,14 +50,14 @@ class ChannelOptions(TypedDict, total=False):
     """The keyword arguments that configure a channel; see `ChannelSettings`."""
 
     kind: Kind | None
-    ttl: int | None
+    ttl: int | timedelta | None
     capacity: int | None
     capacity_bytes: int | None
     scope: Scope | None
     max_deliveries: int | None
     max_dead_letters: int | None
     dead_letter_policy: DeadLetterPolicy | None
-    retention: float | None
+    retention: float | timedelta | None
 
 
 class KvClient:
@@ -68,7 +70,8 @@ class KvClient:
     or garbage collected, or the client closes.
     """
 
-    def __init__(self, stores: ClientContext, supervision: Supervision, close_within: float) -> None:
+    def __init__(self, stores: ClientContext, supervision: Supervision, close_within: float | timedelta) -> None:
+        close_within = to_seconds(close_within)
         self._stores: ClientContext = stores
         self._supervision: Supervision = supervision
         self._close_within: float = close_within
@@ -131,8 +134,8 @@ class KvClient:
         dead_letters: bool = False,
         prefetch: int = 16,
         window: int = 256,
-        ack_within: float = 1800.0,
-        stall_after: float = 1800.0,
+        ack_within: float | timedelta = 1800.0,
+        stall_after: float | timedelta = 1800.0,
         delivery: Delivery = "at-least-once",
         keep_shared_leases: bool = True,
         **settings: Unpack[ChannelOptions],
@@ -188,8 +191,8 @@ class KvClient:
         dead_letters: bool = False,
         prefetch: int = 16,
         window: int = 256,
-        ack_within: float = 1800.0,
-        stall_after: float = 1800.0,
+        ack_within: float | timedelta = 1800.0,
+        stall_after: float | timedelta = 1800.0,
         delivery: Delivery = "at-least-once",
         keep_shared_leases: bool = True,
         **settings: Unpack[ChannelOptions],

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import socket
 from contextlib import AsyncExitStack, asynccontextmanager
+from datetime import timedelta
 from random import Random
 from typing import TYPE_CHECKING, Final
 
@@ -16,6 +17,7 @@ from actors._supervision._backoff import Backoff
 from actors._supervision._child import Child
 from actors._supervision._policy import one_for_one
 from leases import CoordinatedPayloads, InstantStore, LeaseManager, WatchHub, open_payloads, open_store
+from lifecycle._util._durations import to_seconds
 
 from .._errors import NameTaken
 from ..keepalive import LeaseKeepalive, WatchFollower
@@ -51,7 +53,7 @@ async def open_kv_client(
     system: System | None = None,
     limits: StoreLimits | None = None,
     inline: int = 4096,
-    close_within: float = 10.0,
+    close_within: float | timedelta = 10.0,
 ) -> AsyncGenerator[KvClient, None]:
     """Open a channel client for an `async with` block.
 
@@ -66,6 +68,7 @@ async def open_kv_client(
     Leaving the block closes all endpoints (allowing `close_within` seconds for those still opening), and then the
     stores that were given as URLs. Raises the errors of opening the stores, and CloseFailed.
     """
+    close_within = to_seconds(close_within)
     instance = f"{socket.gethostname()}:{os.getpid()}" if instance is None else instance
     async with AsyncExitStack() as stack:
         store = await stack.enter_async_context(open_store(control, limits=limits))

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import logging
 from collections import Counter
+from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Final, ParamSpec, TypeVar, TypeVarTuple, final, overload
 
 import trio
 
 from actors._errors import InvalidSetting
+from lifecycle._util._durations import to_seconds
 from transport.link import Acceptor, Dialer, InsecureRefused, address_of
 from transport.wire import Messages, Operation
 
@@ -289,12 +291,13 @@ class Node:
             self._nursery = None
             self._sessions.notify_change()
 
-    def dial(self, address: Address | str, node: str | None = None, *, yields: float = 0.0) -> Dialer:
+    def dial(self, address: Address | str, node: str | None = None, *, yields: float | timedelta = 0.0) -> Dialer:
         """Keep a connection to `address` in the background, until the node or the returned dialer stops.
 
         See `Dialer` for `node` and `yields`. Raises `NodeStopped` if the node is not running, and `InsecureRefused` if
         the address needs TLS or a token.
         """
+        yields = to_seconds(yields)
         if self._nursery is None:
             raise NodeStopped(self.name)
         settings = self.settings

@@ -9,6 +9,7 @@ from typing import Literal, TypeAlias
 import attrs
 
 from actors._errors import InvalidSetting
+from lifecycle._util._durations import to_seconds
 from lifecycle._util._validation import is_finite
 from transport.link import Address, LinkSettings, address_of
 
@@ -81,7 +82,7 @@ class NodeSettings:
     `stop` permits stopping exported actors. `spawn` permits starting the types passed to `Node.allow`.
     """
 
-    patience: float = 1.0
+    patience: float = attrs.field(default=1.0, converter=to_seconds)
     """The reconnect timeout: seconds without a link before a peer's actors are marked as lost.
 
     A live peer normally reconnects within a few tenths of a second.

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import inspect
+from datetime import timedelta
 from typing import TYPE_CHECKING, Any, TypeVar, overload
 
 import trio
+
+from lifecycle._util._durations import to_seconds
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -14,15 +17,23 @@ T = TypeVar("T")
 
 
 @overload
-async def eventually(condition: Callable[[], Awaitable[T]], /, within: float = 5.0, poll: float = 0.01) -> T: ...
+async def eventually(
+    condition: Callable[[], Awaitable[T]], /, within: float | timedelta = 5.0, poll: float | timedelta = 0.01
+) -> T: ...
 @overload
-async def eventually(condition: Callable[[], T], /, within: float = 5.0, poll: float = 0.01) -> T: ...
-async def eventually(condition: Callable[[], Any], /, within: float = 5.0, poll: float = 0.01) -> Any:
+async def eventually(
+    condition: Callable[[], T], /, within: float | timedelta = 5.0, poll: float | timedelta = 0.01
+) -> T: ...
+async def eventually(
+    condition: Callable[[], Any], /, within: float | timedelta = 5.0, poll: float | timedelta = 0.01
+) -> Any:
     """Call `condition` (sync or async) every `poll` seconds until its result is truthy, and return the result.
 
     An `AssertionError` from the condition counts as false. After `within` seconds on Trio's clock, cancels a running
     call and raises `AssertionError` with the condition's name and last outcome. This is a checkpoint.
     """
+    within = to_seconds(within)
+    poll = to_seconds(poll)
     last: object = None
     cause: AssertionError | None = None
     calls = 0

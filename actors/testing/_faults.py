@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import random
+from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, final
 
 import attrs
 
 from actors import InvalidSetting, Lagged, Terminated
+from lifecycle._util._durations import to_seconds
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -68,10 +70,11 @@ class FaultPlan:
         delay: float = 0.0,
         drop: float = 0.0,
         duplicate: float = 0.0,
-        longest: float = 1.0,
+        longest: float | timedelta = 1.0,
         only: tuple[type[object], ...] = (object,),
         limit: int | None = None,
     ) -> None:
+        longest = to_seconds(longest)
         self.seed = seed
         self.odds: dict[FaultKind, float] = {"crash": crash, "delay": delay, "drop": drop, "duplicate": duplicate}
         if any(not 0 <= odds <= 1 for odds in self.odds.values()) or sum(self.odds.values()) > 1 + 1e-9:

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from contextlib import asynccontextmanager
+from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
 import trio
 
 from actors import open_system
+from lifecycle._util._durations import to_seconds
 
 from ._errors import UncleanSystem
 
@@ -30,7 +32,7 @@ async def open_test_system(
     name: str = "system",
     seed: int = 0,
     inline: bool = True,
-    shutdown_within: float = SHUTDOWN_WITHIN,
+    shutdown_within: float | timedelta = SHUTDOWN_WITHIN,
     tracer: Tracer | None = None,
     unread_failures: bool = False,
     unhealthy: bool = False,
@@ -48,6 +50,7 @@ async def open_test_system(
 
     This uses the caller's clock. For virtual time, see the `actor_system` fixture, `simulated` and `run_virtual`.
     """
+    shutdown_within = to_seconds(shutdown_within)
     caught: BaseException | None = None
     async with trio.open_nursery() as nursery:
         try:

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections import deque
+from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Generic, Never, TypeVar, cast, final, overload
 
 import attrs
 import trio
 
 from actors import Request, Terminated
+from lifecycle._util._durations import to_seconds
 
 from ._errors import Unexpected
 
@@ -81,11 +83,12 @@ class Probe(Generic[M]):
     # -- messages
 
     @overload
-    async def expect(self, what: type[T], /, *, within: float = DEFAULT_TIMEOUT) -> T: ...
+    async def expect(self, what: type[T], /, *, within: float | timedelta = DEFAULT_TIMEOUT) -> T: ...
     @overload
-    async def expect(self, what: M, /, *, within: float = DEFAULT_TIMEOUT) -> M: ...
-    async def expect(self, what: Any, /, *, within: float = DEFAULT_TIMEOUT) -> Any:
+    async def expect(self, what: M, /, *, within: float | timedelta = DEFAULT_TIMEOUT) -> M: ...
+    async def expect(self, what: Any, /, *, within: float | timedelta = DEFAULT_TIMEOUT) -> Any:
         """Return the next message, asserting that it is an instance of the class `what` or equals the value `what`."""
+        within = to_seconds(within)
         received = await self._next(trio.current_time() + within)
         if received is None:
             raise self._unexpected(_text(what), self._nothing(within))
@@ -93,21 +96,23 @@ class Probe(Generic[M]):
             raise self._unexpected(_text(what), repr(received.message), self.unread)
         return received.message
 
-    async def expect_none(self, *, within: float = 0.1) -> None:
+    async def expect_none(self, *, within: float | timedelta = 0.1) -> None:
         """Assert that no message is unread and that none arrives for `within` seconds."""
+        within = to_seconds(within)
         received = await self._next(trio.current_time() + within)
         if received is not None:
             raise self._unexpected("no message", repr(received.message), self.unread)
 
     @overload
-    async def fish_for(self, wanted: type[T], /, *, within: float = DEFAULT_TIMEOUT) -> T: ...
+    async def fish_for(self, wanted: type[T], /, *, within: float | timedelta = DEFAULT_TIMEOUT) -> T: ...
     @overload
-    async def fish_for(self, wanted: Callable[[M], bool], /, *, within: float = DEFAULT_TIMEOUT) -> M: ...
-    async def fish_for(self, wanted: Any, /, *, within: float = DEFAULT_TIMEOUT) -> Any:
+    async def fish_for(self, wanted: Callable[[M], bool], /, *, within: float | timedelta = DEFAULT_TIMEOUT) -> M: ...
+    async def fish_for(self, wanted: Any, /, *, within: float | timedelta = DEFAULT_TIMEOUT) -> Any:
         """Discard messages until one matches `wanted`, a class or a predicate, and return it.
 
         `within` limits the total time.
         """
+        within = to_seconds(within)
         end = trio.current_time() + within
         passed: list[object] = []
         while True:
@@ -145,8 +150,9 @@ class Probe(Generic[M]):
         """Watch `ref`, for a later call of `expect_terminated`."""
         self.context.cell_.extras.watch(ref.box_.cell, None)
 
-    async def expect_terminated(self, ref: AnyRef, /, *, within: float = DEFAULT_TIMEOUT) -> Exit:
+    async def expect_terminated(self, ref: AnyRef, /, *, within: float | timedelta = DEFAULT_TIMEOUT) -> Exit:
         """Wait for the actor to terminate, and return its `Exit`. Calls `watch` if needed."""
+        within = to_seconds(within)
         if ref not in self._ends:
             self.watch(ref)
         with trio.move_on_after(within):

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import functools
 import inspect
+from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Concatenate, Literal, ParamSpec
+
+from lifecycle._util._durations import to_seconds
 
 from ._open import SHUTDOWN_WITHIN, open_test_system
 from ._scheduler import run_virtual
@@ -22,7 +25,7 @@ def simulated(
     seed: int = 0,
     examples: int = 1,
     inline: bool | Literal["both"] = True,
-    shutdown_within: float = SHUTDOWN_WITHIN,
+    shutdown_within: float | timedelta = SHUTDOWN_WITHIN,
     unread_failures: bool = False,
     unhealthy: bool = False,
 ) -> Callable[[Callable[Concatenate[System, P], Awaitable[object]]], Callable[P, None]]:
@@ -35,6 +38,7 @@ def simulated(
     The test's other parameters are passed through, so Hypothesis works: put `@given(...)` above `@simulated(...)`. See
     `open_test_system` for the other arguments.
     """
+    shutdown_within = to_seconds(shutdown_within)
     if examples < 1:
         raise ValueError(f"examples must be an integer of at least 1 (got {examples!r})")
     ways = (True, False) if inline == "both" else (inline,)

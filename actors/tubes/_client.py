@@ -6,12 +6,15 @@ in-memory streams on a virtual clock. A blocking client in a thread offers neith
 
 from __future__ import annotations
 
+from datetime import timedelta
 from typing import TYPE_CHECKING, ClassVar, final
 
 import attrs
 import trio
 
 from lifecycle._util._address import split_host_port
+from lifecycle._util._durations import to_whole_seconds
+from lifecycle._util._parse import normalize_url
 
 from ._errors import TubesError
 from ._settings import JOB_SIZE_LIMIT
@@ -133,6 +136,7 @@ class TubeClient:
 
         Raises OSError if the connection fails, and ValueError for an invalid address.
         """
+        address = normalize_url(address)
         if address.startswith("unix:"):
             return cls(await trio.open_unix_socket(address.removeprefix("unix:")), largest=largest)
         target = split_host_port(address)
@@ -246,7 +250,9 @@ class TubeClient:
         """Select the tube for later put, kick and peek commands."""
         await self._ask(f"use {tube}", "USING")
 
-    async def put(self, body: bytes, *, priority: int = 1024, delay: int = 0, ttr: int = 60) -> int:
+    async def put(
+        self, body: bytes, *, priority: int = 1024, delay: int | timedelta = 0, ttr: int | timedelta = 60
+    ) -> int:
         """Add a job to the used tube and return its ID.
 
         Args:
@@ -260,7 +266,9 @@ class TubeClient:
             TubeDraining: The server is in drain mode.
             TubeRefused: The server is out of memory or disk space, or an argument is out of range.
         """
-        (number,), _ = await self._ask(f"put {priority} {delay} {ttr} {len(body)}", "INSERTED", body)
+        (number,), _ = await self._ask(
+            f"put {priority} {_seconds(delay)} {_seconds(ttr)} {len(body)}", "INSERTED", body
+        )
         return int(number)
 
     # ---------------------------------------------------------------- workers
@@ -273,13 +281,15 @@ class TubeClient:
         """Remove `tube` from the watch list and return the number left. Raises `TubeNotIgnored` for the last tube."""
         return await self._ask_for_number(f"ignore {tube}", "WATCHING")
 
-    async def reserve(self, timeout: int | None = None) -> TubeJob:  # noqa: ASYNC109 (a server-side timeout)
+    async def reserve(self, timeout: int | timedelta | None = None) -> TubeJob:  # noqa: ASYNC109 (a server-side timeout)
         """Reserve the next job from the watched tubes, waiting up to `timeout` seconds (None: indefinitely).
 
         Raises `TubeTimedOut` on timeout, and `TubeDeadlineSoon` if no job is ready and one of this client's
         reservations expires within a second.
         """
-        return await self._ask_for_job("reserve" if timeout is None else f"reserve-with-timeout {timeout}", "RESERVED")
+        return await self._ask_for_job(
+            "reserve" if timeout is None else f"reserve-with-timeout {_seconds(timeout)}", "RESERVED"
+        )
 
     async def reserve_job(self, number: int) -> TubeJob:
         """Reserve a job by ID, in any tube. Raises `TubeNotFound` if it is missing or already reserved."""
@@ -289,12 +299,12 @@ class TubeClient:
         """Delete a job. Raises `TubeNotFound` if it is missing or reserved by another client."""
         await self._ask(f"delete {number}", "DELETED")
 
-    async def release(self, number: int, *, priority: int = 1024, delay: int = 0) -> None:
+    async def release(self, number: int, *, priority: int = 1024, delay: int | timedelta = 0) -> None:
         """Requeue a job with a new `priority`, after `delay` seconds.
 
         Raises `TubeNotFound` unless this client has reserved it.
         """
-        await self._ask(f"release {number} {priority} {delay}", "RELEASED")
+        await self._ask(f"release {number} {priority} {_seconds(delay)}", "RELEASED")
 
     async def bury(self, number: int, *, priority: int = 1024) -> None:
         """Bury a job with a new `priority`, so that it is not delivered until kicked.
@@ -336,9 +346,9 @@ class TubeClient:
         """Make a buried or delayed job ready, or raise `TubeNotFound`."""
         await self._ask(f"kick-job {number}", "KICKED")
 
-    async def pause_tube(self, tube: str, seconds: int) -> None:
+    async def pause_tube(self, tube: str, seconds: int | timedelta) -> None:
         """Suspend delivery from `tube` for `seconds`; 0 resumes it. Raises `TubeNotFound` for an unknown tube."""
-        await self._ask(f"pause-tube {tube} {seconds}", "PAUSED")
+        await self._ask(f"pause-tube {tube} {_seconds(seconds)}", "PAUSED")
 
     async def list_tubes(self) -> list[str]:
         """Return the names of all tubes."""
@@ -383,3 +393,11 @@ class TubeClient:
 def _parse_stats(body: bytes) -> dict[str, int | str]:
     pairs = (entry.split(": ", 1) for entry in body.decode().splitlines()[1:])
     return {name: int(value) if value.isdigit() else value.strip('"') for name, value in pairs}
+
+
+def _seconds(duration: int | timedelta) -> int:
+    """Reject a fraction here, because after a malformed `put` the server would read the job body as commands."""
+    seconds = to_whole_seconds(duration)
+    if isinstance(seconds, float):
+        raise ValueError(f"the beanstalk protocol requires whole seconds (got {seconds})")  # noqa: TRY004
+    return seconds

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from datetime import timedelta
 from math import inf
 from typing import TYPE_CHECKING, Final, TypeAlias, final
 
@@ -12,6 +13,8 @@ from lifecycle._metrics._collector import Collector
 from lifecycle._metrics._label_limit import MAX_NAMES, REST
 from lifecycle._metrics._metric import NAMES, Metric
 from lifecycle._util._address import split_host_port
+from lifecycle._util._durations import to_seconds
+from lifecycle._util._parse import normalize_url
 
 from ._client import TubeClient
 from ._errors import TubesError, TubeSettingsInvalid
@@ -82,19 +85,20 @@ class TubeMetrics(Collector):
     def __init__(self, server: str) -> None:
         super().__init__(METRICS)
         host, _ = split_host_port(server) or ("", 0)
-        if not (host or server.startswith("unix:")):
+        if not (host or normalize_url(server).startswith("unix:")):
             raise TubeSettingsInvalid((f"server must be 'HOST:PORT' or 'unix:PATH' (got {server!r})",))
         self._server = server
         self._stats: StatsReply | None = None
         """The last `stats` reply, or None if the last poll failed."""
         self._tubes: dict[str, StatsReply] = {}
 
-    async def run(self, every: float = 5.0) -> None:
+    async def run(self, every: float | timedelta = 5.0) -> None:
         """Poll the server at intervals of `every` seconds until cancelled.
 
         A server that does not reply within 5 seconds counts as down. Raises `TubeSettingsInvalid` unless `every` is
         positive and finite.
         """
+        every = to_seconds(every)
         if not 0 < every < inf:
             raise TubeSettingsInvalid((f"every must be a positive, finite number of seconds (got {every!r})",))
         is_first = True

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from typing import TYPE_CHECKING
 
 import attrs
 
+from lifecycle._util._durations import to_seconds
 from lifecycle._util._validation import is_integer
 from transport.beanstalk import MAX_JOB_SIZE
 
@@ -21,6 +23,10 @@ if TYPE_CHECKING:
 JOB_SIZE_LIMIT = 2**30
 
 
+def _to_sync_policy(value: SyncPolicy | timedelta) -> SyncPolicy:
+    return value if isinstance(value, str) else to_seconds(value)
+
+
 @attrs.frozen
 class TubeSettings:
     """The configuration of a tube server. Raises `TubeSettingsInvalid`, listing every invalid field."""
@@ -29,7 +35,7 @@ class TubeSettings:
     """The number of shards, from 1 to 4096. Fixed once the data directory is initialized."""
     directory: Path | None = None
     """An existing directory for the write-ahead log. With None, jobs are lost when the server stops."""
-    sync: SyncPolicy = 0.05
+    sync: SyncPolicy = attrs.field(default=0.05, converter=_to_sync_policy)
     """The fsync policy: `"always"` (before each reply), `"never"`, or the maximum seconds from write to fsync.
 
     With a `directory`, acknowledged jobs survive a process crash under every policy. Only `"always"` guarantees that
@@ -41,7 +47,7 @@ class TubeSettings:
     """The maximum size of a job body in bytes, from 0 to 2**30."""
     max_connections: int = 10_000
     """Maximum open connections, lowered to fit the file descriptor limit. Further clients wait to be accepted."""
-    stall_timeout: float = 60.0
+    stall_timeout: float = attrs.field(default=60.0, converter=to_seconds)
     """Seconds of silence in the middle of a job body after which the client is disconnected."""
     fence: Fence | None = None
     """The write fence for a directory on shared storage. Set by `claim_slots`."""

@@ -13,6 +13,7 @@ import trio
 from actors._queue_worker import DEFAULT_BACKOFF, QueueWorkerBase
 from actors._supervision._backoff import Backoff
 from lifecycle._util._address import split_host_port
+from lifecycle._util._parse import normalize_url
 from lifecycle._util._validation import is_integer
 from transport.beanstalk import is_tube_name
 
@@ -184,6 +185,7 @@ def _warn(run: WorkerRun, message: str) -> None:
 
 
 def _is_address(address: str) -> bool:
+    address = normalize_url(address)
     if address.startswith("unix:"):
         return address != "unix:"
     host, port = split_host_port(address) or ("", 0)

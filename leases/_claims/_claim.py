@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import asynccontextmanager
+from datetime import timedelta
 from typing import TYPE_CHECKING
 
 import attrs
@@ -10,6 +11,7 @@ import trio
 
 from leases._errors import ClaimLost, ClaimRefused, ClaimTaken, HoldingError, LeaseNotFound, LeasesError
 from leases._store._validation import check_key, check_ttl, check_value, clamp_ttl
+from lifecycle._util._durations import to_optional_whole_seconds
 from lifecycle._util._rate_limited_log import RateLimitedLog
 
 from ._attempt import RELEASE_TIMEOUT, Attempt
@@ -72,10 +74,11 @@ class Claim:
         hub: WatchHub,
         name: str,
         *,
-        ttl: int | None = None,
+        ttl: int | timedelta | None = None,
         lease: LeaseHandle | None = None,
         value: bytes = b"",
     ) -> None:
+        ttl = to_optional_whole_seconds(ttl)
         _check_name(name, store)
         if lease is not None and ttl is not None:
             raise ClaimRefused(name, "pass either `lease` or `ttl`, not both")

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 from contextlib import asynccontextmanager
+from datetime import timedelta
 from typing import TYPE_CHECKING
 
 import attrs
+
+from lifecycle._util._durations import to_optional_whole_seconds
 
 from ._claim import Claim
 from ._record import ClaimRecord
@@ -120,8 +123,15 @@ class Election:
     """
 
     def __init__(
-        self, store: CoordinationStore, manager: LeaseManager, hub: WatchHub, name: str, *, ttl: int | None = None
+        self,
+        store: CoordinationStore,
+        manager: LeaseManager,
+        hub: WatchHub,
+        name: str,
+        *,
+        ttl: int | timedelta | None = None,
     ) -> None:
+        ttl = to_optional_whole_seconds(ttl)
         self._claim: Claim = Claim(store, manager, hub, name, ttl=ttl)
         self._store: CoordinationStore = store
         self._manager: LeaseManager = manager

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from typing import TYPE_CHECKING
 
 import trio
 
 from leases._errors import MutexReentered
+from lifecycle._util._durations import to_optional_whole_seconds
 
 from ._claim import Claim
 
@@ -33,8 +35,15 @@ class Mutex:
     """
 
     def __init__(
-        self, store: CoordinationStore, manager: LeaseManager, hub: WatchHub, name: str, *, ttl: int | None = None
+        self,
+        store: CoordinationStore,
+        manager: LeaseManager,
+        hub: WatchHub,
+        name: str,
+        *,
+        ttl: int | timedelta | None = None,
     ) -> None:
+        ttl = to_optional_whole_seconds(ttl)
         self._claim: Claim = Claim(store, manager, hub, name, ttl=ttl)
         self._blocks: dict[trio.lowlevel.Task, AbstractAsyncContextManager[HeldClaim]] = {}
 

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from pathlib import Path
 from random import Random
 from typing import TYPE_CHECKING, TypeVar
 
 import trio
 
+from lifecycle._util._durations import to_seconds
 from lifecycle._util._rate_limited_log import RateLimitedLog
 
 from ._block import CachedIds
@@ -41,7 +43,10 @@ class BlockCache:
     threads.
     """
 
-    def __init__(self, directory: str | Path, *, layer: FileLayer | None = None, patience: float = 1.0) -> None:
+    def __init__(
+        self, directory: str | Path, *, layer: FileLayer | None = None, patience: float | timedelta = 1.0
+    ) -> None:
+        patience = to_seconds(patience)
         self._directory: Path = Path(directory)
         self._layer: FileLayer | None = layer
         self._lock_timeout: float = patience

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from random import Random, SystemRandom
 from typing import TYPE_CHECKING, final
 
@@ -19,6 +20,7 @@ from leases._errors import (
 )
 from leases._store._validation import check_lease_id, check_ttl
 from lifecycle._metrics._discovery import observed
+from lifecycle._util._durations import to_whole_seconds
 from lifecycle._util._rate_limited_log import RateLimitedLog
 
 from ._cleanup import CleanupQueue
@@ -122,7 +124,7 @@ class LeaseManager:
     async def register(
         self,
         lease_id: int,
-        ttl: int,
+        ttl: int | timedelta,
         backend: LeaseBackend,
         *,
         probe: bool = True,
@@ -143,6 +145,7 @@ class LeaseManager:
         Raises TtlMismatch, TtlRefused, ArgumentRefused, LeaseNotFound, StoreUnavailable, a permanent backend error,
         ManagerNotRunning, ManagerClosed or HandlesExhausted. After an error or cancellation, nothing is registered.
         """
+        ttl = to_whole_seconds(ttl)
         check_lease_id(lease_id)
         check_ttl(ttl, backend.limits)
         self._registry.admit(backend.uid, lease_id, ttl)
@@ -153,7 +156,7 @@ class LeaseManager:
         sent_at = now if since is None else min(now, since + self._clock.suspended())
         return self._add_handle(lease_id, ttl, backend, label, sent_at, float(ttl), proven=False)
 
-    async def grant(self, store: LeaseStore, ttl: int, *, label: str = "") -> LeaseHandle:
+    async def grant(self, store: LeaseStore, ttl: int | timedelta, *, label: str = "") -> LeaseHandle:
         """Create a lease of `ttl` seconds and return a handle that keeps it alive.
 
         The store may grant a longer TTL, which the handle reports. The TTL counts from when the request was sent.
@@ -163,6 +166,7 @@ class LeaseManager:
         This is a checkpoint. If the call is canceled, or the reply is lost or too late, the lease is revoked in the
         background or else expires.
         """
+        ttl = to_whole_seconds(ttl)
         check_ttl(ttl, store.limits)
         await self._wait_running()
         self._registry.admit(store.uid, 0, ttl)

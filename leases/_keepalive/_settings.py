@@ -5,6 +5,7 @@ from __future__ import annotations
 import attrs
 
 from leases._errors import ArgumentRefused
+from lifecycle._util._durations import to_seconds
 from lifecycle._util._validation import is_integer, is_number
 
 
@@ -35,19 +36,19 @@ class KeepaliveSettings:
     cadence: float = 1 / 3
     jitter: float = 0.1
     batch: int = 256
-    call_timeout: float = 3.0
+    call_timeout: float = attrs.field(default=3.0, converter=to_seconds)
     margin: float = 0.1
-    least_margin: float = 0.2
-    first_retry: float = 0.2
-    last_retry: float = 5.0
+    least_margin: float = attrs.field(default=0.2, converter=to_seconds)
+    first_retry: float = attrs.field(default=0.2, converter=to_seconds)
+    last_retry: float = attrs.field(default=5.0, converter=to_seconds)
     retry_jitter: float = 0.2
     concurrency: int = 32
     per_backend: int = 2
     max_handles: int = 100_000
     probe_attempts: int = 3
-    probe_within: float = 10.0
-    start_within: float = 1.0
-    look_every: float = 1.0
+    probe_within: float = attrs.field(default=10.0, converter=to_seconds)
+    start_within: float = attrs.field(default=1.0, converter=to_seconds)
+    look_every: float = attrs.field(default=1.0, converter=to_seconds)
 
     def __attrs_post_init__(self) -> None:
         for field in attrs.fields(KeepaliveSettings):

@@ -6,6 +6,7 @@ import logging
 import secrets
 from collections import deque
 from contextlib import asynccontextmanager
+from datetime import timedelta
 from itertools import count
 from typing import TYPE_CHECKING
 
@@ -23,6 +24,7 @@ from leases._errors import (
 from leases._store._transaction import Compare, Put
 from leases._store._validation import clamp_ttl
 from lifecycle._util._backoff import backoff_delay
+from lifecycle._util._durations import to_optional_whole_seconds
 
 from ._member import Member, MemberInfo, cluster_prefix, member_key, pack_member
 from ._publish import INITIAL_RETRY_DELAY, LEAVE_TIMEOUT, MAX_RETRIES, publish
@@ -250,7 +252,7 @@ async def join(
     cluster: str,
     info: MemberInfo,
     *,
-    ttl: int | None = None,
+    ttl: int | timedelta | None = None,
     lease: LeaseHandle | None = None,
 ) -> AsyncGenerator[Membership, None]:
     """Join `cluster` for the duration of an `async with` block, and yield the `Membership`.
@@ -264,6 +266,7 @@ async def join(
     Raises ArgumentRefused, ValueTooLarge, LeaseLost, KeyExists if `lease` already has a member with this name, or
     another store error, including OutcomeUnknown.
     """
+    ttl = to_optional_whole_seconds(ttl)
     record = pack_member(f"{cluster_prefix(cluster)}{info.name}", info, mark=secrets.token_hex(8))
     if lease is None:
         seconds = clamp_ttl(DEFAULT_TTL, store.limits) if ttl is None else ttl

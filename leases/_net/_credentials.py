@@ -8,6 +8,8 @@ from pathlib import Path
 import attrs
 import trio
 
+from lifecycle._util._parse import without_bom
+
 from .._errors import StoreUrlInvalid
 
 _PASSWORD_LIMIT = 4096
@@ -49,5 +51,6 @@ class Credentials:
 
 
 def _first_line(file: str) -> str:
-    with Path(file).open(encoding="utf-8") as opened:
-        return opened.read(_PASSWORD_LIMIT).partition("\n")[0].removesuffix("\r")
+    with Path(file).open("rb") as opened:
+        lines = without_bom(opened.read(4 * _PASSWORD_LIMIT)).splitlines()  # Up to four bytes per character.
+    return lines[0].decode()[:_PASSWORD_LIMIT] if lines else ""

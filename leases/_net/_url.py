@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from urllib.parse import parse_qsl, unquote
 
 from lifecycle._util._address import split_host_port
+from lifecycle._util._parse import normalize_url, parse_duration
 
 from .._errors import StoreUrlInvalid
 from ._credentials import Credentials
@@ -39,6 +40,9 @@ class StoreUrl:
     """
 
     def __init__(self, url: str, *, schemes: Sequence[str], options: Collection[str]) -> None:
+        self.raw_path = url.partition("://")[2].partition("?")[0].partition("/")[2]
+        """The path as written. `path` omits surrounding whitespace and trailing slashes."""
+        url = normalize_url(url)
         self._redacted = redact(url)
         self.scheme, separator, rest = url.partition("://")
         if not separator or self.scheme not in schemes:
@@ -48,15 +52,11 @@ class StoreUrl:
             raise self.invalid("fragments are not supported; write '#' as %23")
         if "@" in query:
             raise self.invalid("an '@' in an option must be written as %40, and inline passwords are not supported")
-        authority, _, self.path = location.partition("/")
+        authority, _, path = location.partition("/")
         user, _, self._hosts = authority.rpartition("@")
         if ":" in user:
             raise self.invalid("inline passwords are not supported; use password-file= or password-env=")
-        # Stripping the whitespace instead would hide any data that is already stored under such a prefix.
-        if self.path != self.path.strip():
-            raise self.invalid(
-                "the path begins or ends with whitespace; remove it, or percent-encode it (%20, %0A, %0D) if intended"
-            )
+        self.path = path.strip().rstrip("/").rstrip()
         self.user = unquote(user)
         self.options = self._parse_options(query, {*_COMMON_OPTIONS, *options})
 
@@ -67,7 +67,7 @@ class StoreUrl:
     def endpoints(self, default_port: int, *, tls: bool) -> tuple[Endpoint, ...]:
         """Return the endpoints in their given order, without duplicates."""
         endpoints: list[Endpoint] = []
-        for host in self._hosts.split(","):
+        for host in map(str.strip, self._hosts.split(",")):
             match = _HOST.fullmatch(host)
             if match is None or not _is_host_name(match["name"] or ""):
                 shown = f" {host!r}" if host in self._redacted else ""  # Otherwise it may be part of a password.
@@ -100,9 +100,9 @@ class StoreUrl:
         """Return the `timeout` option in seconds."""
         text = self.options.get("timeout", "5")
         try:
-            timeout = float(text)
-        except ValueError:
-            timeout = 0.0
+            timeout = parse_duration(text)
+        except ValueError as error:
+            raise self.invalid(f"timeout must be in seconds or have a unit (got {text!r}): {error}") from None
         if not 0.0 < timeout <= _MAX_TIMEOUT:
             raise self.invalid(f"timeout must be more than 0 and at most {_MAX_TIMEOUT:g} seconds (got {text!r})")
         return timeout
@@ -114,7 +114,7 @@ class StoreUrl:
             raise self.invalid("options must have the form 'name=value&name=value'") from None
         options: dict[str, str] = {}
         for given, value in pairs:
-            name = given.replace("_", "-")
+            name = given.lower().replace("_", "-")
             if name not in known:
                 raise self.invalid(f"unknown option {given!r}; valid options are {', '.join(sorted(known))}")
             if name in options or not value:

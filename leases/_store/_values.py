@@ -9,6 +9,7 @@ from typing import Literal
 
 import attrs
 
+from lifecycle._util._durations import to_whole_seconds
 from lifecycle._util._struct import Struct
 
 NO_LEASE = 0
@@ -81,8 +82,8 @@ class StoreLimits:
     `long_ttl` is deprecated and has no effect. It is still accepted so that existing programs keep working.
     """
 
-    min_ttl: int = 1
-    max_ttl: int = 9_000_000_000
+    min_ttl: int = attrs.field(default=1, converter=to_whole_seconds)
+    max_ttl: int = attrs.field(default=9_000_000_000, converter=to_whole_seconds)
     long_ttl: int = 1800
     max_key: int = 4096
     max_value: int = 1_048_576

@@ -8,6 +8,7 @@ import attrs
 
 from leases._errors import ArgumentRefused
 from lifecycle._util._backoff import backoff_delay
+from lifecycle._util._durations import to_seconds
 from lifecycle._util._validation import is_integer, is_number
 
 if TYPE_CHECKING:
@@ -39,14 +40,14 @@ class HubSettings:
         retry_refused: The delay after an authentication, permission or certificate error.
     """
 
-    quiet: float = attrs.field(default=5.0, validator=_check_seconds)
-    relist_every: float = attrs.field(default=600.0, validator=_check_seconds)
+    quiet: float = attrs.field(default=5.0, validator=_check_seconds, converter=to_seconds)
+    relist_every: float = attrs.field(default=600.0, validator=_check_seconds, converter=to_seconds)
     queue: int = attrs.field(default=1024, validator=_check_count)
     page: int = attrs.field(default=500, validator=_check_count)
-    call_limit: float = attrs.field(default=5.0, validator=_check_seconds)
-    retry_first: float = attrs.field(default=0.05, validator=_check_seconds)
-    retry_most: float = attrs.field(default=2.0, validator=_check_seconds)
-    retry_refused: float = attrs.field(default=30.0, validator=_check_seconds)
+    call_limit: float = attrs.field(default=5.0, validator=_check_seconds, converter=to_seconds)
+    retry_first: float = attrs.field(default=0.05, validator=_check_seconds, converter=to_seconds)
+    retry_most: float = attrs.field(default=2.0, validator=_check_seconds, converter=to_seconds)
+    retry_refused: float = attrs.field(default=30.0, validator=_check_seconds, converter=to_seconds)
 
     @property
     def fresh_for(self) -> float:

@@ -10,6 +10,7 @@ import attrs
 import trio
 
 from lifecycle._util._backoff import backoff_delay
+from lifecycle._util._durations import to_seconds
 from lifecycle._util._rate_limited_log import RateLimitedLog
 
 from .._errors import CertificateRefused, LoginRefused, NotAStore, OutcomeUnknown, ServerError, StoreUnavailable
@@ -55,16 +56,16 @@ class CallSettings:
         pause: The initial backoff delay between rounds. It doubles each round, with jitter.
     """
 
-    timeout: float = 5.0
-    attempt: float = 2.0
-    beat: float = 1.5
+    timeout: float = attrs.field(default=5.0, converter=to_seconds)
+    attempt: float = attrs.field(default=2.0, converter=to_seconds)
+    beat: float = attrs.field(default=1.5, converter=to_seconds)
     writes: int = 16
     commits: int = 8
     reads: int = 16
     keepalives: int = 8
     admins: int = 2
     rounds: int = 3
-    pause: float = 0.05
+    pause: float = attrs.field(default=0.05, converter=to_seconds)
 
 
 def concurrency(settings: CallSettings) -> dict[CallKind, int]:

@@ -6,6 +6,7 @@ import logging
 import re
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, TypeVar
+from urllib.parse import quote
 
 import attrs
 import msgspec
@@ -37,6 +38,7 @@ from .._errors import (
     ServerError,
     StoreClosed,
     StoreUnavailable,
+    StoreUrlInvalid,
 )
 from ._error_mapping import EXISTS, NOT_FOUND, out_of_range
 from ._keepalive import keep_alive
@@ -308,6 +310,7 @@ class EtcdStore(StoreBase):
             )
         try:
             await self.status()
+            await self._check_untrimmed_prefix()
             self._version = await self._fetch_version()
         except BaseException:
             with trio.CancelScope(shield=True):
@@ -342,6 +345,23 @@ class EtcdStore(StoreBase):
             await trio.lowlevel.checkpoint()
 
     # Helpers
+
+    async def _check_untrimmed_prefix(self) -> None:
+        """Raise StoreUrlInvalid if trimming the URL would hide data: Tenure 0.1.0 kept whitespace in the prefix."""
+        prefix = self.url.untrimmed_prefix_
+        if prefix is None:
+            return
+        first, end = Namespace(prefix).span("")
+        try:
+            found = await self._range({"key": first, "range_end": end, "count_only": True}, "check the prefix")
+        except PermissionRefused:
+            return  # This user cannot have used that prefix.
+        if found.count:
+            raise StoreUrlInvalid(
+                str(self.url),
+                f"the prefix {prefix!r} is ambiguous, because keys exist under it with the whitespace; "
+                f"write /{quote(prefix)} to use them, or remove the whitespace",
+            )
 
     async def _fetch_version(self) -> str:
         """Return a member's version, or an empty string if that needs admin rights (3.5.28 and later)."""

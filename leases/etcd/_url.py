@@ -7,6 +7,9 @@ from urllib.parse import unquote
 
 import attrs
 
+from lifecycle._util._durations import to_seconds
+from lifecycle._util._parse import BOOLEANS
+
 from .._net._credentials import Credentials
 from .._net._endpoint import Endpoint, TlsFiles
 from .._net._url import StoreUrl
@@ -31,7 +34,7 @@ class EtcdUrl:
     - `rpc=gateway` or `rpc=etcd3py`: use one transport for all calls instead of both.
     - `tls=true`, or any of the PEM files `ca=`, `cert=` and `key=`: use TLS.
     - `password-file=` or `password-env=`: the source of the password. Inline passwords are not supported.
-    - `timeout=`: the timeout per call in seconds (default 5).
+    - `timeout=`: the timeout per call in seconds, or with a unit (default 5).
 
     `str(url)` omits the options and is safe to log.
     """
@@ -41,7 +44,9 @@ class EtcdUrl:
     rpc: Rpc | None = None
     tls: TlsFiles | None = None
     credentials: Credentials | None = None
-    timeout: float = 5.0
+    timeout: float = attrs.field(default=5.0, converter=to_seconds)
+    untrimmed_prefix_: str | None = attrs.field(default=None, kw_only=True, eq=False, repr=False)
+    """Internal: the prefix as written, if `parse` removed whitespace from it."""
 
     def __str__(self) -> str:
         user = "" if self.credentials is None else f"{self.credentials.user}@"
@@ -64,6 +69,7 @@ class EtcdUrl:
             tls,
             parsed.credentials(parsed.user),
             parsed.timeout(),
+            untrimmed_prefix_=None if parsed.raw_path == parsed.raw_path.strip() else unquote(parsed.raw_path),
         )
 
 
@@ -75,23 +81,24 @@ def _prefix(url: StoreUrl) -> str:
     except UnicodeDecodeError:
         raise url.invalid("the key prefix is not valid UTF-8") from None
     if not all(prefix.split("/")):
-        raise url.invalid("the key prefix has an empty segment; remove trailing or doubled slashes")
+        raise url.invalid("the key prefix has an empty segment; remove doubled slashes")
     return prefix
 
 
 def _rpc(url: StoreUrl) -> Rpc | None:
     rpc = url.options.get("rpc")
-    if rpc is not None and rpc not in _RPCS:
+    if rpc is not None and rpc.lower() not in _RPCS:
         raise url.invalid(f"rpc={rpc!r} is neither 'gateway' nor 'etcd3py'")
-    return None if rpc is None else _RPCS[rpc]
+    return None if rpc is None else _RPCS[rpc.lower()]
 
 
 def _tls(url: StoreUrl) -> TlsFiles | None:
-    files, enabled = url.tls_files(), url.options.get("tls")
-    if enabled not in (None, "true", "false"):
-        raise url.invalid(f"tls={enabled!r} is neither 'true' nor 'false'")
+    files, text = url.tls_files(), url.options.get("tls", "")
+    enabled = BOOLEANS.get(text.lower())
+    if text and enabled is None:
+        raise url.invalid(f"tls={text!r} is neither 'true' nor 'false'")
     if files == TlsFiles():
-        return files if enabled == "true" else None
-    if enabled == "false":
+        return files if enabled else None
+    if enabled is False:
         raise url.invalid("tls=false conflicts with ca=, cert= and key=")
     return files

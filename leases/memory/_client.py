@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from math import inf
 from typing import TYPE_CHECKING
 
@@ -20,6 +21,7 @@ from leases._store._validation import (
     check_ttl,
 )
 from leases._store._values import StoreStatus
+from lifecycle._util._durations import to_seconds
 
 from ._faults import check_duration
 from ._network import SimulatedNetwork, SimulatedRequest
@@ -254,11 +256,13 @@ class MemoryClient(StoreBase):
         self._network.close()
         await trio.lowlevel.checkpoint()
 
-    def partition(self, *, lasting: float = inf, patience: float = 0.0) -> None:
+    def partition(self, *, lasting: float | timedelta = inf, patience: float | timedelta = 0.0) -> None:
         """Simulate a network partition until `heal` is called or `lasting` seconds pass.
 
         Watches end, and calls wait up to `patience` seconds before raising StoreUnavailable. Leases continue to expire.
         """
+        lasting = to_seconds(lasting)
+        patience = to_seconds(patience)
         check_duration("lasting", lasting)
         check_duration("patience", patience)
         self._server.catch_up()

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 from collections import deque
+from datetime import timedelta
 from random import Random
 from typing import TYPE_CHECKING, Literal, get_args
 
 import attrs
+
+from lifecycle._util._durations import to_seconds
 
 from .._errors import ArgumentRefused
 
@@ -116,7 +119,7 @@ class MemoryFaults:
         operation: Operation,
         kind: FaultKind,
         *,
-        delay: float = 0.0,
+        delay: float | timedelta = 0.0,
         error: Exception | None = None,
         times: int = 1,
     ) -> None:
@@ -125,6 +128,7 @@ class MemoryFaults:
         Scripted faults apply in order and override random ones; those for a specific operation precede those for *any*.
         Raises ArgumentRefused if the operation does not support the fault.
         """
+        delay = to_seconds(delay)
         _check(operation, kind, (delay, delay))
         if error is not None and kind != "error":
             raise ArgumentRefused("fault", f"`error` is only valid for the fault kind 'error' (got {kind!r})")

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from random import Random
 
 import attrs
 
 from leases._store._values import StoreLimits
+from lifecycle._util._durations import to_seconds
 
 from ._client import MemoryClient
 from ._faults import MemoryFaults, check_duration
@@ -80,11 +82,12 @@ class MemoryStore(MemoryClient):
         """End an outage. As in etcd, every lease is reset to its full TTL."""
         self._server.start()
 
-    def restart(self, *, empty: bool = False, down: float = 0.0) -> None:
+    def restart(self, *, empty: bool = False, down: float | timedelta = 0.0) -> None:
         """Stop the store and start it after `down` seconds.
 
         With `empty`, it returns as a new cluster with no keys, leases or history.
         """
+        down = to_seconds(down)
         check_duration("down", down)
         self._server.restart(empty=empty, down=down)
 

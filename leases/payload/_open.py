@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import asynccontextmanager
+from datetime import timedelta
 from typing import TYPE_CHECKING
 
 import attrs
@@ -13,6 +14,8 @@ from leases._open import EMBEDDED, open_store
 from leases._store._values import StoreLimits
 from leases.memory import MemoryClient
 from leases.payload._store import PayloadStore
+from lifecycle._util._durations import to_optional_whole_seconds
+from lifecycle._util._parse import normalize_url
 
 from ._coordinated import CoordinatedPayloads
 from ._memory import MEMORY_PAYLOAD_LIMITS, MemoryPayloads
@@ -28,7 +31,10 @@ if TYPE_CHECKING:
 
 @asynccontextmanager
 async def open_payloads(
-    where: str | PayloadStore | CoordinationStore, *, limits: StoreLimits | None = None, min_ttl: int | None = None
+    where: str | PayloadStore | CoordinationStore,
+    *,
+    limits: StoreLimits | None = None,
+    min_ttl: int | timedelta | None = None,
 ) -> AsyncGenerator[PayloadStore, None]:
     """Open a payload store for an `async with` block. Closing it changes no stored data.
 
@@ -43,6 +49,7 @@ async def open_payloads(
         StoreUrlInvalid: The URL is invalid.
         StoreError: The store cannot be opened.
     """
+    min_ttl = to_optional_whole_seconds(min_ttl)
     if isinstance(where, str):
         async with _from_url(where, limits, min_ttl) as payloads:
             yield payloads
@@ -66,10 +73,11 @@ def _from_store(store: CoordinationStore) -> PayloadStore:
 
 
 def _from_url(url: str, limits: StoreLimits | None, min_ttl: int | None) -> AbstractAsyncContextManager[PayloadStore]:
-    scheme, found, _ = url.partition("://")
-    if url == EMBEDDED:
+    normalized = normalize_url(url)
+    scheme, found, _ = normalized.partition("://")
+    if normalized.rstrip("/") == EMBEDDED:
         return MemoryPayloads(limits=limits or _with_min_ttl(MEMORY_PAYLOAD_LIMITS, min_ttl))
-    if url.lstrip().startswith("sqlite:"):
+    if normalized.startswith("sqlite:"):
         return _on_sqlite(url, limits, min_ttl)
     if found and scheme in SCHEMES:
         return RedisPayloads(url, limits=limits or _with_min_ttl(REDIS_LIMITS, min_ttl))

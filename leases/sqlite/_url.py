@@ -9,6 +9,7 @@ import attrs
 
 from leases._errors import StoreUrlInvalid
 from leases._net._url import StoreUrl
+from lifecycle._util._parse import normalize_url
 
 
 @attrs.frozen
@@ -21,7 +22,7 @@ class SqliteUrl:
     @classmethod
     def parse(cls, url: str) -> SqliteUrl:
         """Parse a URL, resolving a relative path against the working directory. Raises StoreUrlInvalid."""
-        location, _, query = url.strip().partition("?")
+        location, _, query = normalize_url(url).partition("?")
         scheme, _, path = location.partition(":")
         if scheme != "sqlite" or not path or "\0" in path:
             raise StoreUrlInvalid(location, "expected 'sqlite:PATH', such as 'sqlite:state.db'")
@@ -32,7 +33,7 @@ class SqliteUrl:
             name = path.lstrip("/") or "PATH"
             problem = f"the path is ambiguous; write 'sqlite:{name}' (relative) or 'sqlite:/{name}' (absolute)"
             raise StoreUrlInvalid(location, problem)
-        if query and not all(option.startswith("timeout=") for option in query.split("&")):
+        if query and not all(option.lower().startswith("timeout=") for option in query.split("&")):
             raise StoreUrlInvalid(location, "the only valid option is timeout=SECONDS")
         try:
             timeout = StoreUrl(f"sqlite://?{query}", schemes=("sqlite",), options=()).timeout()

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from math import inf
 from typing import TYPE_CHECKING, final
 
 import trio
 from trio.lowlevel import checkpoint_if_cancelled
+
+from lifecycle._util._durations import to_optional_seconds
 
 from ._errors import AmountInvalid, BudgetClosed, BudgetInvalid, BudgetKeyInUse, BudgetKeysExhausted
 from ._key import BudgetKey
@@ -58,7 +61,7 @@ class Budget:
         bytes: int | None = None,
         rate: Rate | None = None,
         control_reserve: Reserve = NO_RESERVE,
-        max_age: float | None = None,
+        max_age: float | timedelta | None = None,
         clock: Callable[[], float] = trio.current_time,
         key_capacity: int = 4096,
     ) -> Budget:
@@ -67,6 +70,7 @@ class Budget:
         `clock` returns the time in seconds for rates and ages. `key_capacity` is the maximum number of registered keys.
         See `child` for the limits.
         """
+        max_age = to_optional_seconds(max_age)
         limits = BudgetLimits(count, bytes, rate, control_reserve, max_age)
         name = name.strip()
         check_name(name, name)
@@ -81,7 +85,7 @@ class Budget:
         bytes: int | None = None,
         rate: Rate | None = None,
         control_reserve: Reserve = NO_RESERVE,
-        max_age: float | None = None,
+        max_age: float | timedelta | None = None,
     ) -> Budget:
         """Create a child budget that lives as long as the tree.
 
@@ -91,6 +95,7 @@ class Budget:
 
         Raises `BudgetInvalid`, or `BudgetClosed` under a closed key.
         """
+        max_age = to_optional_seconds(max_age)
         limits = BudgetLimits(count, bytes, rate, control_reserve, max_age)
         node = self._new_node(name, limits, 0)
         if node.name in self._node.children:
@@ -106,12 +111,13 @@ class Budget:
         bytes: int | None = None,
         rate: Rate | None = None,
         control_reserve: Reserve = NO_RESERVE,
-        max_age: float | None = None,
+        max_age: float | timedelta | None = None,
     ) -> BudgetKey:
         """Register a removable child budget, for example for a tenant or connection.
 
         Arguments and errors are those of `child`. Also raises `BudgetKeyInUse` and `BudgetKeysExhausted`.
         """
+        max_age = to_optional_seconds(max_age)
         limits = BudgetLimits(count, bytes, rate, control_reserve, max_age)
         tree = self._node.tree
         node = self._new_node(name, limits, tree.generation + 1)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import attrs
 
+from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._validation import is_integer, is_number
 
 from ._errors import BudgetInvalid, BudgetRule, Dimension
@@ -38,7 +39,7 @@ class BudgetLimits:
     """Maximum admission rate. Releasing a permit does not return its tokens."""
     control_reserve: Reserve = Reserve()
     """The part of each limit that is reserved for control work."""
-    max_age: float | None = None
+    max_age: float | None = attrs.field(default=None, converter=to_optional_seconds)
     """Seconds after which a queued item is stale, for age-based queue policies."""
 
     def under(self, parent: BudgetLimits) -> BudgetLimits:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 import attrs
 import trio
 
+from lifecycle._util._durations import to_seconds
 from lifecycle._util._validation import is_integer, is_number
 
 from ._errors import DiagnosticsInvalid
@@ -44,7 +45,7 @@ class DiagnosticsOptions:
     names: bool = False
     """Include the names of components, tasks, budgets, schedules, metadata resources and files."""
 
-    long_running: float = 30.0
+    long_running: float = attrs.field(default=30.0, converter=to_seconds)
     """Seconds after which a task counts as long running; finite, at least 0."""
 
     scan_budget: int = 0

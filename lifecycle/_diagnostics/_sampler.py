@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from math import inf
 from typing import TYPE_CHECKING, final
 
 import trio
+
+from lifecycle._util._durations import to_seconds
 
 from ._diagnostics import DEFAULT_OPTIONS, diagnose
 from ._errors import DiagnosticsInvalid
@@ -33,8 +36,9 @@ class DiagnosticsSampler:
         options: DiagnosticsOptions = DEFAULT_OPTIONS,
         sources: DiagnosticsSources | None = None,
         *,
-        max_age: float = 1.0,
+        max_age: float | timedelta = 1.0,
     ) -> None:
+        max_age = to_seconds(max_age)
         if not max_age >= 0:
             raise DiagnosticsInvalid(("max_age must be a number of seconds, at least 0",))
         self._context = context
@@ -51,11 +55,12 @@ class DiagnosticsSampler:
             return self._take()
         return last
 
-    async def run(self, every: float = 5.0) -> None:
+    async def run(self, every: float | timedelta = 5.0) -> None:
         """Refresh the snapshot at intervals of `every` seconds until cancelled.
 
         This keeps scrapes fast in programs with many tasks. Raises `DiagnosticsInvalid` for an invalid interval.
         """
+        every = to_seconds(every)
         if not 0 < every < inf:
             raise DiagnosticsInvalid(("every must be a number of seconds, above 0",))
         self._runs = True

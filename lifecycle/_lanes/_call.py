@@ -7,6 +7,7 @@ import threading
 import time
 from contextvars import ContextVar, copy_context
 from copy import copy
+from datetime import timedelta
 from math import isnan
 from types import CoroutineType
 from typing import TYPE_CHECKING, Generic, TypeVar, TypeVarTuple, cast, final
@@ -16,6 +17,7 @@ from outcome import Error
 
 from lifecycle._report._report import BlockingState, BlockingTask
 from lifecycle._tasks._stack import thread_frames
+from lifecycle._util._durations import to_seconds
 
 from ._admission import LaneTicket
 from ._errors import LaneMisused, LongRunningRefused
@@ -60,15 +62,15 @@ class CallOptions:
         counters: LaneCounters,
         name: str,
         kind: LaneKind,
-        queue_timeout: float | None,
-        task_timeout: float | None,
+        queue_timeout: float | timedelta | None,
+        task_timeout: float | timedelta | None,
         deadline: float,
     ) -> None:
         policy = counters.policy
         self.name: str = name
         self.kind: LaneKind = kind
-        self.queue_timeout: float = policy.queue_timeout if queue_timeout is None else queue_timeout
-        self.task_timeout: float = policy.task_timeout if task_timeout is None else task_timeout
+        self.queue_timeout: float = policy.queue_timeout if queue_timeout is None else to_seconds(queue_timeout)
+        self.task_timeout: float = policy.task_timeout if task_timeout is None else to_seconds(task_timeout)
         self.deadline: float = deadline
         self.caller: Call[object] | None = _blocked_caller()
         if not (self.queue_timeout > 0 and self.task_timeout > 0) or isnan(deadline):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from math import inf, isnan
 from typing import TYPE_CHECKING, TypeVar, TypeVarTuple, final
 
@@ -74,8 +75,8 @@ class DrainLease:
         fn: Callable[[*Ts], T],
         /,
         *args: *Ts,
-        queue_timeout: float | None = None,
-        task_timeout: float | None = None,
+        queue_timeout: float | timedelta | None = None,
+        task_timeout: float | timedelta | None = None,
         deadline: float = inf,
         name: str | None = None,
         kind: LaneKind = "short_io",

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from math import inf
 from typing import TYPE_CHECKING, TypeVar, TypeVarTuple
 
 import trio
 
 from lifecycle._tasks._group import name_of
+from lifecycle._util._durations import to_seconds
 
 from ._call import CallOptions, make_call
 from ._cross_thread import CrossThreadCall
@@ -70,8 +72,8 @@ class Lane:
         fn: Callable[[*Ts], T],
         /,
         *args: *Ts,
-        queue_timeout: float | None = None,
-        task_timeout: float | None = None,
+        queue_timeout: float | timedelta | None = None,
+        task_timeout: float | timedelta | None = None,
         deadline: float = inf,
         name: str | None = None,
         kind: LaneKind = "short_io",
@@ -105,9 +107,9 @@ class Lane:
         fn: Callable[[*Ts], T],
         /,
         *args: *Ts,
-        queue_timeout: float | None = None,
-        task_timeout: float | None = None,
-        within: float = inf,
+        queue_timeout: float | timedelta | None = None,
+        task_timeout: float | timedelta | None = None,
+        within: float | timedelta = inf,
         name: str | None = None,
         kind: LaneKind = "short_io",
     ) -> T:
@@ -117,6 +119,7 @@ class Lane:
         event loop is not running and `LaneCallCancelled` if the scope is cancelled. Raises `LaneMisused` in a Trio
         thread, or for a nested lane call that would deadlock.
         """
+        within = to_seconds(within)
         if trio.lowlevel.in_trio_run():
             raise LaneMisused(self.name, "call_from_thread() would block the Trio event loop; use await run() instead")
         plan = CallOptions(self._counters, name or name_of(fn), kind, queue_timeout, task_timeout, within)

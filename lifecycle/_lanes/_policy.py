@@ -7,6 +7,7 @@ from typing import Literal
 
 import attrs
 
+from lifecycle._util._durations import to_seconds
 from lifecycle._util._validation import is_integer, is_number
 
 from ._errors import LaneSettingsInvalid
@@ -35,11 +36,11 @@ class LanePolicy:
     """Maximum running calls, including those whose caller has stopped waiting."""
     max_queue: int = 256
     """Maximum queued calls. Further calls raise `LaneFull`."""
-    queue_timeout: float = 5.0
+    queue_timeout: float = attrs.field(default=5.0, converter=to_seconds)
     """The timeout for getting a slot."""
-    task_timeout: float = 30.0
+    task_timeout: float = attrs.field(default=30.0, converter=to_seconds)
     """The timeout for the result once the call has a slot. It does not stop a running thread."""
-    warn_after: float = 1.0
+    warn_after: float = attrs.field(default=1.0, converter=to_seconds)
     """Log a warning when a completed call took longer than this many seconds."""
     reserved: int = 1
     """Slots that other lanes cannot borrow while this one has calls waiting."""

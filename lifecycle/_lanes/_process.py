@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pickle
+from datetime import timedelta
 from math import inf
 from typing import TYPE_CHECKING, TypeVar, TypeVarTuple, cast, final
 
@@ -85,8 +86,8 @@ class ProcessLane:
         fn: Callable[[*Ts], T],
         /,
         *args: *Ts,
-        queue_timeout: float | None = None,
-        task_timeout: float | None = None,
+        queue_timeout: float | timedelta | None = None,
+        task_timeout: float | timedelta | None = None,
         deadline: float = inf,
         name: str | None = None,
     ) -> T:

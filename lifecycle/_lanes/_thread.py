@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import logging
 import threading
+from datetime import timedelta
 from typing import TYPE_CHECKING, TypeVar, cast, final
 
 import trio
 
 from lifecycle._tasks._task import StopMode, TaskHandle
+from lifecycle._util._durations import to_optional_seconds
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -35,8 +37,9 @@ class ThreadStop:
         """Whether a stop was requested."""
         return self._event.is_set()
 
-    def wait(self, seconds: float | None = None) -> bool:
+    def wait(self, seconds: float | timedelta | None = None) -> bool:
         """Block until a stop is requested or `seconds` pass. Return whether it was requested."""
+        seconds = to_optional_seconds(seconds)
         return self._event.wait(seconds)
 
     def request(self) -> None:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from lifecycle._util._parse import parse_size
+
 from ._cgroup import MEMBERSHIP, cgroup_directories
 from ._machine import LocalMachine
 from ._memory import MemoryLimit
@@ -33,7 +35,7 @@ def detect_memory_limit(*, machine: MachineView | None = None) -> MemoryLimit:
     """
     machine = LocalMachine() if machine is None else machine
     configured = machine.variable(MEMORY_VARIABLE)
-    if configured is not None:
+    if configured and configured.strip():
         return MemoryLimit(_bytes_of_variable(configured), "environment")
     found = list(_cgroup_limits(machine))
     physical = machine.physical_memory()
@@ -46,9 +48,13 @@ def detect_memory_limit(*, machine: MachineView | None = None) -> MemoryLimit:
 
 
 def _bytes_of_variable(text: str) -> int:
-    if not _is_number(text) or int(text) < 1:
+    try:
+        size = parse_size(text)
+    except ValueError as error:
+        raise MemoryVariableInvalid(MEMORY_VARIABLE, str(error)) from None
+    if size < 1:
         raise MemoryVariableInvalid(MEMORY_VARIABLE)
-    return int(text)
+    return size
 
 
 def _cgroup_limits(machine: MachineView) -> Iterator[tuple[int, MemorySource]]:

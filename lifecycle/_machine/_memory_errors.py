@@ -20,15 +20,16 @@ class MemoryInvalid(ContractViolation):
 
 
 class MemoryVariableInvalid(OperationalError):
-    """The environment variable `variable` is not a positive integer."""
+    """The environment variable `variable` is not a positive size."""
 
-    def __init__(self, variable: str) -> None:
+    def __init__(self, variable: str, problem: str = "expected a positive number of bytes") -> None:
         super().__init__(variable)
         self.variable = variable
+        self._problem = problem
 
     def __str__(self) -> str:
         return (
-            f"Environment variable {self.variable} must be a positive integer: bytes, without a unit. Unset it to "
+            f"Environment variable {self.variable} is invalid: {self._problem}. Unset it to "
             "detect the limit automatically."
         )
 

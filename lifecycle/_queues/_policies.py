@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable
+from datetime import timedelta
 from math import inf
 from typing import Any, Literal
 
 import attrs
 
 from lifecycle._budgets._errors import QueueInvalid
+from lifecycle._util._durations import to_optional_seconds
 
 
 @attrs.frozen
@@ -69,19 +71,21 @@ def coalesce_latest() -> CoalesceLatest:
     return CoalesceLatest()
 
 
-def drop_stale(age: float | None = None) -> DropStale:
+def drop_stale(age: float | timedelta | None = None) -> DropStale:
     """Return a policy that drops items after `age` seconds, by default the budget's `max_age`.
 
     Ages are checked on push, on receive and by `sweep()`.
     """
+    age = to_optional_seconds(age)
     return DropStale(age)
 
 
-def close_slow_consumer(age: float | None = None) -> CloseSlowConsumer:
+def close_slow_consumer(age: float | timedelta | None = None) -> CloseSlowConsumer:
     """Return a policy that clears and closes the queue when its budget is full or an item is `age` seconds old.
 
     A full ancestor, an exhausted rate limit or an oversized item only rejects the push.
     """
+    age = to_optional_seconds(age)
     return CloseSlowConsumer(age)
 
 

@@ -38,7 +38,7 @@ def report_to_json(report: ShutdownReport) -> str:
 def report_from_json(text: str | bytes) -> ShutdownReport:
     """See `ShutdownReport.from_json`."""
     try:
-        data = json.loads(text)
+        data = json.loads(text.removeprefix("\ufeff") if isinstance(text, str) else text)
     except (ValueError, RecursionError) as exc:
         raise ReportMalformed("the text is not valid JSON") from exc
     return _from_data(data)

@@ -13,6 +13,7 @@ from lifecycle._machine._memory import MemoryLimit, MemoryPolicy
 from lifecycle._machine._memory_detection import detect_memory_limit
 from lifecycle._report._report import ShutdownReport
 from lifecycle._tasks._deadline import cleanup_reserve
+from lifecycle._util._durations import to_seconds
 from lifecycle._util._validation import describe_number, is_integer, is_number
 
 if TYPE_CHECKING:
@@ -33,7 +34,7 @@ class RuntimeConfig:
     name: str = "tenure"
     """The runtime's name in logs and in the report."""
 
-    shutdown_within: float = 30.0
+    shutdown_within: float = attrs.field(default=30.0, converter=to_seconds)
     """The graceful shutdown timeout in seconds, from the first stop request through cleanup."""
 
     signals: bool = True
@@ -87,7 +88,7 @@ class RuntimeConfig:
     metadata_targets: int = 4096
     """Maximum registered metadata resources."""
 
-    drain_delay: float = 0.0
+    drain_delay: float = attrs.field(default=0.0, converter=to_seconds)
     """Seconds between the first signal (or `POST /drainz`) and the start of the drain. Readiness is false during the
     delay, but everything keeps running, so that load balancers can deregister the process before its listeners close.
     The delay counts toward `shutdown_within`."""

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from typing import TYPE_CHECKING, NoReturn, final
 
 from lifecycle._errors import GroupClosed, GroupPoisoned, NameBlank
 from lifecycle._tasks._group import TaskGroup
 from lifecycle._tasks._spawner import TaskSpawner
+from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._logs import EventLog
 
 if TYPE_CHECKING:
@@ -146,10 +148,11 @@ class ServiceContext:
             raise NameBlank(self.path)
         return ServiceContext(self._group.child(name), self._runtime)
 
-    def cleanup(self, within: float | None = None) -> AbstractContextManager[trio.CancelScope]:
+    def cleanup(self, within: float | timedelta | None = None) -> AbstractContextManager[trio.CancelScope]:
         """Return a shielded cancel scope for async cleanup.
 
         It expires after `within` seconds (by default the runtime's `shutdown_within`) or at the shutdown deadline,
         whichever is first, even if that deadline is set later.
         """
+        within = to_optional_seconds(within)
         return self._group.tree.cleanup(self._group, within)

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import logging
 from contextlib import asynccontextmanager
+from datetime import timedelta
 from typing import TYPE_CHECKING, final
 
 import attrs
@@ -25,6 +26,7 @@ from lifecycle._tasks._deadline_scope import scope_until
 from lifecycle._tasks._group import TaskGroup, yield_until
 from lifecycle._tasks._shared_state import TaskTreeState
 from lifecycle._tasks._stack import task_stack
+from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._exceptions import leaves, split_cancelled
 from lifecycle._util._logs import place
 
@@ -96,11 +98,12 @@ class RuntimeHandle:
         """The shutdown report, once there is one."""
         return self._coordinator.report
 
-    def request_shutdown(self, reason: str = "requested", within: float | None = None) -> bool:
+    def request_shutdown(self, reason: str = "requested", within: float | timedelta | None = None) -> bool:
         """Start a graceful shutdown with a timeout of `within` seconds, by default `shutdown_within`.
 
         Returns True for the first request. Later requests keep the first reason and can only shorten the deadline.
         """
+        within = to_optional_seconds(within)
         return self._coordinator.request_shutdown(reason, within)
 
     def shutdown_after_delay_(self, reason: str, within: float | None = None) -> None:

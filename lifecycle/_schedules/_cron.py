@@ -11,10 +11,11 @@ from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta, tzinfo
 from itertools import islice, pairwise, takewhile
 from typing import ClassVar
-from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
+from zoneinfo import ZoneInfo, ZoneInfoNotFoundError, available_timezones
 
 import attrs
 
+from lifecycle._util._durations import to_seconds
 from lifecycle._util._validation import is_number
 
 from ._errors import CronUnavailable, InvalidSchedule
@@ -39,10 +40,22 @@ MAX_OFFSET_CHANGE = timedelta(hours=26)
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
+_SHORTHANDS = {
+    "@hourly": "0 * * * *",
+    "@daily": "0 0 * * *",
+    "@midnight": "0 0 * * *",
+    "@weekly": "0 0 * * 0",
+    "@monthly": "0 0 1 * *",
+    "@yearly": "0 0 1 1 *",
+    "@annually": "0 0 1 1 *",
+}
+
 
 @attrs.frozen
 class Cron:
     """A trigger that fires when the time in `zone` matches a cron expression: five fields, or six with seconds first.
+
+    The crontab shorthands, such as `@daily`, work too. Zone names are case-insensitive.
 
     Across daylight saving time changes, a job with a fixed minute and hour runs once: a skipped time runs right after
     the gap, and a repeated time runs on its first occurrence. A job whose minute or hour starts with `*` follows
@@ -58,7 +71,7 @@ class Cron:
 
     expression: str
     zone: str | tzinfo = "UTC"
-    jitter: float = 0.0
+    jitter: float = attrs.field(default=0.0, converter=to_seconds)
     _tz: tzinfo = attrs.field(init=False, repr=False, eq=False)
     _fixed: bool = attrs.field(init=False, repr=False, eq=False)
     _known: list[tuple[float, float]] = attrs.field(init=False, repr=False, eq=False, factory=list)
@@ -72,7 +85,7 @@ class Cron:
         object.__setattr__(self, "_tz", _zone(self.zone))
         if next(_matches(self.expression, datetime(2000, 1, 1)), None) is None:
             raise InvalidSchedule("Cron", "the expression never matches")
-        time_of_day = self.expression.split()[-5:-3]  # minute and hour
+        time_of_day = _expand(self.expression).split()[-5:-3]  # minute and hour
         object.__setattr__(self, "_fixed", not any(field.startswith("*") for field in time_of_day))
         if self.jitter > 1 and self.jitter > (interval := _shortest_interval(self.expression)):
             problem = (
@@ -146,13 +159,25 @@ class Cron:
 def _zone(zone: object) -> tzinfo:
     if isinstance(zone, tzinfo):
         return zone
-    if zone == "UTC":
+    name = str(zone).strip()
+    if name.upper() == "UTC":
         return UTC
     try:
-        return ZoneInfo(str(zone))
+        return ZoneInfo(name)
     except (ZoneInfoNotFoundError, ValueError, OSError) as exc:
-        mistake = "unknown time zone. Use a case-sensitive name such as UTC or Europe/Berlin, or pip install tzdata"
+        for known in available_timezones():
+            if known != name and known.lower() == name.lower():
+                return ZoneInfo(known)
+        mistake = "unknown time zone. Use an IANA name such as UTC or Europe/Berlin, or pip install tzdata"
         raise InvalidSchedule("Cron", mistake) from exc
+
+
+def _expand(expression: str) -> str:
+    """Replace a crontab shorthand with its five fields."""
+    word = expression.strip().lower()
+    if word.startswith("@") and word not in _SHORTHANDS:
+        raise InvalidSchedule("Cron", f"unknown shorthand; use one of {', '.join(_SHORTHANDS)}")
+    return _SHORTHANDS.get(word, expression)
 
 
 def _matches(expression: object, since: datetime) -> Iterator[datetime]:
@@ -164,7 +189,7 @@ def _matches(expression: object, since: datetime) -> Iterator[datetime]:
     if not isinstance(expression, str):
         raise InvalidSchedule("Cron", "expression must be a string")
     try:
-        return CronSim(expression, since)
+        return CronSim(_expand(expression), since)
     except CronSimError as exc:
         # Safe to include: cronsim's messages name a field and never quote the input.
         raise InvalidSchedule("Cron", f"cannot parse the expression: {str(exc).lower()}") from exc
@@ -175,7 +200,7 @@ def _shortest_interval(expression: str) -> float:
 
     Each field is expanded alone, because a day can have 86,400 ticks. Dates are sampled over their first 400 matches.
     """
-    second, minute, hour, *date = ["0", *expression.split()][-6:]
+    second, minute, hour, *date = ["0", *_expand(expression).split()][-6:]
     start = datetime(2000, 1, 1)
     shortest = math.inf
     span = 0.0  # from the first to the last tick that the smaller fields produce

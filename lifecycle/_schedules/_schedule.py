@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from math import inf, isfinite
 from typing import TYPE_CHECKING, TypeAlias, final
 
@@ -13,6 +13,7 @@ import trio
 from lifecycle._errors import OperationalError
 from lifecycle._metrics._discovery import observed
 from lifecycle._tasks._task import TaskHandle, WatchedTask, enclosing_tasks
+from lifecycle._util._durations import to_optional_seconds
 
 from ._backlog import MissedTicks, RunBacklog, RunNowAnswer
 from ._errors import InvalidSchedule, ScheduleInUse, ScheduleNotRunning
@@ -75,7 +76,7 @@ class Schedule:
         *,
         max_active: int = 1,
         missed: MissedTicks = "skip",
-        max_run_time: float | None = None,
+        max_run_time: float | timedelta | None = None,
         on_failure: OnFailure = "continue",
         wall_clock: Callable[[], datetime] = utc_now,
     ) -> None:
@@ -83,6 +84,7 @@ class Schedule:
 
         `wall_clock` returns a timezone-aware time and affects only `Cron`. Raises `InvalidSchedule`.
         """
+        max_run_time = to_optional_seconds(max_run_time)
         _check_name_and_job(name, job)
         self.name: str = name
         self._job = job

@@ -6,6 +6,7 @@ from typing import Literal, TypeAlias
 
 import attrs
 
+from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._validation import is_number
 
 from ._backlog import MissedTicks, check_limits
@@ -32,7 +33,7 @@ class ScheduleSettings:
     missed: MissedTicks = "skip"
     """The policy for ticks that find no free slot. `FixedDelay` accepts only `skip`."""
 
-    max_run_time: float | None = None
+    max_run_time: float | None = attrs.field(default=None, converter=to_optional_seconds)
     """The timeout for each run, in seconds. It does not stop threads that the run started."""
 
     on_failure: OnFailure = "continue"

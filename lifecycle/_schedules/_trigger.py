@@ -12,6 +12,7 @@ from typing import ClassVar
 
 import attrs
 
+from lifecycle._util._durations import to_seconds
 from lifecycle._util._validation import is_number
 
 from ._errors import InvalidSchedule
@@ -78,9 +79,9 @@ class FixedDelay:
     number. Raises `InvalidSchedule` for a period below one millisecond.
     """
 
-    period: float
-    initial_delay: float = 0.0
-    jitter: float = 0.0
+    period: float = attrs.field(converter=to_seconds)
+    initial_delay: float = attrs.field(default=0.0, converter=to_seconds)
+    jitter: float = attrs.field(default=0.0, converter=to_seconds)
 
     mode: ClassVar[str] = "fixed_delay"
     on_grid: ClassVar[bool] = False
@@ -113,9 +114,9 @@ class FixedRate:
     one millisecond.
     """
 
-    period: float
-    initial_delay: float = 0.0
-    jitter: float = 0.0
+    period: float = attrs.field(converter=to_seconds)
+    initial_delay: float = attrs.field(default=0.0, converter=to_seconds)
+    jitter: float = attrs.field(default=0.0, converter=to_seconds)
 
     mode: ClassVar[str] = "fixed_rate"
     on_grid: ClassVar[bool] = True

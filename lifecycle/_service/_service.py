@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections import deque
 from contextlib import ExitStack
+from datetime import timedelta
 from math import inf
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Literal, final
@@ -15,6 +16,7 @@ import trio
 from lifecycle._runtime._config import RuntimeConfig
 from lifecycle._runtime._signals import take_signals
 from lifecycle._runtime._watchdog import DeadlineWatchdog
+from lifecycle._util._durations import to_optional_seconds
 
 from ._errors import ServiceObserverRefused, ServiceStarted
 from ._settings import ServiceSettings
@@ -235,13 +237,14 @@ class ServiceLifecycle:
 
     # -- shutdown
 
-    def request_shutdown(self, reason: str = "requested", within: float | None = None) -> ShutdownRequest:
+    def request_shutdown(self, reason: str = "requested", within: float | timedelta | None = None) -> ShutdownRequest:
         """Drain the service and shut down its runtime.
 
         The timeout is `within` seconds, or `shutdown_within` from the service's settings or else the runtime's. The
         first request, here or on the runtime, fixes the reason and deadline; later calls only return it. A stopped or
         failed service keeps its state but still records the request.
         """
+        within = to_optional_seconds(within)
         if self._request is None:
             if within is None:
                 within = self._settings.shutdown_within

@@ -7,6 +7,8 @@ from collections.abc import Iterator, Mapping
 import attrs
 
 from lifecycle._errors import ConfigInvalid
+from lifecycle._util._durations import to_optional_seconds, to_seconds
+from lifecycle._util._parse import parse_duration
 from lifecycle._util._validation import describe_number, is_number
 
 MIN_STALE, MAX_STALE = 2.0, 300.0
@@ -17,13 +19,13 @@ MIN_SHUTDOWN, MAX_SHUTDOWN = 1.0, 300.0
 class ServiceSettings:
     """The timeouts of a `ServiceLifecycle`. Raises `ConfigInvalid`, listing every problem."""
 
-    stale_after: float = 30.0
+    stale_after: float = attrs.field(default=30.0, converter=to_seconds)
     """Seconds without progress before liveness fails, from 2 to 300.
 
     The heartbeat records progress every second, so this detects a blocked event loop.
     """
 
-    shutdown_within: float | None = None
+    shutdown_within: float | None = attrs.field(default=None, converter=to_optional_seconds)
     """The timeout for shutdowns requested through the service, from 1 to 300 seconds. Defaults to the runtime's."""
 
     def __attrs_post_init__(self) -> None:
@@ -52,13 +54,13 @@ def _seconds(
     text = environ.get(name, "").strip()
     if not text:
         return None
+    problem = f"{name} must be a number of seconds from {minimum:g} to {maximum:g}"
     try:
-        value = float(text)
-    except ValueError:
-        value = -1.0
-    if minimum <= value <= maximum:
-        return value
-    mistakes.append(f"{name} must be a number of seconds from {minimum:g} to {maximum:g}")
+        if minimum <= (value := parse_duration(text)) <= maximum:
+            return value
+    except ValueError as error:
+        problem += f": {error}"
+    mistakes.append(problem)
     return None
 
 

@@ -11,12 +11,14 @@ from __future__ import annotations
 
 import logging
 from contextvars import Context, copy_context
+from datetime import timedelta
 from typing import TYPE_CHECKING, Literal, TypeVar, TypeVarTuple, final
 
 import trio
 
 from lifecycle._errors import ContractViolation, GroupClosed, GroupPoisoned
 from lifecycle._report._outcomes import Outcome, Outcomes
+from lifecycle._util._durations import to_seconds
 from lifecycle._util._logs import place
 
 from ._deadline import ShutdownDeadline
@@ -308,11 +310,12 @@ class TaskGroup:
         task.cancel()
         return True
 
-    async def wait_task(self, task: TaskHandle[T], within: float) -> bool:
+    async def wait_task(self, task: TaskHandle[T], within: float | timedelta) -> bool:
         """Wait up to `within` seconds for `task`, and return whether it has finished.
 
         A timeout of 0 or less only polls. Returns False immediately for another group's task. This is a checkpoint.
         """
+        within = to_seconds(within)
         if task.group is not self:
             await trio.lowlevel.checkpoint()
             return False
@@ -320,11 +323,12 @@ class TaskGroup:
             await task.wait()
         return task.ended
 
-    async def abort_and_wait(self, task: TaskHandle[T], within: float) -> bool:
+    async def abort_and_wait(self, task: TaskHandle[T], within: float | timedelta) -> bool:
         """Abort `task` and return whether it finished within `within` seconds.
 
         Returns False immediately if it had already finished or is in another group. This is a checkpoint.
         """
+        within = to_seconds(within)
         if not self.abort(task):
             await trio.lowlevel.checkpoint()
             return False
@@ -543,7 +547,9 @@ class TaskGroup:
                 self._empty = trio.Event()
             await self._empty.wait()
 
-    async def shutdown(self, within: float, *, mode: StopMode = "drain", reason: str = "shutdown") -> ShutdownReport:
+    async def shutdown(
+        self, within: float | timedelta, *, mode: StopMode = "drain", reason: str = "shutdown"
+    ) -> ShutdownReport:
         """Close the subtree, wait up to `within` seconds for it to finish, and return the report.
 
         An ancestor's earlier deadline takes precedence. The report lists unfinished tasks, and later calls return the
@@ -551,6 +557,7 @@ class TaskGroup:
 
         Raises `ContractViolation`, and stops nothing, in a task that the group would wait for. Use `close` there.
         """
+        within = to_seconds(within)
         if self._report is not None:
             await trio.lowlevel.checkpoint()
             return self._report
@@ -578,8 +585,9 @@ class TaskGroup:
         self.close("kill")
         return self.report(reason)
 
-    def freeze(self, within: float, reason: str) -> ShutdownDeadline:
+    def freeze(self, within: float | timedelta, reason: str) -> ShutdownDeadline:
         """Set the subtree's deadline, no later than its ancestors', and tighten those of its descendants."""
+        within = to_seconds(within)
         if self._own_deadline is None:
             self._own_deadline = self._deadline_below(self.deadline)
         own = self._own_deadline

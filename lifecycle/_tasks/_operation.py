@@ -6,6 +6,7 @@ An operation does not own its tasks. They belong to a task group, which tracks a
 from __future__ import annotations
 
 import logging
+from datetime import timedelta
 from math import inf, isnan
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, TypeVarTuple, final
 
@@ -13,6 +14,7 @@ import attrs
 import trio
 
 from lifecycle._errors import ContractViolation, ObserverRefused, OperationBound, OperationClosed
+from lifecycle._util._durations import to_seconds
 from lifecycle._util._logs import place
 
 from ._task import StopMode, TaskHandle, TaskKind, enclosing_tasks
@@ -234,13 +236,14 @@ class Operation:
 
     # -- waits: each takes the owner, which must be the group that the operation is bound to
 
-    async def wait(self, owner: TaskGroup, within: float) -> bool:
+    async def wait(self, owner: TaskGroup, within: float | timedelta) -> bool:
         """Wait up to `within` seconds for all tasks, including ones started meanwhile. Return whether all finished.
 
         On timeout, aborts the remaining tasks and waits up to one more second. Admission stays open. Raises
         `OperationBound` if `owner` is not the operation's group. This is a checkpoint; cancellation affects only the
         wait.
         """
+        within = to_seconds(within)
         self._check_owner(owner)
         limit = trio.current_time() + within
         if await self._wait_idle(limit):
@@ -259,8 +262,9 @@ class Operation:
         self._abort_all()
         return False
 
-    async def cancel_and_wait(self, owner: TaskGroup, within: float) -> bool:
+    async def cancel_and_wait(self, owner: TaskGroup, within: float | timedelta) -> bool:
         """Call `cancel`, then `wait`."""
+        within = to_seconds(within)
         self._check_owner(owner)
         self.cancel()
         return await self.wait(owner, within)
@@ -271,12 +275,16 @@ class Operation:
         self.cancel()
         return await self.wait_until(owner, deadline)
 
-    async def close_and_wait(self, owner: TaskGroup, graceful: float, confirmation: float) -> OperationEnd:
+    async def close_and_wait(
+        self, owner: TaskGroup, graceful: float | timedelta, confirmation: float | timedelta
+    ) -> OperationEnd:
         """Reject new tasks, wait until `graceful`, abort the remaining tasks, and wait until `confirmation`.
 
         Both times are on Trio's clock, and `confirmation` bounds both waits. Raises `OperationBound`, changing nothing,
         if `owner` is not the operation's group. This is a checkpoint; cancellation affects only the wait.
         """
+        graceful = to_seconds(graceful)
+        confirmation = to_seconds(confirmation)
         self._check_owner(owner)
         self.close_admission()
         if await self._wait_idle(min(graceful, confirmation)):

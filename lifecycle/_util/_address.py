@@ -10,7 +10,9 @@ def split_host_port(text: str, default_port: int | None = None) -> tuple[str, in
 
     The port follows the last colon, so `::1:80` is port 80 of `::1`. It may be omitted if there is a `default_port`.
     Callers remove schemes such as `tcp://` first, and check the host, which may be empty, against their own rules.
+    Surrounding whitespace and trailing slashes are ignored.
     """
+    text = text.strip().rstrip("/")
     host, colon, digits = text.rpartition(":")
     if not colon or text.endswith("]"):
         return None if default_port is None else (text.strip("[]"), default_port)
@@ -28,3 +30,8 @@ def is_ip_address(host: str) -> bool:
     except ValueError:
         return False
     return True
+
+
+def resolve_localhost(host: str) -> str:
+    """Return 127.0.0.1 for `localhost`, and any other value unchanged. No resolver can redirect the result."""
+    return "127.0.0.1" if str(host).lower() == "localhost" else host

@@ -11,6 +11,7 @@ from typing import final
 
 import trio
 
+from lifecycle._util._parse import without_bom
 from transport._errors import AdminTokenRefused
 
 MIN_LENGTH, MAX_LENGTH = 16, 4096
@@ -33,7 +34,7 @@ class AdminToken:
 
     @classmethod
     async def read(cls, path: str | os.PathLike[str]) -> AdminToken:
-        """Read the token from a file, stripping whitespace.
+        """Read the token from a file, stripping whitespace and a byte order mark.
 
         Raises `AdminTokenRefused`. Canceling abandons the worker thread.
         """
@@ -51,12 +52,12 @@ def _read(path: str) -> bytes:
         number = os.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK)
         with open(number, "rb") as file:
             about = os.fstat(number)
-            token = file.read(MAX_LENGTH + 64) if stat.S_ISREG(about.st_mode) else None
+            token = file.read(2 * MAX_LENGTH + 64) if stat.S_ISREG(about.st_mode) else None
     except OSError as exc:
         raise AdminTokenRefused(path, exc.strerror or type(exc).__name__) from exc
     if token is None:
         raise AdminTokenRefused(path, "not a regular file")
-    token = token.strip()
+    token = without_bom(token).strip()
     if not MIN_LENGTH <= len(token) <= MAX_LENGTH:
         raise AdminTokenRefused(path, "too short" if len(token) < MIN_LENGTH else "too long")
     if not all(0x21 <= byte <= 0x7E for byte in token):

@@ -6,11 +6,13 @@ import logging
 import os
 from collections import Counter
 from contextlib import suppress
+from datetime import timedelta
 from typing import TYPE_CHECKING, final
 
 import trio
 
 from lifecycle._util._accept import AcceptPolicy
+from lifecycle._util._durations import to_seconds
 
 from .._errors import AcceptFailed, ListenFailed
 from ._address import TcpAddress, UnixAddress, check_protection, encrypted, listen
@@ -50,8 +52,9 @@ class Acceptor:
         insecure: bool = False,
         connections: int = 200,
         per_address: int = 16,
-        timeout: float = 5.0,
+        timeout: float | timedelta = 5.0,
     ) -> None:
+        timeout = to_seconds(timeout)
         check_protection(address, links.me, tls, listens=True, insecure=insecure)
         self.address = address
         """The listening address. Once running, it has the port that was actually bound."""

@@ -14,6 +14,7 @@ import attrs
 import trio
 
 from lifecycle._util._address import split_host_port
+from lifecycle._util._parse import normalize_url
 
 from ._errors import ConnectFailed, InsecureRefused, LinkSettingsInvalid, TlsFailed
 
@@ -39,7 +40,7 @@ class TcpAddress:
         try:
             return ipaddress.ip_address(self.host).is_loopback
         except ValueError:
-            return self.host == "localhost"
+            return self.host.lower() == "localhost"
 
 
 @attrs.frozen
@@ -58,10 +59,11 @@ Address = TcpAddress | UnixAddress
 
 def address_of(text: str) -> Address:
     """Parse `tcp://host:port`, `host:port`, `[::1]:port` or `unix:/path`. Raises `LinkSettingsInvalid`."""
+    text = normalize_url(text)
     if text.startswith("unix:"):
         return UnixAddress(text.removeprefix("unix:").removeprefix("//"))
     parts = split_host_port(text.removeprefix("tcp://"))
-    port = text.rpartition(":")[2]
+    port = text.rstrip("/").rpartition(":")[2]
     if parts is None or not (parts[0] and port.isascii() and port.isdigit()):
         raise LinkSettingsInvalid((f"address must be tcp://host:port or unix:/path (got {text!r})",))
     return TcpAddress(*parts)

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable
+from datetime import timedelta
 from typing import final
 
 from lifecycle._util._backoff import backoff_delay
+from lifecycle._util._durations import to_seconds
 
 
 @final
@@ -22,11 +24,14 @@ class Redial:
     def __init__(
         self,
         *,
-        least: float = 0.1,
-        most: float = 5.0,
-        stable: float = 30.0,
+        least: float | timedelta = 0.1,
+        most: float | timedelta = 5.0,
+        stable: float | timedelta = 30.0,
         chance: Callable[[], float] = random.random,
     ) -> None:
+        least = to_seconds(least)
+        most = to_seconds(most)
+        stable = to_seconds(stable)
         self._minimum = least
         self._maximum = most
         self._stable = stable

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import logging
+from datetime import timedelta
 from typing import TYPE_CHECKING, final
 
 import trio
+
+from lifecycle._util._durations import to_seconds
 
 from ._address import UnixAddress, check_protection, connect, is_open
 from ._backoff import Redial
@@ -44,13 +47,15 @@ class Dialer:
         address: Address,
         *,
         node: str | None = None,
-        yields: float = 0.0,
+        yields: float | timedelta = 0.0,
         tls: ssl.SSLContext | None = None,
         name: str | None = None,
         insecure: bool = False,
-        timeout: float = 5.0,
+        timeout: float | timedelta = 5.0,
         redial: Redial | None = None,
     ) -> None:
+        yields = to_seconds(yields)
+        timeout = to_seconds(timeout)
         check_protection(address, links.me, tls, listens=False, insecure=insecure)
         self.address = address
         self.failure: HandshakeFailed | None = None

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 import attrs
 
+from lifecycle._util._durations import to_seconds
 from lifecycle._util._validation import is_finite
 
 from ._errors import LinkSettingsInvalid
@@ -94,22 +95,22 @@ class Peer:
 class LinkSettings:
     """Timeouts and size limits of a link. Raises `LinkSettingsInvalid`, listing every invalid field."""
 
-    beat: float = 1.0
+    beat: float = attrs.field(default=1.0, converter=to_seconds)
     """Seconds between heartbeats."""
 
-    suspect: float = 3.0
+    suspect: float = attrs.field(default=3.0, converter=to_seconds)
     """Seconds of silence after which `Link.suspect` is true."""
 
-    dead: float = 5.0
+    dead: float = attrs.field(default=5.0, converter=to_seconds)
     """Seconds of silence after which the link is aborted."""
 
-    handshake: float = 5.0
+    handshake: float = attrs.field(default=5.0, converter=to_seconds)
     """The handshake timeout in seconds."""
 
     handshake_bytes: int = 4096
     """Maximum bytes accepted from a peer before authentication."""
 
-    close: float = 2.0
+    close: float = attrs.field(default=2.0, converter=to_seconds)
     """The timeout in seconds for a graceful close, which flushes the queues and waits for the peer."""
 
     control_queue: int = 4 << 20

@@ -8,7 +8,7 @@ import platform
 import statistics
 
 from actors.cli._format import columns
-from actors.cli._parser import Parser, number
+from actors.cli._parser import Parser, duration
 
 DESCRIPTION = """\
 Each case alternates with its closest raw Trio equivalent in the same process. Results are medians of five rounds."""
@@ -23,7 +23,7 @@ def parser() -> Parser:
     add = parser.add_argument
     add(
         "--seconds",
-        type=number(0.1, 3600),
+        type=duration(0.1, 3600),
         default=3.0,
         metavar="SECONDS",
         help="Approximate duration (default: %(default)g).",

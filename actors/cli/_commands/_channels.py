@@ -9,7 +9,8 @@ from math import inf
 from typing import TYPE_CHECKING
 
 from actors.cli._help import fail
-from actors.cli._parser import Parser
+from actors.cli._parser import Parser, duration
+from lifecycle._util._parse import normalize_url
 
 if TYPE_CHECKING:
     from actors.mq import ChannelSnapshot
@@ -38,7 +39,12 @@ def parser() -> Parser:
         help="Payload store. Adds its usage to the output; required to change a channel that uses one.",
     )
     add("--cluster", default="default", metavar="NAME", help="Cluster name (default: %(default)s).")
-    add("--retention", type=float, metavar="SECONDS", help="Raise the channel's retention to SECONDS, or inf.")
+    add(
+        "--retention",
+        type=duration(0, inf),
+        metavar="SECONDS",
+        help="Raise the channel's retention to SECONDS, or inf.",
+    )
     add("--redrive", action="store_true", help="Move the dead letters back into the channel.")
     add("--purge", action="store_true", help="Delete all unacknowledged messages.")
     add("--purge-dead-letters", action="store_true", help="Delete all dead letters.")
@@ -77,7 +83,7 @@ def _execute(
         return fail("channels", f"--{actions[0]} cannot be combined with --{[*actions, 'json'][1]}", 2)
     if actions and channel is None:
         return fail("channels", f"--{actions[0]} needs the name or id of a channel", 2)
-    if url == "embedded:":
+    if normalize_url(url).rstrip("/") == "embedded:":
         return fail("channels", EMBEDDED, 2)
 
     import trio

@@ -40,7 +40,14 @@ def parser() -> Parser:
     """Build the argument parser."""
     parser = Parser("completion", DESCRIPTION, EPILOG)
     add = parser.add_argument
-    add("shell", nargs="?", choices=tuple(ACTIVATION_HINTS), metavar="SHELL", help="Target shell; detected if omitted.")
+    add(
+        "shell",
+        nargs="?",
+        type=str.lower,
+        choices=tuple(ACTIVATION_HINTS),
+        metavar="SHELL",
+        help="Target shell; detected if omitted.",
+    )
     add("--install", action="store_true", help="Write the script to the shell's completion directory.")
     add("--json", dest="as_json", action="store_true", help="Print JSON.")
     return parser

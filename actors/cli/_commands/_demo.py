@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 from actors.cli._help import fail
-from actors.cli._parser import Parser, integer, number
+from actors.cli._parser import Parser, duration, integer, number
 
 DESCRIPTION = """\
 Readers send text or log files to a pool of workers, which count words, lines and functions. Injected faults crash some
@@ -67,11 +67,11 @@ def parser() -> Parser:
     add("--fault-rate", type=number(0, 1), default=0.02, metavar="F",
         help="Fraction of attempts that crash a worker, from 0 to 1 (default: %(default)s).")  # fmt: skip
     add("--seed", type=int, default=1, metavar="N", help="Random seed for the injected crashes (default: %(default)s).")
-    add("--within", type=number(0, 86400), default=10.0, metavar="SECONDS",
+    add("--within", type=duration(0, 86400), default=10.0, metavar="SECONDS",
         help="Graceful shutdown timeout (default: %(default)g).")  # fmt: skip
-    add("--every", type=number(0.001, 86400), default=1.0, metavar="SECONDS",
+    add("--every", type=duration(0.001, 86400), default=1.0, metavar="SECONDS",
         help="Checkpoint interval (default: %(default)g).")  # fmt: skip
-    add("--pace", type=number(0, 86400), metavar="SECONDS",
+    add("--pace", type=duration(0, 86400), metavar="SECONDS",
         help=f"Spread the work over this long (default: {DEFAULT_PACE:g} without a path, 0 with one).")  # fmt: skip
     add("--limit", type=integer(1, 10**9), metavar="N", help="Count at most N files.")
     add("--json", action="store_true", help="Print the result as JSON.")

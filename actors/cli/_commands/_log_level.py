@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final, Literal
 import trio
 
 from actors.cli._help import UsageError
+from lifecycle._util._parse import without_bom
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -54,8 +55,8 @@ def _is_not_report(record: logging.LogRecord) -> bool:
 def read_level(file: Path) -> Level:
     """Read a log level from `file`. Raises `InvalidLevelFile`."""
     try:
-        with file.open(encoding="utf-8", errors="replace") as source:
-            word = source.read(100).strip().lower()
+        with file.open("rb") as source:
+            word = without_bom(source.read(100)).decode(errors="replace").strip().lower()
     except OSError as error:
         raise InvalidLevelFile(file, f"cannot be read: {error.strerror or error}") from error
     for level in LEVELS:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from actors.cli._format import columns, printable
 from actors.cli._help import fail
 from actors.cli._parser import Parser
+from lifecycle._util._parse import normalize_url
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -48,7 +49,7 @@ def run(arguments: list[str]) -> int:
 
 
 def _execute(*, url: str, cluster: str, as_json: bool) -> int:
-    if url == "embedded:":
+    if normalize_url(url).rstrip("/") == "embedded:":
         return fail("nodes", EMBEDDED, 2)
 
     import trio

@@ -14,6 +14,7 @@ import msgspec
 import trio
 
 from actors.cli._help import PASSWORD
+from lifecycle._util._parse import normalize_url
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -96,7 +97,9 @@ class PageClient:
     """
 
     def __init__(self, url: str) -> None:
-        address = f"127.0.0.1:{url}" if url.isascii() and url.isdigit() else url
+        url = normalize_url(url)
+        bare = url.removeprefix(":").rstrip("/")
+        address = f"127.0.0.1:{bare}" if bare.isascii() and bare.isdigit() else url
         self.url = address if "://" in address else f"http://{address}"
         redacted = repr(PASSWORD.sub(r"\1...@", self.url))
         try:

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Literal
 
 from actors.cli._help import UsageError, fail
-from actors.cli._parser import Parser, number
+from actors.cli._parser import Parser, duration
 
 if TYPE_CHECKING:
     from actors.page import PageSettings
@@ -42,14 +42,14 @@ def parser() -> Parser:
     )
     add(
         "--within",
-        type=number(0, 86400),
+        type=duration(0, 86400),
         default=30.0,
         metavar="SECONDS",
         help="Graceful shutdown timeout (default: %(default)g).",
     )
     add(
         "--drain-delay",
-        type=number(0, 86400),
+        type=duration(0, 86400),
         default=0.0,
         metavar="SECONDS",
         help="After a signal, fail /readyz but keep serving for this long. Counts toward --within (default: 0).",
@@ -57,6 +57,7 @@ def parser() -> Parser:
     add("--report", type=Path, metavar="FILE", help="Write the shutdown report to FILE as JSON instead of printing it.")
     add(
         "--log-level",
+        type=str.lower,
         choices=("debug", "info", "warning", "error"),
         metavar="LEVEL",
         help="Log level (default: info, unless the module configures logging).",

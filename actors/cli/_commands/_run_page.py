@@ -9,7 +9,7 @@ from actors import Child, StartFailed, one_for_one
 from actors.cli._help import UsageError
 from actors.page import GetAddress, LivePage, PageSettings, PageSources
 from lifecycle import ServiceLifecycle
-from lifecycle._util._address import is_ip_address, split_host_port
+from lifecycle._util._address import is_ip_address, resolve_localhost, split_host_port
 from transport.link import TcpAddress
 
 if TYPE_CHECKING:
@@ -26,9 +26,9 @@ class DashboardUnavailable(UsageError):
 
 
 def page_settings(address: str, admin_token_file: Path | None) -> PageSettings:
-    """Build settings from PORT or IP:PORT. Raises `DashboardUnavailable`."""
+    """Build settings from PORT, localhost:PORT or IP:PORT. Raises `DashboardUnavailable`."""
     parts = split_host_port(address.strip() if ":" in address else f":{address}")
-    if parts is None or not is_ip_address(host := parts[0] or "127.0.0.1"):
+    if parts is None or not is_ip_address(host := resolve_localhost(parts[0]) or "127.0.0.1"):
         raise DashboardUnavailable(f"Invalid --page {address!r}. Use PORT or IP:PORT, such as 127.0.0.1:9100.")
     return PageSettings(host=host, port=parts[1], admin_token_file=admin_token_file)
 

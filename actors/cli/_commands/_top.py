@@ -6,7 +6,7 @@ import sys
 from typing import Literal, get_args
 
 from actors.cli._help import fail
-from actors.cli._parser import Parser, number
+from actors.cli._parser import Parser, duration
 
 Sort = Literal["path", "waiting", "handled", "rate", "restarts", "in-hand"]
 
@@ -26,12 +26,13 @@ def parser() -> Parser:
     add("url", metavar="URL", help="Dashboard address: PORT or http://HOST:PORT.")
     add(
         "--sort",
+        type=str.lower,
         choices=get_args(Sort),
         default="rate",
         metavar="COLUMN",
         help="Sort in descending order; path is tree order, in-hand is the BUSY column (default: %(default)s).",
     )
-    add("--every", type=number(0.1, 3600), default=1.0, metavar="SECONDS", help="Refresh interval (default: 1).")
+    add("--every", type=duration(0.1, 3600), default=1.0, metavar="SECONDS", help="Refresh interval (default: 1).")
     add("--under", default="", metavar="PATH", help="Show only this actor and its descendants.")
     add("--filter", default="", metavar="TEXT", help="Show only actors whose path or class contains TEXT.")
     add("--json", dest="as_json", action="store_true", help="Print JSON.")

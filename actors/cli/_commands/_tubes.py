@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from actors.cli._parser import Parser, integer
+from actors.cli._parser import Parser, duration, integer, size, whole_seconds
 from actors.tubes import run_command_
 
 DESCRIPTION = """\
@@ -63,7 +63,7 @@ def parser() -> Parser:
     add(
         "-f",
         dest="sync",
-        type=integer(0, 2**31),
+        type=duration(0, 2**31, "ms"),
         default=50,
         metavar="MS",
         help="Fsync within this many milliseconds of a write; 0: before every reply (default: %(default)s).",
@@ -78,7 +78,7 @@ def parser() -> Parser:
     add(
         "-s",
         dest="file_size",
-        type=integer(0, 2**63),
+        type=size(0, 2**63),
         default=10 * 2**20,
         metavar="BYTES",
         help="Size of each log file (default: %(default)s).",
@@ -86,7 +86,7 @@ def parser() -> Parser:
     add(
         "-z",
         dest="max_job_size",
-        type=integer(0, 2**63),
+        type=size(0, 2**63),
         default=65535,
         metavar="BYTES",
         help="Maximum job size (default: %(default)s).",
@@ -119,7 +119,7 @@ def parser() -> Parser:
     )
     add(
         "--max-memory",
-        type=integer(1, 2**62),
+        type=size(1, 2**62),
         metavar="BYTES",
         help="Answer put with OUT_OF_MEMORY when jobs use this much memory (default: no limit).",
     )
@@ -131,7 +131,7 @@ def parser() -> Parser:
     )
     add(
         "--stall",
-        type=integer(1, 2**31),
+        type=whole_seconds(1, 2**31),
         default=60,
         metavar="SECONDS",
         help="Disconnect a client that stalls for this long while sending a job (default: %(default)s).",
@@ -143,7 +143,7 @@ def parser() -> Parser:
     )
     add(
         "--claim-ttl",
-        type=integer(1, 2**31),
+        type=whole_seconds(1, 2**31),
         default=15,
         metavar="SECONDS",
         help="Failover delay before a standby takes over from a dead server (default: %(default)s).",

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, get_args
 import attrs
 
 from actors.mq._errors import ChannelDiffers, SettingRefused
+from lifecycle._util._durations import to_optional_seconds, to_optional_whole_seconds
 from lifecycle._util._validation import is_integer, is_number
 
 from ._records import DeadLetterPolicy, Kind, Meta, Scope
@@ -55,14 +56,14 @@ class ChannelSettings:
     """
 
     kind: Kind | None = None
-    ttl: int | None = None
+    ttl: int | None = attrs.field(default=None, converter=to_optional_whole_seconds)
     capacity: int | None = None
     capacity_bytes: int | None = None
     scope: Scope | None = None
     max_deliveries: int | None = None
     max_dead_letters: int | None = None
     dead_letter_policy: DeadLetterPolicy | None = None
-    retention: float | None = None
+    retention: float | None = attrs.field(default=None, converter=to_optional_seconds)
 
     def __attrs_post_init__(self) -> None:
         retention = self.retention

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from datetime import timedelta
 from typing import TYPE_CHECKING, Self, final
 
 import trio
@@ -12,6 +13,7 @@ from actors._core._shutdown_order import SHUTDOWN_POLL_INTERVAL
 from actors.mq._channel._endpoint import ChannelEndpoint
 from actors.mq._errors import ChannelClosed, NoMessage
 from lifecycle import leaves
+from lifecycle._util._durations import to_seconds
 
 if TYPE_CHECKING:
     from actors._core._ref import Ref
@@ -61,11 +63,12 @@ class Consumer(ChannelEndpoint):
         self._subscriber.traffic.handled += 1
         return message
 
-    async def get_many(self, most: int, *, linger: float = 0.0) -> list[Message]:
+    async def get_many(self, most: int, *, linger: float | timedelta = 0.0) -> list[Message]:
         """Wait for one message, then up to `linger` seconds for more, and return at most `most`.
 
         If cancelled, it takes none. Raises ChannelClosed.
         """
+        linger = to_seconds(linger)
         receiver = self._subscriber.receiver
         while True:
             messages = [await receiver.get(settle=False)]

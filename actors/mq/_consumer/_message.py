@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from typing import TYPE_CHECKING, TypeVar
 
 from trio.lowlevel import current_task
@@ -9,6 +10,7 @@ from trio.lowlevel import current_task
 from actors.mq._channel._keys import producer_of
 from actors.mq._errors import DeliveryOver
 from actors.mq._payload._typed import decode_as
+from lifecycle._util._durations import to_seconds
 
 if TYPE_CHECKING:
     from actors.mq._channel._records import Fate
@@ -95,14 +97,14 @@ class Message:
         feed.backlog.ack(item)
         feed.settled()
 
-    async def nack(self, delay: float = 0.0) -> None:
+    async def nack(self, delay: float | timedelta = 0.0) -> None:
         """Report a failed delivery. Not a checkpoint.
 
         The message is redelivered after `delay` seconds, or with no delay before its producer's later messages. After
         `max_deliveries` failures it becomes a dead letter.
         """
         feed, item = self._current_delivery()
-        feed.nack(item, float(delay))
+        feed.nack(item, float(to_seconds(delay)))
 
     def put_back(self) -> None:
         """Requeue the message without counting this delivery."""

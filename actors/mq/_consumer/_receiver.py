@@ -13,6 +13,7 @@ from actors.mq._channel._settings import check_integer
 from actors.mq._errors import ChannelClosed, DeliveryOver, SettingRefused
 from actors.mq._stats._local import Tally
 from leases import InstantPayloads, InstantStore, LeasesError
+from lifecycle._util._durations import to_seconds
 from lifecycle._util._validation import is_number
 
 from ._backlog import BacklogLimits
@@ -41,9 +42,9 @@ class ConsumerOptions:
 
     prefetch: int = 16
     window: int = 256
-    ack_within: float = 1800.0
+    ack_within: float = attrs.field(default=1800.0, converter=to_seconds)
     delivery: Delivery = "at-least-once"
-    stall_after: float = 1800.0
+    stall_after: float = attrs.field(default=1800.0, converter=to_seconds)
 
     def __attrs_post_init__(self) -> None:
         for setting, least in (("prefetch", 0), ("window", 1)):

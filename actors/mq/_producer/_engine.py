@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from typing import TYPE_CHECKING, Final
 
 import attrs
@@ -17,6 +18,7 @@ from actors.mq._payload._codec import pack
 from actors.mq._stats._local import ProducerSnapshot
 from leases import InstantPayloads, InstantStore, LeaseNotFound, LeasesError, ValueTooLarge
 from lifecycle._util._background import running
+from lifecycle._util._durations import to_optional_seconds, to_seconds
 from lifecycle._util._validation import is_integer, is_number
 
 from ._group_commit import GroupCommitter
@@ -42,8 +44,8 @@ class Outgoing:
 
     payload: Payload
     headers: Headers | None = None
-    ttl: float | None = None
-    delay: float = 0.0
+    ttl: float | timedelta | None = None
+    delay: float | timedelta = 0.0
     priority: int = 0
 
     def traits(self, now: float) -> DeliveryOptions | None:
@@ -51,10 +53,13 @@ class Outgoing:
         return delivery_options(self.ttl, self.delay, self.priority, now)
 
 
-def delivery_options(ttl: float | None, delay: float, priority: int, now: float) -> DeliveryOptions | None:
+def delivery_options(
+    ttl: float | timedelta | None, delay: float | timedelta, priority: int, now: float
+) -> DeliveryOptions | None:
     """Validate delivery options and make their times absolute. Return None for the defaults."""
     if ttl is None and delay == 0 and priority == 0:
         return None
+    ttl, delay = to_optional_seconds(ttl), to_seconds(delay)
     if not is_number(delay) or delay < 0:
         raise SettingRefused("delay", delay, "it must be a non-negative number of seconds")
     if ttl is not None and (not is_number(ttl) or ttl <= 0):
@@ -126,7 +131,12 @@ class ProducerEngine(EndpointEngine):
             await trio.lowlevel.checkpoint()
 
     async def put_one(
-        self, payload: Payload, headers: Headers | None, ttl: float | None, delay: float, priority: int
+        self,
+        payload: Payload,
+        headers: Headers | None,
+        ttl: float | timedelta | None,
+        delay: float | timedelta,
+        priority: int,
     ) -> None:
         """Put one message, by a shorter path if it is small."""
         content = pack(payload, headers)

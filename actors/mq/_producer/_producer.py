@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from datetime import timedelta
 from typing import TYPE_CHECKING, Final, final
 
 import trio
@@ -65,8 +66,8 @@ class Producer(ChannelEndpoint):
         payload: Payload,
         *,
         headers: Headers | None = None,
-        ttl: float | None = None,
-        delay: float = 0.0,
+        ttl: float | timedelta | None = None,
+        delay: float | timedelta = 0.0,
         priority: int = 0,
     ) -> None:
         """Store a message.

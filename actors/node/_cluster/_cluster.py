@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Iterable, Mapping
+from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, final
 
@@ -13,6 +14,7 @@ import trio
 from actors._errors import InvalidSetting
 from actors._supervision._child import Child
 from leases import HoldingError, MemberInfo, StoreError
+from lifecycle._util._durations import to_whole_seconds
 from transport.link import NotAMember, Redial, TcpAddress
 
 from ._peers import NO_ADDRESS, RUN, ClusterPeers
@@ -67,8 +69,9 @@ class Cluster:
         address: str = "",
         capabilities: Iterable[str] = (),
         metadata: Mapping[str, str] | None = None,
-        ttl: int = 15,
+        ttl: int | timedelta = 15,
     ) -> None:
+        ttl = to_whole_seconds(ttl)
         listen = node.settings.listen
         if not address and listen and isinstance(listen[0], TcpAddress) and listen[0].host in ("0.0.0.0", "::"):
             raise InvalidSetting(

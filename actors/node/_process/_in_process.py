@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from math import inf
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar, final, overload
 
@@ -9,6 +10,7 @@ from actors._core._actor import Actor
 from actors._errors import InvalidSetting
 from actors.node._proxy._proxy import check_ahead
 from actors.node._remoting._spawn_spec import SpawnSpec
+from lifecycle._util._durations import to_seconds
 
 from ._proxy import ProcessProxy
 
@@ -23,12 +25,16 @@ P = ParamSpec("P")
 
 
 @overload
-def in_process(body: Callable[P, Actor[M]], /, *, ahead: int = 1, overrun: float = inf) -> Callable[P, Actor[M]]: ...
+def in_process(
+    body: Callable[P, Actor[M]], /, *, ahead: int = 1, overrun: float | timedelta = inf
+) -> Callable[P, Actor[M]]: ...
 @overload
 def in_process(
-    body: Callable[Concatenate[Inbox[M], P], Awaitable[None]], /, *, ahead: int = 1, overrun: float = inf
+    body: Callable[Concatenate[Inbox[M], P], Awaitable[None]], /, *, ahead: int = 1, overrun: float | timedelta = inf
 ) -> Callable[P, Actor[M]]: ...
-def in_process(body: Callable[..., object], /, *, ahead: int = 1, overrun: float = inf) -> Callable[..., Actor[Any]]:
+def in_process(
+    body: Callable[..., object], /, *, ahead: int = 1, overrun: float | timedelta = inf
+) -> Callable[..., Actor[Any]]:
     """Wrap `body` so that each of its actors runs in its own child process.
 
     Pass the result to `spawn`, `Child`, `pool` or `Supervisor`: `await system.pool(in_process(Square), 3, size=4)`. The
@@ -44,6 +50,7 @@ def in_process(body: Callable[..., object], /, *, ahead: int = 1, overrun: float
 
     Raises `NotABody` if `body` is not importable, and `InvalidSetting` for an invalid `ahead` or `overrun`.
     """
+    overrun = to_seconds(overrun)
     check_ahead(ahead)
     if not overrun >= 0:
         raise InvalidSetting(f"overrun must be at least 0 seconds (got {overrun!r})")

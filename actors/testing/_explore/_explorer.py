@@ -5,12 +5,14 @@ from __future__ import annotations
 import functools
 import inspect
 from collections import Counter
+from datetime import timedelta
 from typing import TYPE_CHECKING, Concatenate, Literal, ParamSpec
 
 import attrs
 
 from actors.testing._open import SHUTDOWN_WITHIN
 from actors.testing._simulated import hide_first_parameter, name_of
+from lifecycle._util._durations import to_seconds
 
 from ._run_queue import Planned
 from ._schedule_run import ScheduleRunner, without_logs
@@ -46,7 +48,7 @@ def explore(
     replay: Sequence[Move] | None = None,
     patience: int = PATIENCE,
     longest: int = MAX_TURNS,
-    shutdown_within: float = SHUTDOWN_WITHIN,
+    shutdown_within: float | timedelta = SHUTDOWN_WITHIN,
     unread_failures: bool = False,
     unhealthy: bool = False,
 ) -> int:
@@ -71,6 +73,7 @@ def explore(
     notes that give the relevant turns and the `replay`, or the point where a nondeterministic test diverged. Also
     raises `Deadlocked`, and `NotReplayed` if the test passes without reaching every turn in `replay`.
     """
+    shutdown_within = to_seconds(shutdown_within)
     if schedules < 1 or patience < 1 or longest < 1:
         raise ValueError("schedules, patience and longest must be integers of at least 1")
     options = {"shutdown_within": shutdown_within, "unread_failures": unread_failures, "unhealthy": unhealthy}
@@ -101,7 +104,7 @@ def explored(
     replay: Sequence[Move] | None = None,
     patience: int = PATIENCE,
     longest: int = MAX_TURNS,
-    shutdown_within: float = SHUTDOWN_WITHIN,
+    shutdown_within: float | timedelta = SHUTDOWN_WITHIN,
     unread_failures: bool = False,
     unhealthy: bool = False,
 ) -> Callable[[Callable[Concatenate[System, P], Awaitable[object]]], Callable[P, None]]:
@@ -109,6 +112,7 @@ def explored(
 
     The test's other parameters, such as fixtures, are passed through and shared by all schedules.
     """
+    shutdown_within = to_seconds(shutdown_within)
 
     def decorate(test: Callable[Concatenate[System, P], Awaitable[object]]) -> Callable[P, None]:
         if not inspect.iscoroutinefunction(test):

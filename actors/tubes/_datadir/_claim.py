@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import os
 from contextlib import asynccontextmanager
+from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
@@ -14,6 +15,7 @@ import trio
 from actors.tubes._errors import TubeSettingsInvalid
 from lifecycle import LocalFiles
 from lifecycle._util._background import running
+from lifecycle._util._durations import to_optional_whole_seconds
 
 from ._directory import inspect_directory, open_directory
 from ._fence import Fence, FencedFiles
@@ -35,7 +37,7 @@ _log = logging.getLogger("tenure.tubes")
 
 @asynccontextmanager
 async def claim_slots(
-    leases: Leases, settings: TubeSettings, *, ttl: int | None = None
+    leases: Leases, settings: TubeSettings, *, ttl: int | timedelta | None = None
 ) -> AsyncGenerator[TubeSettings, None]:
     """Hold a distributed lock on a data directory, and yield the settings for a server that runs inside the block.
 
@@ -53,6 +55,7 @@ async def claim_slots(
         TubeSettingsInvalid: `settings` has no directory.
         TubesError: The directory cannot be used with these settings.
     """
+    ttl = to_optional_whole_seconds(ttl)
     directory = settings.directory
     if directory is None:
         raise TubeSettingsInvalid(("directory is required for claim_slots",))

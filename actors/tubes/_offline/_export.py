@@ -14,6 +14,7 @@ import msgspec
 
 from actors.tubes._errors import ImportRefused
 from actors.tubes._jobs._saved_job import SavedJob, SavedState
+from lifecycle._util._parse import without_bom
 from transport.beanstalk import is_tube_name
 
 if TYPE_CHECKING:
@@ -70,7 +71,7 @@ def encode_export(jobs: Collection[SavedJob], next_id: int) -> Iterator[bytes]:
 
 def decode_export(file: Path, data: bytes) -> tuple[dict[int, SavedJob], int]:
     """Return the jobs by ID and the first unused ID. Raises `ImportRefused`, which names `file`."""
-    first, _, rest = data.partition(b"\n")
+    first, _, rest = without_bom(data).partition(b"\n")
     try:
         head = msgspec.json.decode(first, type=_ExportHeader)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:

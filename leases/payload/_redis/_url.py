@@ -10,6 +10,7 @@ import attrs
 from leases._net._credentials import Credentials
 from leases._net._endpoint import Endpoint, TlsFiles
 from leases._net._url import StoreUrl
+from lifecycle._util._durations import to_seconds
 
 DEFAULT_PORT = 6379
 DEFAULT_USER = "default"
@@ -50,7 +51,7 @@ class RedisUrl:
     db: int = 0
     tls: TlsFiles | None = None
     credentials: Credentials | None = None
-    timeout: float = 5.0
+    timeout: float = attrs.field(default=5.0, converter=to_seconds)
     sentinel: SentinelSettings | None = None
     min_replicas: int = 0
 

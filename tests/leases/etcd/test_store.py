@@ -29,6 +29,7 @@ from leases import (
     StoreFull,
     StoreLimits,
     StoreUnavailable,
+    StoreUrlInvalid,
     ValueTooLarge,
 )
 from leases.etcd._rpc_client import RpcClient
@@ -297,3 +298,12 @@ async def test_a_cluster_that_loses_its_leader_and_then_its_quorum(rpc: str | No
                 await store.put("a", b"2", lease=lease.id)
             with pytest.raises(StoreUnavailable):
                 await store.get("a")
+
+
+async def test_url_whitespace_is_ignored_unless_it_would_hide_keys(etcd_default: EtcdServer) -> None:
+    url = etcd_default.url("trimmed")
+    async with open_etcd(url) as plain, open_etcd(url + "\n") as trimmed, open_etcd(url + "%0A") as encoded:
+        await plain.put("a", b"", lease=NO_LEASE)
+        assert await trimmed.get("a") is not None
+        await encoded.put("b", b"", lease=NO_LEASE)
+    assert "write /trimmed%0A" in await refused(url + "\n", StoreUrlInvalid)

@@ -110,7 +110,6 @@ def test_url_is_parsed() -> None:
         "redis://host?min-replicas=-1",
         "redis+sentinel://a,b",
         "redis+sentinel://a/main/x",
-        "redis+sentinel://a/main\n",
         "redis+sentinel://a/main?sentinel-user=me",
         "redis+sentinel://a/main?sentinel-password=secret",
         "redis://a..b",

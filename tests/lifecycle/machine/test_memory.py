@@ -254,7 +254,7 @@ def test_non_numeric_limit_is_an_error(text: str) -> None:
 @pytest.mark.row("runtime:R97")
 @pytest.mark.parametrize(
     "text",
-    ["", " ", "12 ", "+12", "-1", "0", "0x10", "12k", "1_000", "1.5", "1e9", "max", "²", "५", "9" * 20, "9" * 5000],
+    ["+12", "-1", "0", "0x10", "12k", "1_000", "1.5", "1e9", "max", "²", "५", "9" * 20, "9" * 5000],
 )
 def test_invalid_memory_limit_variable_is_an_error(text: str) -> None:
     machine = v2("/a", {f"{V2}/a/memory.max": "9"})

@@ -1,0 +1,101 @@
+"""Parsers for flags, environment variables, URL options and text files.
+
+Each raises `ValueError` with a cause and a fix. The message omits the input, which could be a secret.
+"""
+
+from __future__ import annotations
+
+import codecs
+import re
+from contextlib import suppress
+from decimal import Decimal
+from typing import Final
+
+BOOLEANS: Final = {
+    **dict.fromkeys(("true", "t", "yes", "y", "on", "1"), True),
+    **dict.fromkeys(("false", "f", "no", "n", "off", "0"), False),
+}
+
+_QUANTITY: Final = r"([0-9]{1,20}(?:\.[0-9]{1,20})?|\.[0-9]{1,20})\s*([A-Za-z]+)\s*"
+_MILLISECONDS: Final = {
+    name: size
+    for names, size in (
+        ("ms millisecond milliseconds", 1),
+        ("s sec secs second seconds", 1000),
+        ("m min mins minute minutes", 60_000),
+        ("h hr hrs hour hours", 3_600_000),
+        ("d day days", 86_400_000),
+        ("w week weeks", 604_800_000),
+    )
+    for name in names.split()
+}
+_BYTES: Final[dict[str, int]] = {"b": 1} | {
+    prefix + suffix: base**power
+    for power, prefix in enumerate("kmgt", 1)
+    for suffix, base in (("b", 1000), ("i", 1024), ("ib", 1024))
+}
+
+
+def parse_duration(text: str, unit: str = "s") -> float:
+    """Parse a duration such as `30s` or `1h30m`. The result and a bare number are in `unit`.
+
+    The caller checks the range: a bare number can be negative, infinite or NaN.
+    """
+    with suppress(ValueError):
+        return float(text)
+    _reject_comma(text)
+    if ":" in text:
+        raise ValueError("a colon is ambiguous; write units, such as 1h30m or 1m30s")
+    if not re.fullmatch(f"(?:{_QUANTITY})+", text.strip()):
+        raise ValueError("expected a duration such as 500ms, 30s, 5m or 1h30m")
+    total = Decimal()
+    for amount, name in re.findall(_QUANTITY, text):
+        if name == "M":
+            raise ValueError("the unit M is ambiguous (minutes or months); use m for minutes or d for days")
+        if name.lower() not in _MILLISECONDS:
+            raise ValueError("unknown unit; use ms, s, m, h, d or w")
+        total += Decimal(amount) * _MILLISECONDS[name.lower()]
+    return float(total / _MILLISECONDS[unit])
+
+
+def parse_size(text: str) -> int:
+    """Parse a size such as `65536`, `512Mi` or `1.5GB` into bytes, rounded down."""
+    _reject_comma(text)
+    text = text.strip().lower()
+    if re.fullmatch("[0-9]{1,19}", text):
+        return int(text)
+    match = re.fullmatch(_QUANTITY, text)
+    if match is None or (match[2] == "b" and "." in text):
+        raise ValueError("expected a whole number of bytes, or a size such as 512Mi or 2GB")
+    amount, name = match.groups()
+    if f"{name}i" in _BYTES:  # Decimal in Kubernetes, but binary in Docker and systemd.
+        name = name.upper()
+        raise ValueError(f"the unit {name} is ambiguous; use {name}i (base 1024) or {name}B (base 1000)")
+    if name not in _BYTES:
+        raise ValueError("unknown unit; use Ki, Mi, Gi, Ti, kB, MB, GB or TB")
+    numerator, denominator = Decimal(amount).as_integer_ratio()
+    return numerator * _BYTES[name] // denominator
+
+
+def _reject_comma(text: str) -> None:
+    if "," in text:
+        raise ValueError("a comma is ambiguous; use a decimal point and no thousands separator")
+
+
+def normalize_url(url: str) -> str:
+    """Remove surrounding whitespace and a byte order mark, and lowercase the scheme."""
+    url = url.removeprefix("\ufeff").strip()
+    scheme, colon, rest = url.partition(":")
+    has_scheme = rest.startswith("//") or scheme.lower() in ("embedded", "sqlite")  # As opposed to `host:port`.
+    return scheme.lower() + colon + rest if has_scheme else url
+
+
+def without_bom(data: bytes) -> bytes:
+    """Remove a byte order mark, converting UTF-16 (as written by Windows PowerShell) to UTF-8.
+
+    Invalid UTF-16 is returned unchanged, for the caller to reject like any other invalid text.
+    """
+    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        with suppress(UnicodeError):
+            return data.decode("utf-16").encode()
+    return data.removeprefix(codecs.BOM_UTF8)

@@ -1,0 +1,190 @@
+"""The spellings in docs/reference/input.md, across all packages."""
+
+from __future__ import annotations
+
+import importlib
+from datetime import timedelta
+
+import pytest
+import trio
+
+from actors import Backoff, TimerInvalid, one_for_one, open_system
+from actors.cli._commands._log_level import read_level
+from actors.cli._commands._page_client import PageClient
+from actors.mq import SettingRefused, open_kv_client
+from actors.tubes import TubeClient, TubeSettings
+from actors.tubes._offline._export import decode_export
+from leases import KeepaliveSettings, open_leases, open_payloads, open_store
+from leases._net._credentials import Credentials
+from leases.etcd import EtcdUrl
+from leases.payload import RedisUrl
+from lifecycle import Cron, FixedDelay, FixedRate, InvalidSchedule, RuntimeConfig, ServiceSettings, detect_memory_limit
+from transport import HttpSettings
+from transport._http._admin_token import AdminToken
+from transport.link import LinkSettings, TcpAddress, address_of
+
+SECOND = timedelta(seconds=1)
+
+
+def parse(line):
+    command, *arguments = line.split()
+    return importlib.import_module(f"actors.cli._commands._{command}").parser().parse(arguments)
+
+
+@pytest.mark.parametrize(
+    "make",
+    [
+        lambda s: Backoff(s / 2, 90 * s),
+        lambda s: one_for_one(within=5 * s),
+        lambda s: FixedRate(86401 * s, initial_delay=s, jitter=s),
+        lambda s: FixedDelay(s),
+        lambda s: Cron("@daily", jitter=60 * s),
+        lambda s: RuntimeConfig(shutdown_within=9 * s, drain_delay=s),
+        lambda s: ServiceSettings(5 * s, 6 * s),
+        lambda s: KeepaliveSettings(call_timeout=s),
+        lambda s: HttpSettings(read_timeout=s),
+        lambda s: LinkSettings(handshake=s),
+        lambda s: TubeSettings(sync=s / 4, stall_timeout=s),
+    ],
+)
+def test_settings_store_a_timedelta_as_seconds(make):
+    assert make(SECOND) == make(1)
+
+
+async def test_timers_accept_timedelta(autojump_clock):
+    times, done = [], trio.Event()
+
+    async def body(inbox):
+        ctx = inbox.context
+        with pytest.raises(TimerInvalid):
+            ctx.send_after(-SECOND, "never")
+        ctx.send_after(2 * SECOND, "once")
+        ctx.send_every(5 * SECOND, "tick", first=3 * SECOND)
+        async for _ in inbox:
+            times.append(trio.current_time())
+            if len(times) == 3:
+                return done.set()
+        return None
+
+    async with open_system(shutdown_within=5 * SECOND) as system:
+        await system.spawn(body)
+        await done.wait()
+    assert times == pytest.approx([2, 3, 8])
+
+
+async def test_channels_accept_timedelta(autojump_clock):
+    async with open_kv_client(close_within=SECOND) as kv:
+        with pytest.raises(SettingRefused, match="integer"):
+            await kv.open_producer("jobs", ttl=90.5 * SECOND)
+        async with (
+            kv.producer("jobs", ttl=90 * SECOND, retention=timedelta(days=7)) as producer,
+            kv.consumer("jobs", ack_within=60 * SECOND) as consumer,
+        ):
+            await producer.put(b"job", delay=10 * SECOND, ttl=timedelta(hours=1))
+            (message,) = await consumer.get_many(1, linger=SECOND)
+            assert trio.current_time() == pytest.approx(10, abs=1)
+            await message.nack(20 * SECOND)
+            await (await consumer.get()).ack()
+            assert trio.current_time() == pytest.approx(30, abs=2)
+
+
+async def test_leases_accept_timedelta(autojump_clock):
+    async with open_leases("embedded:") as leases, leases.claim("leader", ttl=30 * SECOND):
+        assert (await leases.grant(timedelta(minutes=2))).ttl == 120
+
+
+async def test_tube_client_sends_whole_seconds_only():
+    ours, server = trio.testing.memory_stream_pair()
+    client = TubeClient(ours)
+    with pytest.raises(ValueError, match="whole seconds"):
+        await client.put(b"x", delay=SECOND / 2)
+    await server.send_all(b"INSERTED 1\r\n")
+    await client.put(b"x", delay=SECOND, ttr=timedelta(minutes=2))
+    assert await server.receive_some() == b"put 1024 1 120 1\r\nx\r\n"
+
+
+@pytest.mark.parametrize(
+    ("line", "name", "value"),
+    [
+        ("run a:b --within 1h30m", "within", 5400),
+        ("run a:b --drain-delay 250MS", "drain_delay", 0.25),
+        ("run a:b --log-level INFO", "log_level", "info"),
+        ("channels embedded: --retention 7d", "retention", 604800),
+        ("tubes -f 200", "sync", 200),
+        ("tubes -f 2s", "sync", 2000),
+        ("tubes -z 1000", "max_job_size", 1000),
+        ("tubes -s 1.5MB", "file_size", 1_500_000),
+        ("tubes --max-memory 512Mi", "max_memory", 2**29),
+        ("tubes --claim-ttl 1.1h", "claim_ttl", 3960),
+    ],
+)
+def test_flags(line, name, value):
+    assert getattr(parse(line), name) == value
+
+
+@pytest.mark.parametrize(
+    ("line", "cause"),
+    [
+        ("run a:b --within 5M", "minutes or months"),
+        ("run a:b --within 1:30", "colon is ambiguous"),
+        ("run a:b --within 1,5s", "comma is ambiguous"),
+        ("run a:b --within 1h30", "expected a duration"),
+        ("run a:b --within 1y", "unknown unit"),
+        ("run a:b --within 2d", "from 0 to 86400 s"),
+        ("tubes -z 512m", "Mi (base 1024) or MB (base 1000)"),
+        ("tubes --claim-ttl 1500ms", "whole number"),
+    ],
+)
+def test_invalid_flag_names_the_cause(line, cause, capsys):
+    with pytest.raises(SystemExit):
+        parse(line)
+    assert cause in capsys.readouterr().err
+
+
+def test_variables(monkeypatch):
+    monkeypatch.setenv("TENURE_PAGE", " \r")
+    monkeypatch.setenv("TENURE_LOG_LEVEL", "Debug\r")
+    options = parse("run a:b")
+    assert (options.page, options.log_level) == (None, "debug")
+    assert ServiceSettings.from_environment({"TENURE_SHUTDOWN_TIMEOUT_SECONDS": "2 min"}).shutdown_within == 120
+    monkeypatch.setenv("TENURE_PROCESS_MEMORY_LIMIT_BYTES", "1 GiB\n")
+    assert detect_memory_limit().bytes == 2**30
+    monkeypatch.setenv("TENURE_PROCESS_MEMORY_LIMIT_BYTES", "")
+    assert detect_memory_limit().source != "environment"
+
+
+@pytest.mark.parametrize("form", [" {} ", "{}\r\n", "{}/", "\ufeff{}/\n"])
+async def test_urls_are_trimmed(form, tmp_path):
+    for url in ("etcd://h", "etcd://h/Shop"):
+        assert EtcdUrl.parse(form.format(url)) == EtcdUrl.parse(url)
+    assert RedisUrl.parse(form.format("REDIS://h/3")).db == 3
+    assert address_of(form.format("TCP://h:1")) == TcpAddress("h", 1)
+    assert PageClient(form.format(":9100")).url == "http://127.0.0.1:9100"
+    async with open_store(form.format(f"SQLite:{tmp_path}/A.db")), open_payloads(form.format("embedded:")):
+        assert (tmp_path / "A.db").is_file()
+
+
+def test_url_options_and_localhost():
+    assert EtcdUrl.parse("etcd://a, b?Timeout=500ms&tls=True") == EtcdUrl.parse("etcd://a,b?timeout=0.5&tls=true")
+    assert HttpSettings.at("LocalHost:80") == HttpSettings("127.0.0.1", 80)
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+async def test_files_saved_on_windows(encoding, tmp_path):
+    def saved(text):
+        (path := tmp_path / "file").write_text(text + "\n", encoding=encoding, newline="\r\n")
+        return path
+
+    assert read_level(saved("DEBUG")) == "debug"
+    assert (await AdminToken.read(saved("t" * 16))).admits(b"Bearer " + b"t" * 16)
+    assert await Credentials("user", str(saved("pässword "))).read() == "pässword "
+    job = '{"id":7,"tube":"a","priority":1,"delay":0,"ttr":1,"created":0,"body":"aGk="}'
+    export = saved('{"tubes":1,"jobs":1,"next":8}\n' + job)
+    assert decode_export(export, export.read_bytes())[0][7].body == b"hi"
+
+
+def test_cron_shorthands_and_zone_case():
+    assert Cron(" @Daily", "utc").after(0) == 86400
+    assert Cron("@daily", "europe/BERLIN").after(0) == 23 * 3600
+    with pytest.raises(InvalidSchedule, match="unknown shorthand"):
+        Cron("@reboot")
