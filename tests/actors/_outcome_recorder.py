@@ -86,7 +86,7 @@ Protocol = Plain | Urgent | Slow | Crashing | CrashingSlowly | StashOnce | Unsta
 
 
 @attrs.define(eq=False)
-class World:
+class RunRecord:
     """The record of one run."""
 
     taken: list[int] = attrs.Factory(list)
@@ -100,7 +100,7 @@ class World:
     controls: set[int] = attrs.Factory(set)
     aside: list[int] = attrs.Factory(list)
     """The messages in final processing order."""
-    put_aside: set[int] = attrs.Factory(set)
+    stashed_numbers: set[int] = attrs.Factory(set)
     started_at: dict[int, float] = attrs.Factory(dict)
     gone_at: dict[int, float] = attrs.Factory(dict)
     completed_at: dict[int, float] = attrs.Factory(dict)
@@ -119,7 +119,7 @@ class World:
         self.take(msg)
         self.started[msg.n] += 1
         self.started_at[msg.n] = trio.current_time()
-        if msg.n in self.put_aside:
+        if msg.n in self.stashed_numbers:
             self.aside.append(msg.n)
 
     def complete(self, msg: Message) -> int:
@@ -130,17 +130,17 @@ class World:
         return msg.n
 
 
-def put_aside(context: ActorContext[Any], world: World, msg: Message) -> bool:
+def stash_message(context: ActorContext[Any], world: RunRecord, msg: Message) -> bool:
     try:
         context.stash()
     except StashFull:
         return False
-    world.put_aside.add(msg.n)
+    world.stashed_numbers.add(msg.n)
     return True
 
 
 class Target(Actor[Protocol]):
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: RunRecord) -> None:
         self.world = world
         self.promises: list[tuple[Message, Later[int]]] = []
 
@@ -173,7 +173,7 @@ class Target(Actor[Protocol]):
 
     @handles(StashOnce)
     def aside(self, msg: StashOnce) -> int:
-        if self.world.take(msg) and put_aside(self.context, self.world, msg):
+        if self.world.take(msg) and stash_message(self.context, self.world, msg):
             return 0
         self.world.start(msg)
         return self.world.complete(msg)
@@ -203,11 +203,11 @@ class Target(Actor[Protocol]):
         return self.world.complete(msg)
 
 
-async def function_target(inbox: Inbox[Protocol], world: World) -> None:
+async def function_target(inbox: Inbox[Protocol], world: RunRecord) -> None:
     """Behave like the class actor, as a function actor."""
     promises: list[tuple[Message, Later[int]]] = []
     async for msg in inbox:
-        if isinstance(msg, StashOnce) and world.take(msg) and put_aside(inbox.context, world, msg):
+        if isinstance(msg, StashOnce) and world.take(msg) and stash_message(inbox.context, world, msg):
             continue
         world.start(msg)
         if isinstance(msg, (Slow, CrashingSlowly)):

@@ -58,7 +58,7 @@ def sleeps(seconds: float) -> Do:
     return Do(fn)
 
 
-def deaf(seconds: float) -> Do:
+def ignore_cancel(seconds: float) -> Do:
     """Return a message whose handler sleeps, shielded from cancellation."""
 
     async def fn(_: object) -> None:

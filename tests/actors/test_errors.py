@@ -56,7 +56,7 @@ class Add:
     pass
 
 
-class Mute(Exception):
+class UnprintableError(Exception):
     def __str__(self) -> str:
         raise RuntimeError("no text")
 
@@ -70,7 +70,7 @@ EXAMPLES: list[tuple[ActorError, list[str]]] = [
     (ActorStopped("/a", Exit("killed")), ["/a", "has terminated (killed)", "Spawn"]),
     (ActorStopped("/a", Exit("failed", ValueError("bad"))), ["/a", "failed: ValueError: bad"]),
     (ActorCrashed("/a", Get(), ValueError("bad")), ["/a", "Get", "ValueError: bad", "retry only"]),
-    (ActorCrashed("/a", Get(), Mute()), ["/a", "(Mute)"]),
+    (ActorCrashed("/a", Get(), UnprintableError()), ["/a", "(UnprintableError)"]),
     (NoReply("/a", Get()), ["/a", "Get", "Reply to every request"]),
     (AlreadyReplied("/a", Get()), ["/a", "Get", "exactly once"]),
     (NotInHand("/a", Get), ["/a", "Get", "later()"]),
@@ -86,8 +86,8 @@ EXAMPLES: list[tuple[ActorError, list[str]]] = [
     (WrongSpecimen("/a", "Till", "Account"), ["/a", "Till", "Account", "Look it up"]),
     (StartFailed("/a", ValueError("bad")), ["/a", "ValueError: bad", "failed to start"]),
     (SystemStopped("shop"), ["shop", "inside its open_system() block"]),
-    (HandlerMissing(Mute, (Get, Add)), ["Mute", "Get, Add", "@handles"]),
-    (HandlerDoubled(Mute, Get, ("one", "two")), ["Mute", "Get", "one and two", "Remove one"]),
+    (HandlerMissing(UnprintableError, (Get, Add)), ["UnprintableError", "Get, Add", "@handles"]),
+    (HandlerDoubled(UnprintableError, Get, ("one", "two")), ["UnprintableError", "Get", "one and two", "Remove one"]),
     (ChildEnded("till"), ["till", "transient"]),
     (
         RestartLimitExceeded("/a", 3, 5.0, [ValueError()]),

@@ -25,7 +25,7 @@ async def running_hub(
         yield hub
 
 
-class Played:
+class SimulatedProcess:
     """A store and one simulated client process with a watch hub."""
 
     def __init__(self, store: MemoryStore, client: MemoryClient, hub: WatchHub) -> None:
@@ -39,9 +39,11 @@ class Played:
 
 
 @asynccontextmanager
-async def played(settings: HubSettings | None = None, *, seed: int = 1) -> AsyncGenerator[Played, None]:
+async def simulated_process(
+    settings: HubSettings | None = None, *, seed: int = 1
+) -> AsyncGenerator[SimulatedProcess, None]:
     """Yield a simulated process on a new store."""
     store = MemoryStore(seed=seed)
     client = store.client("one")
     async with running_hub(client, settings, seed=seed) as hub:
-        yield Played(store, client, hub)
+        yield SimulatedProcess(store, client, hub)

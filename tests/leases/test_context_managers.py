@@ -38,7 +38,7 @@ pytestmark = pytest.mark.usefixtures("virtual_time")
 KINDS = ["claim", "three claims", "mutex", "office", "membership", "handle", "all of it"]
 
 
-class Boom(Exception):
+class InjectedError(Exception):
     pass
 
 
@@ -67,7 +67,7 @@ async def enter(kind: str, a: Process, store: MemoryStore, stack: AsyncExitStack
 # ---------------------------------------------------------------- exception propagation
 
 
-@pytest.mark.parametrize("error", [Boom, KeyboardInterrupt, SystemExit])
+@pytest.mark.parametrize("error", [InjectedError, KeyboardInterrupt, SystemExit])
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("cancelled", [False, True])
 @pytest.mark.parametrize("lost", [False, True])

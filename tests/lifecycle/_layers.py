@@ -8,7 +8,7 @@ if TYPE_CHECKING:
     from lifecycle import FileLayer
 
 
-class _Without:
+class _SkippingProxy:
     """A proxy for a file layer and its open files that skips selected operations."""
 
     def __init__(self, inner: Any, *forgotten: str) -> None:
@@ -20,10 +20,10 @@ class _Without:
             return lambda *args, **options: None
         found = getattr(self._inner, name)
         if name in ("create", "open"):
-            return lambda *args, **options: _Without(found(*args, **options), *self._forgotten)
+            return lambda *args, **options: _SkippingProxy(found(*args, **options), *self._forgotten)
         return found
 
-    def __enter__(self) -> _Without:
+    def __enter__(self) -> _SkippingProxy:
         return self
 
     def __exit__(self, *error: object) -> None:
@@ -32,4 +32,4 @@ class _Without:
 
 def without(layer: FileLayer, *forgotten: str) -> FileLayer:
     """Wrap the layer so that the given operations are no-ops."""
-    return cast("FileLayer", _Without(layer, *forgotten))
+    return cast("FileLayer", _SkippingProxy(layer, *forgotten))

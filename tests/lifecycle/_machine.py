@@ -6,7 +6,7 @@ import attrs
 
 
 @attrs.define
-class Machine:
+class FakeMachine:
     """A fake `MachineView`. Only paths in `files` exist; an exception stored there is raised on read."""
 
     files: dict[str, str | OSError] = attrs.Factory(dict)
@@ -37,6 +37,6 @@ def mount(kind: str, point: str, root: str = "/", options: str = "rw") -> str:
     return f"36 35 98:0 {root} {point} rw,noatime shared:1 master:2 - {kind} {kind} {options}\n"
 
 
-def grouped(membership: str, mounts: str, **limits: str) -> Machine:
+def machine_with_cgroups(membership: str, mounts: str, **limits: str) -> FakeMachine:
     """Return a fake machine with cgroups. `limits` maps file paths to their content."""
-    return Machine({"/proc/self/cgroup": membership, "/proc/self/mountinfo": mounts, **limits})
+    return FakeMachine({"/proc/self/cgroup": membership, "/proc/self/mountinfo": mounts, **limits})

@@ -173,7 +173,7 @@ def names_in(directory: Path) -> list[str]:
     return sorted(path.name for path in directory.iterdir())
 
 
-async def at_once(fn: Callable[..., Any], *args: Any) -> Any:
+async def run_inline(fn: Callable[..., Any], *args: Any) -> Any:
     """Run the call inline, in place of a lane."""
     await trio.lowlevel.checkpoint()
     return fn(*args)

@@ -13,7 +13,7 @@ import trio.testing
 from lifecycle import RuntimeConfig, Schedule, ServiceContext, open_runtime
 
 
-class Wall:
+class FakeWallClock:
     """A settable wall clock that advances with the Trio clock."""
 
     def __init__(self, start: datetime) -> None:
@@ -32,7 +32,7 @@ class Wall:
 class Job:
     """A job that records its start and end times. The first run takes `first` seconds, later ones `seconds`."""
 
-    def __init__(self, seconds: float = 0.0, *, first: float | None = None, wall: Wall | None = None) -> None:
+    def __init__(self, seconds: float = 0.0, *, first: float | None = None, wall: FakeWallClock | None = None) -> None:
         self.seconds = seconds
         self.first = first
         self.wall = wall
@@ -63,7 +63,7 @@ async def fails() -> None:
 
 
 @asynccontextmanager
-async def driven(schedule: Schedule) -> AsyncGenerator[Schedule, None]:
+async def running_schedule(schedule: Schedule) -> AsyncGenerator[Schedule, None]:
     """Run the schedule for the duration of the block."""
     async with trio.open_nursery() as nursery:
         nursery.start_soon(schedule.run)
@@ -81,7 +81,7 @@ async def component() -> AsyncGenerator[ServiceContext, None]:
         pass
 
 
-def everywhere(simulated: Callable[[], Awaitable[None]]) -> None:
+def run_on_virtual_clock(simulated: Callable[[], Awaitable[None]]) -> None:
     """Run one property test example in a new Trio run with a virtual clock."""
     trio.run(simulated, clock=trio.testing.MockClock(autojump_threshold=0))
 
@@ -91,7 +91,7 @@ def virtual(test: Callable[..., Awaitable[None]]) -> Callable[..., None]:
 
     @functools.wraps(test)
     def run(**fixtures: object) -> None:
-        everywhere(functools.partial(test, **fixtures))
+        run_on_virtual_clock(functools.partial(test, **fixtures))
 
     return run
 

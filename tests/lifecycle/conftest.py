@@ -6,12 +6,12 @@ from collections.abc import Iterator
 
 import pytest
 
-from ._bodies import Gate
+from ._task_functions import BlockedCall
 
 
 @pytest.fixture
-def gate() -> Iterator[Gate]:
+def gate() -> Iterator[BlockedCall]:
     """Yield a callable that blocks until the test releases it or ends."""
-    gate = Gate()
+    gate = BlockedCall()
     yield gate
     gate.go.set()

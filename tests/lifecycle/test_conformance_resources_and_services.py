@@ -59,9 +59,9 @@ from lifecycle import (
 )
 from lifecycle._diagnostics._metric_definitions import METRICS
 
-from ._bodies import LONG, Gate
 from ._budgets import Clock, held, state
 from ._metadata import Store, accepted, target, write
+from ._task_functions import LONG, BlockedCall
 
 ONE = LanePolicy(max_concurrency=1, max_queue=8, queue_timeout=LONG, task_timeout=LONG)
 CONFIG = RuntimeConfig(signals=False, lanes=LaneSettings.uniform(ONE, 3), memory_limit=1 << 20, shutdown_within=LONG)
@@ -69,7 +69,7 @@ SECRET = "s3cr3t"
 
 
 @asynccontextmanager
-async def runtime(*gates: Gate) -> AsyncGenerator[tuple[ServiceContext, trio.Nursery], None]:
+async def runtime(*gates: BlockedCall) -> AsyncGenerator[tuple[ServiceContext, trio.Nursery], None]:
     """Yield a runtime and a nursery for callers. Always release blocked calls on exit."""
     async with open_runtime(CONFIG) as context, trio.open_nursery() as nursery:
         try:
@@ -88,7 +88,7 @@ async def queued(lane: Lane, count: int) -> None:
 
 @pytest.mark.row("runtime:R78")
 @pytest.mark.parametrize("how", ["cancel", "close"])
-async def test_unclaimed_slot_passes_to_the_next_waiter(gate: Gate, how: str) -> None:
+async def test_unclaimed_slot_passes_to_the_next_waiter(gate: BlockedCall, how: str) -> None:
     ran: list[str] = []
     async with runtime(gate) as (context, nursery):
         lane, part = context.lanes.storage_io, context.component("part")
@@ -154,7 +154,7 @@ async def test_base_exception_reaches_the_caller_and_lane_stays_usable(kind: typ
 
 
 @pytest.mark.row("runtime:R84")
-async def test_closing_a_parent_wakes_lane_waiters_in_descendants(gate: Gate) -> None:
+async def test_closing_a_parent_wakes_lane_waiters_in_descendants(gate: BlockedCall) -> None:
     ran: list[str] = []
     refused: list[LaneClosed] = []
     async with runtime(gate) as (context, nursery):
@@ -179,7 +179,7 @@ async def test_closing_a_parent_wakes_lane_waiters_in_descendants(gate: Gate) ->
 
 
 @pytest.mark.row("runtime:R86")
-async def test_cross_thread_calls_use_the_slots_of_the_owning_runtime(gate: Gate) -> None:
+async def test_cross_thread_calls_use_the_slots_of_the_owning_runtime(gate: BlockedCall) -> None:
     order: list[str] = []
     async with runtime(gate) as (context, nursery):
         lane = context.lanes.storage_io
@@ -225,7 +225,7 @@ async def test_cross_thread_calls_are_rejected_after_the_owning_trio_run_ends() 
 
 
 @pytest.mark.row("runtime:R86")
-async def test_queued_call_never_runs_after_its_owner_exits(gate: Gate) -> None:
+async def test_queued_call_never_runs_after_its_owner_exits(gate: BlockedCall) -> None:
     ran: list[int] = []
     ends: list[Exception] = []
     lanes: list[Lane] = []
@@ -257,7 +257,7 @@ async def test_queued_call_never_runs_after_its_owner_exits(gate: Gate) -> None:
 
 
 @pytest.mark.row("runtime:R87")
-async def test_isolated_lane_shutdown_waits_for_the_thread_and_is_repeatable(gate: Gate) -> None:
+async def test_isolated_lane_shutdown_waits_for_the_thread_and_is_repeatable(gate: BlockedCall) -> None:
     ends: list[bool] = []
     async with runtime(gate) as (context, nursery):
         lane = context.lanes.isolated("own", ONE)
@@ -446,7 +446,7 @@ async def test_full_queue_keeps_items_older_than_the_budget_max_age(autojump_clo
 # ---------------------------------------------------------------- metadata
 
 
-def brief() -> RuntimeConfig:
+def short_timeout_config() -> RuntimeConfig:
     """Return a config whose metadata lane has a short task timeout."""
     lanes = attrs.evolve(LaneSettings.uniform(ONE, 4), metadata_io=LanePolicy(2, 8, LONG, task_timeout=0.05))
     return attrs.evolve(CONFIG, lanes=lanes)
@@ -456,7 +456,7 @@ def brief() -> RuntimeConfig:
 async def test_write_abandoned_by_a_runtime_lane_keeps_its_resources() -> None:
     store = Store()
     store.hold("a")
-    async with open_runtime(brief()) as context:
+    async with open_runtime(short_timeout_config()) as context:
         part = context.component("part")
         one = MetadataWriter.of(part, "one", store=store)
         other = MetadataWriter.of(part, "other", store=store)
@@ -581,7 +581,7 @@ def labels(metrics: RuntimeMetrics) -> set[tuple[str, tuple[tuple[str, str], ...
 
 
 @pytest.mark.row("runtime:R130")
-async def test_public_diagnostics_contain_no_resource_names(tmp_path: Path, gate: Gate) -> None:
+async def test_public_diagnostics_contain_no_resource_names(tmp_path: Path, gate: BlockedCall) -> None:
     def thread(stop: ThreadStop) -> None:
         stop.wait(LONG)
 

@@ -45,28 +45,28 @@ from lifecycle import (
     open_runtime,
 )
 
-from ._bodies import deaf, forever
+from ._task_functions import forever, ignore_cancel
 
 QUIET = RuntimeConfig(signals=False)
 DEGRADE = RuntimeConfig(signals=False, on_poison="degrade")
 
 
-class Planted(Exception):
+class InjectedError(Exception):
     """An exception injected to fail a task."""
 
 
 @asynccontextmanager
-async def part_of_a_runtime() -> AsyncGenerator[ServiceContext, None]:
+async def open_component() -> AsyncGenerator[ServiceContext, None]:
     """Yield a component of a runtime that survives failures, leaving injected ones for the test to inspect."""
     try:
         async with open_runtime(DEGRADE) as context:
             yield context.component("part")
-    except* Planted:
+    except* InjectedError:
         pass
 
 
 async def fail() -> None:
-    raise Planted
+    raise InjectedError
 
 
 async def nothing(context: ServiceContext) -> None:
@@ -127,12 +127,12 @@ def test_every_runtime_exit_path_logs_one_report_and_closes_its_groups(
     async def main(context: ServiceContext) -> None:
         groups.extend((context.group, context.component("part").group))
         if how == "raises":
-            raise Planted
+            raise InjectedError
 
     with caplog.at_level(logging.INFO, "tenure.lifecycle"):
         runtime = Runtime.plan(QUIET).build()
         if how == "raises":
-            with pytest.raises(Planted):
+            with pytest.raises(InjectedError):
                 runtime.run(main)
         elif how == "ends":
             runtime.run(main)
@@ -240,14 +240,14 @@ async def test_components_share_the_slots_of_one_lane() -> None:
 
 @pytest.mark.row("runtime:R21")
 async def test_task_failure_does_not_reopen_a_closing_group(autojump_clock: MockClock) -> None:
-    async with part_of_a_runtime() as part:
+    async with open_component() as part:
         group = part.group
 
         async def fails_when_told() -> None:
             await group.stopping.wait()
-            raise Planted
+            raise InjectedError
 
-        task, stays = group.spawn_service(fails_when_told), group.spawn_service(deaf, 3)
+        task, stays = group.spawn_service(fails_when_told), group.spawn_service(ignore_cancel, 3)
         await wait_all_tasks_blocked()
         group.close()
         assert await task.wait() == "panicked"
@@ -263,14 +263,14 @@ async def test_task_failure_does_not_reopen_a_closing_group(autojump_clock: Mock
 @pytest.mark.parametrize("end", ["completed", "aborted", "panicked"])
 @pytest.mark.parametrize("style", ["plain", "cancellable", "operation"])
 async def test_wait_task_returns_after_permits_are_freed_and_the_record_is_gone(end: str, style: str) -> None:
-    async with part_of_a_runtime() as part:
+    async with open_component() as part:
         group, budget, done = part.group, part.budget.child("mine", count=1), trio.Event()
 
         async def holds() -> None:
             with budget.reserve():
                 await done.wait()
                 if end == "panicked":
-                    raise Planted
+                    raise InjectedError
 
         operation = Operation()
         task: TaskHandle[None]
@@ -299,9 +299,9 @@ async def test_wait_task_returns_after_permits_are_freed_and_the_record_is_gone(
 
 @pytest.mark.row("runtime:R29")
 async def test_shutdown_closes_admission_before_it_returns(autojump_clock: MockClock) -> None:
-    async with part_of_a_runtime() as part:
+    async with open_component() as part:
         group, below = part.group, part.component("below").group
-        group.spawn(deaf, 3)
+        group.spawn(ignore_cancel, 3)
         await wait_all_tasks_blocked()
         group.cancel()
         group.spawn(trio.lowlevel.checkpoint)
@@ -317,8 +317,8 @@ async def test_shutdown_closes_admission_before_it_returns(autojump_clock: MockC
 
 @pytest.mark.row("runtime:R29")
 async def test_immediately_cancelled_shutdown_still_closes_admission(autojump_clock: MockClock) -> None:
-    async with part_of_a_runtime() as part:
-        part.group.spawn(deaf, 3)
+    async with open_component() as part:
+        part.group.spawn(ignore_cancel, 3)
         await wait_all_tasks_blocked()
         with trio.CancelScope() as scope:
             scope.cancel()
@@ -333,10 +333,10 @@ async def test_immediately_cancelled_shutdown_still_closes_admission(autojump_cl
 async def test_subtree_shutdown_wakes_descendants_and_cannot_be_extended(
     autojump_clock: MockClock,
 ) -> None:
-    async with part_of_a_runtime() as part:
+    async with open_component() as part:
         leaf = part.component("middle").component("leaf")
         sibling = part.component("sibling")
-        leaf.group.spawn(deaf, 50)
+        leaf.group.spawn(ignore_cancel, 50)
         began = trio.current_time()
         ended: list[float] = []
 
@@ -360,8 +360,8 @@ async def test_subtree_shutdown_wakes_descendants_and_cannot_be_extended(
 
 @pytest.mark.row("runtime:R32")
 async def test_a_resumed_shutdown_completes_the_group_and_its_report(autojump_clock: MockClock) -> None:
-    async with part_of_a_runtime() as part:
-        part.component("below").group.spawn(deaf, 3)
+    async with open_component() as part:
+        part.component("below").group.spawn(ignore_cancel, 3)
         part.group.spawn_service(part.stopping.wait)
         for _ in range(2):
             with trio.move_on_after(1) as scope:
@@ -378,9 +378,9 @@ async def test_a_resumed_shutdown_completes_the_group_and_its_report(autojump_cl
 
 @pytest.mark.row("runtime:R34")
 async def test_children_that_cannot_be_cancelled_share_one_deadline(autojump_clock: MockClock) -> None:
-    async with part_of_a_runtime() as part:
+    async with open_component() as part:
         for number in range(20):
-            part.component(f"child {number}").group.spawn(deaf, 10)
+            part.component(f"child {number}").group.spawn(ignore_cancel, 10)
         await wait_all_tasks_blocked()
         began = trio.current_time()
         report = await part.group.shutdown(0.05)
@@ -396,7 +396,7 @@ async def test_children_that_cannot_be_cancelled_share_one_deadline(autojump_clo
 @pytest.mark.parametrize("event", ["owner cancel", "operation cancel", "deadline", "shutdown"])
 @pytest.mark.parametrize("style", ["spawn", "start_soon"])
 async def test_a_plain_task_is_ended_by_a_shutdown_only(style: str, event: str, autojump_clock: MockClock) -> None:
-    async with part_of_a_runtime() as part:
+    async with open_component() as part:
         group, operation = part.group, Operation(trio.current_time() + 5)
         (group.spawn if style == "spawn" else group.start_soon)(forever)
         bound = group.spawn_draining_operation(operation, forever)
@@ -422,7 +422,7 @@ async def test_submissions_rejected_by_a_poisoned_or_foreign_group_change_no_cou
     autojump_clock: MockClock,
 ) -> None:
     seen: list[object] = []
-    async with part_of_a_runtime() as part:
+    async with open_component() as part:
         other = part.component("other").group
         operation, late = Operation(), Operation()
         for each in (operation, late):
@@ -449,7 +449,7 @@ async def test_submissions_rejected_by_a_poisoned_or_foreign_group_change_no_cou
 @pytest.mark.parametrize("seed", range(8))
 async def test_finished_plus_running_always_equals_accepted(seed: int, autojump_clock: MockClock) -> None:
     rng = random.Random(seed)
-    async with part_of_a_runtime() as part:
+    async with open_component() as part:
         groups = [part.component(str(number)).group for number in range(4)]
         operations = [Operation(trio.current_time() + (5 if number == 0 else 1000)) for number in range(4)]
         accepted = [0] * 4
@@ -494,9 +494,9 @@ async def test_finished_plus_running_always_equals_accepted(seed: int, autojump_
 async def test_earlier_confirmation_deadline_limits_grace_and_reports_remaining_tasks(
     autojump_clock: MockClock,
 ) -> None:
-    async with part_of_a_runtime() as part:
+    async with open_component() as part:
         operation = Operation()
-        tasks = [part.group.spawn_operation(operation, deaf, 30) for _ in range(2)]
+        tasks = [part.group.spawn_operation(operation, ignore_cancel, 30) for _ in range(2)]
         now = trio.current_time()
         assert await operation.close_and_wait(part.group, now + 9, now + 1) == OperationEnd("unconfirmed", 2)
         assert trio.current_time() == now + 1
@@ -510,7 +510,7 @@ async def test_earlier_confirmation_deadline_limits_grace_and_reports_remaining_
 
 @pytest.mark.row("runtime:R69")
 async def test_rolled_back_schedule_is_hidden_from_observers_and_frees_capacity(autojump_clock: MockClock) -> None:
-    async with part_of_a_runtime() as part:
+    async with open_component() as part:
         schedules = Schedules(part.group, capacity=1)
         observer = schedules.observer(["job"])
         operation = Operation()

@@ -56,7 +56,7 @@ async def busy(context: ServiceContext) -> None:
     await context.stopping.wait()
 
 
-async def deaf(context: ServiceContext) -> None:
+async def ignore_cancel(context: ServiceContext) -> None:
     """Ignore cancellation."""
     os.kill(os.getpid(), signal.SIGTERM)
     with trio.CancelScope(shield=True):

@@ -109,7 +109,7 @@ def test_second_signal_cancels_work() -> None:
 
 
 def test_stuck_task_is_reported_and_exits_70(tmp_path: Path) -> None:
-    status, output, errors = run("deaf", "--within", "0.2", "--json")
+    status, output, errors = run("ignore_cancel", "--within", "0.2", "--json")
     assert status == 70
     (left,) = ShutdownReport.from_json(output).still_running()
     assert any("_shop.py" in line for line in left.stack)

@@ -169,7 +169,7 @@ class DeadlineAskSlowly(Request[float]):
     pass
 
 
-class Clerk(Actor[DeadlineAsk | DeadlineAskSlowly]):
+class DeadlineReporter(Actor[DeadlineAsk | DeadlineAskSlowly]):
     @handles(DeadlineAsk)
     def now(self, msg: DeadlineAsk) -> float:
         return self.context.deadline
@@ -181,7 +181,7 @@ class Clerk(Actor[DeadlineAsk | DeadlineAskSlowly]):
 
 
 async def test_the_handler_sees_the_deadline_of_its_asker(system: System) -> None:
-    clerk = await system.spawn(Clerk)
+    clerk = await system.spawn(DeadlineReporter)
     for message in (DeadlineAsk(), DeadlineAskSlowly()):
         at = trio.current_time() + 10
         with trio.fail_after(20), trio.fail_at(at):

@@ -219,30 +219,30 @@ async def test_sibling_restart_keeps_the_mailbox(system: System, as_function: bo
 
 
 @attrs.frozen
-class Who(Request[object]):
+class GetSender(Request[object]):
     pass
 
 
 @attrs.frozen
-class WhoSlowly(Request[object]):
+class GetSenderAsync(Request[object]):
     pass
 
 
-class Nosy(Actor[Who | WhoSlowly]):
-    @handles(Who)
-    def who(self, msg: Who) -> object:
+class SenderReporter(Actor[GetSender | GetSenderAsync]):
+    @handles(GetSender)
+    def who(self, msg: GetSender) -> object:
         return self.context.sender
 
-    @handles(WhoSlowly)
-    async def who_slowly(self, msg: WhoSlowly) -> object:
+    @handles(GetSenderAsync)
+    async def who_slowly(self, msg: GetSenderAsync) -> object:
         await trio.sleep(1)
         return self.context.sender
 
 
 async def test_sender_identifies_the_sending_actor(system: System) -> None:
-    target = await system.spawn(Nosy)
+    target = await system.spawn(SenderReporter)
     asker = await system.spawn(Doer)
-    for message in (Who(), WhoSlowly()):
+    for message in (GetSender(), GetSenderAsync()):
         assert await target.ask(message) is None
         assert await asker.ask(Do(lambda _, m=message: target.ask(m))) is asker
 
@@ -250,7 +250,7 @@ async def test_sender_identifies_the_sending_actor(system: System) -> None:
         answers: list[object] = []
 
         async def helper() -> None:
-            answers.append(await target.ask(Who()))
+            answers.append(await target.ask(GetSender()))
 
         await actor.context.start_soon(helper).wait()
         return answers[0]

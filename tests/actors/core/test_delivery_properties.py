@@ -38,10 +38,10 @@ from tests.actors._outcome_recorder import (
     Crashing,
     Message,
     Promise,
+    RunRecord,
     Slow,
     StashOnce,
     Target,
-    World,
     function_target,
 )
 from tests.actors._systems import Crash, Do, Doer, cell_of
@@ -108,13 +108,13 @@ PLANS = st.builds(
 )
 
 
-async def listen(inbox: Inbox[DeadLetter], world: World) -> None:
+async def listen(inbox: Inbox[DeadLetter], world: RunRecord) -> None:
     async for letter in inbox:
         if isinstance(letter.message, Message):
             world.dead[letter.message.n].append(letter.reason)
 
 
-async def send_all(world: World, target: Ref[Any], sender: int, ops: list[Op]) -> None:
+async def send_all(world: RunRecord, target: Ref[Any], sender: int, ops: list[Op]) -> None:
     for serial, op in enumerate(ops):
         await trio.sleep(op.pause)
         n = sender * 1000 + serial
@@ -129,8 +129,8 @@ async def send_all(world: World, target: Ref[Any], sender: int, ops: list[Op]) -
         world.gone_at[n] = trio.current_time()
 
 
-async def run_plan(plan: Plan) -> World:
-    world = World()
+async def run_plan(plan: Plan) -> RunRecord:
+    world = RunRecord()
     async with open_system(inline=plan.inline, slices="count", seed=plan.seed) as system:
         listener = await system.spawn(listen, world, mailbox=Mailbox(limit=100_000))
         system.dead_letters.subscribe(listener)
@@ -153,7 +153,7 @@ async def run_plan(plan: Plan) -> World:
     return world
 
 
-async def start(system: System, plan: Plan, world: World) -> tuple[Ref[Any], Ref[Any] | None]:
+async def start(system: System, plan: Plan, world: RunRecord) -> tuple[Ref[Any], Ref[Any] | None]:
     backoff = Backoff(plan.backoff) if plan.backoff else None
     kind = one_for_all if plan.sibling_crashes else one_for_one
     body: Any = function_target if plan.function else Target
@@ -170,7 +170,7 @@ async def crash_at(sibling: Ref[Any], at: float) -> None:
     sibling.tell(Crashing(-1))
 
 
-def check(plan: Plan, world: World, target: Ref[Any]) -> None:
+def check(plan: Plan, world: RunRecord, target: Ref[Any]) -> None:
     dropped = 0
     for n, (how, outcome) in world.outcomes.items():
         started, completed, dead = world.started[n], world.completed[n], world.dead[n]
@@ -213,7 +213,7 @@ def check(plan: Plan, world: World, target: Ref[Any]) -> None:
     assert world.started.total() == len(set(world.started))
 
 
-def check_order(plan: Plan, world: World) -> None:
+def check_order(plan: Plan, world: RunRecord) -> None:
     if not isinstance(plan.mailbox.policy, str) and hasattr(plan.mailbox.policy, "key"):
         return  # a newer message replaces an older one
     for sender in range(1, len(plan.senders) + 1):

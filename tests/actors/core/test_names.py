@@ -18,7 +18,7 @@ from actors import (
     one_for_one,
 )
 from tests.actors._systems import Doer, Note, Recorder, cell_of
-from tests.actors._trees import Member, calls, crash, deaf, settled, spawns, supervises
+from tests.actors._trees import Member, calls, crash, ignore_cancel, settled, spawns, supervises
 
 
 async def listener(inbox: Inbox[Note]) -> None:
@@ -73,7 +73,7 @@ async def test_names_are_unique_among_siblings(actor_system: System) -> None:
 async def test_a_name_is_free_when_its_actor_has_ended(actor_system: System) -> None:
     for _ in range(3):
         ref = await actor_system.spawn(Doer, name="x")
-        ref.tell(deaf(1))
+        ref.tell(ignore_cancel(1))
         await settled()
         cell_of(ref).end("kill")
         with pytest.raises(NameTaken):

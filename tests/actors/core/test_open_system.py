@@ -13,7 +13,18 @@ import trio
 from actors import ActorCrashed, Child, Exit, System, SystemStopped, one_for_one, open_system
 from lifecycle import Runtime, RuntimeConfig, ServiceContext, ShutdownReport, open_runtime
 from tests.actors._systems import Crash, Do, Doer, cell_of
-from tests.actors._trees import Member, calls, crash, deaf, kinds, raises, settled, sleeps, small_system, virtual
+from tests.actors._trees import (
+    Member,
+    calls,
+    crash,
+    ignore_cancel,
+    kinds,
+    raises,
+    settled,
+    sleeps,
+    small_system,
+    virtual,
+)
 from tools.conformance import ROOT
 
 
@@ -158,7 +169,7 @@ async def test_nested_block_is_cancelled_at_the_work_deadline() -> None:
     async with open_runtime(RuntimeConfig(shutdown_within=60, signals=False)) as root:
         async with small_system(root) as system:
             ref = await system.spawn(Doer)
-            ref.tell(deaf(20))
+            ref.tell(ignore_cancel(20))
             await settled()
             system.stop()
             try:

@@ -168,7 +168,7 @@ class Open:
     pass
 
 
-class Door(Actor[Ask | Note | Urgent | Open]):
+class StashUntilOpen(Actor[Ask | Note | Urgent | Open]):
     """An actor that stashes everything until it is opened."""
 
     def __init__(self, log: list[int]) -> None:
@@ -203,7 +203,7 @@ class Door(Actor[Ask | Note | Urgent | Open]):
 
 async def test_unstashed_messages_go_first_in_their_order(system: System) -> None:
     log: list[int] = []
-    door = await system.spawn(Door, log)
+    door = await system.spawn(StashUntilOpen, log)
     async with trio.open_nursery() as nursery:
         for n in range(4):
             nursery.start_soon(door.ask, Ask(n)) if n % 2 else door.tell(Note(n))

@@ -13,7 +13,7 @@ from tests.actors._systems import Crash, Do, Doer, Note, Recorder, cell_of, outc
 from tests.actors._trees import (
     Member,
     calls,
-    deaf,
+    ignore_cancel,
     kinds,
     settled,
     sleeps,
@@ -178,7 +178,7 @@ async def test_overrun_is_reported_at_the_deadline_and_then_awaited() -> None:
         async with small_system() as system:
             ref = await system.spawn(Doer, name="top")
             child = await ref.ask(spawns(Doer, name="stuck"))
-            child.tell(deaf(30))
+            child.tell(ignore_cancel(30))
             await settled()
             reports: list[ShutdownReport | None] = []
 
@@ -195,7 +195,7 @@ async def test_overrun_is_reported_at_the_deadline_and_then_awaited() -> None:
     top, stuck = sorted(report.still_running(), key=lambda task: len(task.path))
     assert (top.path, top.detail) == ("/top", "waiting for its children to stop, 0 queued")
     assert (stuck.path, stuck.detail) == ("/top/stuck", "handling Do for 10.000 s, 0 queued")
-    assert any("_trees.py" in line and "deaf" in line for line in stuck.stack)
+    assert any("_trees.py" in line and "ignore_cancel" in line for line in stuck.stack)
     assert "30.000" not in report.render()
     assert system.report.outcome == "overrun"
 

@@ -21,7 +21,7 @@ from tests.actors._trees import (
     Member,
     calls,
     crash,
-    deaf,
+    ignore_cancel,
     raises,
     settled,
     sleeps,
@@ -247,7 +247,7 @@ async def test_kill_stops_the_whole_subtree_immediately(actor_system: System) ->
 async def test_a_parent_does_not_end_before_its_children(actor_system: System) -> None:
     ref = await actor_system.spawn(Doer)
     child = await ref.ask(spawns(Doer))
-    child.tell(deaf(3))
+    child.tell(ignore_cancel(3))
     await settled()
     await ref.kill()
     assert trio.current_time() == 3

@@ -10,7 +10,18 @@ import trio
 
 from actors import Actor, Child, Ref, Request, System, handles, one_for_one
 from tests.actors._systems import Crash, Do, Doer, cell_of, outcome_of, supervised
-from tests.actors._trees import Member, calls, crash, deaf, kinds, raises, settled, small_system, spawns, virtual
+from tests.actors._trees import (
+    Member,
+    calls,
+    crash,
+    ignore_cancel,
+    kinds,
+    raises,
+    settled,
+    small_system,
+    spawns,
+    virtual,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -27,22 +38,22 @@ def rarely_collected() -> Iterator[None]:
     gc.set_threshold(*usual)
 
 
-class Dig(Request["Ref[Dig]"]):
+class SpawnChild(Request["Ref[SpawnChild]"]):
     """A request to spawn a child and reply with its ref."""
 
 
-class Level(Actor[Dig]):
+class Level(Actor[SpawnChild]):
     """A level of a deep tree."""
 
-    @handles(Dig)
-    async def dig(self, msg: Dig) -> Ref[Dig]:
+    @handles(SpawnChild)
+    async def dig(self, msg: SpawnChild) -> Ref[SpawnChild]:
         return await self.context.spawn(Level, name="x")
 
 
-async def dig(system: System, depth: int) -> list[Ref[Dig]]:
+async def dig(system: System, depth: int) -> list[Ref[SpawnChild]]:
     refs = [await system.spawn(Level, name="x")]
     while len(refs) < depth:
-        refs.append(await refs[-1].ask(Dig()))
+        refs.append(await refs[-1].ask(SpawnChild()))
     return refs
 
 
@@ -96,7 +107,7 @@ async def test_a_deep_tree_is_dumped_and_reported_on() -> None:
         assert dump.actors[-1].path == refs[-1].path == "/x" * DEPTH
         assert str(dump).count("\n") == DEPTH
         doer = await cell_of(refs[-1]).context.spawn(Doer)
-        doer.tell(deaf(12))
+        doer.tell(ignore_cancel(12))
         await settled()
     assert system.report.totals().leaked == DEPTH + 1
     assert system.report.render()
@@ -216,9 +227,9 @@ async def test_report_counts_omitted_entries() -> None:
             parent = await system.spawn(Doer)
             child = await parent.ask(spawns(Doer, name="child"))
             # Past the final deadline, or only past the work deadline.
-            child.tell(deaf(11 if number > width - 10 else 9.5))
+            child.tell(ignore_cancel(11 if number > width - 10 else 9.5))
             if number < width - 10:
-                parent.tell(deaf(9.5))
+                parent.tell(ignore_cancel(9.5))
         await settled()
     report = system.report
     assert report.totals().total == 2 * width
@@ -232,7 +243,7 @@ async def test_a_report_of_very_many_groups_counts_all_that_still_run() -> None:
     async with small_system() as system:
         for _ in range(width):
             parent = await system.spawn(Doer)
-            (await parent.ask(spawns(Doer))).tell(deaf(11))
+            (await parent.ask(spawns(Doer))).tell(ignore_cancel(11))
         await settled()
     assert system.report.totals().nonzero() == {"timed_out": 2 * width, "leaked": 2 * width}
 

@@ -388,7 +388,7 @@ async def test_abandoned_asks_give_their_charge_back(system: System, autojump_cl
     assert nothing_left(budget)
 
 
-class Keeper(Actor[Note | Ask | Urgent]):
+class DeferringActor(Actor[Note | Ask | Urgent]):
     """An actor that defers asks, and stashes notes until it receives `Urgent`."""
 
     def __init__(self, log: list[int]) -> None:
@@ -421,7 +421,7 @@ class Keeper(Actor[Note | Ask | Urgent]):
 async def test_stash_keeps_the_permit_and_later_releases_it(system: System) -> None:
     budget = Budget.root("root")
     log: list[int] = []
-    keeper = await system.spawn(Keeper, log, mailbox=Mailbox(budget=budget, size=size))
+    keeper = await system.spawn(DeferringActor, log, mailbox=Mailbox(budget=budget, size=size))
     keeper.tell(Note(3))
     keeper.tell(Note(4))
     await wait_all_tasks_blocked()

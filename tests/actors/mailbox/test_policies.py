@@ -66,7 +66,7 @@ class Flush:
     pass
 
 
-class Board(Actor[Price | Note | Urgent | Flush]):
+class PriceRecorder(Actor[Price | Note | Urgent | Flush]):
     """An actor that stashes negative prices until that is turned off."""
 
     def __init__(self, log: list[object], until: trio.Event) -> None:
@@ -99,7 +99,7 @@ BY_SYMBOL = Mailbox(limit=3, policy=coalesce(lambda msg: msg.symbol))
 async def test_coalesce_keeps_the_newest_of_each_key_in_the_place_of_the_oldest(system: System) -> None:
     log: list[object] = []
     until = trio.Event()
-    board = await system.spawn(Board, log, until, name="board", mailbox=BY_SYMBOL)
+    board = await system.spawn(PriceRecorder, log, until, name="board", mailbox=BY_SYMBOL)
     for _ in range(3):  # dequeued messages must not affect the key index
         board.tell(Price("x", 0))
         await wait_all_tasks_blocked()
@@ -120,7 +120,9 @@ async def test_coalesce_keeps_the_newest_of_each_key_in_the_place_of_the_oldest(
 async def test_coalesce_holds_after_unstash(system: System) -> None:
     log: list[object] = []
     until = trio.Event()
-    board = await system.spawn(Board, log, until, mailbox=Mailbox(limit=10, policy=coalesce(lambda msg: msg.symbol)))
+    board = await system.spawn(
+        PriceRecorder, log, until, mailbox=Mailbox(limit=10, policy=coalesce(lambda msg: msg.symbol))
+    )
     for symbol in "axbcy":
         board.tell(Price(symbol, -1 if symbol in "abc" else 0))
         await wait_all_tasks_blocked()
@@ -144,7 +146,7 @@ async def test_coalesce_holds_after_unstash(system: System) -> None:
 async def test_a_message_without_a_key_coalesces_with_nothing(system: System) -> None:
     log: list[object] = []
     until = trio.Event()
-    board = await system.spawn(Board, log, until, mailbox=BY_SYMBOL)
+    board = await system.spawn(PriceRecorder, log, until, mailbox=BY_SYMBOL)
     board.tell(Urgent(0))
     await wait_all_tasks_blocked()
     board.tell(Note(1))  # the key function raises

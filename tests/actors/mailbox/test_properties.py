@@ -28,7 +28,7 @@ class Early(Item):
     """A message that is stashed on first delivery."""
 
 
-class Keeper(Actor[Item | Early | Hold]):
+class StashingActor(Actor[Item | Early | Hold]):
     def __init__(self, log: list[int]) -> None:
         self.log = log
         self.aside: set[int] = set()
@@ -173,7 +173,7 @@ async def follow(policy: str, limit: int, early: list[int], steps: list[tuple[st
                         refused.add(message.n)
 
             refused: set[int] = set()
-            target: Any = await system.spawn(Keeper, log, mailbox=Mailbox(limit=limit, policy=POLICIES[policy]))
+            target: Any = await system.spawn(StashingActor, log, mailbox=Mailbox(limit=limit, policy=POLICIES[policy]))
             links = cell_of(target).extras
             until = trio.Event()
             stashed: list[Entry] = []

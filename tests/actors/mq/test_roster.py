@@ -12,7 +12,7 @@ from actors.mq._channel._keys import ChannelKeys
 from actors.mq._channel._members import ChannelMembers, SubChannel
 from actors.mq._channel._records import MemberRecord, SubChannelRecord, encode_json
 from leases import NewerFormat, RecordDamaged
-from tests.leases._simulated_processes import Played, played
+from tests.leases._simulated_processes import SimulatedProcess, simulated_process
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -25,9 +25,9 @@ ROLE = MemberRecord(instance="host", since=5.0, weight=2)
 
 
 @asynccontextmanager
-async def followed() -> AsyncIterator[tuple[Played, ChannelMembers]]:
+async def followed() -> AsyncIterator[tuple[SimulatedProcess, ChannelMembers]]:
     """A store with one sub-channel, and a roster that follows it."""
-    async with played() as process:
+    async with simulated_process() as process:
         await process.put(KEYS.sub("1"), OPEN)
         async with process.hub.view(KEYS.roster) as view:
             roster = ChannelMembers("memory", KEYS.roster, view)

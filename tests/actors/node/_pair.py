@@ -16,7 +16,7 @@ from actors.testing import open_test_system
 from transport.link import HandshakeFailed, LinkSettings
 
 
-class Cable:
+class ControlledConnection:
     """A controllable connection from node `a` to node `b`."""
 
     def __init__(self, nursery: trio.Nursery, a: Node, b: Node, *, sockets: bool) -> None:
@@ -61,7 +61,7 @@ class Pair:
     there: System
     a: Node
     b: Node
-    cable: Cable
+    cable: ControlledConnection
 
     async def find(self, name: str, specimen: Any) -> Any:
         """Look up an export of `b` from `a`."""
@@ -94,7 +94,7 @@ async def open_pair(
         open_test_system(**of("there_")) as there,
         open_test_system(**of("here_")) as here,
     ):
-        cable = Cable(nursery, a, b, sockets=sockets)
+        cable = ControlledConnection(nursery, a, b, sockets=sockets)
         for system, each in ((here, a), (there, b)):
             await system.supervise(one_for_one(), Child(NodeKeeper, each, name="node"), name="net")
         if plugged:

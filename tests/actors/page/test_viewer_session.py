@@ -16,7 +16,7 @@ from actors.testing import eventually
 from tests.transport.http._websocket import Closed, Websocket, websocket
 
 from .._systems import Doer
-from .._trees import deaf
+from .._trees import ignore_cancel
 from ._served import Served, served
 
 
@@ -90,7 +90,7 @@ async def test_viewer_limit() -> None:
 async def test_viewer_does_not_delay_shutdown() -> None:
     async with served() as page:
         slow = await page.system.spawn(Doer, name="slow")
-        slow.tell(deaf(0.5))
+        slow.tell(ignore_cancel(0.5))
         async with viewer(page) as socket:
             await next_update(socket)
             page.system.stop()
@@ -112,7 +112,7 @@ async def test_dashboard_with_siblings_stops_in_normal_order() -> None:
         supervision = await page.system.supervise(one_for_one(), Child(Doer, name="db"), Child(LivePage, name="second"))
         other = Served(page.system, await page.system.find("/second", LivePage).ask(_address()))
         slow = await page.system.spawn(Doer, name="slow")
-        slow.tell(deaf(1))
+        slow.tell(ignore_cancel(1))
         async with viewer(other) as socket:
             await next_update(socket)
             page.system.stop()

@@ -205,7 +205,7 @@ class Watcher(Doer):
 
 
 @attrs.define
-class World:
+class RunRecord:
     """The actor instances and refs created in one run."""
 
     cells: list[Cell] = attrs.field(factory=list[Cell])
@@ -278,7 +278,7 @@ def test_nothing_is_lost_of_a_tree_that_is_torn_down(
 
 
 async def tear_down(script: list[tuple[str, int, float]], end: str, inline: bool) -> None:
-    world = World()
+    world = RunRecord()
     told: list[tuple[Ref[Any], Exit]] = []
     async with small_system() as outer:
         for _ in range(2):
@@ -305,7 +305,7 @@ async def tear_down(script: list[tuple[str, int, float]], end: str, inline: bool
     assert len(told) == 2 * len(world.refs)
 
 
-async def live_and_die(world: World, script: list[tuple[str, int, float]], end: str, inline: bool) -> System:
+async def live_and_die(world: RunRecord, script: list[tuple[str, int, float]], end: str, inline: bool) -> System:
     failures: list[BaseException] = []
     try:
         with trio.CancelScope() as scope:

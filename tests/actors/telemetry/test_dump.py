@@ -10,7 +10,7 @@ from tests.actors._systems import Doer, Note, Recorder, busy, supervised
 from tests.actors._trees import Member, calls, crash, settled, sleeps, spawns, supervises
 
 
-class Hush(Request[int]):
+class UnansweredRequest(Request[int]):
     """A request that never gets a reply."""
 
 
@@ -68,14 +68,14 @@ async def test_inbox_done_clears_the_current_message(actor_system: System) -> No
 
 
 async def test_inbox_done_without_a_reply_raises_no_reply(actor_system: System) -> None:
-    async def silent(inbox: Inbox[Hush]) -> None:
+    async def silent(inbox: Inbox[UnansweredRequest]) -> None:
         async for _ in inbox:
             inbox.done()
             await trio.sleep(100)
 
     ref = await actor_system.spawn(silent)
     with pytest.raises(NoReply):
-        await ref.ask(Hush())
+        await ref.ask(UnansweredRequest())
     assert trio.current_time() < 100
     await ref.kill()
 

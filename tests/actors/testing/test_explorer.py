@@ -17,7 +17,7 @@ from actors import System
 from actors.testing import Deadlocked, Endless, NotReplayed, explore, explored
 from lifecycle import leaves
 
-from ._planted import PLANTED, CarefulDirectory, be_busy, lost_update, old_end
+from ._known_races import PLANTED, CarefulDirectory, be_busy, lost_update, old_end
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -49,7 +49,7 @@ def test_planted_bug_is_found_shrunk_and_replayed(name: str) -> None:
 
 def test_failure_reports_the_task_location() -> None:
     _, _, explanation = failure_of(lambda: explore(lost_update))
-    assert re.search(r"at Adder\.add \(.*_planted\.py:\d+\), until ", explanation)
+    assert re.search(r"at Adder\.add \(.*_known_races\.py:\d+\), until ", explanation)
 
 
 def test_correct_program_passes_every_schedule() -> None:

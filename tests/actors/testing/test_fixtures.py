@@ -127,7 +127,7 @@ class Broken(Actor[Break]):
     def on_break(self, msg: Break) -> None:
         raise ValueError("broken")
 
-async def deaf(inbox: Inbox[Break]) -> None:
+async def ignore_cancel(inbox: Inbox[Break]) -> None:
     async for _ in inbox:
         with trio.CancelScope(shield=True):
             await trio.sleep_forever()
@@ -137,7 +137,7 @@ async def slow(inbox: Inbox[Break]) -> None:
         await trio.sleep(100)
 
 async def test_leak(actor_system):
-    (await actor_system.spawn(deaf, name="deaf")).tell(Break())
+    (await actor_system.spawn(ignore_cancel, name="ignore_cancel")).tell(Break())
     await trio.sleep(1)
 
 async def test_unhealthy(actor_system):
@@ -178,7 +178,7 @@ def failing(tmp_path_factory: pytest.TempPathFactory) -> str:
 @pytest.mark.parametrize(
     ("test", "reason"),
     [
-        ("test_leak", r"Tasks leaked.*1 leaked.*/deaf"),
+        ("test_leak", r"Tasks leaked.*1 leaked.*/ignore_cancel"),
         ("test_unhealthy", "The shutdown report is unhealthy"),
         ("test_unread[inline]", "Actor /broken failed permanently with ValueError"),
         ("test_unread[queued]", "Actor /broken failed permanently with ValueError"),

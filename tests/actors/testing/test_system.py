@@ -79,14 +79,14 @@ def test_clean_system_passes() -> None:
 
 def test_a_leaked_task_fails_the_test_and_does_not_hang_it() -> None:
     async def body(system: System) -> None:
-        (await system.spawn(shielded, name="deaf")).tell(Break())
+        (await system.spawn(shielded, name="ignore_cancel")).tell(Break())
         await trio.sleep(1)
 
     with pytest.raises(UncleanSystem, match="Tasks leaked") as caught:
         run(body)
     assert caught.value.report is not None
     assert caught.value.report.totals().leaked == 1
-    assert "/deaf" in str(caught.value)
+    assert "/ignore_cancel" in str(caught.value)
     assert "in shielded" in str(caught.value)
 
 

@@ -30,8 +30,8 @@ def check(store: TubeStore, guests: Collection[ClientState]) -> None:
         _check_references(tube, guests)
         _check_pause(store, tube)
     for guest in guests:
-        _check_guest(store, guest)
-    _check_hands(store, guests)
+        _check_client(store, guest)
+    _check_reservations(store, guests)
     _check_timers(store, guests)
     assert sum(tube.total for tube in by_tube) <= store.total_jobs
 
@@ -81,7 +81,7 @@ def _check_pause(store: TubeStore, tube: Tube) -> None:
         )
 
 
-def _check_guest(store: TubeStore, guest: ClientState) -> None:
+def _check_client(store: TubeStore, guest: ClientState) -> None:
     for tube in {guest.used, *guest.watched} - {None}:
         assert tube is not None
         assert store.tubes.get(tube.name) is tube, f"{guest!r} refers to {tube!r}, which is gone"
@@ -101,7 +101,7 @@ def _check_guest(store: TubeStore, guest: ClientState) -> None:
     assert len(guest.deadlines) <= 2 * len(guest.reserved) + SLACK + 1 or not guest.reserved
 
 
-def _check_hands(store: TubeStore, guests: Collection[ClientState]) -> None:
+def _check_reservations(store: TubeStore, guests: Collection[ClientState]) -> None:
     held = [number for guest in guests for number in guest.reserved]
     assert len(held) == len(set(held)), "a job has two holders"
     assert set(held) == {job.id for job in store.jobs.values() if job.state == "reserved"}

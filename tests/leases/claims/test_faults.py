@@ -277,7 +277,7 @@ TROUBLES = st.lists(
 )
 
 
-class World:
+class ClaimSimulation:
     """A simulation of three processes that contend for one claim under random faults."""
 
     def __init__(self, seed: int) -> None:
@@ -373,7 +373,7 @@ class World:
 @given(st.integers(0, 2**32), TROUBLES)
 def test_mutual_exclusion_under_random_faults(seed: int, troubles: list[tuple[str, int, float]]) -> None:
     async def main() -> None:
-        world = World(seed)
+        world = ClaimSimulation(seed)
         async with AsyncExitStack() as stack:
             for name in "abc":
                 made = await stack.enter_async_context(process(world.store, name, world.faults()))

@@ -323,8 +323,11 @@ async def test_response_timeout(clock: trio.testing.MockClock) -> None:
 
 
 async def test_partially_sent_request(clock: trio.testing.MockClock) -> None:
-    with socket.create_server(("127.0.0.1", 0)) as deaf:
-        async with client(Endpoint("127.0.0.1", deaf.getsockname()[1])) as talker, trio.open_nursery() as nursery:
+    with socket.create_server(("127.0.0.1", 0)) as unresponsive:
+        async with (
+            client(Endpoint("127.0.0.1", unresponsive.getsockname()[1])) as talker,
+            trio.open_nursery() as nursery,
+        ):
 
             async def stuck() -> None:
                 with pytest.raises(SentUnanswered):

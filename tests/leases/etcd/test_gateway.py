@@ -339,7 +339,7 @@ async def test_client_certificates(certificates: Certificates) -> None:
 
 
 async def test_server_without_tls(certificates: Certificates) -> None:
-    async def deaf(stream: trio.abc.Stream) -> None:
+    async def unresponsive(stream: trio.abc.Stream) -> None:
         await stream.receive_some()
         await stream.aclose()
 
@@ -348,7 +348,7 @@ async def test_server_without_tls(certificates: Certificates) -> None:
         await stream.send_all(b"HTTP/1.1 400 Bad Request\r\n\r\n")
         await stream.receive_some()
 
-    for behave in (deaf, plain):
+    for behave in (unresponsive, plain):
         async with trio.open_nursery() as nursery:
             listeners = await nursery.start(partial(trio.serve_tcp, behave, 0, host="127.0.0.1"))
             endpoint = Endpoint("127.0.0.1", listeners[0].socket.getsockname()[1], tls=True)

@@ -35,7 +35,7 @@ A, B = Endpoint("a.test", 2379), Endpoint("b.test", 2379)
 LEASES = [2**62 + number for number in range(50)]
 
 
-class Lessor:
+class FakeLeaseServer:
     """A fake server's leases, Raft term and quorum state."""
 
     def __init__(self, ids: Sequence[int] = LEASES, ttl: int = 10) -> None:
@@ -84,7 +84,7 @@ class Lessor:
         return [lease for body in self.bodies for lease in body]
 
 
-def kept_by(*lessors: Lessor, **settings: float) -> AbstractAsyncContextManager[RpcClient]:
+def kept_by(*lessors: FakeLeaseServer, **settings: float) -> AbstractAsyncContextManager[RpcClient]:
     return calls_to(*(lessor.peer for lessor in lessors), **settings)
 
 
@@ -106,7 +106,7 @@ def test_request_bodies_are_bounded_and_cover_all_leases(ids: list[int]) -> None
 
 
 async def test_renewals_are_batched_with_one_quorum_read(autojump_clock: trio.testing.MockClock) -> None:
-    lessor = Lessor()
+    lessor = FakeLeaseServer()
     async with kept_by(lessor) as calls:
         assert await keep(calls, LEASES) == dict.fromkeys(LEASES, 10.0)
         assert sorted(lessor.asked) == LEASES
@@ -121,7 +121,7 @@ async def test_renewals_are_batched_with_one_quorum_read(autojump_clock: trio.te
 
 async def test_bodies_in_flight_are_bounded(autojump_clock: trio.testing.MockClock) -> None:
     ids = [2**62 + number for number in range(1000)]
-    lessor = Lessor(ids)
+    lessor = FakeLeaseServer(ids)
     async with kept_by(lessor) as calls:
         assert len(await keep(calls, ids)) == 1000
     assert lessor.most_busy == MAX_IN_FLIGHT
@@ -133,7 +133,7 @@ async def test_bodies_in_flight_are_bounded(autojump_clock: trio.testing.MockClo
 
 
 async def test_missing_lease_is_reported_as_gone(autojump_clock: object) -> None:
-    lessor = Lessor(LEASES[:3])
+    lessor = FakeLeaseServer(LEASES[:3])
     lessor.leases[LEASES[1]] = -1  # some servers report a missing lease as -1
     async with kept_by(lessor) as calls:
         assert await keep(calls, LEASES[:4]) == {LEASES[0]: 10, LEASES[1]: 0, LEASES[2]: 10, LEASES[3]: 0}
@@ -141,7 +141,7 @@ async def test_missing_lease_is_reported_as_gone(autojump_clock: object) -> None
 
 
 async def test_lease_unknown_to_a_new_leader_is_not_reported_lost(autojump_clock: object) -> None:
-    lessor = Lessor(LEASES[:2])
+    lessor = FakeLeaseServer(LEASES[:2])
 
     async def behave(request: Request, stream: trio.abc.Stream) -> None:
         await lessor.behave(request, stream)
@@ -155,11 +155,11 @@ async def test_lease_unknown_to_a_new_leader_is_not_reported_lost(autojump_clock
 
 
 async def test_a_lease_that_is_not_answered_is_missing_and_not_gone(autojump_clock: object) -> None:
-    lessor = Lessor()
+    lessor = FakeLeaseServer()
     lessor.silent = {LEASES[1], LEASES[2]}
     async with kept_by(lessor) as calls:
         assert await keep(calls, LEASES[:4]) == {LEASES[0]: 10, LEASES[3]: 10}
-    other = Lessor()
+    other = FakeLeaseServer()
     lessor.bodies.clear()
     async with kept_by(lessor, other) as calls:
         assert await keep(calls, LEASES[:4]) == dict.fromkeys(LEASES[:4], 10)  # the next endpoint was asked for them
@@ -168,7 +168,7 @@ async def test_a_lease_that_is_not_answered_is_missing_and_not_gone(autojump_clo
 
 
 async def test_renewals_without_a_quorum_do_not_count(autojump_clock: trio.testing.MockClock) -> None:
-    alone, whole = Lessor(), Lessor()
+    alone, whole = FakeLeaseServer(), FakeLeaseServer()
     alone.quorum = False
     async with kept_by(alone, timeout=3) as calls:
         with pytest.raises(_errors.StoreUnavailable):
@@ -180,7 +180,7 @@ async def test_renewals_without_a_quorum_do_not_count(autojump_clock: trio.testi
 
 
 async def test_paused_member_does_not_consume_a_short_deadline(autojump_clock: trio.testing.MockClock) -> None:
-    paused, whole = Lessor(), Lessor()
+    paused, whole = FakeLeaseServer(), FakeLeaseServer()
 
     async def silent(request: Request, stream: trio.abc.Stream) -> None:
         while await stream.receive_some():
@@ -196,7 +196,7 @@ async def test_paused_member_does_not_consume_a_short_deadline(autojump_clock: t
 
 
 async def test_renewals_from_another_raft_term_are_ignored(autojump_clock: object) -> None:
-    lessor = Lessor()
+    lessor = FakeLeaseServer()
 
     async def behave(request: Request, stream: trio.abc.Stream) -> None:
         if request.path == "/v3/kv/range" and lessor.proofs == 0:
@@ -211,11 +211,11 @@ async def test_renewals_from_another_raft_term_are_ignored(autojump_clock: objec
 
 
 async def test_results_before_a_stream_error_count(autojump_clock: object) -> None:
-    lessor = Lessor()
+    lessor = FakeLeaseServer()
     lessor.error_after = 2
     async with kept_by(lessor) as calls:
         assert await keep(calls, LEASES[:5]) == dict.fromkeys(LEASES[:2], 10)
-    other = Lessor()
+    other = FakeLeaseServer()
     async with kept_by(lessor, other) as calls:
         assert await keep(calls, LEASES[:5]) == dict.fromkeys(LEASES[:5], 10)
         assert calls.endpoints()[0] == B  # the failed endpoint is avoided for a while
@@ -227,7 +227,7 @@ async def test_results_before_a_stream_error_count(autojump_clock: object) -> No
 
 @pytest.mark.row("channels:A83")
 async def test_mismatched_lease_id_resets_the_connection(autojump_clock: object) -> None:
-    lessor = Lessor()
+    lessor = FakeLeaseServer()
     async with kept_by(lessor) as calls:
         assert await keep(calls, LEASES[:3]) == dict.fromkeys(LEASES[:3], 10)
         assert (lessor.peer.connections, lessor.peer.open) == (1, 1)
@@ -243,7 +243,7 @@ async def test_mismatched_lease_id_resets_the_connection(autojump_clock: object)
 
 
 async def test_mismatch_in_one_request_does_not_affect_others(autojump_clock: object) -> None:
-    lessor = Lessor()
+    lessor = FakeLeaseServer()
     lessor.rename = {LEASES[0]: LEASES[1]}  # an id that was asked for, answered twice
     async with kept_by(lessor) as calls:
         kept = await keep(calls, LEASES)
@@ -253,7 +253,7 @@ async def test_mismatch_in_one_request_does_not_affect_others(autojump_clock: ob
 
 @pytest.mark.parametrize("body", [b"nonsense", b'{"result":5}\n', b"[]"])
 async def test_garbage_in_place_of_renewals(body: bytes, autojump_clock: object) -> None:
-    lessor = Lessor()
+    lessor = FakeLeaseServer()
 
     async def behave(request: Request, stream: trio.abc.Stream) -> None:
         await stream.send_all(answer(body))
@@ -265,7 +265,7 @@ async def test_garbage_in_place_of_renewals(body: bytes, autojump_clock: object)
 
 
 async def test_cancellation_is_immediate(autojump_clock: trio.testing.MockClock) -> None:
-    lessor = Lessor()
+    lessor = FakeLeaseServer()
     lessor.quorum = False
     async with kept_by(lessor) as calls:
         with trio.move_on_after(1) as scope:

@@ -38,7 +38,7 @@ LEADER_LOST = refusal(503, 14, "etcdserver: leader changed")
 NO_SPACE = refusal(429, 8, "etcdserver: mvcc: database space exceeded")
 
 
-class Scripted:
+class ScriptedTransport:
     """A transport with a scripted reply per endpoint: bytes, an exception, or None to hang."""
 
     def __init__(self, **answers: object) -> None:
@@ -90,7 +90,7 @@ class Scripted:
         pass
 
 
-def calls_over(transport: Scripted, *endpoints: Endpoint, **settings: float) -> RpcClient:
+def calls_over(transport: ScriptedTransport, *endpoints: Endpoint, **settings: float) -> RpcClient:
     return RpcClient(transport, endpoints or (A,), store="etcd", settings=CallSettings(**settings), seed=1)
 
 
@@ -98,7 +98,7 @@ async def ask(calls: RpcClient, kind: CallKind = "read") -> bytes:
     return await calls.invoke("/v3/kv/range", b"{}", kind=kind, operation="get 'k'")
 
 
-class Steps:
+class ReplySequence:
     """A sequence of replies whose last one repeats."""
 
     def __init__(self, *answers: object) -> None:
@@ -112,7 +112,7 @@ class Steps:
 
 
 async def test_calls_stay_with_the_endpoint_that_answers(autojump_clock: trio.testing.MockClock) -> None:
-    transport = Scripted(a=NotSent("refused"), b=b"ok", c=b"ok")
+    transport = ScriptedTransport(a=NotSent("refused"), b=b"ok", c=b"ok")
     calls = calls_over(transport, A, B, C)
     for _ in range(3):
         assert await ask(calls) == b"ok"
@@ -128,7 +128,7 @@ async def test_calls_stay_with_the_endpoint_that_answers(autojump_clock: trio.te
 
 @pytest.mark.parametrize("kind", ["write", "read", "keepalive", "admin"])
 async def test_unsent_request_fails_over(kind: CallKind, autojump_clock: object) -> None:
-    transport = Scripted(a=NotSent("refused"), b=b"ok")
+    transport = ScriptedTransport(a=NotSent("refused"), b=b"ok")
     assert await ask(calls_over(transport, A, B), kind) == b"ok"
     assert transport.asked == ["a", "b"]
 
@@ -136,7 +136,7 @@ async def test_unsent_request_fails_over(kind: CallKind, autojump_clock: object)
 @pytest.mark.parametrize("kind", ["read", "keepalive"])
 @pytest.mark.parametrize("failure", [SentUnanswered("closed"), LEADER_LOST])
 async def test_reads_fail_over(kind: CallKind, failure: Exception, autojump_clock: object) -> None:
-    transport = Scripted(a=failure, b=b"ok")
+    transport = ScriptedTransport(a=failure, b=b"ok")
     assert await ask(calls_over(transport, A, B), kind) == b"ok"
     assert transport.asked == ["a", "b"]
 
@@ -146,7 +146,7 @@ async def test_reads_fail_over(kind: CallKind, failure: Exception, autojump_cloc
 async def test_a_write_that_was_sent_is_never_repeated(
     kind: CallKind, failure: Exception, autojump_clock: object
 ) -> None:
-    transport = Scripted(a=failure, b=b"ok")
+    transport = ScriptedTransport(a=failure, b=b"ok")
     calls = calls_over(transport, A, B)
     with pytest.raises(_errors.OutcomeUnknown) as caught:
         await ask(calls, kind)
@@ -161,7 +161,7 @@ async def test_a_write_that_was_sent_is_never_repeated(
 
 
 async def test_read_on_a_stale_connection_retries_the_same_endpoint(autojump_clock: object) -> None:
-    transport = Scripted(a=Steps(SentUnanswered("closed", reused=True), b"ok"), b=b"other")
+    transport = ScriptedTransport(a=ReplySequence(SentUnanswered("closed", reused=True), b"ok"), b=b"other")
     assert await ask(calls_over(transport, A, B)) == b"ok"
     assert transport.asked == ["a", "a"]
     assert transport.resets == 1  # so the retry does not hit another stale connection
@@ -169,7 +169,7 @@ async def test_read_on_a_stale_connection_retries_the_same_endpoint(autojump_clo
 
 
 async def test_attempts_per_endpoint_are_bounded(autojump_clock: trio.testing.MockClock) -> None:
-    transport = Scripted(a=NotSent("refused"), b=SentUnanswered("closed"), c=LEADER_LOST)
+    transport = ScriptedTransport(a=NotSent("refused"), b=SentUnanswered("closed"), c=LEADER_LOST)
     with pytest.raises(_errors.StoreUnavailable) as caught:
         await ask(calls_over(transport, A, B, C))
     assert len(transport.asked) == 9
@@ -180,7 +180,7 @@ async def test_attempts_per_endpoint_are_bounded(autojump_clock: trio.testing.Mo
 
 
 async def test_an_endpoint_that_failed_is_tried_last_for_a_while(autojump_clock: trio.testing.MockClock) -> None:
-    transport = Scripted(a=NotSent("refused"), b=NotSent("refused"))
+    transport = ScriptedTransport(a=NotSent("refused"), b=NotSent("refused"))
     calls = calls_over(transport, A, B)
     with pytest.raises(_errors.StoreUnavailable):
         await ask(calls)
@@ -196,22 +196,22 @@ async def test_call_has_its_own_timeout(autojump_clock: trio.testing.MockClock) 
     for kind, error in (("write", _errors.OutcomeUnknown), ("read", _errors.StoreUnavailable)):
         started = trio.current_time()
         with pytest.raises(error):
-            await ask(calls_over(Scripted(a=None), timeout=4), kind)  # type: ignore[arg-type]
+            await ask(calls_over(ScriptedTransport(a=None), timeout=4), kind)  # type: ignore[arg-type]
         assert trio.current_time() - started == pytest.approx(4)
 
 
 async def test_caller_deadline_cancels_the_call(autojump_clock: trio.testing.MockClock) -> None:
     with trio.move_on_after(1) as scope:
-        await ask(calls_over(Scripted(a=None, b=None), A, B))
+        await ask(calls_over(ScriptedTransport(a=None, b=None), A, B))
     assert scope.cancelled_caught
     assert trio.current_time() == pytest.approx(1)
 
 
 async def test_hung_endpoint_leaves_time_for_failover(autojump_clock: trio.testing.MockClock) -> None:
-    transport = Scripted(a=None, b=b"ok")
+    transport = ScriptedTransport(a=None, b=b"ok")
     assert await ask(calls_over(transport, A, B, attempt=2)) == b"ok"
     assert trio.current_time() == pytest.approx(2)
-    transport = Scripted(a=None, b=b"ok")
+    transport = ScriptedTransport(a=None, b=b"ok")
     assert await ask(calls_over(transport, A, B, beat=1), "keepalive") == b"ok"
     assert trio.current_time() == pytest.approx(3)
 
@@ -219,14 +219,14 @@ async def test_hung_endpoint_leaves_time_for_failover(autojump_clock: trio.testi
 async def test_hung_endpoint_gets_half_of_a_short_deadline(autojump_clock: trio.testing.MockClock) -> None:
     for kind in ("read", "keepalive"):
         with trio.fail_after(1):
-            assert await ask(calls_over(Scripted(a=None, b=b"ok"), A, B), kind) == b"ok"  # type: ignore[arg-type]
+            assert await ask(calls_over(ScriptedTransport(a=None, b=b"ok"), A, B), kind) == b"ok"  # type: ignore[arg-type]
     assert trio.current_time() == pytest.approx(1)
 
 
 async def test_caller_timeout_puts_a_hung_endpoint_in_backoff(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
-    transport = Scripted(a=None, b=b"ok")
+    transport = ScriptedTransport(a=None, b=b"ok")
     calls = calls_over(transport, A, B)
     for patience, first in ((0.1, A), (1, B)):  # the first timeout is too short to mark the endpoint down
         with trio.move_on_after(patience) as scope:
@@ -240,7 +240,7 @@ async def test_caller_timeout_puts_a_hung_endpoint_in_backoff(
 
 
 async def test_call_kinds_do_not_block_each_other(autojump_clock: trio.testing.MockClock) -> None:
-    transport = Scripted(a=None)
+    transport = ScriptedTransport(a=None)
     calls = calls_over(transport, writes=3, timeout=4)
     errors: list[Exception] = []
 
@@ -270,7 +270,7 @@ async def test_queueing_does_not_count_against_the_timeout(autojump_clock: trio.
         await trio.sleep(3)
         return b"ok"
 
-    calls = calls_over(Scripted(a=slow), writes=2, timeout=4)
+    calls = calls_over(ScriptedTransport(a=slow), writes=2, timeout=4)
     async with trio.open_nursery() as nursery:
         for _ in range(20):
             nursery.start_soon(ask, calls, "write")
@@ -278,7 +278,7 @@ async def test_queueing_does_not_count_against_the_timeout(autojump_clock: trio.
 
 
 async def test_canceled_call_frees_its_slot(autojump_clock: trio.testing.MockClock) -> None:
-    transport = Scripted(a=None)
+    transport = ScriptedTransport(a=None)
     calls = calls_over(transport, reads=1)
     for _ in range(3):
         with trio.move_on_after(0.1):
@@ -292,7 +292,7 @@ async def test_canceled_call_frees_its_slot(autojump_clock: trio.testing.MockClo
 
 async def test_definitive_error_is_not_retried(autojump_clock: object) -> None:
     for kind in ("read", "write"):
-        transport = Scripted(a=NO_SPACE, b=b"ok")
+        transport = ScriptedTransport(a=NO_SPACE, b=b"ok")
         with pytest.raises(_errors.StoreFull):
             await ask(calls_over(transport, A, B), kind)  # type: ignore[arg-type]
         assert transport.asked == ["a"]
@@ -300,7 +300,7 @@ async def test_definitive_error_is_not_retried(autojump_clock: object) -> None:
 
 async def test_oversized_response_is_not_retried(autojump_clock: object) -> None:
     for kind, error in (("read", _errors.ServerError), ("write", _errors.OutcomeUnknown)):
-        transport = Scripted(a=ResponseTooLarge(100), b=b"ok")
+        transport = ScriptedTransport(a=ResponseTooLarge(100), b=b"ok")
         with pytest.raises(error):
             await ask(calls_over(transport, A, B), kind)  # type: ignore[arg-type]
         assert transport.asked == ["a"]
@@ -316,16 +316,16 @@ async def test_error_common_to_all_endpoints_is_raised(autojump_clock: object) -
             (HttpStatusError(404, b"404 page not found\n"), _errors.NotAStore),
         ):
             with pytest.raises(error):
-                await ask(calls_over(Scripted(a=failure, b=failure), A, B), kind)  # type: ignore[arg-type]
+                await ask(calls_over(ScriptedTransport(a=failure, b=failure), A, B), kind)  # type: ignore[arg-type]
             # With one that is only down there is hope.
             for one, other in ((failure, NotSent("refused")), (NotSent("refused"), failure)):
                 with pytest.raises(_errors.StoreUnavailable):
-                    await ask(calls_over(Scripted(a=one, b=other), A, B), kind)  # type: ignore[arg-type]
-            assert await ask(calls_over(Scripted(a=failure, b=b"ok"), A, B), kind) == b"ok"  # type: ignore[arg-type]
+                    await ask(calls_over(ScriptedTransport(a=one, b=other), A, B), kind)  # type: ignore[arg-type]
+            assert await ask(calls_over(ScriptedTransport(a=failure, b=b"ok"), A, B), kind) == b"ok"  # type: ignore[arg-type]
 
 
 async def test_endpoint_warnings_are_rate_limited(autojump_clock: object, caplog: pytest.LogCaptureFixture) -> None:
-    calls = calls_over(Scripted(a=NotSent("refused"), b=NotSent("refused")), A, B)
+    calls = calls_over(ScriptedTransport(a=NotSent("refused"), b=NotSent("refused")), A, B)
     with caplog.at_level(logging.WARNING, "tenure.leases.etcd"):
         for _ in range(5):
             with pytest.raises(_errors.StoreUnavailable):
@@ -343,7 +343,7 @@ async def test_endpoint_warnings_are_rate_limited(autojump_clock: object, caplog
 
 
 async def test_call_pinned_to_an_endpoint_does_not_fail_over(autojump_clock: object) -> None:
-    transport = Scripted(a=NotSent("refused"), b=b"ok")
+    transport = ScriptedTransport(a=NotSent("refused"), b=b"ok")
     calls = calls_over(transport, A, B)
     with pytest.raises(_errors.StoreUnavailable) as caught:
         await calls.invoke_at(A, "/v3/kv/range", b"{}", kind="read", operation="get 'k'")
@@ -355,7 +355,7 @@ async def test_call_pinned_to_an_endpoint_does_not_fail_over(autojump_clock: obj
 
 async def test_a_stream_is_opened_or_refused(autojump_clock: object) -> None:
     denied = refusal(403, 7, "etcdserver: permission denied")
-    transport = Scripted(a=b"data", b=NotSent("refused"), c=denied)
+    transport = ScriptedTransport(a=b"data", b=NotSent("refused"), c=denied)
     calls = calls_over(transport, A, B, C)
     async with calls.stream(A, "/v3/watch", b"{}", operation="watching 'p/'") as chunks:
         assert await chunks.receive() == b"data"

@@ -59,23 +59,23 @@ def options(rpc: str | None, **more: object) -> dict[str, object]:
     return more if rpc is None else {"rpc": rpc, **more}
 
 
-def held() -> tuple[int, int]:
+def open_resources() -> tuple[int, int]:
     """Measure open descriptors, including sockets, and threads."""
     return len(os.listdir("/proc/self/fd")), threading.active_count()
 
 
-async def nothing_left_of(before: tuple[int, int]) -> None:
-    await eventually(lambda: all(now <= then for now, then in zip(held(), before, strict=True)), within=15)
+async def assert_no_leaks(before: tuple[int, int]) -> None:
+    await eventually(lambda: all(now <= then for now, then in zip(open_resources(), before, strict=True)), within=15)
 
 
 async def refused(url: str, error: type[Exception]) -> str:
     """Assert that opening fails promptly with this error and leaks nothing. Return the message."""
     await trio.to_thread.run_sync(int)  # so that Trio's own cache of threads is warm
-    before = held()
+    before = open_resources()
     with trio.fail_after(15), pytest.raises(error) as caught:
         async with open_etcd(url):
             raise AssertionError
-    await nothing_left_of(before)
+    await assert_no_leaks(before)
     return str(caught.value)
 
 
@@ -177,10 +177,10 @@ async def test_open_and_close_leak_nothing(rpc: str | None, etcd_default: EtcdSe
                 await store.get("a")
 
     await once()
-    before = held()
+    before = open_resources()
     for _ in range(10):
         await once()
-    await nothing_left_of(before)
+    await assert_no_leaks(before)
 
 
 @RPC
@@ -188,7 +188,7 @@ async def test_canceled_calls_leak_nothing(rpc: str | None) -> None:
     with EtcdServer(name="paused") as server:
         async with open_etcd(server.url("p", **options(rpc))) as store:
             lease = await store.grant(60)
-            before = held()
+            before = open_resources()
             server.pause()
             for _ in range(3):
                 with trio.move_on_after(0.3):
@@ -200,7 +200,7 @@ async def test_canceled_calls_leak_nothing(rpc: str | None) -> None:
             with trio.fail_after(15):
                 assert await store.keep_alive([lease.id]) == {lease.id: 60}
             await eventually(lambda: threading.active_count() <= before[1] + 12, within=15)
-        await eventually(lambda: held()[0] <= before[0], within=15)
+        await eventually(lambda: open_resources()[0] <= before[0], within=15)
 
 
 async def test_a_store_can_be_opened_again(etcd_default: EtcdServer) -> None:

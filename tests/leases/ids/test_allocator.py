@@ -347,7 +347,7 @@ async def test_allocation_skips_known_ids_after_a_restore(
 # ---------------------------------------------------------------- random faults
 
 
-class World:
+class AllocatorSimulation:
     """A simulation of processes that allocate IDs under random faults and exits."""
 
     def __init__(self, seed: int) -> None:
@@ -394,7 +394,7 @@ class World:
 @given(st.integers(0, 2**32))
 def test_ids_are_unique_under_random_faults(seed: int) -> None:
     async def main() -> None:
-        world = World(seed)
+        world = AllocatorSimulation(seed)
         with trio.move_on_after(30):
             async with trio.open_nursery() as nursery:
                 for name in "abcd":

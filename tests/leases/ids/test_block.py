@@ -256,16 +256,16 @@ class Allocator:
     reply: tuple[bool, KeyValue | None] | None = None
 
 
-class World:
+class CounterSimulation:
     """A simulation of one counter and short-lived allocators, with lost, delayed and cancelled calls.
 
     Allocators save unused IDs in a cache file, and a successor may read any past version of it. With `restores`, the
     store may roll back to any earlier state.
     """
 
-    def __init__(self, seed: int, most_marks: int, *, restores: bool = False) -> None:
+    def __init__(self, seed: int, max_nonces: int, *, restores: bool = False) -> None:
         self.random = Random(seed)
-        self.most_marks = most_marks
+        self.max_nonces = max_nonces
         self.store = Store()
         self.allocators = [Allocator() for _ in range(ALLOCATORS)]
         self.copies = [CachedIds()]
@@ -331,7 +331,7 @@ class World:
 
         before, known = self.made[asked.block.mark]
         behind = before.counter.last < known
-        lost = last_mark not in ("", *before.history) and len(before.counter.nonces) < self.most_marks
+        lost = last_mark not in ("", *before.history) and len(before.counter.nonces) < self.max_nonces
         assert (behind or (lost and not unsure)) <= blocks.rewinds - rewinds <= self.restored
         if behind:
             assert asked.block.first > known
@@ -355,7 +355,7 @@ class World:
 
 
 @pytest.fixture(params=[2, MAX_NONCES], ids=["2 marks", "all marks"])
-def most_marks(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> int:
+def max_nonces(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> int:
     """Vary the mark limit. A low limit evicts marks quickly."""
     most: int = request.param
     monkeypatch.setattr("leases._ids._block.MAX_NONCES", most)
@@ -367,8 +367,8 @@ whatever_happens = settings(max_examples=200, suppress_health_check=[HealthCheck
 
 @whatever_happens
 @given(seed=st.integers(0, 2**32), steps=st.integers(1, 400))
-def test_ids_are_unique_while_the_counter_exists(most_marks: int, seed: int, steps: int) -> None:
-    world = World(seed, most_marks)
+def test_ids_are_unique_while_the_counter_exists(max_nonces: int, seed: int, steps: int) -> None:
+    world = CounterSimulation(seed, max_nonces)
     for _ in range(steps):
         world.step()
         assert max(allocator.blocks.high for allocator in world.allocators) <= world.store.counter.last
@@ -376,7 +376,7 @@ def test_ids_are_unique_while_the_counter_exists(most_marks: int, seed: int, ste
 
 @whatever_happens
 @given(seed=st.integers(0, 2**32), steps=st.integers(1, 400))
-def test_known_ids_are_skipped_after_a_restore(most_marks: int, seed: int, steps: int) -> None:
-    world = World(seed, most_marks, restores=True)
+def test_known_ids_are_skipped_after_a_restore(max_nonces: int, seed: int, steps: int) -> None:
+    world = CounterSimulation(seed, max_nonces, restores=True)
     for _ in range(steps):
         world.step()

@@ -418,7 +418,7 @@ async def child(url: str, directory: Path) -> AsyncGenerator[Child, None]:
                 await pipe.aclose()
 
 
-async def obey(url: str, directory: str) -> None:
+async def run_child(url: str, directory: str) -> None:
     """Run the child: print allocated IDs, then an empty list when the request is complete."""
     from leases.etcd import EtcdStore
 
@@ -478,4 +478,4 @@ async def test_processes_that_share_a_cache_never_give_an_id_twice(tmp_path: Pat
 
 
 if __name__ == "__main__":
-    trio.run(obey, sys.argv[1], sys.argv[2])
+    trio.run(run_child, sys.argv[1], sys.argv[2])

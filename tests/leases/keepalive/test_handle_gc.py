@@ -26,7 +26,7 @@ TTL = 90
 CADENCE = TTL / 3
 
 
-class Scene:
+class LeaseSetup:
     """A store with one leased key, a lease manager and the recorded calls."""
 
     def __init__(self, manager: LeaseManager) -> None:
@@ -75,7 +75,7 @@ class Scene:
 @pytest.mark.parametrize("way", ["release", "collect", "cancel", "exception", "block", "thread"])
 async def test_dropping_a_handle_only_stops_renewal(autojump_clock: MockClock, way: str) -> None:
     async with running() as manager:
-        scene = Scene(manager)
+        scene = LeaseSetup(manager)
         await scene.prepare()
         first, second = await scene.register(), await scene.register()
         await drop(way, [first])
@@ -94,7 +94,7 @@ async def test_dropping_a_handle_only_stops_renewal(autojump_clock: MockClock, w
         await scene.is_left_to_its_ttl()
 
 
-def elsewhere(action: Callable[[], None]) -> None:
+def run_in_thread(action: Callable[[], None]) -> None:
     """Run in a non-Trio thread, blocking the event loop and its clock."""
     thread = threading.Thread(target=action)
     thread.start()
@@ -110,7 +110,7 @@ async def drop(way: str, handles: list[LeaseHandle]) -> None:
             handles.clear()
             gc.collect()
         case "thread":
-            elsewhere(handles.clear)
+            run_in_thread(handles.clear)
         case "block":
             async with handles.pop():
                 pass
@@ -142,7 +142,7 @@ async def failing_owner(handle: LeaseHandle) -> None:
 @pytest.mark.row("channels:B1")
 async def test_lease_id_alone_does_not_renew(autojump_clock: MockClock) -> None:
     async with running() as manager:
-        scene = Scene(manager)
+        scene = LeaseSetup(manager)
         await scene.prepare()
         await scene.is_left_to_its_ttl()
         assert scene.recorder.log == []
@@ -171,7 +171,7 @@ async def test_collection_in_another_thread_releases_the_handle(
         backend = FakeBackend()
         handles = [await manager.register(backend.make(n, TTL), TTL, backend) for n in range(1, 51)]
         await trio.testing.wait_all_tasks_blocked()
-        elsewhere(handles.clear)
+        run_in_thread(handles.clear)
         await trio.sleep(0.1)  # shorter than the manager's one-second poll
         assert len(manager._registry._entries) == 0  # a registry method would trigger cleanup itself
         calls = len(backend.calls)
@@ -186,7 +186,7 @@ async def test_release_in_another_thread_cancels_blocks(autojump_clock: MockCloc
         await trio.testing.wait_all_tasks_blocked()
         start = trio.current_time()
         with pytest.raises(LeaseReleased), handle.holding():
-            elsewhere(handle.release)
+            run_in_thread(handle.release)
             await trio.sleep(10)
         assert trio.current_time() - start < 0.1
 

@@ -14,7 +14,7 @@ import leases
 from leases import NO_LEASE
 from leases._store._keys import GIVEN
 from tests.leases._claimants import TTL
-from tests.leases.store.test_key_table import KINDS, Kind, Scene, each_kind
+from tests.leases.store.test_key_table import KINDS, Kind, ObjectHarness, each_kind
 
 REGISTERS = ("register", "grant")
 
@@ -22,7 +22,7 @@ REGISTERS = ("register", "grant")
 @pytest.mark.row("channels:B2")
 @each_kind
 async def test_an_object_keeps_a_handle_while_it_is_in_use(autojump_clock: trio.testing.MockClock, kind: Kind) -> None:
-    async with Scene(kind).open() as scene:
+    async with ObjectHarness(kind).open() as scene:
         manager = scene.process.manager
         async with scene.use():
             (item,) = await scene.log.look()
@@ -35,7 +35,7 @@ async def test_an_object_keeps_a_handle_while_it_is_in_use(autojump_clock: trio.
 @pytest.mark.parametrize("name", [name for name, kind in KINDS.items() if kind.lease == GIVEN])
 async def test_handles_keep_a_lease_alive_and_ids_do_not(autojump_clock: trio.testing.MockClock, name: str) -> None:
     """The caller drops its handle while the object is in use. An allocator receives only a lease ID."""
-    async with Scene(KINDS[name]).open() as scene, scene.use():
+    async with ObjectHarness(KINDS[name]).open() as scene, scene.use():
         scene.lease = None
         gc.collect()
         await trio.sleep(3 * TTL)
@@ -48,7 +48,7 @@ async def test_handles_keep_a_lease_alive_and_ids_do_not(autojump_clock: trio.te
 async def test_unregistered_lease_expires(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
-    async with Scene(KINDS["ids"]).open() as scene:
+    async with ObjectHarness(KINDS["ids"]).open() as scene:
         known = (await scene.store.grant(TTL)).id
         await scene.store.put("ids/known", b"%d" % known, lease=known)
         await trio.sleep(TTL - 0.1)

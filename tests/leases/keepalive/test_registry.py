@@ -24,7 +24,7 @@ TTL = 90
 STEADY = KeepaliveSettings(jitter=0.0, retry_jitter=0.0)
 
 
-class Named:
+class StubBackend:
     """A placeholder backend that is never called."""
 
     limits = StoreLimits(min_ttl=1)
@@ -40,7 +40,7 @@ def registry(settings: KeepaliveSettings = STEADY, **options: object) -> Registr
     return Registry(settings, Random(1), **options)  # type: ignore[arg-type]
 
 
-def add(registry: Registry, backend: Named, lease_id: int, ttl: int = TTL, now: float = 0.0) -> HandleState:
+def add(registry: Registry, backend: StubBackend, lease_id: int, ttl: int = TTL, now: float = 0.0) -> HandleState:
     return registry.add(backend, lease_id, ttl, label="", sent_at=now, answered=float(ttl), now=now)
 
 
@@ -50,7 +50,7 @@ def down(uid: str = "b") -> StoreUnavailable:
 
 def test_a_lease_is_due_after_a_third_of_its_ttl() -> None:
     leases = registry()
-    entry = add(leases, Named(), 1).entry
+    entry = add(leases, StubBackend(), 1).entry
     assert leases.due(0.0) == leases.due(29.9) == []
     assert leases.next_time(0.0) == 30
     (renewal,) = leases.due(30.0)
@@ -64,7 +64,7 @@ def test_a_lease_is_due_after_a_third_of_its_ttl() -> None:
 def test_success_failure_and_loss_one_by_one() -> None:
     lost: list[tuple[LeaseEntry, str]] = []
     leases = registry(on_lost=lambda entry, reason: lost.append((entry, reason)))
-    one, two = add(leases, Named(), 1).entry, add(leases, Named(), 2).entry
+    one, two = add(leases, StubBackend(), 1).entry, add(leases, StubBackend(), 2).entry
     leases.due(30.0)
     leases.succeeded(one, 30.0, 90.0, 31.0)
     leases.failed(two, down(), 31.0)
@@ -84,7 +84,7 @@ def test_success_failure_and_loss_one_by_one() -> None:
 
 def test_expired_lease_is_reported_lost_before_reregistration() -> None:
     leases = registry()
-    backend = Named()
+    backend = StubBackend()
     first = add(leases, backend, 1)
     second = add(leases, backend, 1, now=85.0)
     assert (first.reason, second.reason) == ("expired", None)
@@ -93,7 +93,7 @@ def test_expired_lease_is_reported_lost_before_reregistration() -> None:
 
 def test_release_just_before_the_deadline_reports_no_loss() -> None:
     leases = registry()
-    contribution = add(leases, Named(), 1)
+    contribution = add(leases, StubBackend(), 1)
     contribution.released = True  # simulates garbage collection during the loss notification
     assert not contribution.lose("gone")
     assert contribution.reason is None
@@ -101,7 +101,7 @@ def test_release_just_before_the_deadline_reports_no_loss() -> None:
 
 def test_success_clears_the_backoff() -> None:
     leases = registry(KeepaliveSettings(jitter=0.0, retry_jitter=0.0, batch=10))
-    backend = Named()
+    backend = StubBackend()
     for number in range(1, 41):
         add(leases, backend, number)
     one, other = leases.due(30.0)
@@ -113,7 +113,7 @@ def test_success_clears_the_backoff() -> None:
 
 def test_stale_generation_is_ignored() -> None:
     leases = registry()
-    backend = Named()
+    backend = StubBackend()
     first = add(leases, backend, 1)
     (renewal,) = leases.due(30.0)
     leases.release(first)
@@ -126,7 +126,7 @@ def test_stale_generation_is_ignored() -> None:
 
 def test_stale_reply_does_not_undo_a_renewal() -> None:
     leases = registry()
-    entry = add(leases, Named(), 1).entry
+    entry = add(leases, StubBackend(), 1).entry
     (renewal,) = leases.due(30.0)
     leases.confirm(entry, 31.0, 90.0, 32.0)  # a probe, while the call is in flight
     assert (entry.deadline, leases.due(32.0)) == (112, [])
@@ -139,7 +139,7 @@ def test_stale_reply_does_not_undo_a_renewal() -> None:
 
 def test_out_of_order_reply_does_not_extend_the_deadline() -> None:
     leases = registry()
-    entry = add(leases, Named(), 1).entry
+    entry = add(leases, StubBackend(), 1).entry
     (renewal,) = leases.due(30.0)
     leases.confirm(entry, 31.0, 90.0, 32.0)
     leases.finished(renewal, {1: 90.0}, None, 30.0, 33.0)
@@ -148,7 +148,7 @@ def test_out_of_order_reply_does_not_extend_the_deadline() -> None:
 
 def test_empty_reply_is_a_backend_failure() -> None:
     leases = registry()
-    backend = Named()
+    backend = StubBackend()
     for number in range(1, 11):
         add(leases, backend, number)
     (renewal,) = leases.due(30.0)
@@ -159,7 +159,7 @@ def test_empty_reply_is_a_backend_failure() -> None:
 
 def test_nan_ttl_counts_as_unanswered() -> None:
     leases = registry()
-    one, two = add(leases, Named(), 1), add(leases, Named(), 2)
+    one, two = add(leases, StubBackend(), 1), add(leases, StubBackend(), 2)
     (renewal,) = leases.due(30.0)
     leases.finished(renewal, {1: float("nan"), 2: 90.0}, None, 30.0, 30.0)
     assert (one.reason, one.entry.consecutive_failures, two.entry.consecutive_failures) == (None, 1, 0)
@@ -167,8 +167,8 @@ def test_nan_ttl_counts_as_unanswered() -> None:
 
 def test_shorter_ttl_brings_the_deadline_forward() -> None:
     leases = registry()
-    contribution = add(leases, Named(), 1)
-    other = add(leases, Named(), 2, ttl=60)
+    contribution = add(leases, StubBackend(), 1)
+    other = add(leases, StubBackend(), 2, ttl=60)
     assert leases.due(20.0)[0].entries == (other.entry,)  # its deadline of 54 precedes the other's 81
     (renewal,) = leases.due(30.0)
     leases.finished(renewal, {1: 12.0}, None, 30.0, 30.0)
@@ -183,7 +183,7 @@ def test_shorter_ttl_brings_the_deadline_forward() -> None:
 
 def test_another_ttl_and_too_many_handles_are_refused() -> None:
     leases = registry(KeepaliveSettings(max_handles=2))
-    backend = Named()
+    backend = StubBackend()
     first = add(leases, backend, 1)
     with pytest.raises(TtlMismatch):
         add(leases, backend, 1, ttl=60)
@@ -196,7 +196,7 @@ def test_another_ttl_and_too_many_handles_are_refused() -> None:
 
 def test_leases_that_are_due_soon_are_renewed_with_those_that_are_due() -> None:
     leases = registry(KeepaliveSettings())
-    backend = Named()
+    backend = StubBackend()
     entries = [add(leases, backend, n).entry for n in range(1, 201)]
     first = min(entry.due for entry in entries)
     assert first >= 28.5
@@ -209,7 +209,7 @@ def test_leases_that_are_due_soon_are_renewed_with_those_that_are_due() -> None:
 
 def test_a_backend_that_fails_is_asked_by_one_call_at_a_time() -> None:
     leases = registry(KeepaliveSettings(jitter=0.0, retry_jitter=0.0, batch=10, per_backend=3))
-    backend = Named()
+    backend = StubBackend()
     for number in range(1, 101):
         add(leases, backend, number)
     flights = leases.due(30.0)
@@ -230,7 +230,7 @@ def test_a_backend_that_fails_is_asked_by_one_call_at_a_time() -> None:
 def test_a_short_lease_is_renewed_in_time_though_long_ones_have_failed_for_long(granted: int) -> None:
     """The short lease is granted during or after the last failing call."""
     leases = registry()
-    backend = Named()
+    backend = StubBackend()
     add(leases, backend, 1, ttl=60)
     now = 0.0
     for failures in range(6):
@@ -251,13 +251,13 @@ def test_a_short_lease_is_renewed_in_time_though_long_ones_have_failed_for_long(
 def test_degraded_backends_use_half_the_concurrency() -> None:
     leases = registry(KeepaliveSettings(jitter=0.0, retry_jitter=0.0, concurrency=6))
     for number in range(5):
-        add(leases, Named(f"down:{number}"), 1)
+        add(leases, StubBackend(f"down:{number}"), 1)
     flights = leases.due(30.0)
     assert len(flights) == 5
     for flight in flights:
         leases.finished(flight, {}, down(), 30.0, 30.0)
     for number in range(5):
-        add(leases, Named(f"up:{number}"), 1, now=0.5)
+        add(leases, StubBackend(f"up:{number}"), 1, now=0.5)
     flights = leases.due(30.5)
     assert [flight.state.uid for flight in flights if flight.degraded] == ["down:0", "down:1", "down:2"]
     assert sum(not flight.degraded for flight in flights) == 3  # six in all
@@ -275,7 +275,7 @@ def test_rejected_or_partial_batches_shrink() -> None:
         (down(), {}, 16),
     ):
         leases = registry(settings)
-        backend = Named()
+        backend = StubBackend()
         for number in range(1, 101):
             add(leases, backend, number)
         renewal, other = leases.due(30.0)
@@ -289,7 +289,7 @@ def test_rejected_or_partial_batches_shrink() -> None:
 
 def test_closed_client_fails_over_to_another_client() -> None:
     leases = registry()
-    one, two = Named(), Named()
+    one, two = StubBackend(), StubBackend()
     first = add(leases, one, 1)
     second = add(leases, two, 1)
     (renewal,) = leases.due(30.0)
@@ -310,7 +310,7 @@ def test_closed_client_fails_over_to_another_client() -> None:
 
 def test_failing_client_is_rotated_out() -> None:
     leases = registry()
-    one, two = Named(), Named()
+    one, two = StubBackend(), StubBackend()
     add(leases, one, 1)
     add(leases, two, 1)
     (renewal,) = leases.due(30.0)
@@ -321,7 +321,7 @@ def test_failing_client_is_rotated_out() -> None:
 
 def test_idle_backend_is_removed() -> None:
     leases = registry()
-    backend = Named()
+    backend = StubBackend()
     first = add(leases, backend, 1)
     (renewal,) = leases.due(30.0)
     leases.release(first)
@@ -334,7 +334,7 @@ def test_idle_backend_is_removed() -> None:
 
 def test_restart_reschedules_renewals_in_flight() -> None:
     leases = registry()
-    backend = Named()
+    backend = StubBackend()
     first, second = add(leases, backend, 1), add(leases, backend, 2)
     leases.due(30.0)
     leases.release(second)
@@ -347,7 +347,7 @@ def test_restart_reschedules_renewals_in_flight() -> None:
 
 def test_the_heaps_stay_small() -> None:
     leases = registry()
-    backend = Named()
+    backend = StubBackend()
     kept = [add(leases, backend, n) for n in range(1, 11)]
     for number in range(11, 5011):
         leases.release(add(leases, backend, number))
@@ -363,7 +363,7 @@ def test_the_heaps_stay_small() -> None:
 
 def test_a_callback_may_use_the_registry() -> None:
     leases = registry()
-    backend = Named()
+    backend = StubBackend()
     contributions = [add(leases, backend, n, ttl=30 + n % 2) for n in range(6)]
     told: list[str] = []
 

@@ -68,7 +68,7 @@ CALM = FaultProfile(0.0, 0.0, 0.0, 0.0)
 
 
 @attrs.define(eq=False)
-class Held:
+class ModelHandle:
     """The model of a handle."""
 
     contribution: HandleState
@@ -78,7 +78,7 @@ class Held:
     told: list[float] = attrs.field(factory=list[float])
 
 
-class World:
+class RegistrySimulation:
     """A simulation of the clock, stores and registry that checks invariants after each step."""
 
     def __init__(self, seed: int, profile: FaultProfile) -> None:
@@ -89,7 +89,7 @@ class World:
         self.stores = [Store("one"), Store("two")]
         self.events: list[tuple[float, int, Callable[[], None]]] = []
         self.numbers = count()
-        self.held: list[Held] = []
+        self.held: list[ModelHandle] = []
         self.flying: dict[int, Renewal] = {}
         self.revoked: set[tuple[str, int]] = set()
         self.renewed: dict[tuple[str, int], float] = {}
@@ -161,11 +161,11 @@ class World:
         contribution = self.registry.add(
             store, lease_id, ttl, label="", sent_at=self.now, answered=float(ttl), now=self.now, proven=False
         )
-        held = Held(contribution, store, lease_id)
+        held = ModelHandle(contribution, store, lease_id)
         contribution.loss_callbacks[held] = lambda: self.lost(held)
         self.held.append(held)
 
-    def lost(self, held: Held) -> None:
+    def lost(self, held: ModelHandle) -> None:
         held.told.append(self.now)
         entry = held.contribution.entry
         key = (held.store.uid, held.lease_id)
@@ -254,7 +254,7 @@ weathers = st.builds(
 def test_lease_is_valid_until_a_loss_is_reported(
     seed: int, profile: FaultProfile, first: list[tuple[object, ...]], script: list[tuple[object, ...]]
 ) -> None:
-    world = World(seed, profile)
+    world = RegistrySimulation(seed, profile)
     for step in first + script:
         match step:
             case ("hold", (int(which), int(lease_id)), int(ttl)):
@@ -290,7 +290,7 @@ def test_lease_is_valid_until_a_loss_is_reported(
 @pytest.mark.row("channels:A72")
 @pytest.mark.row("channels:A76")
 def test_renewal_rate_is_independent_of_the_handle_count(seed: int, ttls: list[int], handles: int) -> None:
-    world = World(seed, CALM)
+    world = RegistrySimulation(seed, CALM)
     for lease_id, ttl in enumerate(ttls, 1):
         for _ in range(handles):
             world.hold(lease_id % 2, lease_id, ttl)

@@ -65,7 +65,7 @@ def other(request: pytest.FixtureRequest, servers: dict[str, EtcdServer]) -> Bac
 
 
 @attrs.define
-class Pair:
+class StorePair:
     """The embedded store and a second store whose revisions are offset by `ahead`."""
 
     memory: MemoryStore
@@ -82,7 +82,7 @@ class Pair:
     async def both(self, name: str, *arguments: object, **options: object) -> object:
         """Run a call on both stores. They must reject the same transactions."""
         answers = [await outcome(store, name, *arguments, **options) for store in (self.memory, self.other)]
-        assert back(answers[1], self.ahead) == answers[0], (name, arguments, options)
+        assert to_embedded_revisions(answers[1], self.ahead) == answers[0], (name, arguments, options)
         return answers[0]
 
     # ---------------------------------------------------------------- steps
@@ -116,14 +116,14 @@ class Pair:
     async def at(self, revision: int, name: str, *arguments: object, **options: object) -> None:
         expected = await outcome(self.memory, name, *arguments, **options, revision=revision)
         found = await outcome(self.other, name, *arguments, **options, revision=revision + self.ahead)
-        assert back(found, self.ahead) == expected
+        assert to_embedded_revisions(found, self.ahead) == expected
 
     async def transact(self) -> None:
         compares = [self.compare() for _ in range(self.random.choice((0, 1, 1, 2)))]
         branches = [[self.action() for _ in range(self.random.choice((1, 2, 3)))] for _ in range(2)]
         expected = await outcome(self.memory, "transact", compares, *branches)
         there = [shifted(compare, self.ahead) for compare in compares]
-        assert back(await outcome(self.other, "transact", there, *branches), self.ahead) == expected
+        assert to_embedded_revisions(await outcome(self.other, "transact", there, *branches), self.ahead) == expected
 
     # ---------------------------------------------------------------- parts
 
@@ -163,22 +163,24 @@ async def outcome(store: CoordinationStore, name: str, *arguments: object, **opt
         return type(error)
 
 
-def back(answer: Any, ahead: int) -> Any:
+def to_embedded_revisions(answer: Any, ahead: int) -> Any:
     """Translate a result to the revisions of the embedded store."""
     match answer:
         case tuple():
-            return tuple(back(part, ahead) for part in answer)
+            return tuple(to_embedded_revisions(part, ahead) for part in answer)
         case KeyValue():
             created, modified = answer.create_revision - ahead, answer.mod_revision - ahead
             return replace(answer, create_revision=created, mod_revision=modified)
         case Changed():
-            return Changed(back(answer.item, ahead))
+            return Changed(to_embedded_revisions(answer.item, ahead))
         case Removed():
             return Removed(answer.key, answer.revision - ahead)
         case Page():
-            return replace(answer, items=back(answer.items, ahead), revision=answer.revision - ahead)
+            return replace(answer, items=to_embedded_revisions(answer.items, ahead), revision=answer.revision - ahead)
         case _ if hasattr(answer, "answers"):
-            return replace(answer, answers=back(answer.answers, ahead), revision=answer.revision - ahead)
+            return replace(
+                answer, answers=to_embedded_revisions(answer.answers, ahead), revision=answer.revision - ahead
+            )
         case _:
             return answer
 
@@ -205,14 +207,14 @@ async def test_random_calls_are_answered_alike(other: Backend, seed: int) -> Non
     limits = StoreLimits(min_ttl=2)
     async with other.open("beside") as store:
         ahead = (await store.status()).revision - 1
-        pair = Pair(MemoryStore(limits=limits), store, ahead, Random(seed))
+        pair = StorePair(MemoryStore(limits=limits), store, ahead, Random(seed))
         steps = [pair.grant, pair.revoke, pair.keep_alive, pair.look, pair.past, *[pair.transact] * 8]
         for _ in range(80):
             await pair.random.choice(steps)()
             assert (await store.status()).revision - ahead == pair.revision
         assert pair.revision > 15
         last = pair.revision
-        assert back(tuple(await changes(store, ahead + 1, last + ahead)), ahead) == tuple(
+        assert to_embedded_revisions(tuple(await changes(store, ahead + 1, last + ahead)), ahead) == tuple(
             await changes(pair.memory, 1, last)
         )
         for lease_id in pair.leases:

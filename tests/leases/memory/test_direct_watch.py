@@ -12,7 +12,7 @@ from leases import NO_LEASE, Batch, Changed, Delete, HubSettings, Put, WatchLost
 from leases._store._direct_watch import DirectStream
 from leases.memory import MemoryStore
 from leases.memory._cursor import WatchCursor
-from tests.leases._simulated_processes import played
+from tests.leases._simulated_processes import simulated_process
 
 if TYPE_CHECKING:
     from trio.testing import MockClock
@@ -182,7 +182,7 @@ async def test_a_change_is_offered_only_to_the_watches_that_it_concerns(
 
 
 async def test_view_is_updated_before_the_writer_resumes(autojump_clock: MockClock) -> None:
-    async with played() as process, process.hub.view("p/") as view:
+    async with simulated_process() as process, process.hub.view("p/") as view:
         heard: list[tuple[str, int]] = []
         view.on_change(lambda changes, _: heard.extend((change.key, len(view.items)) for change in changes))
         await trio.testing.wait_all_tasks_blocked()
@@ -192,7 +192,7 @@ async def test_view_is_updated_before_the_writer_resumes(autojump_clock: MockClo
 
 
 async def test_direct_delivery_resets_the_idle_timeout(autojump_clock: MockClock) -> None:
-    async with played(HubSettings(relist_every=1000)) as process, process.hub.view("p/") as view:
+    async with simulated_process(HubSettings(relist_every=1000)) as process, process.hub.view("p/") as view:
         for _ in range(100):
             await trio.sleep(1)
             await process.put("p/a")
@@ -204,7 +204,7 @@ async def test_direct_delivery_resets_the_idle_timeout(autojump_clock: MockClock
 
 
 async def test_busy_view_is_still_audited(autojump_clock: MockClock) -> None:
-    async with played(HubSettings(relist_every=10)) as process, process.hub.view("p/") as view:
+    async with simulated_process(HubSettings(relist_every=10)) as process, process.hub.view("p/") as view:
         for _ in range(100):
             await trio.sleep(1)
             await process.put("p/a")

@@ -58,7 +58,7 @@ CLAIMS, MEMBERS, IDS = "claims/{name...}/{lease}", "members/{cluster}/{name}/{le
 # ---------------------------------------------------------------- the objects
 
 
-class Scene:
+class ObjectHarness:
     """A process that creates, uses and closes one object, with its `store` and optional caller's `lease`."""
 
     def __init__(self, kind: Kind) -> None:
@@ -72,7 +72,7 @@ class Scene:
         self.given: dict[int, str] = {}
 
     @asynccontextmanager
-    async def open(self) -> AsyncGenerator[Scene, None]:
+    async def open(self) -> AsyncGenerator[ObjectHarness, None]:
         """Run the process."""
         async with running(self.process):
             if self.kind.lease == GIVEN:
@@ -97,7 +97,7 @@ class Scene:
 
 
 @asynccontextmanager
-async def claim(scene: Scene) -> AsyncGenerator[None, None]:
+async def claim(scene: ObjectHarness) -> AsyncGenerator[None, None]:
     process, ttl = scene.process, TTL if scene.lease is None else None
     wanted = Claim(scene.store, process.manager, process.hub, "shop/orders", ttl=ttl, lease=scene.lease)
     async with wanted as held:
@@ -106,7 +106,7 @@ async def claim(scene: Scene) -> AsyncGenerator[None, None]:
 
 
 @asynccontextmanager
-async def mutex(scene: Scene) -> AsyncGenerator[None, None]:
+async def mutex(scene: ObjectHarness) -> AsyncGenerator[None, None]:
     process = scene.process
     lock = Mutex(scene.store, process.manager, process.hub, "ledger", ttl=TTL)
     async with lock:
@@ -116,7 +116,7 @@ async def mutex(scene: Scene) -> AsyncGenerator[None, None]:
 
 
 @asynccontextmanager
-async def election(scene: Scene) -> AsyncGenerator[None, None]:
+async def election(scene: ObjectHarness) -> AsyncGenerator[None, None]:
     process = scene.process
     office = Election(scene.store, process.manager, process.hub, "scheduler", ttl=TTL)
     async with office.campaign(b"a:1", lease=scene.lease) as leadership:
@@ -126,7 +126,7 @@ async def election(scene: Scene) -> AsyncGenerator[None, None]:
 
 
 @asynccontextmanager
-async def member(scene: Scene) -> AsyncGenerator[None, None]:
+async def member(scene: ObjectHarness) -> AsyncGenerator[None, None]:
     process, ttl = scene.process, TTL if scene.lease is None else None
     info = MemberInfo("a", "here")
     async with join(scene.store, process.manager, process.hub, "main", info, ttl=ttl, lease=scene.lease) as membership:
@@ -135,7 +135,7 @@ async def member(scene: Scene) -> AsyncGenerator[None, None]:
 
 
 @asynccontextmanager
-async def ids(scene: Scene) -> AsyncGenerator[None, None]:
+async def ids(scene: ObjectHarness) -> AsyncGenerator[None, None]:
     lease = NO_LEASE if scene.lease is None else scene.lease.lease_id
     async with IdAllocator(scene.store, "shop/orders", lease=lease, block=2) as allocator:
         assert await allocator.take(5) == (1, 2, 3, 4, 5)
@@ -144,9 +144,9 @@ async def ids(scene: Scene) -> AsyncGenerator[None, None]:
 
 @attrs.frozen
 class Kind:
-    """An object type under test: its driver, key table names, key layout, lease, and the labels of its lease handles."""
+    """An object type under test: its driver, key table names, key layout, lease, and lease handle labels."""
 
-    use: Callable[[Scene], AbstractAsyncContextManager[None]]
+    use: Callable[[ObjectHarness], AbstractAsyncContextManager[None]]
     roles: tuple[str, ...]
     layout: str
     lease: str | None
@@ -170,7 +170,7 @@ each_kind = pytest.mark.parametrize("kind", KINDS.values(), ids=KINDS)
 @pytest.mark.row("channels:B3")
 @each_kind
 async def test_objects_conform_to_the_key_table(autojump_clock: trio.testing.MockClock, kind: Kind) -> None:
-    scene = Scene(kind)
+    scene = ObjectHarness(kind)
     async with scene.open():
         async with scene.use():
             await trio.sleep(2 * TTL)
@@ -190,7 +190,7 @@ async def test_objects_conform_to_the_key_table(autojump_clock: trio.testing.Moc
 @pytest.mark.row("channels:B3")
 @each_kind
 async def test_only_permanent_keys_survive_a_crash(autojump_clock: trio.testing.MockClock, kind: Kind) -> None:
-    scene = Scene(kind)
+    scene = ObjectHarness(kind)
     writes = 0
     with trio.CancelScope() as life:
         async with scene.open(), scene.use():
@@ -213,7 +213,7 @@ async def test_only_permanent_keys_survive_a_crash(autojump_clock: trio.testing.
 async def test_only_an_operator_may_evict_a_holder(
     autojump_clock: trio.testing.MockClock, role: str, allowed: bool
 ) -> None:
-    async with Scene(KINDS["claim"]).open() as scene:
+    async with ObjectHarness(KINDS["claim"]).open() as scene:
         process, other = scene.process, scene.log.store(scene.client, "other", role)
         with pytest.raises(ClaimLost):
             async with scene.use():
@@ -226,7 +226,7 @@ async def test_only_an_operator_may_evict_a_holder(
 
 @pytest.mark.row("channels:B3")
 async def test_unsuccessful_waiter_deletes_its_key(autojump_clock: trio.testing.MockClock) -> None:
-    async with Scene(KINDS["claim"]).open() as scene, scene.use():
+    async with ObjectHarness(KINDS["claim"]).open() as scene, scene.use():
         process, other = scene.process, scene.log.store(scene.client, "other", "Claim")
         (item,) = await scene.log.look()
         with trio.move_on_after(1) as scope:
@@ -241,7 +241,7 @@ async def test_unsuccessful_waiter_deletes_its_key(autojump_clock: trio.testing.
 # ---------------------------------------------------------------- violation detection
 
 
-class Planted:
+class UnrestrictedWriters:
     """Two unrestricted writers, `a` and `b`. Each has its own lease and the claim, member and allocator roles."""
 
     def __init__(self) -> None:
@@ -251,7 +251,7 @@ class Planted:
         self.a, self.b = (self.log.store(self.memory.client(name), name, *roles) for name in "ab")
         self.lease_a = self.lease_b = 0
 
-    async def grant(self) -> Planted:
+    async def grant(self) -> UnrestrictedWriters:
         self.lease_a = (await self.a.grant(TTL)).id
         self.lease_b = (await self.b.grant(TTL)).id
         return self
@@ -286,7 +286,7 @@ DELETES: dict[str, Act] = {
 
 @pytest.mark.parametrize("write", WRITES.values(), ids=WRITES)
 async def test_audit_detects_an_unknown_key(autojump_clock: trio.testing.MockClock, write: Act) -> None:
-    planted = await Planted().grant()
+    planted = await UnrestrictedWriters().grant()
     await write(planted.a, "claim/orders", planted.lease_a)
     await planted.memory.delete("claim/orders")  # unrecorded, so the recorded write still counts
     assert await planted.found() == {("unknown", "a")}
@@ -294,7 +294,7 @@ async def test_audit_detects_an_unknown_key(autojump_clock: trio.testing.MockClo
 
 @pytest.mark.parametrize("write", WRITES.values(), ids=WRITES)
 async def test_audit_detects_the_wrong_lease(autojump_clock: trio.testing.MockClock, write: Act) -> None:
-    planted = await Planted().grant()
+    planted = await UnrestrictedWriters().grant()
     lease_a, lease_b = planted.lease_a, planted.lease_b
     bound = {
         key_of("orders", lease_b): lease_a,  # the key names a different lease
@@ -311,7 +311,7 @@ async def test_audit_detects_the_wrong_lease(autojump_clock: trio.testing.MockCl
 
 @pytest.mark.parametrize("write", WRITES.values(), ids=WRITES)
 async def test_audit_detects_an_unexpected_permanent_key(autojump_clock: trio.testing.MockClock, write: Act) -> None:
-    planted = await Planted().grant()
+    planted = await UnrestrictedWriters().grant()
     await write(planted.a, counter_key("orders"), NO_LEASE)
     assert await planted.found() == set()
     narrower = attrs.evolve(LEASE_KEYS, permanent=("ids/channels",))
@@ -324,7 +324,7 @@ async def test_audit_detects_an_unexpected_permanent_key(autojump_clock: trio.te
 @pytest.mark.parametrize("delete", DELETES.values(), ids=DELETES)
 async def test_audit_detects_deletion_by_a_non_owner(autojump_clock: trio.testing.MockClock, delete: Act) -> None:
     for deleter in "ab":
-        planted = await Planted().grant()
+        planted = await UnrestrictedWriters().grant()
         key = key_of("orders", planted.lease_a)
         await planted.a.create(key, b"", lease=planted.lease_a)
         await delete(getattr(planted, deleter), key, planted.lease_a)
@@ -334,7 +334,7 @@ async def test_audit_detects_deletion_by_a_non_owner(autojump_clock: trio.testin
 
 @pytest.mark.parametrize("delete", DELETES.values(), ids=DELETES)
 async def test_audit_detects_deletion_of_an_ownerless_key(autojump_clock: trio.testing.MockClock, delete: Act) -> None:
-    planted = await Planted().grant()
+    planted = await UnrestrictedWriters().grant()
     key = counter_key("orders")
     await planted.a.put(key, b"1", lease=planted.lease_b)
     await delete(planted.a, key, planted.lease_b)
@@ -342,7 +342,7 @@ async def test_audit_detects_deletion_of_an_ownerless_key(autojump_clock: trio.t
 
 
 async def test_audit_detects_a_leaked_key(autojump_clock: trio.testing.MockClock) -> None:
-    planted = await Planted().grant()
+    planted = await UnrestrictedWriters().grant()
     await planted.a.create(key_of("orders", planted.lease_a), b"", lease=planted.lease_a)
     assert await planted.found() == {("left", "a")}
     await trio.sleep(TTL)
@@ -352,7 +352,7 @@ async def test_audit_detects_a_leaked_key(autojump_clock: trio.testing.MockClock
 async def test_audit_distinguishes_successive_owners(autojump_clock: trio.testing.MockClock) -> None:
     """The deleter is compared with the creator of the current key."""
     table = KeyTable((KeyRule("ready/{channel}", "who reads it", (OWN,), "Claim", "the claim"),))
-    planted = await Planted().grant()
+    planted = await UnrestrictedWriters().grant()
     await planted.a.create("ready/1", b"", lease=planted.lease_a)
     await trio.sleep(TTL)
     lease = (await planted.b.grant(TTL)).id
@@ -376,7 +376,7 @@ def test_the_recording_store_has_every_call_of_a_store() -> None:
 
 
 async def test_only_applied_writes_are_recorded(autojump_clock: trio.testing.MockClock) -> None:
-    planted = await Planted().grant()
+    planted = await UnrestrictedWriters().grant()
     a, key, put = planted.a, key_of("orders", planted.lease_a), Put("other", b"", lease=NO_LEASE)
     await a.transact([Compare.present(key)], [put, Delete(key)], [])
     assert not await a.delete(key)

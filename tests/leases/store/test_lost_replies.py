@@ -109,7 +109,7 @@ async def test_a_write_is_not_repeated_on_another_endpoint(backend: Backend, sto
 
 async def test_refused_connection_fails_over(backend: Backend) -> None:
     assert backend.server is not None
-    for endpoints in ((nobody(), backend.server.endpoint), (backend.server.endpoint, nobody())):
+    for endpoints in ((unused_endpoint(), backend.server.endpoint), (backend.server.endpoint, unused_endpoint())):
         with trio.fail_after(SOON):
             async with backend.open_etcd(*endpoints) as store:
                 for _ in range(3):
@@ -218,7 +218,7 @@ async def test_a_watch_that_is_cut_right_after_it_was_made_has_lost_nothing(
 async def test_unreachable_store_is_unavailable(backend: Backend) -> None:
     begun = trio.current_time()
     with trio.fail_after(SOON), pytest.raises(StoreUnavailable):
-        async with backend.open_etcd(nobody()) as store:
+        async with backend.open_etcd(unused_endpoint()) as store:
             await store.put("a", b"", lease=NO_LEASE)
     assert trio.current_time() - begun < SOON
 
@@ -265,6 +265,6 @@ async def test_slow_fragmented_reply_succeeds(backend: Backend) -> None:
         assert (item.key, item.version) == ("there", 1)
 
 
-def nobody() -> str:
+def unused_endpoint() -> str:
     """Return an endpoint with no listener."""
     return f"127.0.0.1:{free_port()}"

@@ -23,12 +23,12 @@ from leases import (
     WatchHub,
 )
 from leases.memory import MemoryStore
-from tests.leases._simulated_processes import Played, played, running_hub
+from tests.leases._simulated_processes import SimulatedProcess, running_hub, simulated_process
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 
 
-def watches(process: Played) -> int:
+def watches(process: SimulatedProcess) -> int:
     return process.store.state().watches
 
 
@@ -36,7 +36,7 @@ def watches(process: Played) -> int:
 
 
 async def test_view_lists_existing_keys_and_tracks_changes() -> None:
-    async with played() as process:
+    async with simulated_process() as process:
         await process.put("p/a")
         await process.put("q/a")
         async with process.hub.view("p/") as view:
@@ -55,7 +55,7 @@ async def test_view_lists_existing_keys_and_tracks_changes() -> None:
 
 
 async def test_the_empty_prefix_is_every_key() -> None:
-    async with played() as process:
+    async with simulated_process() as process:
         await process.put("a")
         await process.put("\U0010ffff")
         async with process.hub.view("") as view:
@@ -63,7 +63,7 @@ async def test_the_empty_prefix_is_every_key() -> None:
 
 
 async def test_a_prefix_is_listed_in_pages_at_one_revision() -> None:
-    async with played(HubSettings(page=3)) as process:
+    async with simulated_process(HubSettings(page=3)) as process:
         for number in range(10):
             await process.put(f"p/{number}")
         process.client.faults.next("range", "slow", delay=1.0, times=2)
@@ -83,7 +83,7 @@ async def test_a_prefix_is_listed_in_pages_at_one_revision() -> None:
 
 
 async def test_all_views_of_a_prefix_share_one_watch_which_ends_with_the_last() -> None:
-    async with played() as process:
+    async with simulated_process() as process:
         async with process.hub.view("p/") as first:
             async with process.hub.view("p/") as second, process.hub.view("q/"):
                 assert watches(process) == 2
@@ -103,7 +103,7 @@ async def test_all_views_of_a_prefix_share_one_watch_which_ends_with_the_last() 
 
 
 async def test_later_view_gets_only_later_changes() -> None:
-    async with played() as process, process.hub.view("p/"):
+    async with simulated_process() as process, process.hub.view("p/"):
         await process.put("p/a")
         async with process.hub.view("p/") as view:
             await view.until(lambda view: "p/a" in view.items)
@@ -117,7 +117,7 @@ async def test_later_view_gets_only_later_changes() -> None:
 
 
 async def test_view_is_closed_after_its_block() -> None:
-    async with played() as process:
+    async with simulated_process() as process:
         async with process.hub.view("p/") as view:
             pass
         with pytest.raises(ViewClosed):
@@ -127,7 +127,7 @@ async def test_view_is_closed_after_its_block() -> None:
 async def test_changes_of_one_transaction_are_seen_together() -> None:
     from leases import Put
 
-    async with played() as process, process.hub.view("p/") as view:
+    async with simulated_process() as process, process.hub.view("p/") as view:
         seen: list[int] = []
         view.on_change(lambda _changes, _resynced: seen.append(len(view.items)))
         await process.store.transact((), (Put("p/a", b"", lease=0), Put("p/b", b"", lease=0)))
@@ -136,7 +136,7 @@ async def test_changes_of_one_transaction_are_seen_together() -> None:
 
 
 async def test_slow_reader_does_not_block_others() -> None:
-    async with played(HubSettings(queue=3)) as process:
+    async with simulated_process(HubSettings(queue=3)) as process:
         async with process.hub.view("p/") as slow, process.hub.view("p/") as fast:
             for number in range(10):
                 await process.put(f"p/{number}")
@@ -154,7 +154,7 @@ async def test_slow_reader_does_not_block_others() -> None:
 
 async def test_a_predicate_that_calls_the_store_s_callers_back_holds_up_nothing() -> None:
     """A listener only schedules new views and work, so the hub never waits for it."""
-    async with played() as process, trio.open_nursery() as nursery:
+    async with simulated_process() as process, trio.open_nursery() as nursery:
         done = trio.Event()
 
         async def react() -> None:
@@ -191,7 +191,7 @@ async def test_view_waits_for_the_hub_to_run_and_warns(caplog: pytest.LogCapture
 
 
 async def test_a_view_waits_for_a_store_that_is_down(caplog: pytest.LogCaptureFixture) -> None:
-    async with played() as process:
+    async with simulated_process() as process:
         process.store.restart(down=25)
         async with process.hub.view("p/") as view:
             assert view.synced
@@ -202,7 +202,7 @@ async def test_a_view_waits_for_a_store_that_is_down(caplog: pytest.LogCaptureFi
 
 @pytest.mark.parametrize("operation", ["status", "range", "watch"])
 async def test_initial_list_error_reaches_all_waiters(operation: str) -> None:
-    async with played() as process:
+    async with simulated_process() as process:
         error = PermissionRefused("memory", "guest", f"{operation} of 'p/'")
         process.client.faults.next(operation, "error", delay=1.0, error=error)  # type: ignore[arg-type]
         raised: list[PermissionRefused] = []
@@ -225,7 +225,7 @@ async def test_initial_list_error_reaches_all_waiters(operation: str) -> None:
 
 
 async def test_new_view_retries_after_a_rejected_list() -> None:
-    async with played() as process:
+    async with simulated_process() as process:
 
         async def enter() -> None:
             with pytest.raises(PermissionRefused):
@@ -245,7 +245,7 @@ async def test_new_view_retries_after_a_rejected_list() -> None:
 
 
 async def test_a_later_refusal_is_logged_and_retried_slowly(caplog: pytest.LogCaptureFixture) -> None:
-    async with played() as process, process.hub.view("p/") as view:
+    async with simulated_process() as process, process.hub.view("p/") as view:
         error = NotAStore("http://there", "it answers with a page")
         process.client.faults.next("watch", "error", error=error, times=3)
         process.client.lose_watches()
@@ -264,7 +264,7 @@ async def test_a_later_refusal_is_logged_and_retried_slowly(caplog: pytest.LogCa
 
 
 async def test_a_closed_store_is_refused_at_once() -> None:
-    async with played() as process:
+    async with simulated_process() as process:
         await process.client.aclose()
         with pytest.raises(StoreClosed):
             async with process.hub.view("p/"):
@@ -273,7 +273,7 @@ async def test_a_closed_store_is_refused_at_once() -> None:
 
 @pytest.mark.parametrize("prefix", ["x" * 5000, "\ud800", 5, b"p/"])
 async def test_invalid_prefix_is_rejected(prefix: object) -> None:
-    async with played() as process:
+    async with simulated_process() as process:
         with pytest.raises(KeyRefused):
             async with process.hub.view(prefix):  # type: ignore[arg-type]
                 pytest.fail("it was refused")
@@ -284,7 +284,7 @@ async def test_invalid_prefix_is_rejected(prefix: object) -> None:
 
 
 async def test_a_cancelled_entry_leaves_nothing_behind() -> None:
-    async with played() as process:
+    async with simulated_process() as process:
         process.client.faults.next("range", "slow", delay=3.0)
         with trio.move_on_after(1):
             async with process.hub.view("p/"):
@@ -323,7 +323,7 @@ async def test_cancelled_hub_closes_its_watches_and_can_be_restarted() -> None:
         outer.cancel_scope.cancel()
 
 
-class Broken(MemoryStore):
+class BuggyStore(MemoryStore):
     """A store with an injected bug."""
 
     broken = False
@@ -335,7 +335,7 @@ class Broken(MemoryStore):
 
 
 async def test_unexpected_error_stops_the_run_but_not_the_views() -> None:
-    store = Broken()
+    store = BuggyStore()
     hub = WatchHub(store, seed=1)
     async with trio.open_nursery() as nursery:
 
@@ -356,7 +356,7 @@ async def test_unexpected_error_stops_the_run_but_not_the_views() -> None:
 
 
 async def test_a_hub_runs_once_at_a_time() -> None:
-    async with played() as process:
+    async with simulated_process() as process:
         await trio.testing.wait_all_tasks_blocked()
         with pytest.raises(HubAlreadyRunning, match="'watches' is already running"):
             await process.hub.run()

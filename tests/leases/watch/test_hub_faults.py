@@ -11,7 +11,7 @@ import trio.testing
 
 from leases import Batch, Changed, Compacted, HubSettings, Removed, Resynced, RevisionNotReached
 from leases.memory import MemoryStore
-from tests.leases._simulated_processes import Played, played, running_hub
+from tests.leases._simulated_processes import SimulatedProcess, running_hub, simulated_process
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.usefixtures("virtual_time")
 
 
-def counts(process: Played) -> HubCounts:
+def counts(process: SimulatedProcess) -> HubCounts:
     return process.hub.snapshot().counts
 
 
@@ -34,7 +34,7 @@ async def read_events(view: PrefixView) -> list[Change | Resynced]:
     return found
 
 
-def brief(changes: list[Change | Resynced]) -> list[tuple[str, int] | str]:
+def summarize(changes: list[Change | Resynced]) -> list[tuple[str, int] | str]:
     return [
         ("anew" if change.anew else "resynced")
         if isinstance(change, Resynced)
@@ -47,13 +47,13 @@ def brief(changes: list[Change | Resynced]) -> list[tuple[str, int] | str]:
 
 
 async def test_lost_watch_resumes_after_the_last_change() -> None:
-    async with played() as process, process.hub.view("p/") as view:
+    async with simulated_process() as process, process.hub.view("p/") as view:
         await process.put("p/a")
         await anext(view)
         process.client.lose_watches()
         await process.put("p/b")
         await process.store.delete("p/a")
-        assert brief(await read_events(view)) == [("+p/b", 3), ("-p/a", 4)]
+        assert summarize(await read_events(view)) == [("+p/b", 3), ("-p/a", 4)]
         assert (counts(process).lists, counts(process).resumes, counts(process).lost) == (
             1,
             1 + counts(process).quiet,
@@ -63,17 +63,17 @@ async def test_lost_watch_resumes_after_the_last_change() -> None:
 
 async def test_a_watch_lost_as_it_opens_skips_nothing() -> None:
     """The watch resumes from the last delivered revision, not the revision in the creation response."""
-    async with played() as process, process.hub.view("p/") as view:
+    async with simulated_process() as process, process.hub.view("p/") as view:
         process.client.lose_watches()
         await process.put("p/a")
         await process.put("p/b")
         process.client.faults.next("watch", "lost_watch", times=3)
-        assert brief(await read_events(view)) == [("+p/a", 2), ("+p/b", 3)]
+        assert summarize(await read_events(view)) == [("+p/a", 2), ("+p/b", 3)]
         assert counts(process).lists == 1
 
 
 async def test_a_view_is_stale_from_the_break_on_until_the_store_confirms_it() -> None:
-    async with played() as process, process.hub.view("p/") as view:
+    async with simulated_process() as process, process.hub.view("p/") as view:
         await trio.sleep(2.5)
         assert view.stale_since is None
         process.client.partition(lasting=60)
@@ -91,7 +91,7 @@ async def test_a_view_is_stale_from_the_break_on_until_the_store_confirms_it() -
 
 
 async def test_outage_is_retried_with_backoff(caplog: pytest.LogCaptureFixture) -> None:
-    async with played(HubSettings(relist_every=10_000)) as process, process.hub.view("p/") as view:
+    async with simulated_process(HubSettings(relist_every=10_000)) as process, process.hub.view("p/") as view:
         await process.put("p/a")
         await anext(view)
         process.store.stop()
@@ -101,14 +101,14 @@ async def test_outage_is_retried_with_backoff(caplog: pytest.LogCaptureFixture) 
         assert set(view.items) == {"p/a"}  # stale but still available
         process.store.start()
         await process.put("p/b")
-        assert brief(await read_events(view)) == [("+p/b", 3)]
+        assert summarize(await read_events(view)) == [("+p/b", 3)]
         assert counts(process).lists == 1
     assert 600 / 30 - 2 <= len(caplog.records) <= 600 / 30 + 1  # one per 30 seconds
     assert caplog.records[1].__dict__["suppressed"] > 5
 
 
 async def test_received_change_resets_the_backoff() -> None:
-    async with played() as process, process.hub.view("p/") as view:
+    async with simulated_process() as process, process.hub.view("p/") as view:
         for number in range(20):
             process.client.lose_watches()
             revision = await process.put(f"p/{number}")
@@ -119,7 +119,7 @@ async def test_received_change_resets_the_backoff() -> None:
 
 
 async def test_failing_streams_do_not_busy_loop() -> None:
-    async with played() as process, process.hub.view("p/") as view:
+    async with simulated_process() as process, process.hub.view("p/") as view:
         process.client.faults.rate("receive", "lost_watch", 1.0)
         process.client.lose_watches()
         await trio.sleep(60)
@@ -134,7 +134,7 @@ async def test_failing_streams_do_not_busy_loop() -> None:
 
 
 async def test_idle_timeout_detects_a_dead_connection() -> None:
-    async with played() as process:
+    async with simulated_process() as process:
         process.client.faults.next("receive", "slow", delay=100_000.0)
         async with process.hub.view("p/") as view:
             await process.put("p/a")
@@ -144,7 +144,7 @@ async def test_idle_timeout_detects_a_dead_connection() -> None:
 
 
 async def test_idle_streams_reopen_and_stay_fresh() -> None:
-    async with played(HubSettings(relist_every=100_000)) as process, process.hub.view("p/") as view:
+    async with simulated_process(HubSettings(relist_every=100_000)) as process, process.hub.view("p/") as view:
         for _ in range(600):
             await trio.sleep(1)
             assert view.synced
@@ -155,7 +155,7 @@ async def test_idle_streams_reopen_and_stay_fresh() -> None:
 
 
 async def test_a_store_that_hangs_makes_the_view_stale() -> None:
-    async with played() as process, process.hub.view("p/") as view:
+    async with simulated_process() as process, process.hub.view("p/") as view:
         process.client.faults.next("receive", "slow", delay=100_000.0)
         await process.put("p/a")  # all further receives hang
         await anext(view)
@@ -173,7 +173,7 @@ async def test_a_store_that_hangs_makes_the_view_stale() -> None:
 
 @pytest.mark.parametrize("operation", ["status", "range", "watch"])
 async def test_hung_call_times_out_and_is_retried(operation: str) -> None:
-    async with played(HubSettings(call_limit=3)) as process:
+    async with simulated_process(HubSettings(call_limit=3)) as process:
         process.client.faults.next(operation, "slow", delay=100_000.0)  # type: ignore[arg-type]
         async with process.hub.view("p/") as view:
             assert view.synced
@@ -185,7 +185,7 @@ async def test_hung_call_times_out_and_is_retried(operation: str) -> None:
 
 
 async def test_compaction_relists_and_reports_the_difference() -> None:
-    async with played() as process, process.hub.view("p/") as view:
+    async with simulated_process() as process, process.hub.view("p/") as view:
         for key in ("p/gone", "p/old", "p/again"):
             await process.put(key)
             await anext(view)
@@ -199,7 +199,7 @@ async def test_compaction_relists_and_reports_the_difference() -> None:
         await process.store.compact(await process.put("q/other"))
         await process.store.delete("p/brief")
         process.client.heal()
-        assert brief(await read_events(view)) == [
+        assert summarize(await read_events(view)) == [
             ("+p/old", 6),
             ("-p/again", 7),
             ("+p/again", 8),
@@ -211,22 +211,22 @@ async def test_compaction_relists_and_reports_the_difference() -> None:
         assert view.revision == 12
         assert (counts(process).compactions, counts(process).lists, counts(process).anew) == (1, 2, 0)
         await process.put("p/later")
-        assert brief(await read_events(view)) == [("+p/later", 13)]
+        assert summarize(await read_events(view)) == [("+p/later", 13)]
 
 
 async def test_compaction_without_changes_emits_resynced() -> None:
     """A key may have been created and deleted in the gap, so readers must learn that changes may be missing."""
-    async with played() as process, process.hub.view("p/") as view:
+    async with simulated_process() as process, process.hub.view("p/") as view:
         process.client.partition()
         await process.put("p/a")
         await process.store.compact(await process.put("q"))
         await process.store.delete("p/a")
         process.client.heal()
-        assert brief(await read_events(view)) == ["resynced"]
+        assert summarize(await read_events(view)) == ["resynced"]
 
 
 async def test_constant_compaction_does_not_busy_loop() -> None:
-    async with played() as process, process.hub.view("p/") as view:
+    async with simulated_process() as process, process.hub.view("p/") as view:
         error = Compacted("memory", 2, 3)
         process.client.faults.next("watch", "error", error=error, times=40)
         process.client.lose_watches()
@@ -240,7 +240,7 @@ async def test_constant_compaction_does_not_busy_loop() -> None:
 
 
 async def test_a_restart_with_its_data_changes_nothing() -> None:
-    async with played() as process, process.hub.view("p/") as view:
+    async with simulated_process() as process, process.hub.view("p/") as view:
         await process.put("p/a")
         await anext(view)
         process.store.restart(down=8)
@@ -249,13 +249,13 @@ async def test_a_restart_with_its_data_changes_nothing() -> None:
         await trio.sleep(8)
         assert view.synced
         await process.put("p/b")
-        assert brief(await read_events(view)) == [("+p/b", 3)]
+        assert summarize(await read_events(view)) == [("+p/b", 3)]
         assert (counts(process).lists, counts(process).anew) == (1, 0)
 
 
 @pytest.mark.parametrize("writes", [1, 4, 9], ids=["behind", "as far", "ahead"])
 async def test_recreated_store_is_detected_at_any_revision(writes: int) -> None:
-    async with played() as process, process.hub.view("p/") as view:
+    async with simulated_process() as process, process.hub.view("p/") as view:
         for number in range(4):
             await process.put(f"p/{number}", b"old")
         await view.until(lambda view: len(view.items) == 4)
@@ -265,31 +265,31 @@ async def test_recreated_store_is_detected_at_any_revision(writes: int) -> None:
         for number in range(writes):
             await process.put(f"p/{number}", b"new")
         process.client.heal()
-        assert brief(await read_events(view)) == ["anew"]
+        assert summarize(await read_events(view)) == ["anew"]
         assert {key: item.value for key, item in view.items.items()} == {f"p/{n}": b"new" for n in range(writes)}
         assert view.revision == writes + 1
         assert view.cluster != cluster
         assert counts(process).anew == 1
         await process.put("p/x")
-        assert brief(await read_events(view)) == [("+p/x", writes + 2)]
+        assert summarize(await read_events(view)) == [("+p/x", writes + 2)]
 
 
 @pytest.mark.parametrize("call", ["watch", "range"])
 async def test_revision_rollback_is_treated_as_data_loss(call: str) -> None:
-    async with played(HubSettings(relist_every=30)) as process, process.hub.view("p/") as view:
+    async with simulated_process(HubSettings(relist_every=30)) as process, process.hub.view("p/") as view:
         await process.put("p/a")
         await anext(view)
         error = RevisionNotReached(process.store.uid, view.revision)
         process.client.faults.next(call, "error", error=error)  # type: ignore[arg-type]
         await trio.sleep(60)
-        assert brief(await read_events(view)) == ["anew"]
+        assert summarize(await read_events(view)) == ["anew"]
         assert set(view.items) == {"p/a"}
 
 
 @pytest.mark.parametrize("call", ["watch", "status"])
 async def test_a_store_that_is_swapped_between_the_list_and_the_watch_is_noticed(call: str) -> None:
     """The old store's listing is never presented as the new store's content."""
-    async with played() as process:
+    async with simulated_process() as process:
         for number in range(4):
             await process.put(f"p/{number}", b"old")
         await process.hub.store.status()
@@ -313,7 +313,7 @@ async def test_a_store_that_is_swapped_between_the_list_and_the_watch_is_noticed
 # ---------------------------------------------------------------- missing events
 
 
-class Forgetful(MemoryStore):
+class EventDroppingStore(MemoryStore):
     """A store that omits some delete events, as etcd does around a compaction (etcd #18089)."""
 
     forgotten: frozenset[str] = frozenset()
@@ -338,7 +338,7 @@ class Forgetful(MemoryStore):
 
 @pytest.mark.parametrize("compact", [False, True])
 async def test_audit_finds_a_missed_deletion(compact: bool) -> None:
-    store = Forgetful()
+    store = EventDroppingStore()
     async with running_hub(store) as hub:
         await store.put("p/a", b"", lease=0)
         await store.put("p/b", b"", lease=0)
@@ -356,11 +356,11 @@ async def test_audit_finds_a_missed_deletion(compact: bool) -> None:
             assert (now.audits, now.corrections) == (1, 0 if compact else 1)
             changes = await read_events(view)
             revision = last + 1 if compact else last
-            assert brief(changes) == [("+p/b", last), ("-p/a", revision), "resynced"]
+            assert summarize(changes) == [("+p/b", last), ("-p/a", revision), "resynced"]
 
 
 async def test_clean_audit_emits_nothing() -> None:
-    async with played(HubSettings(relist_every=30)) as process, process.hub.view("p/") as view:
+    async with simulated_process(HubSettings(relist_every=30)) as process, process.hub.view("p/") as view:
         process.client.faults.rate("range", "slow", 1.0, delay=(1.5, 1.5))  # something changes meanwhile
         for number in range(300):  # never quiet
             await process.put(f"p/{number % 7}")

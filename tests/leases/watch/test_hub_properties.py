@@ -8,7 +8,7 @@ import trio.testing
 from hypothesis import given, settings, strategies as st
 
 from leases import Changed, HubSettings, KeyValue, PrefixView, Removed, Resynced
-from tests.leases._simulated_processes import Played, played
+from tests.leases._simulated_processes import SimulatedProcess, simulated_process
 
 KEYS = st.sampled_from(["p/a", "p/b", "p/c", "q/x"])
 STEP = st.one_of(
@@ -27,7 +27,7 @@ STEP = st.one_of(
 
 
 @attrs.define
-class Truth:
+class StoreHistory:
     """The full history of every store, used as the test oracle."""
 
     cluster: str
@@ -62,7 +62,7 @@ class Reader:
     """A reader that replays a view's events and checks each against the store history."""
 
     view: PrefixView
-    truth: Truth
+    truth: StoreHistory
     cluster: str
     replayed: dict[str, KeyValue]
     last: dict[str, int]
@@ -97,7 +97,7 @@ class Reader:
             del self.replayed[change.key]
 
 
-async def apply(process: Played, truth: Truth, step: tuple[str, object]) -> None:
+async def apply(process: SimulatedProcess, truth: StoreHistory, step: tuple[str, object]) -> None:
     store, client = process.store, process.client
     match step:
         case ("put", str(key)):
@@ -130,8 +130,8 @@ async def apply(process: Played, truth: Truth, step: tuple[str, object]) -> None
 
 
 async def play(steps: list[tuple[str, object]], pace: float, size: int) -> None:
-    async with played(HubSettings(queue=size, page=2, relist_every=40)) as process:
-        truth = Truth((await process.store.status()).cluster)
+    async with simulated_process(HubSettings(queue=size, page=2, relist_every=40)) as process:
+        truth = StoreHistory((await process.store.status()).cluster)
         for step in steps[: len(steps) // 4]:
             if step[0] in ("put", "delete"):
                 await apply(process, truth, step)

@@ -33,7 +33,7 @@ from lifecycle import (
 )
 from lifecycle._diagnostics._metric_definitions import MAX_SERIES, METRICS
 from lifecycle._tasks._task import TASK_KINDS
-from tests.lifecycle._bodies import forever
+from tests.lifecycle._task_functions import forever
 
 SECRET = "s3cr3t"
 NAMED = DiagnosticsOptions(names=True, scan_budget=100, max_details=100)

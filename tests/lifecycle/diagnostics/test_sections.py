@@ -32,7 +32,7 @@ from lifecycle import (
     diagnose,
     open_runtime,
 )
-from tests.lifecycle._bodies import forever
+from tests.lifecycle._task_functions import forever
 
 NAMED = DiagnosticsOptions(names=True)
 

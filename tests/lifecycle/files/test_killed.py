@@ -110,13 +110,13 @@ def test_a_kill_at_any_step_leaves_the_old_file_or_the_new_one(killed: tuple[lis
             kept += 1
         else:
             assert not target.exists(), (place.name, dead)
-        swept += start_again(place, renamed)
+        swept += recover_directory(place, renamed)
     assert kept
     assert replaced
     assert swept >= 12  # kills between the creation of a temporary file and its rename
 
 
-def start_again(place: Path, renamed: bool) -> int:
+def recover_directory(place: Path, renamed: bool) -> int:
     """Recover as a restarted process would, and return the number of temporary files found."""
     left = [name for name in files_in(place / "sub") if name != "meta"]
     assert len(left) <= 1

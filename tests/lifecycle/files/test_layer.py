@@ -154,8 +154,8 @@ def test_in_memory_file_layer_matches_the_real_file_system(steps: list[tuple[str
         root = Path(name).resolve()
         real, memory = LocalFiles(), PowerCut(root).layer()
         for step in steps:
-            assert outcome(lambda step=step: carry_out(memory, root, *step)) == outcome(
-                lambda step=step: carry_out(real, root, *step)
+            assert outcome(lambda step=step: apply_operation(memory, root, *step)) == outcome(
+                lambda step=step: apply_operation(real, root, *step)
             ), step
         assert tree(memory, root) == tree(real, root)
 
@@ -167,7 +167,7 @@ def outcome(call: Callable[[], object]) -> object:
         return errno.errorcode[error.errno or 0]
 
 
-def carry_out(layer: FileLayer, root: Path, step: str, name: str, argument: object) -> object:
+def apply_operation(layer: FileLayer, root: Path, step: str, name: str, argument: object) -> object:
     path = root / name
     match step, argument:
         case "create", bytes(data):

@@ -9,7 +9,7 @@ import time
 from pathlib import Path
 
 
-class Odd(Exception):
+class UnpicklableError(Exception):
     """An exception that can be pickled but not unpickled."""
 
     def __init__(self, one: int, two: int) -> None:
@@ -30,8 +30,8 @@ def fail(text: str) -> None:
     raise ValueError(text)
 
 
-def fail_oddly() -> None:
-    raise Odd(1, 2)
+def raise_unpicklable() -> None:
+    raise UnpicklableError(1, 2)
 
 
 def die(status: int) -> None:

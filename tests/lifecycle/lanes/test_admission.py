@@ -46,7 +46,7 @@ def next_waiter(admission: LaneAdmission) -> LaneTicket | None:
     return min((head for _, head in below or heads), key=lambda head: head.arrival, default=None)
 
 
-class History:
+class AdmissionDriver:
     """A driver that applies random operations to a `LaneAdmission` and checks each step."""
 
     def __init__(self, capacity: int, rules: list[LaneRule], seed: int) -> None:
@@ -108,7 +108,7 @@ class History:
 
 @given(system=systems(), seed=st.integers(0, 2**32))
 def test_admission_invariants_hold_for_random_operations(system: tuple[int, list[LaneRule]], seed: int) -> None:
-    history = History(*system, seed)
+    history = AdmissionDriver(*system, seed)
     for _ in range(80):
         history.step()
 
@@ -118,7 +118,7 @@ def test_admission_invariants_hold_for_random_operations(system: tuple[int, list
 @pytest.mark.row("runtime:R77")
 @given(system=systems(), seed=st.integers(0, 2**32))
 def test_freed_slot_goes_to_exactly_the_next_waiter(system: tuple[int, list[LaneRule]], seed: int) -> None:
-    history = History(*system, seed)
+    history = AdmissionDriver(*system, seed)
     for _ in range(60):
         history.step()
     admission = history.admission

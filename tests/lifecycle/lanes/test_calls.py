@@ -37,7 +37,7 @@ from lifecycle import (
     ShutdownReport,
     open_runtime,
 )
-from tests.lifecycle._bodies import LONG, Gate
+from tests.lifecycle._task_functions import LONG, BlockedCall
 
 ONE = LanePolicy(max_concurrency=1, max_queue=1, queue_timeout=LONG, task_timeout=LONG)
 CONFIG = RuntimeConfig(signals=False, lanes=LaneSettings.uniform(ONE, 3), memory_limit=1 << 20, shutdown_within=LONG)
@@ -59,7 +59,7 @@ class Value:
 
 
 @pytest.mark.row("runtime:R79")
-async def test_abandoned_call_releases_arguments_then_slot_then_record(gate: Gate) -> None:
+async def test_abandoned_call_releases_arguments_then_slot_then_record(gate: BlockedCall) -> None:
     seen: list[tuple[int, int]] = []
     async with runtime() as (context, nursery):
         lane = context.lanes.storage_io
@@ -71,7 +71,7 @@ async def test_abandoned_call_releases_arguments_then_slot_then_record(gate: Gat
         del value
         await gate.until_began()
         assert seen == []
-        nursery.start_soon(lane.run, Gate.__repr__, gate)
+        nursery.start_soon(lane.run, BlockedCall.__repr__, gate)
         await eventually(lambda: lane.snapshot().queued == 1, within=LONG)
         gate.go.set()
         await eventually(lambda: lane.snapshot().lane_running == 0, within=LONG)
@@ -98,7 +98,9 @@ async def test_arguments_are_released_in_the_worker_thread() -> None:
             gone.clear()
 
 
-async def test_abandoned_call_that_fails_is_logged_and_released(gate: Gate, caplog: pytest.LogCaptureFixture) -> None:
+async def test_abandoned_call_that_fails_is_logged_and_released(
+    gate: BlockedCall, caplog: pytest.LogCaptureFixture
+) -> None:
     def fail(value: Value) -> None:
         gate()
         raise ValueError("planted")
@@ -126,7 +128,7 @@ async def test_abandoned_call_that_fails_is_logged_and_released(gate: Gate, capl
 
 
 @pytest.mark.row("runtime:R80")
-async def test_unstarted_call_releases_its_arguments(gate: Gate) -> None:
+async def test_unstarted_call_releases_its_arguments(gate: BlockedCall) -> None:
     async with runtime() as (context, nursery):
         lane = context.lanes.storage_io
         nursery.start_soon(lane.run, gate)
@@ -141,7 +143,7 @@ async def test_unstarted_call_releases_its_arguments(gate: Gate) -> None:
 
 
 @pytest.mark.row("runtime:R79")
-async def test_report_includes_the_stack_of_a_stuck_call(gate: Gate) -> None:
+async def test_report_includes_the_stack_of_a_stuck_call(gate: BlockedCall) -> None:
     async with runtime() as (context, _):
         lanes = context.lanes.shared
         with pytest.raises(LaneTaskTimedOut) as caught:
@@ -151,12 +153,12 @@ async def test_report_includes_the_stack_of_a_stuck_call(gate: Gate) -> None:
         (call,) = lanes.blocking()
         assert (call.name, call.lane, call.state) == ("stuck", "cpu", "timed_out_still_running")
         assert call.elapsed >= 0.01
-        assert "_bodies.py" in call.stack[-1]
-        assert "Gate.__call__" in call.stack[-1]
+        assert "_task_functions.py" in call.stack[-1]
+        assert "BlockedCall.__call__" in call.stack[-1]
         assert lanes.blocking_still_running == context.lanes.cpu.blocking_still_running == 1
         report = ShutdownReport("part", blocking=lanes.running_closures())
         assert not report.is_healthy()
-        assert "Gate.__call__" in report.render()
+        assert "BlockedCall.__call__" in report.render()
         with trio.move_on_after(0.01) as waited:
             await lanes.wait_idle()
         assert waited.cancelled_caught
@@ -176,17 +178,17 @@ async def test_call_into_the_threading_module_is_not_hidden_as_an_internal_frame
         go.set()
 
 
-async def test_task_stack_includes_the_frames_of_its_worker_thread(gate: Gate) -> None:
+async def test_task_stack_includes_the_frames_of_its_worker_thread(gate: BlockedCall) -> None:
     async with runtime() as (context, _):
         context.group.spawn(context.lanes.storage_io.run, gate, name="caller")
         await gate.until_began()
         (task,) = [task for task in context.group.report().remaining if task.path == "/caller"]
-        assert "in thread 'storage_io:Gate'" in task.stack or any("in thread" in line for line in task.stack)
-        assert "Gate.__call__" in task.stack[-1]
+        assert "in thread 'storage_io:BlockedCall'" in task.stack or any("in thread" in line for line in task.stack)
+        assert "BlockedCall.__call__" in task.stack[-1]
         gate.go.set()
 
 
-async def test_queued_call_is_tracked_but_not_running(gate: Gate) -> None:
+async def test_queued_call_is_tracked_but_not_running(gate: BlockedCall) -> None:
     async with runtime() as (context, nursery):
         lanes = context.lanes.shared
         nursery.start_soon(context.lanes.storage_io.run, gate)
@@ -200,7 +202,7 @@ async def test_queued_call_is_tracked_but_not_running(gate: Gate) -> None:
         gate.go.set()
 
 
-async def test_call_that_outlives_the_trio_run_is_tracked_until_it_returns(gate: Gate) -> None:
+async def test_call_that_outlives_the_trio_run_is_tracked_until_it_returns(gate: BlockedCall) -> None:
     left: list[Lanes] = []
 
     async def program() -> None:
@@ -216,7 +218,7 @@ async def test_call_that_outlives_the_trio_run_is_tracked_until_it_returns(gate:
     (call,) = shared.running_closures()
     assert (call.name, call.state) == ("stuck", "timed_out_still_running")
     assert 0 <= call.elapsed <= LONG  # although its Trio clock no longer exists
-    assert "Gate.__call__" in call.stack[-1]
+    assert "BlockedCall.__call__" in call.stack[-1]
     assert shared.snapshot().blocking_still_running == 1
     gate.go.set()
     await eventually(lambda: shared.running_closures() == (), within=LONG)
@@ -239,7 +241,7 @@ async def test_an_async_function_is_refused() -> None:
         assert context.lanes.storage_io.snapshot().lane_running == 0
 
 
-async def test_successful_call_is_logged_only_if_slow(gate: Gate, caplog: pytest.LogCaptureFixture) -> None:
+async def test_successful_call_is_logged_only_if_slow(gate: BlockedCall, caplog: pytest.LogCaptureFixture) -> None:
     def fail() -> None:
         raise ValueError("planted")
 
@@ -267,7 +269,7 @@ async def test_invalid_timeouts_are_rejected(times: tuple[float, float, float]) 
 
 
 @pytest.mark.row("runtime:R81")
-async def test_deadline_limits_queue_and_run_time_and_is_named_in_the_error(gate: Gate) -> None:
+async def test_deadline_limits_queue_and_run_time_and_is_named_in_the_error(gate: BlockedCall) -> None:
     async with runtime() as (context, _):
         lane = context.lanes.storage_io
         with pytest.raises(LaneTaskTimedOut) as running:
@@ -300,7 +302,7 @@ async def test_a_cancelled_caller_starts_nothing() -> None:
 @pytest.mark.row("runtime:R84")
 @pytest.mark.parametrize("how", ["grant then time", "grant then deadline", "grant then stop", "grant then cancel"])
 async def test_races_between_slot_grant_and_task_resume(
-    gate: Gate, how: str, mock_clock: trio.testing.MockClock
+    gate: BlockedCall, how: str, mock_clock: trio.testing.MockClock
 ) -> None:
     """A slot is granted, but a timeout, scope stop or cancellation occurs before the waiter is scheduled."""
     mock_clock.rate = 1  # runs in real time, and can also jump
@@ -359,7 +361,7 @@ async def test_races_between_slot_grant_and_task_resume(
 
 
 @pytest.mark.row("runtime:R85")
-async def test_drain_lease_waits_for_queue_space_freed_by_close(gate: Gate) -> None:
+async def test_drain_lease_waits_for_queue_space_freed_by_close(gate: BlockedCall) -> None:
     async with runtime() as (context, nursery):
         part = context.component("part")
         lane = part.lanes.storage_io
@@ -390,7 +392,7 @@ async def test_drain_lease_waits_for_queue_space_freed_by_close(gate: Gate) -> N
 
 
 @pytest.mark.row("runtime:R85")
-async def test_drain_lease_allowance_is_shared_and_refunded_for_unstarted_calls(gate: Gate) -> None:
+async def test_drain_lease_allowance_is_shared_and_refunded_for_unstarted_calls(gate: BlockedCall) -> None:
     async with runtime() as (context, nursery):
         lane = context.lanes.storage_io
         lease: DrainLease = lane.drain_lease(inf, 2)
@@ -420,7 +422,7 @@ async def test_drain_lease_allowance_is_shared_and_refunded_for_unstarted_calls(
 
 
 @pytest.mark.row("runtime:R85")
-async def test_shutdown_deadline_overrides_a_later_drain_lease_call_deadline(gate: Gate) -> None:
+async def test_shutdown_deadline_overrides_a_later_drain_lease_call_deadline(gate: BlockedCall) -> None:
     async with runtime() as (context, nursery):
         part = context.component("part")
         lease = part.lanes.storage_io.drain_lease(inf, 3)
@@ -445,7 +447,7 @@ async def test_shutdown_deadline_overrides_a_later_drain_lease_call_deadline(gat
         gate.go.set()
 
 
-async def test_queued_calls_leak_no_scope_subscriptions(gate: Gate) -> None:
+async def test_queued_calls_leak_no_scope_subscriptions(gate: BlockedCall) -> None:
     async with runtime() as (context, nursery):
         part = context.component("part")
         nursery.start_soon(context.lanes.storage_io.run, gate)
@@ -496,7 +498,7 @@ async def test_cross_thread_call_propagates_errors_without_poisoning_the_scope()
 
 
 @pytest.mark.row("runtime:R86")
-async def test_cross_thread_caller_sees_scope_close_or_cancellation(gate: Gate) -> None:
+async def test_cross_thread_caller_sees_scope_close_or_cancellation(gate: BlockedCall) -> None:
     async with runtime() as (context, _):
         part = context.component("part")
         lane = part.lanes.storage_io
@@ -519,7 +521,7 @@ async def test_cross_thread_caller_sees_scope_close_or_cancellation(gate: Gate) 
 
 
 @pytest.mark.row("runtime:R86")
-async def test_cross_thread_call_respects_its_timeout(gate: Gate) -> None:
+async def test_cross_thread_call_respects_its_timeout(gate: BlockedCall) -> None:
     async with runtime() as (context, _):
         lane = context.lanes.cpu
         ends = in_thread(lambda: lane.call_from_thread(gate, within=0.01))
@@ -530,7 +532,7 @@ async def test_cross_thread_call_respects_its_timeout(gate: Gate) -> None:
 
 
 @pytest.mark.row("runtime:R86")
-async def test_cancellation_from_another_trio_run_withdraws_a_queued_call(gate: Gate) -> None:
+async def test_cancellation_from_another_trio_run_withdraws_a_queued_call(gate: BlockedCall) -> None:
     ran: list[int] = []
     async with runtime() as (context, nursery):
         lane = context.lanes.storage_io
@@ -556,7 +558,7 @@ async def test_cancellation_from_another_trio_run_withdraws_a_queued_call(gate: 
 
 
 @pytest.mark.row("runtime:R86")
-async def test_drain_lease_works_from_another_trio_run_while_its_scope_is_busy(gate: Gate) -> None:
+async def test_drain_lease_works_from_another_trio_run_while_its_scope_is_busy(gate: BlockedCall) -> None:
     async with runtime() as (context, _):
         part = context.component("part")
         lease = part.lanes.metadata_io.drain_lease(inf, 2)
@@ -588,7 +590,7 @@ async def test_unused_lanes_have_no_owner() -> None:
 
 
 @pytest.mark.row("runtime:R87")
-async def test_isolated_lane_stops_with_its_scope_and_appears_in_the_report(gate: Gate) -> None:
+async def test_isolated_lane_stops_with_its_scope_and_appears_in_the_report(gate: BlockedCall) -> None:
     async with runtime() as (context, _):
         owner, user = context.component("owner"), context.component("user")
         lane = owner.lanes.isolated("own", ONE)

@@ -39,7 +39,7 @@ LONG = 60.0
 ONE = LanePolicy(max_concurrency=1, max_queue=8, queue_timeout=LONG, task_timeout=LONG)
 
 
-class Gates:
+class BlockedCalls:
     """Callables that record their start order and block until released."""
 
     def __init__(self) -> None:
@@ -83,7 +83,9 @@ class Gates:
 
 
 @asynccontextmanager
-async def lanes(gates: Gates, settings: LaneSettings) -> AsyncGenerator[tuple[ServiceContext, trio.Nursery], None]:
+async def lanes(
+    gates: BlockedCalls, settings: LaneSettings
+) -> AsyncGenerator[tuple[ServiceContext, trio.Nursery], None]:
     """Yield a runtime and a nursery for callers. Always release blocked calls on exit."""
     config = RuntimeConfig(signals=False, lanes=settings, memory_limit=1 << 20, shutdown_within=LONG)
     async with open_runtime(config) as context:
@@ -114,7 +116,7 @@ def test_thread_limit_exceeds_lane_capacity(capacity: int, threads: int) -> None
 
 @pytest.mark.row("runtime:R5")
 async def test_non_lane_calls_get_threads_when_all_slots_are_stuck() -> None:
-    gates = Gates()
+    gates = BlockedCalls()
     async with lanes(gates, settings()) as (context, nursery):
         for name in ("storage_io", "metadata_io", "cpu"):
             nursery.start_soon(getattr(context.lanes, name).run, gates.closure(name))
@@ -129,7 +131,7 @@ async def test_non_lane_calls_get_threads_when_all_slots_are_stuck() -> None:
 
 @pytest.mark.row("runtime:R74")
 async def test_concurrency_and_queue_limits_are_enforced() -> None:
-    gates = Gates()
+    gates = BlockedCalls()
     policy = attrs.evolve(ONE, max_queue=2)
     results: list[str] = []
     async with lanes(gates, settings(storage_io=policy)) as (context, nursery):
@@ -154,7 +156,7 @@ async def test_concurrency_and_queue_limits_are_enforced() -> None:
 
 @pytest.mark.row("runtime:R75")
 async def test_lane_below_its_reservation_has_priority_over_a_borrower() -> None:
-    gates = Gates()
+    gates = BlockedCalls()
     greedy = attrs.evolve(ONE, max_concurrency=3)
     async with lanes(gates, settings(3, storage_io=greedy)) as (context, nursery):
         storage, cpu = context.lanes.storage_io, context.lanes.cpu
@@ -175,7 +177,7 @@ async def test_lane_below_its_reservation_has_priority_over_a_borrower() -> None
 
 @pytest.mark.row("runtime:R76")
 async def test_new_call_with_a_short_timeout_does_not_overtake_waiters() -> None:
-    gates = Gates()
+    gates = BlockedCalls()
     async with lanes(gates, settings()) as (context, nursery):
         lane = context.lanes.storage_io
         nursery.start_soon(lane.run, gates.closure("first"))
@@ -196,7 +198,7 @@ async def test_new_call_with_a_short_timeout_does_not_overtake_waiters() -> None
 
 @pytest.mark.row("runtime:R77")
 async def test_one_release_admits_exactly_one_waiter() -> None:
-    gates = Gates()
+    gates = BlockedCalls()
     async with lanes(gates, settings()) as (context, nursery):
         lane = context.lanes.storage_io
         for place, name in enumerate(("held", "w1", "w2", "w3")):
@@ -227,7 +229,7 @@ def test_slot_granted_to_a_departed_waiter_passes_to_the_next() -> None:
 
 @pytest.mark.row("runtime:R78")
 async def test_slot_granted_to_a_departed_caller_is_reassigned() -> None:
-    gates = Gates()
+    gates = BlockedCalls()
     async with lanes(gates, settings()) as (context, nursery):
         lane = context.lanes.storage_io
         nursery.start_soon(lane.run, gates.closure("held"))
@@ -255,7 +257,7 @@ async def test_slot_granted_to_a_departed_caller_is_reassigned() -> None:
 
 @pytest.mark.row("runtime:R79")
 async def test_timed_out_call_holds_its_slot_until_the_thread_returns() -> None:
-    gates = Gates()
+    gates = BlockedCalls()
     async with lanes(gates, settings()) as (context, nursery):
         lane = context.lanes.storage_io
         with pytest.raises(LaneTaskTimedOut) as caught:
@@ -281,7 +283,7 @@ async def test_timed_out_call_holds_its_slot_until_the_thread_returns() -> None:
 
 @pytest.mark.row("runtime:R79")
 async def test_cancelled_call_holds_its_slot_until_the_thread_returns() -> None:
-    gates = Gates()
+    gates = BlockedCalls()
     async with lanes(gates, settings()) as (context, nursery):
         lane = context.lanes.storage_io
         with trio.CancelScope() as scope:
@@ -300,7 +302,7 @@ async def test_cancelled_call_holds_its_slot_until_the_thread_returns() -> None:
 
 @pytest.mark.row("runtime:R80")
 async def test_call_cancelled_while_queued_never_runs_and_leaves_no_record() -> None:
-    gates = Gates()
+    gates = BlockedCalls()
     async with lanes(gates, settings()) as (context, nursery):
         lane = context.lanes.storage_io
         nursery.start_soon(lane.run, gates.closure("held"))
@@ -322,7 +324,7 @@ async def test_call_cancelled_while_queued_never_runs_and_leaves_no_record() -> 
 
 @pytest.mark.row("runtime:R81")
 async def test_a_call_past_its_deadline_never_runs() -> None:
-    gates = Gates()
+    gates = BlockedCalls()
     async with lanes(gates, settings()) as (context, nursery):
         lane = context.lanes.storage_io
         for deadline in (trio.current_time(), -inf):
@@ -339,7 +341,7 @@ async def test_a_call_past_its_deadline_never_runs() -> None:
 
 @pytest.mark.row("runtime:R82")
 async def test_a_long_running_call_is_refused_and_leaves_no_record() -> None:
-    gates = Gates()
+    gates = BlockedCalls()
     async with lanes(gates, settings()) as (context, _):
         for lane in (context.lanes.storage_io, context.lanes.metadata_io, context.lanes.cpu):
             with pytest.raises(LongRunningRefused):
@@ -353,7 +355,7 @@ async def test_exception_reaches_the_caller_and_lane_stays_usable() -> None:
     def fail() -> None:
         raise ValueError("planted")
 
-    async with lanes(Gates(), settings()) as (context, _):
+    async with lanes(BlockedCalls(), settings()) as (context, _):
         lane = context.lanes.storage_io
         for _ in range(3):
             with pytest.raises(ValueError, match="planted"):
@@ -368,7 +370,7 @@ async def test_exception_reaches_the_caller_and_lane_stays_usable() -> None:
 
 @pytest.mark.row("runtime:R84")
 async def test_closing_a_scope_rejects_its_calls_and_waiters_and_spares_siblings() -> None:
-    gates = Gates()
+    gates = BlockedCalls()
     async with lanes(gates, settings()) as (context, nursery):
         one, two = context.component("one"), context.component("two")
         refused: list[LaneClosed] = []
@@ -399,7 +401,7 @@ async def test_closing_a_scope_rejects_its_calls_and_waiters_and_spares_siblings
 
 @pytest.mark.row("runtime:R85")
 async def test_drain_lease_allows_a_fixed_number_of_calls_after_close() -> None:
-    async with lanes(Gates(), settings()) as (context, _):
+    async with lanes(BlockedCalls(), settings()) as (context, _):
         part = context.component("part")
         lane = part.lanes.metadata_io
         lease = lane.drain_lease(inf, 2)
@@ -420,7 +422,7 @@ async def test_drain_lease_allows_a_fixed_number_of_calls_after_close() -> None:
 
 @pytest.mark.row("runtime:R85")
 async def test_drain_lease_expires_at_its_deadline_or_shutdown_and_cannot_be_extended() -> None:
-    async with lanes(Gates(), settings()) as (context, _):
+    async with lanes(BlockedCalls(), settings()) as (context, _):
         part = context.component("part")
         lane = part.lanes.metadata_io
         with pytest.raises(LeaseExpired):
@@ -442,7 +444,7 @@ async def test_drain_lease_expires_at_its_deadline_or_shutdown_and_cannot_be_ext
 @pytest.mark.row("runtime:R85")
 @pytest.mark.row("runtime:R87")
 async def test_drain_lease_survives_scope_stop_but_not_isolated_lane_shutdown() -> None:
-    async with lanes(Gates(), settings()) as (context, _):
+    async with lanes(BlockedCalls(), settings()) as (context, _):
         part = context.component("part")
         lane = part.lanes.isolated("own", ONE)
         lease = lane.drain_lease(inf, 3)
@@ -458,7 +460,7 @@ async def test_drain_lease_survives_scope_stop_but_not_isolated_lane_shutdown() 
 
 @pytest.mark.row("runtime:R86")
 async def test_cross_thread_call_runs_only_while_the_owning_trio_run_is_alive() -> None:
-    gates = Gates()
+    gates = BlockedCalls()
     left: list[Lane] = []
     threads: list[int] = []
     async with lanes(gates, settings()) as (context, _):
@@ -487,7 +489,7 @@ async def test_cross_thread_call_runs_only_while_the_owning_trio_run_is_alive() 
     owner_gone: list[Exception] = []
 
     async def owner() -> None:
-        async with lanes(Gates(), settings()) as (context, _):
+        async with lanes(BlockedCalls(), settings()) as (context, _):
             left.append(context.lanes.storage_io)
 
     await trio.to_thread.run_sync(trio.run, owner)
@@ -502,7 +504,7 @@ async def test_cross_thread_call_runs_only_while_the_owning_trio_run_is_alive() 
 
 @pytest.mark.row("runtime:R87")
 async def test_isolated_lane_shutdown_wakes_waiters_and_can_be_awaited_repeatedly() -> None:
-    gates = Gates()
+    gates = BlockedCalls()
     async with lanes(gates, settings()) as (context, nursery):
         lane = context.lanes.isolated("mine", ONE)
         refused: list[str] = []

@@ -86,7 +86,7 @@ async def test_worker_exception_includes_its_traceback() -> None:
         with pytest.raises(ValueError, match="planted") as caught:
             await lane.run(work.fail, "planted")
         assert "_lane_work.py" in str(caught.value.__cause__)
-        for fn, kind in ((work.fail_oddly, "Odd"), (work.leave, "SystemExit")):
+        for fn, kind in ((work.raise_unpicklable, "UnpicklableError"), (work.leave, "SystemExit")):
             with pytest.raises(WorkFailed) as failed:
                 await lane.run(fn)
             assert failed.value.kind == kind

@@ -160,7 +160,7 @@ async def test_thread_never_starts_in_a_closed_scope_or_after_early_cancellation
 async def test_stuck_thread_is_reported_with_its_stack() -> None:
     go = threading.Event()
 
-    def deaf(stop: ThreadStop) -> None:
+    def ignore_cancel(stop: ThreadStop) -> None:
         assert go.wait(LONG)
 
     async with open_runtime(CONFIG) as context:
@@ -169,15 +169,15 @@ async def test_stuck_thread_is_reported_with_its_stack() -> None:
 
         def run(stop: ThreadStop) -> None:
             began.set()
-            deaf(stop)
+            ignore_cancel(stop)
 
-        part.lanes.start_thread(run, name="deaf")
+        part.lanes.start_thread(run, name="ignore_cancel")
         await eventually(began.is_set, within=LONG)
         report = await part.group.shutdown(0.02)
         assert not report.is_healthy()
         (task,) = report.remaining
-        assert (task.path, task.detail) == ("/part/deaf", "a dedicated thread, asked to stop")
-        assert any(line.endswith("deaf") for line in task.stack), task.stack
+        assert (task.path, task.detail) == ("/part/ignore_cancel", "a dedicated thread, asked to stop")
+        assert any(line.endswith("ignore_cancel") for line in task.stack), task.stack
         go.set()
         await eventually(lambda: part.group.over, within=LONG)
 

@@ -25,7 +25,7 @@ from lifecycle import (
     OperationalError,
     detect_memory_limit,
 )
-from tests.lifecycle._machine import Machine, grouped, mount
+from tests.lifecycle._machine import FakeMachine, machine_with_cgroups, mount
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -35,14 +35,14 @@ V2 = "/sys/fs/cgroup"
 V1 = "/sys/fs/cgroup/memory"
 
 
-def v2(path: str, limits: dict[str, str | OSError], *, root: str = "/", point: str = V2) -> Machine:
-    machine = grouped(f"0::{path}\n", mount("ext4", "/") + mount("cgroup2", point, root))
+def v2(path: str, limits: dict[str, str | OSError], *, root: str = "/", point: str = V2) -> FakeMachine:
+    machine = machine_with_cgroups(f"0::{path}\n", mount("ext4", "/") + mount("cgroup2", point, root))
     machine.files.update(limits)
     return machine
 
 
-def v1(path: str, limits: dict[str, str | OSError], *, root: str = "/", point: str = V1) -> Machine:
-    machine = grouped(f"9:memory:{path}\n1:name=systemd:/x\n", mount("cgroup", point, root, "rw,memory"))
+def v1(path: str, limits: dict[str, str | OSError], *, root: str = "/", point: str = V1) -> FakeMachine:
+    machine = machine_with_cgroups(f"9:memory:{path}\n1:name=systemd:/x\n", mount("cgroup", point, root, "rw,memory"))
     machine.files.update(limits)
     return machine
 
@@ -126,13 +126,13 @@ def test_smallest_nested_cgroup_v1_limit_applies() -> None:
 
 @pytest.mark.row("runtime:R97")
 def test_controller_is_found_in_a_combined_mount() -> None:
-    machine = grouped("4:cpu,memory,cpuacct:/a\n", mount("cgroup", "/cg", options="rw,cpu,cpuacct,memory"))
+    machine = machine_with_cgroups("4:cpu,memory,cpuacct:/a\n", mount("cgroup", "/cg", options="rw,cpu,cpuacct,memory"))
     machine.files["/cg/a/memory.limit_in_bytes"] = "123\n"
     assert detect_memory_limit(machine=machine) == MemoryLimit(123, "cgroup_v1")
 
 
 def test_similarly_named_controller_is_ignored() -> None:
-    machine = grouped("4:memory2,hugetlb:/a\n", mount("cgroup", "/cg", options="rw,memory2,hugetlb"))
+    machine = machine_with_cgroups("4:memory2,hugetlb:/a\n", mount("cgroup", "/cg", options="rw,memory2,hugetlb"))
     machine.files["/cg/a/memory.limit_in_bytes"] = "123\n"
     assert detect_memory_limit(machine=machine).source == "physical"
 
@@ -140,7 +140,7 @@ def test_similarly_named_controller_is_ignored() -> None:
 @pytest.mark.row("runtime:R97")
 def test_smaller_of_the_cgroup_v1_and_v2_limits_applies() -> None:
     mounts = mount("cgroup2", "/sys/fs/cgroup/unified") + mount("cgroup", V1, options="rw,memory")
-    machine = grouped("9:memory:/one\n0::/two\n", mounts)
+    machine = machine_with_cgroups("9:memory:/one\n0::/two\n", mounts)
     machine.files[f"{V1}/one/memory.limit_in_bytes"] = "500"
     assert detect_memory_limit(machine=machine) == MemoryLimit(500, "cgroup_v1")
     machine.files["/sys/fs/cgroup/unified/two/memory.max"] = "400"
@@ -152,7 +152,7 @@ def test_smaller_of_the_cgroup_v1_and_v2_limits_applies() -> None:
 
 @pytest.mark.row("runtime:R97")
 @pytest.mark.parametrize("make", [v2, v1])
-def test_limit_is_found_when_a_container_mounts_only_its_own_cgroup(make: Callable[..., Machine]) -> None:
+def test_limit_is_found_when_a_container_mounts_only_its_own_cgroup(make: Callable[..., FakeMachine]) -> None:
     # The membership file uses host paths, and the container's cgroup is the mount root.
     name = "memory.max" if make is v2 else "memory.limit_in_bytes"
     point = V2 if make is v2 else V1
@@ -185,14 +185,14 @@ def test_cgroup_lookup_never_escapes_the_mount() -> None:
 
 def test_cgroup_paths_match_by_component_and_not_by_string_prefix() -> None:
     mounts = mount("cgroup2", "/one", "/a") + mount("cgroup2", "/two", "/ab")
-    machine = grouped("0::/ab/c\n", mounts)
+    machine = machine_with_cgroups("0::/ab/c\n", mounts)
     machine.files |= {"/one/memory.max": "1", "/one/b/c/memory.max": "2", "/two/c/memory.max": "3"}
     assert detect_memory_limit(machine=machine).bytes == 3
 
 
 def test_all_mounts_of_a_hierarchy_are_read_except_shadowed_ones() -> None:
     mounts = mount("cgroup2", "/one") + mount("cgroup2", "/two", "/a") + mount("cgroup2", "/hidden")
-    machine = grouped("0::/a/b\n", mounts + mount("tmpfs", "/hidden"))
+    machine = machine_with_cgroups("0::/a/b\n", mounts + mount("tmpfs", "/hidden"))
     machine.files |= {"/hidden/memory.max": "1", "/one/memory.max": "30", "/two/b/memory.max": "20"}
     assert detect_memory_limit(machine=machine).bytes == 20
 
@@ -230,7 +230,7 @@ def test_missing_cgroup_file_sets_no_limit(missing: str) -> None:
     ],
 )
 @pytest.mark.parametrize("code", [EACCES, EIO])
-def test_unreadable_cgroup_file_is_an_error(make: Callable[..., Machine], path: str, code: int) -> None:
+def test_unreadable_cgroup_file_is_an_error(make: Callable[..., FakeMachine], path: str, code: int) -> None:
     machine = make("/a", {})
     machine.files[path] = OSError(code, os.strerror(code), path)
     with pytest.raises(MemoryUndetected) as caught:
@@ -289,7 +289,7 @@ def test_smaller_of_cgroup_limit_and_physical_memory_applies() -> None:
 
 def test_undetectable_memory_limit_is_an_error() -> None:
     with pytest.raises(MemoryUndetected) as caught:
-        detect_memory_limit(machine=Machine(physical=None))
+        detect_memory_limit(machine=FakeMachine(physical=None))
     assert caught.value.path is None
     assert "memory_limit" in str(caught.value)
 

@@ -19,7 +19,7 @@ from lifecycle import (
     MetadataWrite,
     MetadataWriter,
 )
-from tests.lifecycle._metadata import accepted, at_once, running, writer
+from tests.lifecycle._metadata import accepted, run_inline, running, writer
 
 TARGET = Path("/data/state")
 
@@ -37,7 +37,7 @@ def content(generation: int) -> bytes:
     return b"%d" % generation * 300
 
 
-class Recorded:
+class RecordingSubmitter:
     """A submitter that reports started and acknowledged writes to the power loss simulator."""
 
     def __init__(self, cut: PowerCut, one: MetadataWriter) -> None:
@@ -56,8 +56,8 @@ class Recorded:
 
 
 async def run(cut: PowerCut, store: Any) -> None:
-    one = writer(store, run_blocking=at_once)
-    recorded = Recorded(cut, one)
+    one = writer(store, run_blocking=run_inline)
+    recorded = RecordingSubmitter(cut, one)
     async with running(one):
         for generation in range(1, 8):
             receipt = recorded.submit(generation)
@@ -93,8 +93,8 @@ async def test_checker_detects_a_store_that_reports_durability_early() -> None:
 async def test_generation_confirmed_by_clear_fence_survives_a_power_cut(at: int) -> None:
     cut = PowerCut()
     # Fail two consecutive directory fsyncs, which may hit a write, a sweep or the reread.
-    one = writer(FileStore(FailingFiles(cut.layer(), at, times=2, only={"sync_directory"})), run_blocking=at_once)
-    recorded = Recorded(cut, one)
+    one = writer(FileStore(FailingFiles(cut.layer(), at, times=2, only={"sync_directory"})), run_blocking=run_inline)
+    recorded = RecordingSubmitter(cut, one)
     fenced = 0
     async with running(one):
         for generation in range(1, 8):
@@ -123,12 +123,14 @@ async def test_load_fsyncs_the_file_before_reporting_it_durable() -> None:
     def die(_: object) -> None:
         raise Dies
 
-    first = writer(FileStore(FailingFiles(cut.layer(), 3, only={"sync_directory"}, action=die)), run_blocking=at_once)
-    recorded = Recorded(cut, first)
+    first = writer(
+        FileStore(FailingFiles(cut.layer(), 3, only={"sync_directory"}, action=die)), run_blocking=run_inline
+    )
+    recorded = RecordingSubmitter(cut, first)
     async with running(first):
         await recorded.submit(1).observe()
     cut.kill()
-    second = writer(FileStore(cut.layer()), run_blocking=at_once)
+    second = writer(FileStore(cut.layer()), run_blocking=run_inline)
     loaded = await second.load("state", TARGET)
     assert loaded == LoadedMetadata(1, content(1))
     assert accepted(second.submit(MetadataWrite("state", 1, TARGET, content(1)))).outcome == Durable(1)

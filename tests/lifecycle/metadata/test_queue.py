@@ -32,7 +32,7 @@ NEVER_BEGUN = "never begun"
 
 
 @attrs.define(eq=False)
-class Asked:
+class ModelReceipt:
     """The model of a receipt."""
 
     generation: int
@@ -45,7 +45,7 @@ class Asked:
 class Pending:
     generation: int
     data: bytes
-    asked: list[Asked]
+    asked: list[ModelReceipt]
 
 
 @attrs.define
@@ -76,11 +76,11 @@ class Model:
     def running(self) -> int:
         return sum(each.in_flight is not None for each in self.resources.values())
 
-    def submit(self, name: str, generation: int, data: bytes) -> Asked | type[Exception]:
+    def submit(self, name: str, generation: int, data: bytes) -> ModelReceipt | type[Exception]:
         if self.closed:
             return MetadataClosed
         each = self.resources.setdefault(name, Resource())
-        asked = Asked(generation)
+        asked = ModelReceipt(generation)
         if each.durable is not None and generation <= each.durable:
             if generation == each.durable and data != each.content:
                 return GenerationConflict
@@ -178,7 +178,7 @@ STEPS = st.lists(
 END = st.sampled_from(["stop", "give up", "go on"])
 
 
-class Pair:
+class QueueAndModel:
     """The queue and its model, driven with the same operations."""
 
     def __init__(self, limits: MetadataSettings, budget: tuple[int, int]) -> None:
@@ -187,7 +187,7 @@ class Pair:
         self.idle = 0
         self.queue = MetadataQueue("queue", limits, self.targets, budget=self.root, on_idle=self.note_idle)
         self.model = Model(limits, budget)
-        self.asked: list[Asked] = []
+        self.asked: list[ModelReceipt] = []
         self.works: list[Work] = []
         self.watched: Counter[Any] = Counter()
         self.told: Counter[Any] = Counter()
@@ -204,7 +204,7 @@ class Pair:
         data = more + b"." * (generation % 3)
         expected = self.model.submit(name, generation, data)
         before = (self.queue.operations, self.queue.bytes)
-        if isinstance(expected, Asked):
+        if isinstance(expected, ModelReceipt):
             receipt = self.queue.submit(write(name, generation, data))
             assert isinstance(receipt, MetadataReceipt)
             assert (receipt.resource, receipt.generation) == (name, generation)
@@ -312,7 +312,7 @@ BUDGETS = st.one_of(st.just((1000, 1000)), st.tuples(st.integers(1, 3), st.integ
 def test_metadata_queue_matches_its_reference_model(
     steps: list[Any], limits: MetadataSettings, budget: tuple[int, int], end: str
 ) -> None:
-    pair = Pair(limits, budget)
+    pair = QueueAndModel(limits, budget)
     for name, *args in steps:
         getattr(pair, name)(*args)
         pair.check()
@@ -322,7 +322,7 @@ def test_metadata_queue_matches_its_reference_model(
 
 
 def test_coalesced_receipts_follow_one_successor() -> None:
-    pair = Pair(MetadataSettings(), (100, 1000))
+    pair = QueueAndModel(MetadataSettings(), (100, 1000))
     queue = pair.queue
     receipts: dict[int, MetadataReceipt] = {}
 
@@ -356,7 +356,7 @@ def test_coalesced_receipts_follow_one_successor() -> None:
 
 
 def test_receipts_of_a_withdrawn_write_follow_its_replacement() -> None:
-    queue = Pair(MetadataSettings(), (100, 1000)).queue
+    queue = QueueAndModel(MetadataSettings(), (100, 1000)).queue
 
     def submit(generation: int) -> MetadataReceipt:
         receipt = queue.submit(write("a", generation))

@@ -42,7 +42,7 @@ from tests.lifecycle._metadata import (
 # -- writes that outlive their timeout
 
 
-async def impatient(fn: Callable[..., Any], *args: Any) -> Any:
+async def run_with_short_timeout(fn: Callable[..., Any], *args: Any) -> Any:
     """Run the call with a short timeout, abandoning its thread on expiry."""
     with trio.fail_after(0.05):
         return await trio.to_thread.run_sync(fn, *args, abandon_on_cancel=True)
@@ -54,7 +54,9 @@ async def test_timed_out_write_holds_its_budget_and_target_until_the_thread_retu
     store.hold("a")
     budget = Budget.root("process", count=10, bytes=100)
     targets = MetadataTargets()
-    one = writer(store, targets, name="one", budget=budget, run_blocking=impatient, max_concurrent_writes=2)
+    one = writer(
+        store, targets, name="one", budget=budget, run_blocking=run_with_short_timeout, max_concurrent_writes=2
+    )
     other = writer(store, targets, name="other")
     async with running(one, other):
         receipt = accepted(one.submit(write("a", 1, b"12345")))
@@ -87,7 +89,7 @@ async def test_write_that_fails_after_its_timeout_settles_with_the_real_outcome(
     store = Store()
     store.hold("a")
     store.failures[("a", 1)] = disk_full
-    one = writer(store, run_blocking=impatient)
+    one = writer(store, run_blocking=run_with_short_timeout)
     async with running(one):
         receipt = accepted(one.submit(write("a", 1)))
         assert await receipt.observe(trio.current_time() + 0.3) == Unobserved(1)

@@ -26,9 +26,9 @@ from lifecycle import (
 from tests.lifecycle._metadata import (
     Store,
     accepted,
-    at_once,
     commit_unknown,
     disk_full,
+    run_inline,
     running,
     target,
     write,
@@ -146,7 +146,7 @@ async def test_retiring_frees_registry_capacity_and_keeps_old_receipts_valid() -
     targets = MetadataTargets(capacity=1)
     receipts: list[MetadataReceipt] = []
     for n in range(1024):
-        one = writer(store, targets, run_blocking=at_once)
+        one = writer(store, targets, run_blocking=run_inline)
         async with running(one):
             receipt = accepted(one.submit(write(f"r{n}", n + 1)))
             if n % 7 == 0:
@@ -230,7 +230,7 @@ async def test_resources_that_never_become_durable_do_not_leak() -> None:
             raise disk_full(path)
 
     targets = MetadataTargets(capacity=2)
-    one = writer(Broken(), targets, run_blocking=at_once)
+    one = writer(Broken(), targets, run_blocking=run_inline)
     async with running(one):
         for n in range(100):
             assert isinstance((await accepted(one.submit(write(f"r{n}", 1))).observe()).outcome, FailedBeforeCommit)

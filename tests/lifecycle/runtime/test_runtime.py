@@ -67,7 +67,7 @@ async def until_stopping(context: ServiceContext) -> None:
     await context.stopping.wait()
 
 
-async def deaf(seconds: float) -> None:
+async def ignore_cancel(seconds: float) -> None:
     with trio.CancelScope(shield=True):
         await trio.sleep(seconds)
 
@@ -528,18 +528,18 @@ async def test_overrun_is_reported_then_awaited_with_reminders(
         published.append((trio.current_time(), report))
 
     async with open_runtime(attrs.evolve(QUIET, report_sink=sink)) as context:
-        context.component("part").group.spawn_service(deaf, 27, name="deaf")
+        context.component("part").group.spawn_service(ignore_cancel, 27, name="ignore_cancel")
     assert trio.current_time() == 27
     ((when, first),) = published
     assert when == 10
     assert first.outcome == "overrun"
     assert first.totals() == Outcomes(leaked=1, timed_out=1)
     (task,) = first.still_running()
-    assert task.path == "/part/deaf"
-    assert any(line.endswith("in deaf") for line in task.stack)
+    assert task.path == "/part/ignore_cancel"
+    assert any(line.endswith("in ignore_cancel") for line in task.stack)
     reminders = [record for record in caplog.records if "past its shutdown deadline" in record.getMessage()]
     assert [round(getattr(record, "late", 0)) for record in reminders] == [5, 10, 15]
-    assert all("/part/deaf" in record.getMessage() for record in reminders)
+    assert all("/part/ignore_cancel" in record.getMessage() for record in reminders)
     assert report_of(context).annotations[-1] == "all tasks finished 17.000 s after the deadline"
     assert report_of(context).totals() == first.totals()
 
@@ -547,12 +547,12 @@ async def test_overrun_is_reported_then_awaited_with_reminders(
 async def test_overrunning_body_is_reported_with_its_stack(autojump_clock: trio.testing.MockClock) -> None:
     async with open_runtime(QUIET) as context:
         context.runtime.request_shutdown()
-        await deaf(20)
+        await ignore_cancel(20)
     report = report_of(context)
     assert report.totals() == Outcomes(leaked=1, timed_out=1)
     (task,) = report.still_running()
     assert (task.path, task.detail) == ("/", "the body of the runtime")
-    assert any(line.endswith("in deaf") for line in task.stack)
+    assert any(line.endswith("in ignore_cancel") for line in task.stack)
 
 
 async def test_blocked_thread_is_reported_with_its_stack() -> None:
@@ -576,7 +576,7 @@ async def test_report_is_published_at_the_deadline_in_real_time() -> None:
     began = time.perf_counter()
     config = attrs.evolve(QUIET, shutdown_within=0.1, report_sink=lambda _: when.append(time.perf_counter() - began))
     async with open_runtime(config) as context:
-        context.group.spawn_service(deaf, 1)
+        context.group.spawn_service(ignore_cancel, 1)
     assert 0.1 <= when[0] < 0.9
 
 

@@ -42,7 +42,7 @@ async def cleans(context):
             say("cleaning")
             await trio.sleep_forever()
 
-async def deaf():
+async def ignore_cancel():
     with trio.CancelScope(shield=True):
         await trio.sleep(60)
 
@@ -159,7 +159,7 @@ def test_an_overrun_publishes_the_report_and_ends_the_process_with_its_status(st
     child = Child(
         f"""
         async def main(context):
-            context.component("part").group.spawn_service(deaf)
+            context.component("part").group.spawn_service(ignore_cancel)
             context.component("lane").group.spawn_service(trio.to_thread.run_sync, blocks, name="blocked")
             await trio.sleep(0.05)
             print("not flushed by the program")
@@ -174,11 +174,11 @@ def test_an_overrun_publishes_the_report_and_ends_the_process_with_its_status(st
     assert time.monotonic() - began < 20
     assert out == "not flushed by the program\n"
     assert "shutdown of shop: NOT HEALTHY, overrun" in err
-    assert "/part/deaf" in err
+    assert "/part/ignore_cancel" in err
     assert "in thread 'blocks from" in err
     report = ShutdownReport.from_json(target.read_text())
     assert report.totals().leaked == 2
-    assert sorted(task.path for task in report.still_running()) == ["/lane/blocked", "/part/deaf"]
+    assert sorted(task.path for task in report.still_running()) == ["/lane/blocked", "/part/ignore_cancel"]
     assert json.loads(target.read_text())["healthy"] is False
 
 
@@ -186,7 +186,7 @@ def test_second_signal_ends_a_process_with_an_uncancellable_task() -> None:
     child = Child(
         """
         async def main(context):
-            context.group.spawn_service(deaf)
+            context.group.spawn_service(ignore_cancel)
             say("ready")
             await trio.sleep_forever()
         run(main, shutdown_within=60)
@@ -199,7 +199,7 @@ def test_second_signal_ends_a_process_with_an_uncancellable_task() -> None:
     status, out, err = child.finish()
     assert status == 70
     assert out == ""
-    assert "/deaf" in err
+    assert "/ignore_cancel" in err
 
 
 @pytest.mark.row("runtime:R128")

@@ -16,7 +16,7 @@ policies = st.one_of(
 )
 
 
-def most_pending(missed: MissedTicks) -> int:
+def max_pending(missed: MissedTicks) -> int:
     return 0 if missed == "skip" else 1 if missed == "coalesce_latest" else missed.runs
 
 
@@ -96,7 +96,7 @@ class Machine(RuleBasedStateMachine):
 
     @invariant()
     def no_bound_is_passed(self) -> None:
-        assert 0 <= self.backlog.pending <= most_pending(self.backlog.missed)
+        assert 0 <= self.backlog.pending <= max_pending(self.backlog.missed)
         assert self.backlog.active == len(self.runs)
         assert self.backlog.overlaps == self.overlapping
 

@@ -16,7 +16,7 @@ from lifecycle import (
     ScheduleSettings,
     bounded_catch_up,
 )
-from tests.lifecycle._schedules import Job, driven, virtual
+from tests.lifecycle._schedules import Job, running_schedule, virtual
 
 # -- run now
 
@@ -25,7 +25,7 @@ from tests.lifecycle._schedules import Job, driven, virtual
 @virtual
 async def test_run_now_starts_immediately_without_shifting_ticks() -> None:
     job = Job(1)
-    async with driven(Schedule("job", job, FixedRate(10))) as schedule:
+    async with running_schedule(Schedule("job", job, FixedRate(10))) as schedule:
         await trio.sleep(13)
         assert schedule.run_now() == "started"
         await trio.sleep(12)
@@ -36,7 +36,7 @@ async def test_run_now_starts_immediately_without_shifting_ticks() -> None:
 @virtual
 async def test_at_most_one_manual_run_waits_for_a_slot() -> None:
     job = Job(4)
-    async with driven(Schedule("job", job, FixedRate(10))) as schedule:
+    async with running_schedule(Schedule("job", job, FixedRate(10))) as schedule:
         await trio.sleep(1)
         assert [schedule.run_now() for _ in range(3)] == ["queued", "already_queued", "already_queued"]
         await trio.sleep(9.5)
@@ -47,7 +47,7 @@ async def test_at_most_one_manual_run_waits_for_a_slot() -> None:
 @virtual
 async def test_fixed_delay_restarts_after_a_manual_run() -> None:
     job = Job(1)
-    async with driven(Schedule("job", job, FixedDelay(10))) as schedule:
+    async with running_schedule(Schedule("job", job, FixedDelay(10))) as schedule:
         await trio.sleep(5)
         schedule.run_now()
         await trio.sleep(13)
@@ -60,7 +60,7 @@ async def test_run_now_requires_a_running_schedule() -> None:
     schedule = Schedule("job", Job(10), FixedRate(10))
     with pytest.raises(ScheduleNotRunning, match="idle"):
         schedule.run_now()
-    async with driven(schedule):
+    async with running_schedule(schedule):
         await trio.sleep(1)
         schedule.stop()
         with pytest.raises(ScheduleNotRunning, match="stopping"):
@@ -74,7 +74,7 @@ async def test_run_now_requires_a_running_schedule() -> None:
 @virtual
 async def test_pause_skips_ticks_without_shifting_later_ones() -> None:
     job = Job(1)
-    async with driven(Schedule("job", job, FixedRate(10), missed=bounded_catch_up(9))) as schedule:
+    async with running_schedule(Schedule("job", job, FixedRate(10), missed=bounded_catch_up(9))) as schedule:
         await trio.sleep(10.5)
         assert schedule.pause()
         assert not schedule.pause()
@@ -97,12 +97,12 @@ async def test_pause_skips_ticks_without_shifting_later_ones() -> None:
 @virtual
 async def test_pause_drops_queued_runs_and_fixed_delay_is_due_on_resume() -> None:
     job = Job(25)
-    async with driven(Schedule("job", job, FixedRate(10), missed=bounded_catch_up(9))) as schedule:
+    async with running_schedule(Schedule("job", job, FixedRate(10), missed=bounded_catch_up(9))) as schedule:
         await trio.sleep(21)
         schedule.pause()
         assert (schedule.snapshot().pending, schedule.snapshot().skips) == (0, 2)
     delayed = Job(1)
-    async with driven(Schedule("job", delayed, FixedDelay(10))) as schedule:
+    async with running_schedule(Schedule("job", delayed, FixedDelay(10))) as schedule:
         await trio.sleep(5)
         schedule.pause()
         await trio.sleep(25)
@@ -119,7 +119,7 @@ async def test_pause_drops_queued_runs_and_fixed_delay_is_due_on_resume() -> Non
 @virtual
 async def test_new_rate_counts_from_the_last_tick() -> None:
     job = Job()
-    async with driven(Schedule("job", job, FixedRate(10))) as schedule:
+    async with running_schedule(Schedule("job", job, FixedRate(10))) as schedule:
         await trio.sleep(12)
         schedule.reconfigure(attrs.evolve(schedule.settings, trigger=FixedRate(4)))
         await trio.sleep(11)  # 14, 18, 22
@@ -132,7 +132,7 @@ async def test_new_rate_counts_from_the_last_tick() -> None:
 @virtual
 async def test_new_rate_with_an_overdue_tick_runs_once_immediately() -> None:
     job = Job()
-    async with driven(Schedule("job", job, FixedRate(100), missed=bounded_catch_up(50))) as schedule:
+    async with running_schedule(Schedule("job", job, FixedRate(100), missed=bounded_catch_up(50))) as schedule:
         await trio.sleep(50)
         schedule.reconfigure(attrs.evolve(schedule.settings, trigger=FixedRate(7)))
         await trio.sleep(15)
@@ -144,7 +144,7 @@ async def test_new_rate_with_an_overdue_tick_runs_once_immediately() -> None:
 @virtual
 async def test_trigger_type_can_be_changed() -> None:
     job = Job(1)
-    async with driven(Schedule("job", job, FixedRate(10))) as schedule:
+    async with running_schedule(Schedule("job", job, FixedRate(10))) as schedule:
         await trio.sleep(12)
         schedule.reconfigure(ScheduleSettings(FixedDelay(5)))
         await trio.sleep(11)  # 16 and 22
@@ -157,7 +157,7 @@ async def test_trigger_type_can_be_changed() -> None:
 @virtual
 async def test_reconfigure_while_runs_are_active() -> None:
     job = Job(98)
-    async with driven(Schedule("job", job, FixedRate(10), missed=bounded_catch_up(5))) as schedule:
+    async with running_schedule(Schedule("job", job, FixedRate(10), missed=bounded_catch_up(5))) as schedule:
         await trio.sleep(45)
         assert (schedule.active, schedule.snapshot().pending) == (1, 4)
         schedule.reconfigure(attrs.evolve(schedule.settings, max_active=3, max_run_time=7))
@@ -177,7 +177,7 @@ async def test_reconfigure_while_runs_are_active() -> None:
 @virtual
 async def test_invalid_change_leaves_the_schedule_unchanged() -> None:
     job = Job()
-    async with driven(Schedule("job", job, FixedRate(10), max_active=2)) as schedule:
+    async with running_schedule(Schedule("job", job, FixedRate(10), max_active=2)) as schedule:
         await trio.sleep(5)
         before = schedule.settings
         with pytest.raises(InvalidSchedule):

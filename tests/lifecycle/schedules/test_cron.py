@@ -24,7 +24,7 @@ from lifecycle import (
 )
 from lifecycle._schedules._cron import MAX_TICKS_PER_POLL
 from lifecycle._schedules._trigger import Now, TriggerState
-from tests.lifecycle._schedules import Job, Wall, driven, utc, virtual
+from tests.lifecycle._schedules import FakeWallClock, Job, running_schedule, utc, virtual
 
 BERLIN = ZoneInfo("Europe/Berlin")
 HOUR = 3600.0
@@ -33,9 +33,9 @@ DAY = 24 * HOUR
 
 async def runs_of(cron: Cron, start: datetime, seconds: float, **options: Any) -> list[str]:
     """Return the schedule's run times in the time zone of `start`."""
-    wall = Wall(start)
+    wall = FakeWallClock(start)
     job = Job(wall=wall)
-    async with driven(Schedule("job", job, cron, wall_clock=wall, **options)):
+    async with running_schedule(Schedule("job", job, cron, wall_clock=wall, **options)):
         await trio.sleep(seconds)
     return job.times
 
@@ -122,9 +122,9 @@ async def test_fixed_time_skipped_by_dst_runs_after_the_gap() -> None:
 @virtual
 async def test_fixed_time_repeated_by_dst_runs_at_its_first_occurrence() -> None:
     start = datetime(2026, 10, 24, 12, tzinfo=BERLIN)
-    wall = Wall(start)
+    wall = FakeWallClock(start)
     job = Job(wall=wall)
-    async with driven(Schedule("job", job, Cron("30 2 * * *", BERLIN), wall_clock=wall)):
+    async with running_schedule(Schedule("job", job, Cron("30 2 * * *", BERLIN), wall_clock=wall)):
         await trio.sleep(2 * DAY)
     assert job.times == ["25 02:30:00", "26 02:30:00"]
     assert job.starts == [14.5 * HOUR, 39.5 * HOUR]  # the first of the two; then a day of 25 hours
@@ -139,9 +139,9 @@ async def test_fixed_time_repeated_by_dst_runs_at_its_first_occurrence() -> None
 @virtual
 async def test_interval_job_follows_elapsed_time_across_dst(start: datetime) -> None:
     for expression, period in [("0 * * * *", HOUR), ("*/15 * * * *", HOUR / 4), ("*/30 */10 * * * *", 30.0)]:
-        wall = Wall(start)
+        wall = FakeWallClock(start)
         job = Job(wall=wall)
-        async with driven(Schedule("job", job, Cron(expression, BERLIN), wall_clock=wall)):
+        async with running_schedule(Schedule("job", job, Cron(expression, BERLIN), wall_clock=wall)):
             await trio.sleep(6 * HOUR + 1)
         gaps = {after - before for before, after in zip(job.starts, job.starts[1:], strict=False)}
         assert gaps <= {period, 570.0}, expression  # the last one: from ..:00:30 to ..:10:00
@@ -194,10 +194,12 @@ def test_ticks_around_dst_transitions_match_the_reference_model(
     at = since.timestamp()
     while (at := cron.after(at)) <= (since + timedelta(days=2)).timestamp():
         found.append(datetime.fromtimestamp(at, UTC))
-    assert found == by_the_minute(expression, zone, since, timedelta(days=2))
+    assert found == brute_force_ticks(expression, zone, since, timedelta(days=2))
 
 
-def by_the_minute(expression: tuple[str, str], zone: ZoneInfo, since: datetime, length: timedelta) -> list[datetime]:
+def brute_force_ticks(
+    expression: tuple[str, str], zone: ZoneInfo, since: datetime, length: timedelta
+) -> list[datetime]:
     """Compute the expected `Cron` ticks by checking every minute."""
     minutes, hours = numbers(expression[0], 60), numbers(expression[1], 24)
     fixed = "*" not in expression[0][:1] + expression[1][:1]
@@ -235,9 +237,9 @@ def numbers(field: str, end: int) -> set[int]:
 @pytest.mark.parametrize(("missed", "runs"), [("skip", 1), ("coalesce_latest", 2), (bounded_catch_up(3), 4)])
 @virtual
 async def test_forward_clock_jump_runs_once_and_applies_the_missed_tick_policy(missed: MissedTicks, runs: int) -> None:
-    wall = Wall(utc(2026, 7, 3, 12, 0, 30))
+    wall = FakeWallClock(utc(2026, 7, 3, 12, 0, 30))
     job = Job(wall=wall)
-    async with driven(Schedule("job", job, Cron("0 * * * *"), missed=missed, wall_clock=wall)) as schedule:
+    async with running_schedule(Schedule("job", job, Cron("0 * * * *"), missed=missed, wall_clock=wall)) as schedule:
         await trio.sleep(10)
         wall.step(hours=9)
         await trio.sleep(31)  # long enough to detect the jump
@@ -251,9 +253,9 @@ async def test_forward_clock_jump_runs_once_and_applies_the_missed_tick_policy(m
 @pytest.mark.row("runtime:R73")
 @virtual
 async def test_forward_clock_jump_of_years_causes_no_burst_of_runs() -> None:
-    wall = Wall(utc(1970, 1, 1))
+    wall = FakeWallClock(utc(1970, 1, 1))
     job = Job(wall=wall)
-    async with driven(Schedule("job", job, Cron("* * * * *"), wall_clock=wall)) as schedule:
+    async with running_schedule(Schedule("job", job, Cron("* * * * *"), wall_clock=wall)) as schedule:
         await trio.sleep(70)
         wall.step(days=20_000)
         await trio.sleep(200)
@@ -266,9 +268,9 @@ async def test_forward_clock_jump_of_years_causes_no_burst_of_runs() -> None:
 @pytest.mark.parametrize("back", [{"seconds": 10}, {"minutes": 50}, {"hours": 2, "minutes": 59}])
 @virtual
 async def test_backward_clock_jump_does_not_repeat_a_fixed_time(back: dict[str, float]) -> None:
-    wall = Wall(utc(2026, 7, 3, 2, 59))
+    wall = FakeWallClock(utc(2026, 7, 3, 2, 59))
     job = Job(wall=wall)
-    async with driven(Schedule("job", job, Cron("0 3 * * *"), wall_clock=wall)):
+    async with running_schedule(Schedule("job", job, Cron("0 3 * * *"), wall_clock=wall)):
         await trio.sleep(65)
         wall.step(**{unit: -amount for unit, amount in back.items()})
         await trio.sleep(DAY + 3 * HOUR)
@@ -278,9 +280,9 @@ async def test_backward_clock_jump_does_not_repeat_a_fixed_time(back: dict[str, 
 @pytest.mark.row("runtime:R73")
 @virtual
 async def test_large_backward_clock_jump_reschedules_from_the_new_time() -> None:
-    wall = Wall(utc(2027, 7, 3, 2, 59))
+    wall = FakeWallClock(utc(2027, 7, 3, 2, 59))
     job = Job(wall=wall)
-    async with driven(Schedule("job", job, Cron("0 3 * * *"), wall_clock=wall)):
+    async with running_schedule(Schedule("job", job, Cron("0 3 * * *"), wall_clock=wall)):
         await trio.sleep(65)
         wall.step(days=-365)
         await trio.sleep(2 * DAY)
@@ -290,9 +292,9 @@ async def test_large_backward_clock_jump_reschedules_from_the_new_time() -> None
 @pytest.mark.row("runtime:R73")
 @virtual
 async def test_interval_job_resynchronizes_after_a_backward_clock_jump() -> None:
-    wall = Wall(utc(2026, 7, 3, 12, 0, 30))
+    wall = FakeWallClock(utc(2026, 7, 3, 12, 0, 30))
     job = Job(wall=wall)
-    async with driven(Schedule("job", job, Cron("*/10 * * * *"), wall_clock=wall)):
+    async with running_schedule(Schedule("job", job, Cron("*/10 * * * *"), wall_clock=wall)):
         await trio.sleep(1200)  # 12:10, 12:20
         wall.step(minutes=-45)  # 11:35:30
         await trio.sleep(600)
@@ -327,10 +329,10 @@ def test_clock_slew_runs_each_tick_once(steps: list[tuple[float, float]]) -> Non
 @pytest.mark.row("runtime:R73")
 @virtual
 async def test_cron_supports_jitter_run_now_pause_and_change() -> None:
-    wall = Wall(utc(2026, 7, 3, 12, 0, 30))
+    wall = FakeWallClock(utc(2026, 7, 3, 12, 0, 30))
     job = Job(wall=wall)
     schedule = Schedule("job", job, Cron("0 * * * *", jitter=600), wall_clock=wall)
-    async with driven(schedule):
+    async with running_schedule(schedule):
         await trio.sleep(3 * HOUR + 600)
         assert [time[:6] for time in job.times] == ["03 13:", "03 14:", "03 15:"]
         minutes = [time[6:] for time in job.times]
@@ -352,10 +354,10 @@ async def test_cron_supports_jitter_run_now_pause_and_change() -> None:
 @pytest.mark.row("runtime:R73")
 @virtual
 async def test_schedule_can_switch_between_cron_and_other_triggers() -> None:
-    wall = Wall(utc(2026, 7, 3, 12, 10))
+    wall = FakeWallClock(utc(2026, 7, 3, 12, 10))
     job = Job(wall=wall)
     schedule = Schedule("job", job, Cron("0 * * * *"), wall_clock=wall)
-    async with driven(schedule):
+    async with running_schedule(schedule):
         await trio.sleep(HOUR)  # 13:00
         schedule.reconfigure(attrs.evolve(schedule.settings, trigger=FixedRate(0.75 * HOUR)))
         await trio.sleep(HOUR)  # 13:45

@@ -18,7 +18,7 @@ from lifecycle import (
     ScheduleInUse,
     bounded_catch_up,
 )
-from tests.lifecycle._schedules import Job, component, driven, fails, virtual
+from tests.lifecycle._schedules import Job, component, fails, running_schedule, virtual
 
 # -- run outcomes
 
@@ -95,7 +95,7 @@ async def test_cancelled_run_is_recorded_once(in_group: bool) -> None:
 @pytest.mark.row("runtime:R66")
 @virtual
 async def test_error_during_cancellation_counts_as_a_failed_run(caplog: pytest.LogCaptureFixture) -> None:
-    async with driven(Schedule("job", fails_while_cancelled, FixedRate(10))) as schedule:
+    async with running_schedule(Schedule("job", fails_while_cancelled, FixedRate(10))) as schedule:
         await trio.sleep(5)
     assert (schedule.snapshot().failures, schedule.snapshot().failed, schedule.active) == (1, 1, 0)
     assert "planted" in caplog.text
@@ -109,7 +109,7 @@ async def test_error_grouped_with_cancelled_counts_as_a_failed_run(caplog: pytes
             nursery.start_soon(sleeps)
             nursery.start_soon(fails_while_cancelled)
 
-    async with driven(Schedule("job", both, FixedRate(10))) as schedule:
+    async with running_schedule(Schedule("job", both, FixedRate(10))) as schedule:
         await trio.sleep(5)
     assert (schedule.snapshot().failed, schedule.snapshot().cancelled, schedule.active) == (1, 0, 0)
     assert "planted" in caplog.text
@@ -202,7 +202,7 @@ async def test_run_finishing_exactly_at_its_timeout_is_not_timed_out() -> None:
         with trio.CancelScope(shield=True):
             await trio.sleep(5)
 
-    async with driven(Schedule("job", stubborn, FixedDelay(1), max_run_time=3)) as schedule:
+    async with running_schedule(Schedule("job", stubborn, FixedDelay(1), max_run_time=3)) as schedule:
         await trio.sleep(5.5)
     assert (schedule.snapshot().runs, schedule.snapshot().failures) == (1, 0)
 
@@ -286,18 +286,18 @@ async def test_active_run_is_cancelled_at_the_work_deadline() -> None:
 async def test_report_names_a_stuck_run() -> None:
     release = trio.Event()
 
-    async def deaf() -> None:
+    async def ignore_cancel() -> None:
         with trio.CancelScope(shield=True):
             await release.wait()
 
     async with component() as context:
-        schedule = Schedule("compaction", deaf, FixedRate(10))
+        schedule = Schedule("compaction", ignore_cancel, FixedRate(10))
         context.group.spawn(schedule.run, context.group)
         await trio.sleep(5)
         report = await context.group.shutdown(10)
         (remaining,) = report.remaining
         assert remaining.path.endswith("/scheduled-run:compaction")
-        assert any("deaf" in line for line in remaining.stack)
+        assert any("ignore_cancel" in line for line in remaining.stack)
         assert schedule.active == 1  # the stuck run holds its slot
         release.set()
         await context.group.wait_over()
@@ -315,7 +315,7 @@ async def test_cancellation_wins_over_a_simultaneous_tick() -> None:
 @virtual
 async def test_cancellation_wins_over_a_simultaneous_wakeup() -> None:
     job = Job()
-    async with driven(Schedule("job", job, FixedRate(10))) as schedule:
+    async with running_schedule(Schedule("job", job, FixedRate(10))) as schedule:
         await trio.sleep(5)
         schedule.run_now()
     assert job.starts == [0]
@@ -324,13 +324,13 @@ async def test_cancellation_wins_over_a_simultaneous_wakeup() -> None:
 @virtual
 async def test_cancelling_the_driver_drops_queued_runs() -> None:
     job = Job(35)
-    async with driven(Schedule("job", job, FixedRate(10), missed=bounded_catch_up(9))) as schedule:
+    async with running_schedule(Schedule("job", job, FixedRate(10), missed=bounded_catch_up(9))) as schedule:
         await trio.sleep(25)
         schedule.run_now()
         assert schedule.snapshot().pending == 2
     assert (schedule.snapshot().pending, schedule.snapshot().skips) == (0, 2)
     schedule.pause()
-    async with driven(schedule):
+    async with running_schedule(schedule):
         await trio.sleep(1)
     assert job.starts == [0]
 
@@ -339,13 +339,13 @@ async def test_cancelling_the_driver_drops_queued_runs() -> None:
 async def test_schedule_can_be_restarted_but_not_run_concurrently() -> None:
     job = Job()
     schedule = Schedule("job", job, FixedRate(10))
-    async with driven(schedule):
+    async with running_schedule(schedule):
         await trio.sleep(25)
         with pytest.raises(ScheduleInUse, match="job"):
             await schedule.run()
         assert schedule.state == "running"
     await trio.sleep(31)  # past the ticks at 30, 40 and 50
-    async with driven(schedule):
+    async with running_schedule(schedule):
         await trio.sleep(5)
     assert job.starts == [0, 10, 20, 56, 60]
     assert schedule.snapshot().skips == 2

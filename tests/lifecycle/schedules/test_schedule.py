@@ -21,7 +21,7 @@ from lifecycle import (
     bounded_catch_up,
     leaves,
 )
-from tests.lifecycle._schedules import Job, driven, fails, jump, virtual
+from tests.lifecycle._schedules import Job, fails, jump, running_schedule, virtual
 
 # -- fixed delay
 
@@ -30,7 +30,7 @@ from tests.lifecycle._schedules import Job, driven, fails, jump, virtual
 @virtual
 async def test_a_fixed_delay_counts_from_the_end_of_each_run() -> None:
     job = Job(2)
-    async with driven(Schedule("job", job, FixedDelay(3, initial_delay=1.5))):
+    async with running_schedule(Schedule("job", job, FixedDelay(3, initial_delay=1.5))):
         await trio.sleep(17)
     assert job.starts == [1.5, 6.5, 11.5, 16.5]
 
@@ -44,12 +44,12 @@ async def test_a_fixed_delay_counts_from_the_end_of_a_run_that_failed_or_timed_o
         await job()
         raise ValueError
 
-    async with driven(Schedule("job", fail_late, FixedDelay(3))) as schedule:
+    async with running_schedule(Schedule("job", fail_late, FixedDelay(3))) as schedule:
         await trio.sleep(15)
     assert job.starts == [0, 7, 14]
     assert schedule.snapshot().failed == 2
     slow = Job(4)
-    async with driven(Schedule("job", slow, FixedDelay(3), max_run_time=1)):
+    async with running_schedule(Schedule("job", slow, FixedDelay(3), max_run_time=1)):
         await trio.sleep(9)
     assert slow.starts == [0, 4, 8]
 
@@ -61,7 +61,7 @@ async def test_a_fixed_delay_counts_from_the_end_of_a_run_that_failed_or_timed_o
 @virtual
 async def test_fixed_rate_stays_aligned_after_a_long_run() -> None:
     job = Job(0, first=34)
-    async with driven(Schedule("job", job, FixedRate(10, initial_delay=5))) as schedule:
+    async with running_schedule(Schedule("job", job, FixedRate(10, initial_delay=5))) as schedule:
         await trio.sleep(66)
     assert job.starts == [5, 45, 55, 65]
     assert (schedule.snapshot().skips, schedule.snapshot().overlaps) == (3, 0)
@@ -71,7 +71,7 @@ async def test_fixed_rate_stays_aligned_after_a_long_run() -> None:
 @virtual
 async def test_fixed_rate_stays_aligned_after_an_event_loop_stall() -> None:
     job = Job(0)
-    async with driven(Schedule("job", job, FixedRate(10))) as schedule:
+    async with running_schedule(Schedule("job", job, FixedRate(10))) as schedule:
         await trio.sleep(10.5)
         jump(34)
         await wait_all_tasks_blocked()
@@ -87,7 +87,7 @@ async def test_fixed_rate_stays_aligned_after_an_event_loop_stall() -> None:
 @virtual
 async def test_fixed_rate_does_not_accumulate_floating_point_drift() -> None:
     job = Job(0)
-    async with driven(Schedule("job", job, FixedRate(0.1))):
+    async with running_schedule(Schedule("job", job, FixedRate(0.1))):
         await trio.sleep(1000.05)
     assert len(job.starts) == 10_001
     assert job.starts[-1] == 10_000 * 0.1
@@ -101,7 +101,7 @@ async def test_fixed_rate_does_not_accumulate_floating_point_drift() -> None:
 @virtual
 async def test_catch_up_after_a_run_that_spans_five_ticks(missed: Any, extra: int, skips: int) -> None:
     job = Job(0, first=55)
-    async with driven(Schedule("job", job, FixedRate(10), missed=missed)) as schedule:
+    async with running_schedule(Schedule("job", job, FixedRate(10), missed=missed)) as schedule:
         await trio.sleep(54)
         assert (len(job.starts), schedule.snapshot().skips) == (1, skips)
         assert schedule.snapshot().pending == extra
@@ -119,7 +119,7 @@ async def test_catch_up_after_a_run_that_spans_five_ticks(missed: Any, extra: in
 @virtual
 async def test_max_active_is_enforced_and_overlaps_are_counted(slots: int) -> None:
     job = Job(35)
-    async with driven(Schedule("job", job, FixedRate(10), max_active=slots)) as schedule:
+    async with running_schedule(Schedule("job", job, FixedRate(10), max_active=slots)) as schedule:
         await trio.sleep(199)
         snapshot = schedule.snapshot()
     assert job.most == min(slots, 4)  # at most four runs overlap
@@ -133,7 +133,7 @@ async def test_max_active_is_enforced_and_overlaps_are_counted(slots: int) -> No
 async def test_runs_after_a_stall_are_limited_to_free_slots() -> None:
     job = Job(5)
     schedule = Schedule("job", job, FixedRate(10), max_active=3, missed=bounded_catch_up(2))
-    async with driven(schedule):
+    async with running_schedule(schedule):
         await trio.sleep(9)
         jump(70)  # ticks at 10 to 70
         await wait_all_tasks_blocked()
@@ -150,7 +150,7 @@ async def test_runs_after_a_stall_are_limited_to_free_slots() -> None:
 @virtual
 async def test_queued_run_starts_as_soon_as_the_previous_one_ends(missed: Any) -> None:
     job = Job(0, first=13)
-    async with driven(Schedule("job", job, FixedRate(10), missed=missed)) as schedule:
+    async with running_schedule(Schedule("job", job, FixedRate(10), missed=missed)) as schedule:
         await trio.sleep(19)
     assert job.starts == [0, 13]
     assert schedule.snapshot().last_start_delay == 3
@@ -213,7 +213,7 @@ async def test_invalid_schedule_error_names_the_field(make: Callable[[], object]
 @virtual
 async def test_the_snapshot_has_histograms_of_run_times_and_start_delays() -> None:
     job = Job(0, first=25)
-    async with driven(Schedule("job", job, FixedRate(10), missed="coalesce_latest")) as schedule:
+    async with running_schedule(Schedule("job", job, FixedRate(10), missed="coalesce_latest")) as schedule:
         await trio.sleep(34)
         snapshot = schedule.snapshot()
     assert (snapshot.name, snapshot.mode, snapshot.state, snapshot.running) == ("job", "fixed_rate", "running", False)
@@ -228,7 +228,7 @@ async def test_the_snapshot_has_histograms_of_run_times_and_start_delays() -> No
 
 @virtual
 async def test_histogram_bucket_bounds_are_inclusive() -> None:
-    async with driven(Schedule("job", Job(10), FixedDelay(1))) as schedule:
+    async with running_schedule(Schedule("job", Job(10), FixedDelay(1))) as schedule:
         await trio.sleep(10.5)
         assert schedule.snapshot().run_times.counts == (0, 0, 0, 0, 1, 0, 0, 0, 0)
 

@@ -11,7 +11,7 @@ from hypothesis import given, strategies as st
 
 from lifecycle import FixedDelay, FixedRate, Schedule
 from lifecycle._schedules._trigger import Now, Tick, TriggerState, offset
-from tests.lifecycle._schedules import Job, driven, virtual
+from tests.lifecycle._schedules import Job, running_schedule, virtual
 
 periods = st.floats(min_value=0.001, max_value=1e6)
 seconds = st.floats(min_value=0, max_value=1e6)
@@ -80,7 +80,7 @@ def test_jitter_is_deterministic_and_uniformly_distributed() -> None:
 @virtual
 async def test_jitter_delays_runs_within_its_bound_and_shifts_no_tick() -> None:
     job = Job()
-    async with driven(Schedule("job", job, FixedRate(10, jitter=4))):
+    async with running_schedule(Schedule("job", job, FixedRate(10, jitter=4))):
         await trio.sleep(1000)
     delays = [start - 10 * number for number, start in enumerate(job.starts)]
     assert len(delays) == 100

@@ -30,7 +30,7 @@ from lifecycle import (
 DEGRADE = RuntimeConfig(signals=False, on_poison="degrade")
 
 
-class Planted(Exception):
+class InjectedError(Exception):
     """An exception injected to fail a task."""
 
 
@@ -40,12 +40,12 @@ async def runtime() -> AsyncGenerator[ServiceContext, None]:
     try:
         async with open_runtime(DEGRADE) as context:
             yield context
-    except* Planted:
+    except* InjectedError:
         pass
 
 
 async def fail() -> None:
-    raise Planted
+    raise InjectedError
 
 
 async def nothing() -> None:
@@ -126,7 +126,7 @@ async def test_a_critical_worker_may_return_but_must_not_raise(autojump_clock: t
         assert failures.pending is not None
         assert (failures.pending.task, failures.pending.kind) == ("/fail", "panicked")
         assert failures.pending.exception is bad.exception
-        assert isinstance(bad.exception, Planted)
+        assert isinstance(bad.exception, InjectedError)
 
 
 @pytest.mark.row("runtime:R54")
@@ -139,7 +139,7 @@ async def test_a_failure_in_the_cleanup_of_a_cancelled_task_is_a_failure(
         try:
             await trio.sleep_forever()
         finally:
-            raise Planted
+            raise InjectedError
 
     async with runtime() as context:
         task = spawn_critical(context.group, failures, fails_late)
@@ -306,7 +306,7 @@ async def test_monitor_callback_exception_poisons_its_group(
     failures = CriticalFailures()
 
     def callback(_: CriticalFailure) -> None:
-        raise Planted
+        raise InjectedError
 
     async with runtime() as context:
         watch = context.component("watch")

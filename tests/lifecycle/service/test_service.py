@@ -35,7 +35,7 @@ from lifecycle import (
 QUIET = RuntimeConfig(signals=False, shutdown_within=10)
 
 
-class Planted(Exception):
+class InjectedError(Exception):
     """An exception injected to fail a server."""
 
 
@@ -66,7 +66,7 @@ class Server:
 
     async def _fail(self) -> None:
         await self.fails.wait()
-        raise Planted
+        raise InjectedError
 
     def close(self) -> None:
         self.diary.append("close")
@@ -78,7 +78,7 @@ async def runtime(config: RuntimeConfig = QUIET) -> AsyncGenerator[ServiceContex
     try:
         async with open_runtime(config) as context:
             yield context
-    except* Planted:
+    except* InjectedError:
         pass
 
 
@@ -368,7 +368,7 @@ async def test_readiness_needs_every_dependency(autojump_clock: trio.testing.Moc
 
 async def test_a_poisoned_runtime_is_not_ready(autojump_clock: trio.testing.MockClock) -> None:
     async def fail() -> None:
-        raise Planted
+        raise InjectedError
 
     async with runtime(RuntimeConfig(signals=False, on_poison="degrade")) as context:
         service = ServiceLifecycle()
@@ -476,7 +476,7 @@ async def test_second_start_is_rejected_even_while_the_first_is_in_progress(
 
 
 def refuse() -> None:
-    raise Planted
+    raise InjectedError
 
 
 @pytest.mark.row("runtime:R126")
@@ -487,7 +487,7 @@ async def test_bind_failure_rolls_back_and_start_can_be_retried(
         service = ServiceLifecycle()
         good, bad = Server("good"), Server("bad", bind=refuse)
         for _ in range(3):
-            with pytest.raises(Planted):
+            with pytest.raises(InjectedError):
                 await service.start(context, good, bad)
             assert tasks_under(context) == []
             assert context.group.component_count == 0
@@ -609,8 +609,8 @@ async def test_server_failure_fails_the_service_and_shuts_down_the_runtime(
             service.mark_ready()
             server.fails.set()
             await trio.sleep_forever()
-    assert [type(exc) for exc in raised.value.exceptions] == [Planted]
-    assert (service.state, service.failure) == ("failed", "the server probe failed: Planted")
+    assert [type(exc) for exc in raised.value.exceptions] == [InjectedError]
+    assert (service.state, service.failure) == ("failed", "the server probe failed: InjectedError")
     assert service.shutdown_request is not None
     assert service.shutdown_request.reason == "internal"
     assert server.diary[-1] == "close"
@@ -645,7 +645,7 @@ async def test_observer_runs_after_the_transition_and_may_reenter(
             if step.next == "ready":
                 service.request_shutdown("by the observer")  # notified after this call returns
                 assert len(seen) == 1
-            raise Planted
+            raise InjectedError
 
         service.observe(observer)
         await service.start(context)

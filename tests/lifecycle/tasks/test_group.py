@@ -36,7 +36,7 @@ async def until_stopping(group: TaskGroup) -> None:
     await group.stopping.wait()
 
 
-async def deaf(seconds: float) -> None:
+async def ignore_cancel(seconds: float) -> None:
     with trio.CancelScope(shield=True):
         await trio.sleep(seconds)
 
@@ -61,7 +61,7 @@ def report_of(context: ServiceContext) -> ShutdownReport:
     return report
 
 
-def everywhere(simulated: Callable[[], Awaitable[None]]) -> None:
+def run_on_virtual_clock(simulated: Callable[[], Awaitable[None]]) -> None:
     """Run one property test example in a new Trio run with a virtual clock."""
     trio.run(simulated, clock=trio.testing.MockClock(autojump_threshold=0))
 
@@ -183,13 +183,13 @@ async def test_task_ignoring_cancellation_is_reported_as_leaked_with_its_stack(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     async with runtime(RuntimeConfig(signals=False, shutdown_within=10)) as context:
-        context.component("part").group.spawn_service(deaf, 100, name="deaf")
+        context.component("part").group.spawn_service(ignore_cancel, 100, name="ignore_cancel")
     report = report_of(context)
     assert report.totals() == Outcomes(leaked=1, timed_out=1)
     assert not report.is_healthy()
     (task,) = report.still_running()
-    assert task.path == "/part/deaf"
-    assert any("test_group.py" in line and line.endswith("in deaf") for line in task.stack)
+    assert task.path == "/part/ignore_cancel"
+    assert any("test_group.py" in line and line.endswith("in ignore_cancel") for line in task.stack)
 
 
 @pytest.mark.row("runtime:R36")
@@ -197,7 +197,7 @@ async def test_only_tasks_cancelled_by_the_deadline_count_as_timed_out(autojump_
     async with runtime(RuntimeConfig(signals=False, shutdown_within=10)) as context:
         early = context.group.spawn_service(trio.sleep_forever)
         context.group.spawn_service(trio.sleep_forever)
-        context.group.spawn_service(deaf, 100)
+        context.group.spawn_service(ignore_cancel, 100)
         await trio.sleep(1)
         early.cancel()
         await early.wait()
@@ -258,7 +258,7 @@ async def test_every_spawn_that_races_a_shutdown_is_either_settled_or_rejected()
 
 steps = st.lists(
     st.tuples(
-        st.sampled_from(["service", "cancellable", "fail", "deaf", "child", "cancel", "wait", "shutdown"]),
+        st.sampled_from(["service", "cancellable", "fail", "ignore_cancel", "child", "cancel", "wait", "shutdown"]),
         st.integers(min_value=0, max_value=7),
     ),
     max_size=40,
@@ -298,7 +298,7 @@ def test_under_random_spawns_failures_cancels_and_stops_each_accepted_task_is_co
                         elif action == "fail":
                             handles.append(group.spawn_service(fail))
                         else:
-                            handles.append(group.spawn_service(deaf, number))
+                            handles.append(group.spawn_service(ignore_cancel, number))
                         accepted += 1
                     except (GroupClosed, GroupPoisoned):
                         rejected += 1
@@ -311,10 +311,10 @@ def test_under_random_spawns_failures_cancels_and_stops_each_accepted_task_is_co
         assert not list(context.group.walk())[1:]
         assert all(handle.outcome is not None for handle in handles)
 
-    everywhere(simulated)
+    run_on_virtual_clock(simulated)
 
 
-KINDS = ("service", "cancellable", "fail", "deaf")
+KINDS = ("service", "cancellable", "fail", "ignore_cancel")
 
 
 async def test_shutdown_request_closes_admission_synchronously() -> None:
@@ -368,7 +368,7 @@ async def test_a_failure_while_closing_does_not_poison(autojump_clock: trio.test
     async with runtime() as context:
         part = context.component("part")
         handle = part.group.spawn_service(fails_when_told, part.group)
-        other = part.group.spawn_service(deaf, 1)
+        other = part.group.spawn_service(ignore_cancel, 1)
         shut = await part.group.shutdown(5)
         assert other.outcome == "cancelled"
         assert handle.outcome == "panicked"
@@ -384,7 +384,7 @@ async def test_a_failure_while_closing_does_not_poison(autojump_clock: trio.test
 async def test_a_second_shutdown_returns_the_same_report(autojump_clock: trio.testing.MockClock) -> None:
     async with runtime() as context:
         part = context.component("part")
-        part.group.spawn_service(deaf, 20)
+        part.group.spawn_service(ignore_cancel, 20)
         first = await part.group.shutdown(2)
         assert first.totals().leaked == 1
         await trio.sleep(30)
@@ -397,7 +397,7 @@ async def test_a_second_shutdown_returns_the_same_report(autojump_clock: trio.te
 async def test_a_shutdown_whose_wait_was_cancelled_can_be_resumed(autojump_clock: trio.testing.MockClock) -> None:
     async with runtime() as context:
         part = context.component("part")
-        part.group.spawn_service(deaf, 3)
+        part.group.spawn_service(ignore_cancel, 3)
         with trio.move_on_after(1) as scope:
             await part.group.shutdown(10)
         assert scope.cancelled_caught
@@ -451,7 +451,7 @@ async def test_root_shutdown_tightens_all_component_deadlines_and_wakes_waiters(
     async with runtime() as context, trio.open_nursery() as nursery:
         part = context.component("part")
         leaf = part.component("leaf")
-        leaf.group.spawn_service(deaf, 50)
+        leaf.group.spawn_service(ignore_cancel, 50)
         nursery.start_soon(shuts, part.group)
         await trio.sleep(1)
         assert leaf.deadline.end == 1000
@@ -471,7 +471,7 @@ async def test_component_deadline_is_capped_by_its_parent(
 ) -> None:
     async with runtime() as context:
         part = context.component("part")
-        part.group.spawn_service(deaf, 50)
+        part.group.spawn_service(ignore_cancel, 50)
         context.runtime.request_shutdown(within=10)
         with trio.CancelScope(shield=True):
             report = await part.group.shutdown(1000)
@@ -514,7 +514,7 @@ async def test_parent_shutdown_shortens_the_deadline_of_a_stopping_child(
     async with runtime() as context, trio.open_nursery() as nursery:
         part = context.component("part")
         leaf = part.component("middle").component("leaf")
-        leaf.group.spawn_service(deaf, 50)
+        leaf.group.spawn_service(ignore_cancel, 50)
         nursery.start_soon(shuts, leaf.group)
         await trio.sleep(1)
         report = await part.group.shutdown(5)

@@ -30,7 +30,7 @@ from lifecycle import (
     TaskKind,
     open_runtime,
 )
-from tests.lifecycle._bodies import deaf, forever
+from tests.lifecycle._task_functions import forever, ignore_cancel
 
 Style = Literal["service", "cancellable", "operation", "draining"]
 Event = Literal["owner cancel", "operation cancel", "deadline", "shutdown"]
@@ -514,7 +514,7 @@ async def test_relative_wait_exceeds_its_timeout_by_at_most_one_second(autojump_
     async with open_runtime() as context:
         group = await in_group(context)
         operation = Operation()
-        stuck = group.spawn_operation(operation, deaf, 30)
+        stuck = group.spawn_operation(operation, ignore_cancel, 30)
         begun = trio.current_time()
         assert not await operation.wait(group, 2)
         assert trio.current_time() - begun == pytest.approx(3)
@@ -575,7 +575,7 @@ async def test_wait_returns_at_its_deadline_with_the_task_still_listed(
     async with open_runtime() as context:
         group = await in_group(context)
         operation = Operation()
-        stuck = group.spawn_operation(operation, deaf, 30)
+        stuck = group.spawn_operation(operation, ignore_cancel, 30)
         end = trio.current_time() + 4
         assert not await operation.wait_until(group, end)
         assert trio.current_time() == end
@@ -621,7 +621,7 @@ async def test_policy_wait_distinguishes_its_three_outcomes(autojump_clock: trio
 
         now = trio.current_time()
         stuck = Operation()
-        task = group.spawn_operation(stuck, deaf, 30)
+        task = group.spawn_operation(stuck, ignore_cancel, 30)
         assert await stuck.close_and_wait(group, now + 2, now + 3) == OperationEnd("unconfirmed", 1)
         assert trio.current_time() == now + 3
         assert group.contains(task)
@@ -629,7 +629,7 @@ async def test_policy_wait_distinguishes_its_three_outcomes(autojump_clock: trio
 
         now = trio.current_time()
         tightened = Operation()
-        group.spawn_operation(tightened, deaf, 0.5)
+        group.spawn_operation(tightened, ignore_cancel, 0.5)
         assert await tightened.close_and_wait(group, now + 9, now + 1) == OperationEnd("completed")
         group.spawn_operation(late := Operation(), forever)
         assert await late.close_and_wait(group, trio.current_time() + 9, trio.current_time() + 1) != OperationEnd(

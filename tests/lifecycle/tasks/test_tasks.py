@@ -27,7 +27,7 @@ from lifecycle import (
     TaskSpawner,
     open_runtime,
 )
-from tests.lifecycle._bodies import deaf, forever
+from tests.lifecycle._task_functions import forever, ignore_cancel
 
 DEGRADE = RuntimeConfig(signals=False, on_poison="degrade", shutdown_within=10)
 
@@ -225,7 +225,7 @@ async def test_the_record_of_a_task_is_kept_while_it_cleans_up(autojump_clock: t
         try:
             await trio.sleep_forever()
         finally:
-            await deaf(3)  # noqa: ASYNC102 (it is shielded, that is the point)
+            await ignore_cancel(3)  # noqa: ASYNC102 (it is shielded, that is the point)
 
     async with open_runtime() as context:
         group = context.component("part").group
@@ -451,7 +451,7 @@ async def test_tasks_without_a_handle_are_cancelled_at_the_deadline_or_reported(
     async with open_runtime() as context:
         group = context.component("part").group
         group.start_soon(forever)
-        group.start_soon(deaf, 30, name="deaf")
+        group.start_soon(ignore_cancel, 30, name="ignore_cancel")
         await trio.testing.wait_all_tasks_blocked()
         group.cancel()  # cancel does not affect tasks without a handle
         await trio.sleep(5)
@@ -459,8 +459,8 @@ async def test_tasks_without_a_handle_are_cancelled_at_the_deadline_or_reported(
         report = await group.shutdown(10)
         assert report.totals() == Outcomes(aborted=1, leaked=1, timed_out=2)
         (left,) = report.still_running()
-        assert left.path == "/part/deaf"
-        assert any("in deaf" in line for line in left.stack)
+        assert left.path == "/part/ignore_cancel"
+        assert any("in ignore_cancel" in line for line in left.stack)
 
 
 async def test_task_killed_before_starting_never_runs() -> None:
@@ -605,7 +605,7 @@ async def test_tasks_without_a_handle_work_beyond_the_nursery_nesting_limit(
             place.set("third")
             group.start_soon(look)
             group.start_soon(forever)
-            group.start_soon(deaf, 60, name="deaf")
+            group.start_soon(ignore_cancel, 60, name="ignore_cancel")
             group.start_soon(group.stopping.wait)
             await trio.testing.wait_all_tasks_blocked()
             assert sorted(seen) == ["first", "second", "third"]
@@ -617,7 +617,7 @@ async def test_tasks_without_a_handle_work_beyond_the_nursery_nesting_limit(
             assert group.state == "poisoned"
             report = await group.shutdown(10)
             assert report.totals() == Outcomes(completed=3, cancelled=1, panicked=1, aborted=1, leaked=1, timed_out=2)
-            assert [left.path.rsplit("/", 1)[-1] for left in report.still_running()] == ["deaf"]
+            assert [left.path.rsplit("/", 1)[-1] for left in report.still_running()] == ["ignore_cancel"]
             await trio.sleep(60)
 
 

@@ -26,7 +26,9 @@ if TYPE_CHECKING:
     from lifecycle import ServiceContext, TaskGroup, TaskHandle, TaskKind
 
 Style = Literal["soon", "plain", "service", "cancellable", "operation", "draining"]
-Body = Literal["at once", "one turn", "sleeps", "until stopping", "deaf", "swallows", "raises", "cleans up badly"]
+Body = Literal[
+    "at once", "one turn", "sleeps", "until stopping", "ignore_cancel", "swallows", "raises", "cleans up badly"
+]
 Act = Literal[
     "component", "wait", "cancel task", "abort", "cancel group", "close", "kill", "shutdown", "shutdown now",
     "cancel operation", "tighten", "close operation", "wait operation",
@@ -35,7 +37,7 @@ Step = tuple[Literal["start"], Style, Body, int] | tuple[Literal["act"], Act, in
 
 STYLES: tuple[Style, ...] = ("soon", "plain", "service", "cancellable", "operation", "draining")
 BODIES: tuple[Body, ...] = (
-    "at once", "one turn", "sleeps", "until stopping", "deaf", "swallows", "raises", "cleans up badly",
+    "at once", "one turn", "sleeps", "until stopping", "ignore_cancel", "swallows", "raises", "cleans up badly",
 )  # fmt: skip
 ACTS: tuple[Act, ...] = (
     "component", "wait", "cancel task", "abort", "cancel group", "close", "kill", "shutdown", "shutdown now",
@@ -58,7 +60,7 @@ async def run_body(body: Body, number: int, group: TaskGroup) -> int:
         await trio.sleep(number)
     elif body == "until stopping":
         await group.stopping.wait()
-    elif body == "deaf":
+    elif body == "ignore_cancel":
         with trio.CancelScope(shield=True):
             await trio.sleep(number)
     elif body == "swallows":

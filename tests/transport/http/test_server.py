@@ -25,7 +25,7 @@ PAGES = {"/ok": lambda: (200, "text/plain", b"fine")}
 
 
 @asynccontextmanager
-async def surface(
+async def http_server(
     pages: dict[str, Callable[[], tuple[int, str, bytes]]] | None = None,
     *,
     connections: int = 64,
@@ -45,7 +45,7 @@ async def surface(
 
 
 async def test_page_serves_get_and_head() -> None:
-    async with surface() as server:
+    async with http_server() as server:
         reply = await ask(server, "GET", "/ok")
         assert (reply.status, reply.body, reply.headers["content-type"]) == (200, b"fine", "text/plain")
         assert reply.headers["cache-control"] == "no-store"
@@ -56,7 +56,7 @@ async def test_page_serves_get_and_head() -> None:
 
 
 async def test_fragmented_request_and_expect_continue() -> None:
-    async with surface() as server:
+    async with http_server() as server:
         async with await connect(server) as stream:
             for byte in request("GET", "/ok"):
                 await stream.send_all(bytes([byte]))
@@ -70,7 +70,7 @@ async def test_fragmented_request_and_expect_continue() -> None:
 
 
 async def test_one_connection_carries_one_request() -> None:
-    async with surface() as server:
+    async with http_server() as server:
         raw = await talk(server, request("GET", "/ok") * 2)
         assert raw.count(b"HTTP/1.1 ") == 1
 
@@ -97,7 +97,7 @@ GARBAGE = [
 @pytest.mark.row("runtime:R127")
 @pytest.mark.parametrize(("raw", "status"), GARBAGE, ids=lambda value: repr(value)[:40])
 async def test_garbage_is_answered_and_the_next_client_is_served(raw: bytes, status: int) -> None:
-    async with surface() as server:
+    async with http_server() as server:
         reply = Reply.of(await talk(server, raw))
         assert reply.status == status
         assert set(reply.json) == {"status"}
@@ -106,7 +106,7 @@ async def test_garbage_is_answered_and_the_next_client_is_served(raw: bytes, sta
 
 @pytest.mark.row("runtime:R127")
 async def test_a_request_that_is_cut_off_is_answered_400_and_none_at_all_is_not_answered() -> None:
-    async with surface() as server:
+    async with http_server() as server:
         assert Reply.of(await talk(server, b"GET /ok HTTP/1.1\r\nHost: a\r\n", eof=True)).status == 400
         assert await talk(server, b"", eof=True) == b""
         (await connect(server)).socket.close()
@@ -149,7 +149,7 @@ async def test_slow_input_does_not_extend_read_timeout(autojump_clock: trio.test
 
 async def test_write_timeout_closes_connection() -> None:
     big = b"x" * 8_000_000
-    async with surface({"/big": lambda: (200, "text/plain", big)}, write_timeout=0.2) as server:
+    async with http_server({"/big": lambda: (200, "text/plain", big)}, write_timeout=0.2) as server:
         async with await connect(server) as stream:
             await stream.send_all(request("GET", "/big"))
             await eventually(lambda: server.connections == 1)
@@ -162,7 +162,7 @@ async def test_write_timeout_closes_connection() -> None:
 
 @pytest.mark.row("runtime:R127")
 async def test_of_65_connections_at_a_time_64_are_open_and_the_last_one_waits_its_turn() -> None:
-    async with surface(read_timeout=30) as server:
+    async with http_server(read_timeout=30) as server:
         streams = [await connect(server) for _ in range(64)]
         await eventually(lambda: server.connections == 64)
         async with trio.open_nursery() as nursery:
@@ -200,7 +200,7 @@ async def test_65_clients_at_once_are_all_answered() -> None:
     async def client() -> None:
         statuses.append((await ask(server, "GET", "/count")).status)
 
-    async with surface({"/count": count}, connections=8) as server, trio.open_nursery() as nursery:
+    async with http_server({"/count": count}, connections=8) as server, trio.open_nursery() as nursery:
         for _ in range(65):
             nursery.start_soon(client)
     assert statuses == [200] * 65
@@ -224,7 +224,7 @@ async def test_65_clients_at_once_are_all_answered() -> None:
 async def test_a_page_that_fails_is_answered_500_and_is_logged(
     page: Callable[[], tuple[int, str, bytes]], caplog: pytest.LogCaptureFixture
 ) -> None:
-    async with surface({"/bad": page}) as server:
+    async with http_server({"/bad": page}) as server:
         with caplog.at_level(logging.ERROR, "tenure.transport"):
             reply = await ask(server, "GET", "/bad")
         assert (reply.status, reply.json) == (500, {"status": "internal server error"})
@@ -239,7 +239,7 @@ CHUNKED = request("POST", "/ok", "Transfer-Encoding: chunked", body=b"3\r\nabc\r
 
 
 @st.composite
-def spoilt(draw: st.DrawFn) -> bytes:
+def mutated_requests(draw: st.DrawFn) -> bytes:
     """Generate a valid request with some bytes replaced, removed or duplicated."""
     raw = bytearray(draw(st.one_of(REQUESTS, st.just(CHUNKED))))
     for _ in range(draw(st.integers(0, 4))):
@@ -249,7 +249,7 @@ def spoilt(draw: st.DrawFn) -> bytes:
     return bytes(raw)
 
 
-def fed(pieces: list[bytes]) -> HttpRequest | int | None:
+def feed_chunks(pieces: list[bytes]) -> HttpRequest | int | None:
     """Parse the chunks. Return the request, an error status, or None if it is incomplete."""
     exchange = HttpExchange(2048)
     try:
@@ -264,14 +264,14 @@ def fed(pieces: list[bytes]) -> HttpRequest | int | None:
     return None
 
 
-@given(st.one_of(st.binary(max_size=300), spoilt()), st.lists(st.integers(0, 300), max_size=5))
+@given(st.one_of(st.binary(max_size=300), mutated_requests()), st.lists(st.integers(0, 300), max_size=5))
 @example(CHUNKED, [60])
 def test_request_parsing_is_independent_of_chunking(raw: bytes, cuts: list[int]) -> None:
-    whole = fed([raw])
+    whole = feed_chunks([raw])
     assert whole is None or isinstance(whole, HttpRequest) or whole in (400, 431, 413, 501, 505)
     places = [0, *sorted(min(cut, len(raw)) for cut in cuts), len(raw)]
     pieces = [raw[start:end] for start, end in pairwise(places)]
-    assert fed([piece for piece in pieces if piece]) == whole  # an empty piece would be the end of the stream
+    assert feed_chunks([piece for piece in pieces if piece]) == whole  # an empty piece would be the end of the stream
 
 
 @pytest.mark.row("runtime:R127")
@@ -281,19 +281,21 @@ def test_a_request_may_have_2048_bytes_and_no_more(cut: int) -> None:
         return request("GET", "/" + "x" * (size - len(request("GET", "/"))))
 
     whole, more = of(2048), of(2049)
-    assert isinstance(fed([whole]), HttpRequest)
-    assert isinstance(fed([whole[:cut], whole[cut:]] if cut < 2048 else [whole]), HttpRequest)
-    assert fed([more[:cut], more[cut:]] if cut < 2049 else [more]) == 431
+    assert isinstance(feed_chunks([whole]), HttpRequest)
+    assert isinstance(feed_chunks([whole[:cut], whole[cut:]] if cut < 2048 else [whole]), HttpRequest)
+    assert feed_chunks([more[:cut], more[cut:]] if cut < 2049 else [more]) == 431
     body = request("POST", "/ok", "Content-Length: 1999")
     assert len(body) < 2048 < len(body) + 1999
-    assert fed([body + b"x" * 1999]) == 413
+    assert feed_chunks([body + b"x" * 1999]) == 413
 
 
 @settings(max_examples=40)
-@given(st.lists(st.one_of(st.binary(min_size=1, max_size=4000), spoilt()), min_size=1, max_size=5), st.booleans())
+@given(
+    st.lists(st.one_of(st.binary(min_size=1, max_size=4000), mutated_requests()), min_size=1, max_size=5), st.booleans()
+)
 def test_any_bytes_on_a_connection_get_one_answer_and_harm_no_other(raws: list[bytes], eof: bool) -> None:
     async def main() -> None:
-        async with surface(read_timeout=30) as server, trio.open_nursery() as nursery:
+        async with http_server(read_timeout=30) as server, trio.open_nursery() as nursery:
 
             async def bad(raw: bytes) -> None:
                 answer = b""

@@ -21,7 +21,7 @@ def identity(node: str, **more: object) -> Identity:
     return Identity(**{"node": node, "token": TOKEN, **more})  # type: ignore[arg-type]
 
 
-class End:
+class LinkEnd:
     """A link and the frames that it received."""
 
     def __init__(
@@ -41,11 +41,11 @@ class End:
 
 
 @asynccontextmanager
-async def linked(settings: LinkSettings | None = None) -> AsyncGenerator[tuple[End, End], None]:
+async def linked(settings: LinkSettings | None = None) -> AsyncGenerator[tuple[LinkEnd, LinkEnd], None]:
     """Open a connected dialer and acceptor in memory, with a timeout of one minute of Trio time."""
     ours, theirs = trio.testing.memory_stream_pair()
-    dialer = End(ours, "a", dials=True, settings=settings)
-    acceptor = End(theirs, "b", dials=False, settings=settings)
+    dialer = LinkEnd(ours, "a", dials=True, settings=settings)
+    acceptor = LinkEnd(theirs, "b", dials=False, settings=settings)
     with trio.fail_after(60):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(acceptor.link.run)
@@ -54,7 +54,7 @@ async def linked(settings: LinkSettings | None = None) -> AsyncGenerator[tuple[E
             dialer.link.close()
 
 
-class Raw:
+class RawPeer:
     """A scripted WebSocket client or server."""
 
     def __init__(self, stream: trio.abc.Stream, *, dials: bool = False) -> None:
@@ -108,12 +108,12 @@ class Raw:
             pass
 
 
-async def against(
-    play: Callable[[Raw], Awaitable[object]], *, dials: bool = True, settings: LinkSettings | None = None
-) -> tuple[End, HandshakeFailed | None, float]:
+async def link_to_raw_peer(
+    play: Callable[[RawPeer], Awaitable[object]], *, dials: bool = True, settings: LinkSettings | None = None
+) -> tuple[LinkEnd, HandshakeFailed | None, float]:
     """Run a link against a scripted peer. Return the link, its error and the elapsed time."""
     ours, theirs = trio.testing.memory_stream_pair()
-    end = End(ours, "a", dials=dials, settings=settings)
+    end = LinkEnd(ours, "a", dials=dials, settings=settings)
     raised: HandshakeFailed | None = None
     began = trio.current_time()
     with trio.fail_after(60):
@@ -121,7 +121,7 @@ async def against(
 
             async def other() -> None:
                 try:
-                    await play(Raw(theirs, dials=not dials))
+                    await play(RawPeer(theirs, dials=not dials))
                 except (trio.BrokenResourceError, trio.ClosedResourceError):
                     pass
 

@@ -32,7 +32,7 @@ WAYS = ("tcp", "websocket", "link", "unmasked")
 LIMIT = 4 << 20
 
 
-class Way(Protocol):
+class Transport(Protocol):
     """A transport under measurement."""
 
     async def send(self, message: bytes) -> None: ...
@@ -87,7 +87,7 @@ class Websocket:
             pass
 
 
-class ByLink:
+class LinkTransport:
     """Small messages are posted in the control lane, large ones in the bulk lane."""
 
     def __init__(self, link: Link) -> None:
@@ -137,7 +137,7 @@ async def serve() -> None:
 
 
 @asynccontextmanager
-async def connected(way: str, port: int, receive: Callable[[bytes], bytes | None]) -> AsyncGenerator[Way, None]:
+async def connected(way: str, port: int, receive: Callable[[bytes], bytes | None]) -> AsyncGenerator[Transport, None]:
     async with trio.open_nursery() as nursery:
         if way == "websocket":
             socket = await trio_websocket.connect_websocket(
@@ -160,7 +160,7 @@ async def connected(way: str, port: int, receive: Callable[[bytes], bytes | None
                 me = Identity("client", token=TOKEN)
                 link = Link(stream, me, take, dials=True, mask=way == "link")
                 await nursery.start(link.run)
-                yield ByLink(link)
+                yield LinkTransport(link)
         nursery.cancel_scope.cancel()
 
 
@@ -181,14 +181,14 @@ async def one_way(way: str, port: int, size: int, number: int) -> float:
         return number / (time.perf_counter() - began)
 
 
-async def asking(way: str, port: int, flight: int, number: int) -> float:
+async def round_trips(way: str, port: int, flight: int, number: int) -> float:
     """Measure 100-byte round trips per second."""
     waiting: dict[bytes, trio.Event] = {}
 
     def receive(message: bytes) -> None:
         waiting.pop(message[:5]).set()
 
-    async def ask(by: Way, caller: int) -> None:
+    async def ask(by: Transport, caller: int) -> None:
         key = b"?" + NUMBER.pack(caller)
         message = key + bytes(95)
         for _ in range(number // flight):
@@ -213,9 +213,9 @@ async def measure(ports: dict[str, int], rounds: int, server: int) -> None:
     rows = {
         "one way, 100 B": (partial(one_way, size=100), 20000),
         "one way, 1 MiB": (partial(one_way, size=1 << 20), 64),
-        "1 in flight": (partial(asking, flight=1), 1500),
-        "16 in flight": (partial(asking, flight=16), 8000),
-        "256 in flight": (partial(asking, flight=256), 12800),
+        "1 in flight": (partial(round_trips, flight=1), 1500),
+        "16 in flight": (partial(round_trips, flight=16), 8000),
+        "256 in flight": (partial(round_trips, flight=256), 12800),
     }
     both = [os.getpid(), server]
     print(f"{'':26}" + "".join(f"{way:>11}" for way in WAYS) + "   link/tcp  link/websocket  unmasked/websocket")

@@ -26,7 +26,7 @@ from transport.link import (
 from transport.link._handshake import Handshake
 
 
-async def meet(one: Identity, other: Identity) -> list[HandshakeFailed | None]:
+async def run_handshake(one: Identity, other: Identity) -> list[HandshakeFailed | None]:
     """Run a handshake, and return the errors of the dialer and the acceptor."""
     raised: list[HandshakeFailed | None] = [None, None]
 
@@ -65,7 +65,7 @@ async def test_handshake_error_reaches_both_sides(
 ) -> None:
     pair = [identity("a"), attrs.evolve(identity("b"), **change)]
     began = trio.current_time()
-    raised = await meet(*(reversed(pair) if turned else pair))
+    raised = await run_handshake(*(reversed(pair) if turned else pair))
     assert [type(exc) for exc in raised] == [error, error]
     assert sorted(exc.told for exc in raised if exc is not None) == [False, True]
     assert not any("token..." in str(exc) for exc in raised)

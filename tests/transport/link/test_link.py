@@ -7,7 +7,7 @@ import trio
 import trio.testing
 
 from actors.testing import eventually
-from tests.transport.link._link_pair import End, Raw, identity, linked
+from tests.transport.link._link_pair import LinkEnd, RawPeer, identity, linked
 from transport.link import ConnectFailed, FrameTooLarge, Lane, Link, LinkLost, LinkSettings, OutboxFull, Why
 from transport.wire import Frame, Operation, read_frame
 
@@ -33,7 +33,7 @@ async def test_frames_come_whole_and_in_the_order_of_their_lane(autojump_clock: 
 
 async def test_early_frames_wait_for_handshake(autojump_clock: trio.testing.MockClock) -> None:
     ours, theirs = trio.testing.memory_stream_pair()
-    dialer, acceptor = End(ours, "a", dials=True), End(theirs, "b", dials=False)
+    dialer, acceptor = LinkEnd(ours, "a", dials=True), LinkEnd(theirs, "b", dials=False)
     dialer.link.post(b"1")
     async with trio.open_nursery() as nursery:
         nursery.start_soon(acceptor.link.run)
@@ -45,7 +45,7 @@ async def test_early_frames_wait_for_handshake(autojump_clock: trio.testing.Mock
 
 async def test_lanes_have_independent_limits(autojump_clock: trio.testing.MockClock) -> None:
     ours, _ = trio.testing.memory_stream_pair()
-    link = End(ours, "a", dials=True, settings=LinkSettings(control_queue=1000, bulk_queue=1000)).link
+    link = LinkEnd(ours, "a", dials=True, settings=LinkSettings(control_queue=1000, bulk_queue=1000)).link
     for lane in Lane:
         with pytest.raises(OutboxFull) as caught:
             for _ in range(100):
@@ -136,8 +136,8 @@ async def test_silence_makes_a_link_suspect_and_any_byte_ends_the_suspicion(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     ours, theirs = trio.testing.memory_stream_pair()
-    link = End(ours, "a", dials=True).link
-    raw = Raw(theirs)
+    link = LinkEnd(ours, "a", dials=True).link
+    raw = RawPeer(theirs)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(raw.greet)
         await nursery.start(link.run)
@@ -155,8 +155,8 @@ async def test_silence_makes_a_link_suspect_and_any_byte_ends_the_suspicion(
 
 async def test_a_frame_over_the_limit_ends_the_link_that_brought_it(autojump_clock: trio.testing.MockClock) -> None:
     ours, theirs = trio.testing.memory_stream_pair()
-    dialer = End(ours, "a", dials=True)
-    acceptor = End(theirs, "b", dials=False, settings=LinkSettings(bulk_frame=100_000))
+    dialer = LinkEnd(ours, "a", dials=True)
+    acceptor = LinkEnd(theirs, "b", dials=False, settings=LinkSettings(bulk_frame=100_000))
     async with trio.open_nursery() as nursery:
         nursery.start_soon(acceptor.link.run)
         await nursery.start(dialer.link.run)
@@ -181,7 +181,7 @@ def test_incarnation_is_random() -> None:
 async def test_a_process_that_was_paused_does_not_declare_its_peers_dead(mock_clock: trio.testing.MockClock) -> None:
     """Both ends resume long after the heartbeat timeout."""
     ours, theirs = trio.testing.memory_stream_pair()
-    ends = End(ours, "a", dials=True), End(theirs, "b", dials=False)
+    ends = LinkEnd(ours, "a", dials=True), LinkEnd(theirs, "b", dials=False)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(ends[1].link.run)
         await nursery.start(ends[0].link.run)
@@ -194,7 +194,7 @@ async def test_a_process_that_was_paused_does_not_declare_its_peers_dead(mock_cl
 
 async def test_close_before_handshake_fails_immediately(autojump_clock: trio.testing.MockClock) -> None:
     ours, _ = trio.testing.memory_stream_pair()
-    link = End(ours, "a", dials=True).link
+    link = LinkEnd(ours, "a", dials=True).link
 
     async def close() -> None:
         await trio.testing.wait_all_tasks_blocked()
@@ -219,9 +219,9 @@ async def test_cut_sends_no_close_frame(autojump_clock: trio.testing.MockClock, 
 
 async def test_close_times_out_if_peer_does_not_read(autojump_clock: trio.testing.MockClock) -> None:
     ours, theirs = trio.testing.lockstep_stream_pair()  # a write waits until it is read
-    link = End(ours, "a", dials=True).link
+    link = LinkEnd(ours, "a", dials=True).link
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(Raw(theirs).greet)
+        nursery.start_soon(RawPeer(theirs).greet)
         await nursery.start(link.run)
         for _ in range(10):
             link.post(bytes(60_000))
@@ -244,7 +244,7 @@ async def test_queue_time_counts_against_frame_deadline(
         link.post(b"sorry")  # must wake the idle writer
 
     rare = LinkSettings(beat=100, suspect=200, dead=300)  # no heartbeat wakes the writer
-    acceptor = End(theirs, "b", dials=False, settings=rare)
+    acceptor = LinkEnd(theirs, "b", dials=False, settings=rare)
     link = Link(ours, identity("a"), lambda *_: None, dials=True, settings=rare, expired=expire)
     now = trio.current_time()
     late, timely = (Frame(Operation.ASK, id, deadline=now + id) for id in (2, 10))
@@ -273,7 +273,7 @@ async def test_expired_callback_error_closes_link(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     ours, theirs = trio.testing.memory_stream_pair()
-    acceptor = End(theirs, "b", dials=False)
+    acceptor = LinkEnd(theirs, "b", dials=False)
     link = Link(ours, identity("a"), lambda *_: None, dials=True, expired=lambda *_: [][0])
     async with trio.open_nursery() as nursery:
         nursery.start_soon(acceptor.link.run)

@@ -18,7 +18,7 @@ from trio_websocket import WebSocketConnection
 from wsproto.events import AcceptConnection, BytesMessage, CloseConnection, Ping, Pong, RejectConnection, Request
 
 from actors.testing import eventually
-from tests.transport.link._link_pair import End, Raw, against, identity, linked
+from tests.transport.link._link_pair import LinkEnd, RawPeer, identity, link_to_raw_peer, linked
 from transport._framing._bundle import PIECE, item
 from transport.link import (
     Acceptor,
@@ -127,7 +127,7 @@ async def test_saturated_peers_do_not_deadlock() -> None:
 
 
 async def test_ping_is_answered_while_peer_is_not_reading(autojump_clock: trio.testing.MockClock) -> None:
-    async def play(raw: Raw) -> None:
+    async def play(raw: RawPeer) -> None:
         await raw.greet()
         for _ in range(3):
             await raw.send(BytesMessage(data=b"\x01"))  # bundles without a frame
@@ -137,14 +137,14 @@ async def test_ping_is_answered_while_peer_is_not_reading(autojump_clock: trio.t
         assert event.payload == b"there?"
         await raw.send(CloseConnection(code=1000))
 
-    end, _, took = await against(play)
+    end, _, took = await link_to_raw_peer(play)
     assert end.link.lost is not None
     assert end.link.lost.why is Why.PEER_CLOSED
     assert took < 1
 
 
 async def test_ping_flood_closes_link(autojump_clock: trio.testing.MockClock) -> None:
-    async def play(raw: Raw) -> None:
+    async def play(raw: RawPeer) -> None:
         await raw.greet()
         for _ in range(2000):
             await raw.send(Ping(payload=bytes(125)))
@@ -153,7 +153,7 @@ async def test_ping_flood_closes_link(autojump_clock: trio.testing.MockClock) ->
     ours, theirs = trio.testing.lockstep_stream_pair()  # a write waits until it is read
     link = Link(ours, identity("a"), ignore, dials=True)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(play, Raw(theirs))
+        nursery.start_soon(play, RawPeer(theirs))
         with trio.fail_after(10):
             await link.run()
         nursery.cancel_scope.cancel()
@@ -162,33 +162,33 @@ async def test_ping_flood_closes_link(autojump_clock: trio.testing.MockClock) ->
 
 
 async def test_half_open_connection_times_out(autojump_clock: trio.testing.MockClock) -> None:
-    async def play(raw: Raw) -> None:
+    async def play(raw: RawPeer) -> None:
         await raw.greet()
         await trio.sleep_forever()
 
-    end, _, took = await against(play)
+    end, _, took = await link_to_raw_peer(play)
     assert end.link.lost is not None
     assert end.link.lost.why is Why.SILENT
     assert 5 <= took < 6.5
 
 
 async def test_disconnect_during_handshake_fails_immediately(autojump_clock: trio.testing.MockClock) -> None:
-    async def play(raw: Raw) -> None:
+    async def play(raw: RawPeer) -> None:
         await raw.next()
         await raw.stream.aclose()
 
-    _, raised, took = await against(play)
+    _, raised, took = await link_to_raw_peer(play)
     assert type(raised) is ConnectFailed
     assert took == 0
 
 
 async def test_http_rejection_reaches_only_caller(autojump_clock: trio.testing.MockClock) -> None:
-    async def play(raw: Raw) -> None:
+    async def play(raw: RawPeer) -> None:
         await raw.next()
         await raw.send(RejectConnection(status_code=403, headers=[(b"content-length", b"0")]))
         await trio.sleep_forever()
 
-    _, raised, took = await against(play)
+    _, raised, took = await link_to_raw_peer(play)
     assert type(raised) is PeerGarbled
     assert "403" in str(raised)
     assert took <= CLOSE
@@ -197,7 +197,7 @@ async def test_http_rejection_reaches_only_caller(autojump_clock: trio.testing.M
 async def test_oversized_message_closes_link(autojump_clock: trio.testing.MockClock) -> None:
     seen: list[object] = []
 
-    async def play(raw: Raw) -> None:
+    async def play(raw: RawPeer) -> None:
         await raw.greet()
         async with trio.open_nursery() as nursery:
             nursery.start_soon(raw.send, BytesMessage(data=bytes(MAX_MESSAGE_BYTES + 1)))
@@ -206,7 +206,7 @@ async def test_oversized_message_closes_link(autojump_clock: trio.testing.MockCl
             seen.append(event.code)
             nursery.cancel_scope.cancel()
 
-    end, _, took = await against(play)
+    end, _, took = await link_to_raw_peer(play)
     assert end.link.lost is not None
     assert end.link.lost.why is Why.VIOLATION
     assert seen == [1009]
@@ -231,7 +231,7 @@ BAD_FRAMES = {
 async def test_invalid_websocket_frame_closes_link(autojump_clock: trio.testing.MockClock, frame: bytes) -> None:
     told: list[object] = []
 
-    async def play(raw: Raw) -> None:
+    async def play(raw: RawPeer) -> None:
         await raw.greet()
         await raw.stream.send_all(frame)
         while not isinstance(event := await raw.next(), CloseConnection):
@@ -239,7 +239,7 @@ async def test_invalid_websocket_frame_closes_link(autojump_clock: trio.testing.
         told.append(event)
         await trio.sleep_forever()
 
-    end, _, took = await against(play)
+    end, _, took = await link_to_raw_peer(play)
     assert end.link.lost is not None
     assert end.link.lost.why is Why.VIOLATION
     assert len(told) == 1
@@ -247,13 +247,13 @@ async def test_invalid_websocket_frame_closes_link(autojump_clock: trio.testing.
 
 
 async def test_input_after_violation_is_discarded(autojump_clock: trio.testing.MockClock) -> None:
-    async def play(raw: Raw) -> None:
+    async def play(raw: RawPeer) -> None:
         await raw.greet()
         await raw.stream.send_all(b"\x83\x00")
         while True:
             await raw.stream.send_all(bytes(1 << 16))
 
-    end, _, took = await against(play)
+    end, _, took = await link_to_raw_peer(play)
     assert end.link.lost is not None
     assert end.link.lost.why is Why.VIOLATION
     assert end.link.stats().bytes_received < 2 << 20
@@ -261,20 +261,20 @@ async def test_input_after_violation_is_discarded(autojump_clock: trio.testing.M
 
 
 async def test_exceeding_bulk_credit_closes_link(autojump_clock: trio.testing.MockClock) -> None:
-    async def play(raw: Raw) -> None:
+    async def play(raw: RawPeer) -> None:
         await raw.greet()
         for _ in range(3):
             await raw.send(BytesMessage(data=b"\x01" + item(PIECE, bytes(2000))))
         await raw.drain()
 
-    async def patient(raw: Raw) -> None:
+    async def patient(raw: RawPeer) -> None:
         end.link.hold(1 << 20)
         await play(raw)
 
     ours, theirs = trio.testing.memory_stream_pair()
-    end = End(ours, "a", dials=True, settings=LinkSettings(window=4096))
+    end = LinkEnd(ours, "a", dials=True, settings=LinkSettings(window=4096))
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(patient, Raw(theirs))
+        nursery.start_soon(patient, RawPeer(theirs))
         await end.link.run()
         nursery.cancel_scope.cancel()
     assert end.link.lost is not None
@@ -284,17 +284,17 @@ async def test_exceeding_bulk_credit_closes_link(autojump_clock: trio.testing.Mo
 async def test_close_frame_without_eof_closes_link(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
-    async def play(raw: Raw) -> None:
+    async def play(raw: RawPeer) -> None:
         await raw.greet()
         await raw.send(CloseConnection(code=1001, reason="going"))
         await trio.sleep_forever()
 
-    end, _, took = await against(play)
-    assert end.link.lost == LinkLostOf("raw", Why.PEER_CLOSED, "1001 going")
+    end, _, took = await link_to_raw_peer(play)
+    assert end.link.lost == LinkLostMatcher("raw", Why.PEER_CLOSED, "1001 going")
     assert took <= CLOSE
 
 
-class LinkLostOf:
+class LinkLostMatcher:
     """A matcher that compares equal to the expected `LinkLost`."""
 
     def __init__(self, *args: object) -> None:
@@ -318,12 +318,12 @@ GARBAGE = {
 
 @pytest.mark.parametrize("answer", GARBAGE.values(), ids=GARBAGE)
 async def test_invalid_handshake_reports_reason(autojump_clock: trio.testing.MockClock, answer: bytes) -> None:
-    async def play(raw: Raw) -> None:
+    async def play(raw: RawPeer) -> None:
         await raw.next()
         await raw.stream.send_all(answer)
         await trio.sleep_forever()
 
-    _, raised, took = await against(play)
+    _, raised, took = await link_to_raw_peer(play)
     assert type(raised) is PeerGarbled
     assert took <= CLOSE
 
@@ -332,7 +332,7 @@ async def test_ping_racing_with_close_is_harmless(autojump_clock: trio.testing.M
     ours, theirs = trio.testing.memory_stream_pair()
     link = Link(ours, identity("a"), ignore, dials=True)
 
-    async def play(raw: Raw) -> None:
+    async def play(raw: RawPeer) -> None:
         await raw.greet()
         await eventually(lambda: link.is_up)
         link.close()
@@ -342,7 +342,7 @@ async def test_ping_racing_with_close_is_harmless(autojump_clock: trio.testing.M
         await raw.send(event.response())
 
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(play, Raw(theirs))
+        nursery.start_soon(play, RawPeer(theirs))
         await link.run()
     assert link.lost is not None
     assert link.lost.why is Why.CLOSED
@@ -400,7 +400,7 @@ async def test_plain_http_request_leaks_nothing() -> None:
 
 @pytest.mark.parametrize("size", [0, 1])
 async def test_fragmented_message_is_rejected(autojump_clock: trio.testing.MockClock, size: int) -> None:
-    async def play(raw: Raw) -> None:
+    async def play(raw: RawPeer) -> None:
         await raw.greet()
         await raw.stream.send_all(b"\x02" + bytes([0x80 | size]) + bytes(4 + size))
         while not isinstance(event := await raw.next(), CloseConnection):
@@ -408,7 +408,7 @@ async def test_fragmented_message_is_rejected(autojump_clock: trio.testing.MockC
         assert event.code == 1002
         await raw.drain()
 
-    end, _, took = await against(play, dials=False)
+    end, _, took = await link_to_raw_peer(play, dials=False)
     assert end.link.lost is not None
     assert "fragments" in end.link.lost.detail
     assert took <= CLOSE
@@ -417,7 +417,7 @@ async def test_fragmented_message_is_rejected(autojump_clock: trio.testing.MockC
 async def test_heartbeats_accumulate_no_ping_state(autojump_clock: trio.testing.MockClock) -> None:
     pings: list[object] = []
 
-    async def play(raw: Raw) -> None:
+    async def play(raw: RawPeer) -> None:
         await raw.greet()
         while (event := await raw.next()) is not None:
             if isinstance(event, Ping):
@@ -425,7 +425,7 @@ async def test_heartbeats_accumulate_no_ping_state(autojump_clock: trio.testing.
             if isinstance(event, CloseConnection):
                 await raw.send(event.response())
 
-    end, _, _ = await against(play)
+    end, _, _ = await link_to_raw_peer(play)
     assert end.link.lost is not None
     assert end.link.lost.why is Why.SILENT  # it read five beats, and sent none
     assert pings == []
@@ -489,34 +489,34 @@ async def test_non_node_upgrade_request_is_rejected(
 ) -> None:
     target, protocols, headers, status = request_
 
-    async def play(raw: Raw) -> None:
+    async def play(raw: RawPeer) -> None:
         await raw.send(Request(host="b", target=target, subprotocols=protocols, extra_headers=headers))
         answer = await raw.next()
         assert not isinstance(answer, AcceptConnection)
         assert isinstance(answer, RejectConnection)
         assert answer.status_code == status
 
-    _, raised, took = await against(play, dials=False)
+    _, raised, took = await link_to_raw_peer(play, dials=False)
     assert type(raised) is PeerGarbled
     assert took <= CLOSE
 
 
-async def _say_nothing(raw: Raw) -> None:
+async def _say_nothing(raw: RawPeer) -> None:
     await trio.sleep_forever()
 
 
-async def _upgrade_only(raw: Raw) -> None:
+async def _upgrade_only(raw: RawPeer) -> None:
     await raw.upgrade()
     await raw.drain()
 
 
-async def _trickle(raw: Raw) -> None:
+async def _trickle(raw: RawPeer) -> None:
     while True:
         await raw.stream.send_all(b"G")
         await trio.sleep(0.5)
 
 
-STALLS: dict[str, tuple[Callable[[Raw], Awaitable[None]], bool]] = {
+STALLS: dict[str, tuple[Callable[[RawPeer], Awaitable[None]], bool]] = {
     "silence, as a server": (_say_nothing, True),
     "silence, as a client": (_say_nothing, False),
     "no hello, as a server": (_upgrade_only, True),
@@ -527,9 +527,9 @@ STALLS: dict[str, tuple[Callable[[Raw], Awaitable[None]], bool]] = {
 
 @pytest.mark.parametrize(("play", "dials"), STALLS.values(), ids=STALLS)
 async def test_link_handshake_times_out(
-    autojump_clock: trio.testing.MockClock, play: Callable[[Raw], Awaitable[None]], dials: bool
+    autojump_clock: trio.testing.MockClock, play: Callable[[RawPeer], Awaitable[None]], dials: bool
 ) -> None:
-    _, raised, took = await against(partial(play), dials=dials)
+    _, raised, took = await link_to_raw_peer(partial(play), dials=dials)
     assert isinstance(raised, HandshakeFailed)
     assert type(raised) is HandshakeTimedOut
     assert took <= 5 + CLOSE

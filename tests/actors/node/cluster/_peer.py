@@ -35,7 +35,7 @@ class Lines(list[Any]):
         say(**{self._key: value})
 
 
-async def obey(system: System, node: Node) -> None:
+async def run_commands(system: System, node: Node) -> None:
     refs: dict[str, Any] = {}
     rest = b""
     async with trio.open_nursery() as nursery, trio.lowlevel.FdStream(os.dup(0)) as orders:
@@ -93,7 +93,7 @@ async def main(name: str, links: dict[str, Any], store: str = "", ttl: int = 2, 
             await system.supervise(one_for_one(), Child(NodeKeeper, node), name="net")
         say(ready=[str(address) for address in node.addresses])
         nursery.start_soon(show, node)
-        await obey(system, node)
+        await run_commands(system, node)
         nursery.cancel_scope.cancel()
 
 

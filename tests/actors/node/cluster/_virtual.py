@@ -39,7 +39,7 @@ class Member:
         return ends
 
 
-class Place:
+class ClusterEnvironment:
     """The store and socket directory that the members share."""
 
     def __init__(self, folder: Path) -> None:

@@ -14,7 +14,7 @@ from trio.testing import MockClock
 from actors import Actor, Group, InvalidSetting, Request, WrongSpecimen, handles
 from actors.testing import eventually
 from tests.actors.node.cluster._actors import Echo, Speaker
-from tests.actors.node.cluster._virtual import Member, Place
+from tests.actors.node.cluster._virtual import ClusterEnvironment, Member
 from transport.link import Why
 
 if TYPE_CHECKING:
@@ -22,8 +22,8 @@ if TYPE_CHECKING:
 
 
 @pytest.fixture
-def place(tmp_path: Path) -> Place:
-    return Place(tmp_path)
+def place(tmp_path: Path) -> ClusterEnvironment:
+    return ClusterEnvironment(tmp_path)
 
 
 @attrs.frozen
@@ -47,7 +47,7 @@ class Worker(Actor[Job]):
         return self.context.path
 
 
-class Foreman(Worker):
+class OtherWorker(Worker):
     """A second worker type."""
 
 
@@ -74,7 +74,7 @@ def identities(member: Member) -> set[str]:
     return {path if path.startswith("//") else f"//{member.node.name}{path}" for path in paths}
 
 
-async def test_every_node_sees_the_same_members_live(place: Place, autojump_clock: MockClock) -> None:
+async def test_every_node_sees_the_same_members_live(place: ClusterEnvironment, autojump_clock: MockClock) -> None:
     async with place.members("a", "b", "c") as members:
         a, b, c = members
         await hire(*members)
@@ -93,7 +93,9 @@ async def test_every_node_sees_the_same_members_live(place: Place, autojump_cloc
             assert await (await seen(late, 1)).round_robin().ask(Job()) == "/worker"
 
 
-async def test_members_of_a_node_that_is_lost_leave_by_themselves(place: Place, autojump_clock: MockClock) -> None:
+async def test_members_of_a_node_that_is_lost_leave_by_themselves(
+    place: ClusterEnvironment, autojump_clock: MockClock
+) -> None:
     async with place.members("a", "b") as (a, b):
         await hire(a, b)
         b.client.partition()
@@ -104,7 +106,7 @@ async def test_members_of_a_node_that_is_lost_leave_by_themselves(place: Place, 
         await seen(b, 2)
 
 
-async def test_reconnect_resynchronizes_group_members(place: Place, autojump_clock: MockClock) -> None:
+async def test_reconnect_resynchronizes_group_members(place: ClusterEnvironment, autojump_clock: MockClock) -> None:
     async with place.members("a", "b") as (a, b):
         await hire(a, b)
         group = a.node.group("workers", Worker)
@@ -120,7 +122,7 @@ async def test_reconnect_resynchronizes_group_members(place: Place, autojump_clo
         assert stays.alive, stays.box_.cell.exit
 
 
-async def test_hash_routing_agrees_across_nodes(place: Place, autojump_clock: MockClock) -> None:
+async def test_hash_routing_agrees_across_nodes(place: ClusterEnvironment, autojump_clock: MockClock) -> None:
     async with place.members("a", "b", "c") as members:
         done = await hire(*members)
         for member in members:
@@ -134,7 +136,9 @@ async def test_hash_routing_agrees_across_nodes(place: Place, autojump_clock: Mo
 
 
 @pytest.mark.parametrize("how", ["round_robin", "at_random", "least_loaded", "broadcast"])
-async def test_routers_take_members_of_all_nodes(place: Place, autojump_clock: MockClock, how: str) -> None:
+async def test_routers_take_members_of_all_nodes(
+    place: ClusterEnvironment, autojump_clock: MockClock, how: str
+) -> None:
     async with place.members("a", "b", "c") as members:
         done = await hire(*members)
         group: Group[Any] = await seen(members[0], 3)
@@ -155,7 +159,7 @@ async def test_routers_take_members_of_all_nodes(place: Place, autojump_clock: M
         assert min(map(len, done.values())) >= least
 
 
-async def test_least_loaded_counts_load_from_all_senders(place: Place, autojump_clock: MockClock) -> None:
+async def test_least_loaded_counts_load_from_all_senders(place: ClusterEnvironment, autojump_clock: MockClock) -> None:
     async with place.members("a", "b", "c") as (a, b, c):
         done = await hire(a, b, c)
         router = (await seen(a, 3)).least_loaded()
@@ -173,7 +177,7 @@ async def test_least_loaded_counts_load_from_all_senders(place: Place, autojump_
 
 
 async def test_group_rejects_wrong_actor_type(
-    place: Place, autojump_clock: MockClock, caplog: pytest.LogCaptureFixture
+    place: ClusterEnvironment, autojump_clock: MockClock, caplog: pytest.LogCaptureFixture
 ) -> None:
     async with place.members("a", "b") as (a, b):
         await hire(a, b)
@@ -186,7 +190,7 @@ async def test_group_rejects_wrong_actor_type(
         there = next(ref for ref in group.members if ref.path == "//b/worker")
         with pytest.raises(InvalidSetting):
             group.join(there)
-        group.join(await a.system.spawn(Foreman, []))
+        group.join(await a.system.spawn(OtherWorker, []))
         await seen(b, 3)
         speakers = b.node.group("speakers", Speaker)
         speakers.join(b.system.find("/speaker", Speaker))
@@ -195,7 +199,7 @@ async def test_group_rejects_wrong_actor_type(
         assert "not a Worker" in caplog.text
 
 
-async def test_any_group_takes_refs_to_other_nodes(place: Place, autojump_clock: MockClock) -> None:
+async def test_any_group_takes_refs_to_other_nodes(place: ClusterEnvironment, autojump_clock: MockClock) -> None:
     async with place.members("a", "b") as (a, b):
         group = Group[Echo]("speakers")
         group.join(a.system.find("/speaker", Speaker))

@@ -21,7 +21,7 @@ from actors.node._snapshot import take_snapshot
 from actors.testing import eventually
 from tests.actors.node.cluster._actors import Echo, Speaker
 from tests.actors.node.cluster._tls import secured, tls
-from tests.transport.link._link_pair import Raw
+from tests.transport.link._link_pair import RawPeer
 from transport.link import (
     Dialer,
     Identity,
@@ -49,11 +49,11 @@ if TYPE_CHECKING:
 WITHIN = 60.0
 """The timeout in seconds, generous for loaded machines."""
 
-TOKEN = b"a token for tests"  # must match the token of `Raw`
+TOKEN = b"a token for tests"  # must match the token of `RawPeer`
 
 
 @attrs.frozen
-class Bank:
+class TargetNode:
     """The node under test."""
 
     node: Node
@@ -62,7 +62,7 @@ class Bank:
 
 
 @asynccontextmanager
-async def bank(settings: NodeSettings, friend: NodeSettings) -> AsyncGenerator[Bank]:
+async def bank(settings: NodeSettings, friend: NodeSettings) -> AsyncGenerator[TargetNode]:
     """Run the node with a healthy peer whose continuous requests must all succeed."""
     async with open_system(shutdown_within=5) as system, open_system(shutdown_within=5) as other:
         heard: list[str] = []
@@ -88,7 +88,7 @@ async def bank(settings: NodeSettings, friend: NodeSettings) -> AsyncGenerator[B
         async with trio.open_nursery() as nursery:
             nursery.start_soon(ask)
             before = node.home_.sessions["friend"].id
-            yield Bank(node, address, heard)
+            yield TargetNode(node, address, heard)
             now = asked
             await eventually(lambda: asked > now + 3, within=WITHIN)
             assert speaker.alive
@@ -97,7 +97,7 @@ async def bank(settings: NodeSettings, friend: NodeSettings) -> AsyncGenerator[B
 
 
 @asynccontextmanager
-async def loopback() -> AsyncGenerator[Bank]:
+async def loopback() -> AsyncGenerator[TargetNode]:
     """Run the node on loopback with a token."""
     settings = NodeSettings("bank", listen=["tcp://127.0.0.1:0"], token=TOKEN, fingerprint="v1")
     async with bank(settings, NodeSettings("friend", token=TOKEN, fingerprint="v1")) as found:
@@ -177,7 +177,7 @@ async def test_garbage_in_the_handshake_and_after_it() -> None:
     async with bank(settings, NodeSettings("friend", token=TOKEN)) as there:
         for is_linked in (False, True):
             stream = await trio.open_tcp_stream("127.0.0.1", there.address.port)
-            raw = Raw(stream, dials=True)
+            raw = RawPeer(stream, dials=True)
             if is_linked:
                 await raw.greet()
                 await eventually(lambda: len(there.node._sessions.links) == 2, WITHIN)
@@ -192,10 +192,10 @@ async def test_garbage_in_the_handshake_and_after_it() -> None:
         assert there.node.refused["garbled"] == 1
 
 
-class Rogue:
+class MisbehavingPeer:
     """An authenticated peer that sends arbitrary frames."""
 
-    def __init__(self, there: Bank) -> None:
+    def __init__(self, there: TargetNode) -> None:
         self.links = Links(Identity("rogue", token=TOKEN, fingerprint="v1"), self._receive)
         self.dialer = Dialer(self.links, there.address, redial=Redial(least=0.01, most=0.02))
         self.came: list[Frame] = []
@@ -227,7 +227,7 @@ class Rogue:
 
 async def test_invalid_frames_are_dropped_until_link_is_aborted() -> None:
     async with loopback() as there, trio.open_nursery() as nursery:
-        rogue = Rogue(there)
+        rogue = MisbehavingPeer(there)
         nursery.start_soon(rogue.dialer.run)
         link = await rogue.link()
         speaker = await rogue.speaker(link)
@@ -261,7 +261,7 @@ async def test_oversized_input_closes_only_its_link(what: str) -> None:
     async with bank(settings, NodeSettings("friend", token=TOKEN, fingerprint="v1")) as there:
         async with trio.open_nursery() as nursery:
             if what == "frame":
-                rogue = Rogue(there)
+                rogue = MisbehavingPeer(there)
                 nursery.start_soon(rogue.dialer.run)
                 link = await rogue.link()
                 link.press(Frame(Operation.TELL, 0, "/x#1", body=bytes(2 << 20)), Lane.BULK)
@@ -269,7 +269,7 @@ async def test_oversized_input_closes_only_its_link(what: str) -> None:
                 assert link.lost is not None
                 assert link.lost.why in (Why.PEER_CLOSED, Why.BROKEN)
             else:
-                raw = Raw(await trio.open_tcp_stream("127.0.0.1", there.address.port), dials=True)
+                raw = RawPeer(await trio.open_tcp_stream("127.0.0.1", there.address.port), dials=True)
                 raw.greeting = Handshake(Identity("raw", token=TOKEN, fingerprint="v1"), 1 << 22, dials=True)
                 await raw.greet()
                 with suppress(trio.BrokenResourceError):

@@ -15,7 +15,7 @@ from actors import Child, one_for_one
 from actors.node import Node, NodeKeeper, NodeSettings
 from actors.testing import eventually, open_test_system
 from tests.actors.node.cluster._actors import Echo, Speaker
-from tests.actors.node.cluster._virtual import TTL, Place
+from tests.actors.node.cluster._virtual import TTL, ClusterEnvironment
 from transport.link import Acceptor
 
 if TYPE_CHECKING:
@@ -23,15 +23,15 @@ if TYPE_CHECKING:
 
 
 @pytest.fixture
-def place(tmp_path: Path) -> Place:
-    return Place(tmp_path)
+def place(tmp_path: Path) -> ClusterEnvironment:
+    return ClusterEnvironment(tmp_path)
 
 
 async def crash() -> None:
     raise RuntimeError("planted")
 
 
-async def test_nodes_that_join_find_each_other(place: Place, autojump_clock: MockClock) -> None:
+async def test_nodes_that_join_find_each_other(place: ClusterEnvironment, autojump_clock: MockClock) -> None:
     async with place.members("a", "b", "c") as (a, b, c):
         for here in (a, b, c):
             assert [member.name for member in here.cluster.members] == ["a", "b", "c"]
@@ -39,7 +39,9 @@ async def test_nodes_that_join_find_each_other(place: Place, autojump_clock: Moc
         assert await speaker.ask(Echo("hello")) == "c: hello"
 
 
-async def test_lease_loss_isolates_member_until_it_rejoins(place: Place, autojump_clock: MockClock) -> None:
+async def test_lease_loss_isolates_member_until_it_rejoins(
+    place: ClusterEnvironment, autojump_clock: MockClock
+) -> None:
     async with place.members("a", "b", "c") as (a, b, _):
         there = await b.node.find("speaker", Speaker, at="a")
         back = await a.node.find("speaker", Speaker, at="b")
@@ -62,7 +64,7 @@ async def test_lease_loss_isolates_member_until_it_rejoins(place: Place, autojum
         assert len(seen_by_a) == len(seen_by_b) == 1
 
 
-async def test_graceful_leave_delivers_queued_messages(place: Place, autojump_clock: MockClock) -> None:
+async def test_graceful_leave_delivers_queued_messages(place: ClusterEnvironment, autojump_clock: MockClock) -> None:
     async with place.members("a", "b") as (a, b):
         async with place.member("c") as c:
             await b.cluster.until(lambda members: len(members) == 3 and all(member.is_linked for member in members))
@@ -79,7 +81,7 @@ async def test_graceful_leave_delivers_queued_messages(place: Place, autojump_cl
         assert (await place.store.range("members/")).count == 2
 
 
-async def test_new_incarnation_replaces_stale_member(place: Place, autojump_clock: MockClock) -> None:
+async def test_new_incarnation_replaces_stale_member(place: ClusterEnvironment, autojump_clock: MockClock) -> None:
     async with place.members("a", "b") as (a, _), place.member("c") as old:
         await a.cluster.until(lambda members: len(members) == 3 and members[2].is_linked)
         ends = await a.watch(await a.node.find("speaker", Speaker, at="c"))
@@ -96,7 +98,7 @@ async def test_new_incarnation_replaces_stale_member(place: Place, autojump_cloc
         await old.cluster.until(lambda members: len(members) == 3)
 
 
-async def test_restarted_node_is_reached_at_new_address(place: Place, autojump_clock: MockClock) -> None:
+async def test_restarted_node_is_reached_at_new_address(place: ClusterEnvironment, autojump_clock: MockClock) -> None:
     async with place.members("a", "b") as (a, b):
         b.node.settings = attrs.evolve(b.node.settings, listen=[f"unix:{place.folder}/elsewhere"])
         assert b.node._nursery is not None
@@ -106,7 +108,7 @@ async def test_restarted_node_is_reached_at_new_address(place: Place, autojump_c
 
 
 async def test_find_retries_after_node_loss(
-    place: Place, autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
+    place: ClusterEnvironment, autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with place.members("a", "b") as (a, b):
         asked: list[object] = []
@@ -119,7 +121,7 @@ async def test_find_retries_after_node_loss(
                 a.node.give_up("b", "for a test")
 
 
-async def test_members_publish_capabilities(place: Place, autojump_clock: MockClock) -> None:
+async def test_members_publish_capabilities(place: ClusterEnvironment, autojump_clock: MockClock) -> None:
     async with place.members("a") as (a,), place.member("b", capabilities={"gpu"}, metadata={"rack": "7"}) as b:
         await a.cluster.until(lambda members: len(members) == 2)
         assert (a.cluster.members[1].capabilities, a.cluster.members[1].metadata) == ({"gpu"}, {"rack": "7"})
@@ -129,7 +131,9 @@ async def test_members_publish_capabilities(place: Place, autojump_clock: MockCl
         await a.cluster.until(lambda members: members[1].is_linked)
 
 
-async def test_cluster_survives_store_outage_shorter_than_ttl(place: Place, autojump_clock: MockClock) -> None:
+async def test_cluster_survives_store_outage_shorter_than_ttl(
+    place: ClusterEnvironment, autojump_clock: MockClock
+) -> None:
     async with place.members("a", "b") as (a, b):
         ends = await a.watch(await a.node.find("speaker", Speaker, at="b"))
         for member in (a, b):
@@ -143,7 +147,7 @@ async def test_cluster_survives_store_outage_shorter_than_ttl(place: Place, auto
 
 
 async def test_a_node_that_did_not_join_is_refused_and_a_child_process_is_not(
-    place: Place, autojump_clock: MockClock
+    place: ClusterEnvironment, autojump_clock: MockClock
 ) -> None:
     async with place.members("a") as (a,), open_test_system() as system:
         stranger = Node(NodeSettings("stranger", seeds=[a.cluster.members[0].address]))

@@ -13,7 +13,7 @@ import trio
 from actors import ActorCrashed, Child, InvalidSetting, MessageRefused, NotABody, StartFailed, System, one_for_one
 from actors.node import NotPortable, ProcessDied, ProcessOverran, RemoteFailure, in_process
 from actors.testing import eventually, open_test_system
-from tests.actors.node._bodies import (
+from tests.actors.node._process_actors import (
     Fail,
     Leave,
     Note,

@@ -16,7 +16,7 @@ import trio
 from actors import open_system
 from actors.node import in_process
 from actors.testing import eventually
-from tests.actors.node._bodies import Note, Sleep, Spin, Square, WhoAreYou, Worker, echo, has_ended
+from tests.actors.node._process_actors import Note, Sleep, Spin, Square, WhoAreYou, Worker, echo, has_ended
 from tools.conformance import ROOT
 
 LONG = 60.0
@@ -75,7 +75,7 @@ async def test_child_inherits_shutdown_deadline(tmp_path: Path) -> None:
 @pytest.mark.parametrize("busy", [False, True], ids=["a busy process", "a busy program"])
 async def test_children_exit_when_parent_is_killed(tmp_path: Path, busy: bool) -> None:
     log = tmp_path / "log"
-    command = [sys.executable, "-m", "tests.actors.node._bodies", str(log), *(["busy"] if busy else [])]
+    command = [sys.executable, "-m", "tests.actors.node._process_actors", str(log), *(["busy"] if busy else [])]
     with subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, text=True) as program:  # noqa: ASYNC220
         assert program.stdout is not None
         pids = [int(pid) for pid in (await trio.to_thread.run_sync(program.stdout.readline)).split()]

@@ -296,7 +296,7 @@ class Parcel(Request[bool]):
     data: bytes
 
 
-class Depot(Actor[Parcel]):
+class PayloadChecker(Actor[Parcel]):
     def __init__(self, sound: list[bool]) -> None:
         self.sound = sound
 
@@ -310,8 +310,8 @@ async def test_cancelling_senders_damages_no_message() -> None:
     """Cancel repeatedly while messages of mixed sizes pass through a small socket buffer."""
     rng, sound = random.Random(5), list[bool]()
     async with open_pair(sockets=True) as pair:
-        pair.b.export(await pair.there.spawn(Depot, sound, name="depot"), "depot")
-        depot = await pair.find("depot", Depot)
+        pair.b.export(await pair.there.spawn(PayloadChecker, sound, name="depot"), "depot")
+        depot = await pair.find("depot", PayloadChecker)
 
         async def deliver() -> None:
             for _ in range(25):

@@ -20,7 +20,7 @@ from transport.beanstalk import (
     Quit,
 )
 
-from ._kit import StoreHarness
+from ._harness import StoreHarness
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -12,7 +12,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition,
 
 from actors.tubes._jobs._job import ID_BITS, ID_MASK
 
-from ._kit import MemoryJournal, StoreHarness
+from ._harness import MemoryJournal, StoreHarness
 from ._model import Model
 
 if TYPE_CHECKING:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from ._kit import MemoryJournal, StoreHarness
+from ._harness import MemoryJournal, StoreHarness
 
 INSERTED = [b"INSERTED %d\r\n" % number for number in range(20)]
 

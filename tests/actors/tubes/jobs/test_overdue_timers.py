@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 
-from ._kit import StoreHarness
+from ._harness import StoreHarness
 
 GUESTS = ("ann", "bob", "cyd")
 TUBES = (b"default", b"a", b"b")

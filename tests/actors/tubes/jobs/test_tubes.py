@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from ._kit import StoreHarness
+from ._harness import StoreHarness
 from .test_jobs import figure, put, reserved
 
 if TYPE_CHECKING:

@@ -16,12 +16,12 @@ async def forever() -> None:
     await trio.sleep_forever()
 
 
-async def deaf(seconds: float) -> None:
+async def ignore_cancel(seconds: float) -> None:
     with trio.CancelScope(shield=True):
         await trio.sleep(seconds)
 
 
-class Gate:
+class BlockedCall:
     """A callable that signals when it starts, then blocks until released."""
 
     def __init__(self) -> None:

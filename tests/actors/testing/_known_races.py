@@ -1,6 +1,6 @@
 """Programs with deliberate race conditions.
 
-`python -m tests.actors.testing._planted` prints how often `explore` and `simulated` find each one.
+`python -m tests.actors.testing._known_races` prints how often `explore` and `simulated` find each one.
 """
 
 from __future__ import annotations
