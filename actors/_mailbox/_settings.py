@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Hashable
 
     from lifecycle import Budget
+    from lifecycle._util._queue_policies import Coalesce, DropStale
 
 _NAMED_POLICIES = ("wait", "reject", "drop_newest", "drop_oldest")
 
@@ -77,7 +78,11 @@ class Mailbox:
     limit: int = 1000
     """The maximum number of queued messages, excluding control messages."""
 
-    policy: Policy = "wait"
+    policy: Policy | Coalesce | DropStale = "wait"
+    """The overflow policy. `lifecycle.coalesce` and `lifecycle.drop_stale` are converted to their mailbox equivalents.
+
+    `lifecycle.drop_stale()` without an age uses the `max_age` of `budget`.
+    """
 
     control_limit: int = 100
     """The maximum number of queued control messages. Exceeding it raises `MailboxFull` under every policy."""
@@ -99,20 +104,33 @@ class Mailbox:
     def __attrs_post_init__(self) -> None:
         _check_limit("limit", self.limit)
         _check_limit("control_limit", self.control_limit)
-        if not isinstance(self.policy, (CoalescePolicy, DropStalePolicy)) and self.policy not in _NAMED_POLICIES:
-            names = ", ".join(_NAMED_POLICIES)
-            raise InvalidMailbox(
-                f"Mailbox policy must be one of {names}, coalesce(key) or drop_stale(age) (got {self.policy!r})"
-            )
-
         _check_budget(self.budget, self.size)
+        if not isinstance(self.policy, (CoalescePolicy, DropStalePolicy)) and self.policy not in _NAMED_POLICIES:
+            object.__setattr__(self, "policy", _from_queue_policy(self.policy, self.budget))
 
     @property
     def policy_name(self) -> str:
         """The policy's name in counters and error messages."""
         if isinstance(self.policy, CoalescePolicy):
             return "coalesce"
-        return "drop_stale" if isinstance(self.policy, DropStalePolicy) else self.policy
+        return self.policy if isinstance(self.policy, str) else "drop_stale"
+
+
+def _from_queue_policy(policy: object, budget: Budget | None) -> CoalescePolicy | DropStalePolicy:
+    """Convert a `lifecycle` queue policy, or raise `InvalidMailbox` if it has no mailbox equivalent."""
+    from lifecycle._util._queue_policies import Coalesce, DropStale
+
+    if isinstance(policy, Coalesce):
+        return CoalescePolicy(policy.key)
+    if isinstance(policy, DropStale):
+        age = policy.age
+        if age is None and budget is not None:
+            age = budget.limits_in_force.max_age
+        if age is None:
+            raise InvalidMailbox("drop_stale() requires an age, or a mailbox budget with max_age")
+        return DropStalePolicy(age)
+    names = ", ".join(_NAMED_POLICIES)
+    raise InvalidMailbox(f"Mailbox policy must be one of {names}, coalesce(key) or drop_stale(age) (got {policy!r})")
 
 
 def _check_limit(name: str, value: object) -> None:

@@ -11,6 +11,7 @@ import attrs
 
 from lifecycle._budgets._errors import QueueInvalid
 from lifecycle._util._durations import to_optional_seconds
+from lifecycle._util._queue_policies import Coalesce as Coalesce, DropStale as DropStale
 
 
 @attrs.frozen
@@ -24,23 +25,8 @@ class Wait:
 
 
 @attrs.frozen
-class Coalesce:
-    """A policy that replaces the queued item with the same `key(item)`, even if the queue is not full."""
-
-    key: Callable[[Any], Hashable]
-
-
-@attrs.frozen
 class CoalesceLatest:
     """A policy that replaces all queued items with the new one when the queue's own budget is full."""
-
-
-@attrs.frozen
-class DropStale:
-    """A policy that drops items queued for `age` seconds or more, and rejects pushes if the queue is still full."""
-
-    age: float | None = None
-    """Defaults to the budget's `max_age`."""
 
 
 @attrs.frozen

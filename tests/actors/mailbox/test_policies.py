@@ -9,9 +9,11 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
+import lifecycle
 from actors import (
     Actor,
     DeadLetter,
+    InvalidMailbox,
     Mailbox,
     MailboxFull,
     MessageDropped,
@@ -157,9 +159,10 @@ async def test_a_message_without_a_key_coalesces_with_nothing(system: System) ->
     assert log == [1, 1, ([], 1)]
 
 
-async def test_drop_stale_drops_expired_messages(system: System) -> None:
+@pytest.mark.parametrize("policy", [drop_stale(5), lifecycle.drop_stale(5)], ids=["actors", "lifecycle"])
+async def test_drop_stale_drops_expired_messages(system: System, policy) -> None:
     log: list[int] = []
-    target = await system.spawn(Recorder, log, name="target", mailbox=Mailbox(limit=3, policy=drop_stale(5)))
+    target = await system.spawn(Recorder, log, name="target", mailbox=Mailbox(limit=3, policy=policy))
     release = await busy(target)
     async with trio.open_nursery() as nursery:
 
@@ -222,3 +225,35 @@ async def test_the_dropping_policies_never_wait(system: System, policy: Any) -> 
             outcome = await outcome_of(target.send, Note(n))
             assert outcome is None or isinstance(outcome, MailboxFull)
     release.set()
+
+
+async def test_lifecycle_coalesce_replaces_messages_by_key(system):
+    log = []
+    target = await system.spawn(Recorder, log, mailbox=Mailbox(policy=lifecycle.coalesce(lambda note: note.n % 2)))
+    release = await busy(target)
+    for number in (1, 2, 3):
+        target.tell(Note(number))
+    release.set()
+    await wait_all_tasks_blocked()
+    assert log == [3, 2]
+
+
+def test_lifecycle_drop_stale_defaults_to_the_inherited_budget_max_age():
+    budget = lifecycle.Budget.root("root", max_age=7).child("mailbox")
+    assert Mailbox(policy=lifecycle.drop_stale(), budget=budget).policy == drop_stale(7)
+    assert Mailbox(policy=lifecycle.drop_stale(2), budget=budget).policy == drop_stale(2)
+
+
+@pytest.mark.parametrize(
+    ("policy", "message"),
+    [
+        (lifecycle.drop_stale(), "requires an age"),
+        (lifecycle.drop_stale(0), "above 0"),
+        (lifecycle.coalesce(None), "requires a function"),
+        (lifecycle.coalesce_latest(), "must be one of"),
+    ],
+)
+def test_invalid_or_unsupported_lifecycle_policy_is_rejected(policy, message):
+    for budget in (None, lifecycle.Budget.root("root")):
+        with pytest.raises(InvalidMailbox, match=message):
+            Mailbox(policy=policy, budget=budget)
