@@ -139,7 +139,7 @@ def test_a_crash_and_a_failed_start_carry_their_cause_as_python_does() -> None:
         assert error.__cause__ is cause
 
 
-def test_a_message_is_named_by_its_class_not_shown() -> None:
+def test_errors_show_the_message_class_but_not_its_content() -> None:
     assert "secret" not in str(NoReply("/a", "secret"))
     assert "str" in str(NoReply("/a", "secret"))
 
@@ -243,7 +243,7 @@ def _leaves(exc: BaseException) -> list[BaseException]:
 
 
 @given(st.lists(_trees(), min_size=1, max_size=5))
-def test_flat_holds_the_newest_leaves_in_order(causes: list[Exception]) -> None:
+def test_flattened_error_group_keeps_the_newest_leaves_in_order(causes: list[Exception]) -> None:
     leaves = [leaf for cause in causes for leaf in _leaves(cause)]
     error = RestartLimitExceeded.flat("/top", 3, 5.0, causes)
     assert list(error.exceptions) == leaves[-MAX_CAUSES:]

@@ -184,7 +184,7 @@ async def all_crash(shop: FaultyShop) -> None:
 
 @pytest.mark.usefixtures("no_threads")
 @pytest.mark.parametrize("seed", range(4))
-def test_each_of_the_six_crashes_and_no_order_is_lost(seed: int, tmp_path: Path) -> None:
+def test_no_order_is_lost_when_each_of_six_components_crashes(seed: int, tmp_path: Path) -> None:
     async def main() -> tuple[System, FaultyShop]:
         async with open_test_system(seed=seed, shutdown_within=SHUTDOWN_TIMEOUT) as system:
             shop = FaultyShop(system, tmp_path, seed)

@@ -171,7 +171,7 @@ async def test_components_share_one_store() -> None:
         assert {item.key for item in (await leases.store.range("")).items} == {"ids/i"}
 
 
-async def test_stores_by_url() -> None:
+async def test_store_backend_is_selected_by_url() -> None:
     async with open_store("embedded:") as one, open_store("embedded:") as other:
         assert one.uid != other.uid
         async with open_store(one) as same:

@@ -63,7 +63,7 @@ async def answer(stream: trio.SocketStream, request: bytes) -> bytes:
     return found
 
 
-async def test_the_proxy_passes_and_cuts(echo: str, connect: Connect) -> None:
+async def test_proxy_forwards_data_and_drops_connections(echo: str, connect: Connect) -> None:
     async with open_proxy(echo) as proxy:
         one, two = await connect(proxy.endpoint), await connect(proxy.endpoint)
         assert await answer(one, b"hello") == b"<hello"
@@ -135,7 +135,7 @@ async def test_blackhole_buffers_traffic_until_healed(echo: str, connect: Connec
         assert await answer(old, b"3") == b"<3"
 
 
-async def test_the_proxy_is_slow(echo: str, connect: Connect) -> None:
+async def test_proxy_adds_latency(echo: str, connect: Connect) -> None:
     async with open_proxy(echo) as proxy:
         stream = await connect(proxy.endpoint)
         proxy.delay = 0.05

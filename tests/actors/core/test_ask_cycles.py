@@ -26,7 +26,7 @@ def ask(ref: Ref[Any], message: Any) -> Do:
     return Do(lambda _: outcome_of(ref.ask, message))
 
 
-async def test_an_ask_to_oneself_raises_at_once(system: System) -> None:
+async def test_self_ask_raises_immediately(system: System) -> None:
     doer = await system.spawn(Doer, name="a")
     error = await doer.ask(ask(doer, DoNow(None)))
     assert isinstance(error, AskCycle)

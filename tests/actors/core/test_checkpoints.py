@@ -141,7 +141,7 @@ async def test_busy_actors_take_turns(system: System, body: Any) -> None:
 
 
 @pytest.mark.parametrize("body", BODIES)
-async def test_a_slice_is_bounded_in_time_too(system: System, body: Any, steps: Steps) -> None:
+async def test_scheduling_slice_has_a_time_limit(system: System, body: Any, steps: Steps) -> None:
     now = 0.0
     turns: Counter[int] = Counter()
 

@@ -46,7 +46,7 @@ def system(actor_system_both: System) -> System:
     return actor_system_both
 
 
-async def test_at_most_once(system: System) -> None:
+async def test_delivery_is_at_most_once(system: System) -> None:
     log: list[int] = []
     target = await supervised(system, Recorder, log)
     for n in range(30):
@@ -259,7 +259,7 @@ async def test_sender_identifies_the_sending_actor(system: System) -> None:
 
 
 @pytest.mark.actor_system(real_clock=True)
-async def test_a_ref_belongs_to_its_thread(system: System) -> None:
+async def test_ref_cannot_be_used_from_another_thread(system: System) -> None:
     log: list[int] = []
     target = await system.spawn(Recorder, log)
 

@@ -120,7 +120,7 @@ VARIABLE: ContextVar[str] = ContextVar("VARIABLE", default="none")
 
 
 async def test_an_inline_handler_runs_in_the_actors_context(system: System) -> None:
-    class Keeper(Actor[DoNow]):
+    class ContextSetter(Actor[DoNow]):
         async def started(self) -> None:
             VARIABLE.set("actor")
 
@@ -128,7 +128,7 @@ async def test_an_inline_handler_runs_in_the_actors_context(system: System) -> N
         def do(self, msg: DoNow) -> Any:
             return msg.fn(self)
 
-    target = await system.spawn(Keeper)
+    target = await system.spawn(ContextSetter)
     VARIABLE.set("asker")
     assert await target.ask(DoNow(lambda _: VARIABLE.get())) == "actor"
     await target.ask(DoNow(lambda _: VARIABLE.set("changed")))
@@ -282,7 +282,7 @@ async def script(ref: Ref[Said], log: list[int]) -> list[object]:
     return outcomes
 
 
-async def test_inline_and_queued_asks_do_the_same(autojump_clock: trio.testing.MockClock) -> None:
+async def test_inline_and_queued_asks_behave_identically(autojump_clock: trio.testing.MockClock) -> None:
     seen: list[Any] = []
     for inline in (True, False):
         log: list[int] = []

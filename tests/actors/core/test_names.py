@@ -104,7 +104,7 @@ async def test_invalid_name_is_rejected(actor_system: System, name: Any) -> None
     assert actor_system.dump().actors == ()
 
 
-async def test_a_supervisor_without_a_name_adds_no_level(actor_system: System) -> None:
+async def test_unnamed_supervisor_adds_no_path_segment(actor_system: System) -> None:
     supervision = await actor_system.supervise(one_for_one(), Child(Doer, name="till"))
     till = supervision.child("till", Doer)
     assert till.path == "/till"
@@ -118,7 +118,7 @@ async def test_a_supervisor_without_a_name_adds_no_level(actor_system: System) -
     await actor_system.spawn(Doer, name="till")
 
 
-async def test_a_supervisor_with_a_name_is_a_level(actor_system: System) -> None:
+async def test_named_supervisor_adds_a_path_segment(actor_system: System) -> None:
     supervision = await actor_system.supervise(one_for_one(), Child(Doer, name="till"), name="shop")
     assert supervision.child("till", Doer).path == "/shop/till"
     assert actor_system.find("/shop/till", Doer).alive

@@ -271,7 +271,9 @@ print(report.reason, report.is_healthy(), report.totals().nonzero(), flush=True)
         (60, 30, 2, ["signal False {'timed_out': 2, 'aborted': 2}"]),  # the other task is the `async with` body
     ],
 )
-def test_a_signal_drains_and_a_second_one_ends(seconds: float, within: float, signals: int, lines: list[str]) -> None:
+def test_first_signal_drains_and_second_signal_kills(
+    seconds: float, within: float, signals: int, lines: list[str]
+) -> None:
     program = PROGRAM.format(seconds=seconds, within=within)
     with subprocess.Popen([sys.executable, "-c", program], cwd=ROOT, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None

@@ -29,7 +29,7 @@ async def mixed(target: Ref[Any], first: int, count: int) -> None:
             await target.ask(Ask(n))
 
 
-async def test_order_per_pair(system: System) -> None:
+async def test_order_is_preserved_per_sender_and_receiver(system: System) -> None:
     log: list[int] = []
     target = await system.spawn(Recorder, log, mailbox=Mailbox(limit=3))
     senders = [await system.spawn(Doer) for _ in range(3)]
@@ -47,7 +47,7 @@ async def mixed_waiting(target: Ref[Any], first: int) -> None:
         await (target.send(Note(n)) if n % 2 else target.ask(Ask(n)))
 
 
-async def test_order_of_an_outside_task(system: System) -> None:
+async def test_order_is_preserved_for_a_non_actor_sender(system: System) -> None:
     log: list[int] = []
     target = await system.spawn(Recorder, log)
     async with trio.open_nursery() as nursery:

@@ -38,7 +38,7 @@ class Cleaner(Member):
 
 
 @virtual
-async def test_leaving_the_block_drains_it() -> None:
+async def test_exiting_open_system_drains_the_actors() -> None:
     log: list[int] = []
     async with small_system() as system:
         ref = await system.spawn(Recorder, log)
@@ -52,7 +52,7 @@ async def test_leaving_the_block_drains_it() -> None:
 
 
 @virtual
-async def test_leaving_the_block_by_an_exception_kills_it() -> None:
+async def test_exception_in_open_system_kills_the_actors() -> None:
     journal: list[str] = []
     with pytest.raises(Crash) as raised:
         async with small_system() as system:
@@ -68,7 +68,7 @@ async def test_leaving_the_block_by_an_exception_kills_it() -> None:
 
 
 @virtual
-async def test_the_block_may_be_cancelled_from_outside() -> None:
+async def test_open_system_can_be_cancelled_externally() -> None:
     journal: list[str] = []
     with trio.move_on_after(5) as scope:
         async with small_system() as system:
@@ -369,7 +369,7 @@ async def test_direct_stop_does_not_wait_for_dependents(how: str) -> None:
 
 
 @virtual
-async def test_a_cycle_of_needs_is_refused() -> None:
+async def test_dependency_cycle_is_rejected() -> None:
     async def tries(actor: Doer, needed: object) -> object:
         return await outcome_of(functools.partial(actor.context.spawn, Doer, needs=[needed]))
 

@@ -236,7 +236,7 @@ async def test_children_start_in_order_one_after_the_other(actor_system: System)
     assert times == [("a", 1), ("b", 2), ("c", 3)]
 
 
-async def test_supervise_starts_all_or_nothing(actor_system: System) -> None:
+async def test_supervise_starts_all_children_or_none(actor_system: System) -> None:
     journal: list[str] = []
     children = [Child(Member, journal, name="a"), Child(Member, journal, name="b"), Child(Slow, True, name="c")]
     with pytest.raises(StartFailed) as raised:

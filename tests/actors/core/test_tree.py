@@ -203,7 +203,7 @@ async def test_a_helper_that_fails_fails_its_actor(actor_system: System) -> None
         assert ref.generation == generation
 
 
-async def test_a_helper_asks_in_the_name_of_its_actor(actor_system: System) -> None:
+async def test_helper_task_asks_on_behalf_of_its_actor(actor_system: System) -> None:
     other = await actor_system.spawn(Doer)
     senders: list[object] = []
 

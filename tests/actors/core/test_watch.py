@@ -108,7 +108,7 @@ async def test_watching_twice_notifies_once(system: System) -> None:
     assert len(seen) == 2
 
 
-async def test_a_watch_may_name_its_message(system: System) -> None:
+async def test_watch_can_deliver_a_custom_message(system: System) -> None:
     seen: list[Any] = []
     watcher = await system.spawn(Watcher, seen)
     first, second = [await system.spawn(Recorder, []) for _ in range(2)]
@@ -196,7 +196,7 @@ async def test_watcher_restart_cancels_its_watches(system: System) -> None:
 
 
 @pytest.mark.parametrize("how", ["unwatch", "restart"])
-async def test_a_notice_in_the_stash_is_taken_out_too(system: System, how: str) -> None:
+async def test_stashed_termination_notice_is_also_removed(system: System, how: str) -> None:
     class StashingActor(Watcher):
         @handles(Terminated)
         def terminated(self, msg: Terminated) -> None:

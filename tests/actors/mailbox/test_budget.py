@@ -122,7 +122,7 @@ async def test_tell_raises_and_names_the_exhausted_budget(system: System, policy
     assert nothing_left(root)
 
 
-async def test_the_limit_of_the_mailbox_holds_too_and_names_no_budget(system: System) -> None:
+async def test_mailbox_limit_applies_alongside_the_budget(system: System) -> None:
     budget = Budget.root("root")
     target, _, release = await recorder(system, budget, "reject", limit=1)
     target.tell(Note(1))
@@ -318,7 +318,7 @@ async def test_coalesce_charges_only_the_size_difference(system: System) -> None
     assert nothing_left(budget)
 
 
-async def test_stale_messages_give_their_charge_back(system: System, autojump_clock: MockClock) -> None:
+async def test_stale_messages_release_their_budget(system: System, autojump_clock: MockClock) -> None:
     budget = Budget.root("root", count=3)
     target, log, release = await recorder(system, budget, drop_stale(5))
     target.tell(Note(1))
@@ -368,7 +368,7 @@ async def test_a_handler_that_raises_leaves_no_charge(system: System, autojump_c
     assert nothing_left(budget)
 
 
-async def test_abandoned_asks_give_their_charge_back(system: System, autojump_clock: MockClock) -> None:
+async def test_abandoned_asks_release_their_budget(system: System, autojump_clock: MockClock) -> None:
     budget = Budget.root("root", count=3)
     target, log, release = await recorder(system, budget)
     async with trio.open_nursery() as nursery:
@@ -570,7 +570,7 @@ async def test_messages_of_derived_classes_and_unknown_ones_leave_no_charge(syst
     assert budget.snapshot().admitted_count == 3
 
 
-async def test_become_keeps_the_charges_right(system: System) -> None:
+async def test_become_preserves_budget_accounting(system: System) -> None:
     class Other(Actor[DoNothing]):
         @handles(DoNothing)
         def nothing(self, msg: DoNothing) -> int:

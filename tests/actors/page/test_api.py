@@ -20,7 +20,7 @@ from ._served import TOKEN, served, write_token
 ROW = {"path", "level", "body", "state", "restarts", "queued", "capacity", "handled", "message", "age", "error"}
 
 
-async def test_the_tree_as_json() -> None:
+async def test_api_returns_the_tree_as_json() -> None:
     async with served() as page:
         supervision = await page.system.supervise(one_for_one(), Child(Recorder, [], name="till"), name="bank")
         till = supervision.child("till", Recorder)
@@ -92,7 +92,7 @@ async def test_invalid_query_returns_400(query: str, word: str) -> None:
         assert reply.body.count(b"\n") == 1
 
 
-async def test_one_actor_as_json() -> None:
+async def test_api_returns_actor_details_as_json() -> None:
     async with served() as page:
         ref = await page.system.spawn(Doer, name="a")
         child = await ref.ask(spawns(Recorder, [], name="b"))

@@ -80,7 +80,7 @@ async def test_channel_polling_is_rate_limited_and_survives_errors(actor_system:
     assert client.calls == 2
 
 
-async def test_tubes_with_their_jobs() -> None:
+async def test_tubes_panel_shows_job_counts() -> None:
     async with open_system(name="shop", shutdown_within=5) as system:
         await system.supervise(one_for_one(), Child(LocalTubes, name="tubes"))
         (address,) = await system.find("/tubes", TubeServer).ask(GetAddresses())
@@ -104,7 +104,7 @@ class LocalTubes(TubeServer):
         super().__init__(listen=[("127.0.0.1", 0)])
 
 
-async def test_nodes_with_their_links(actor_system: System) -> None:
+async def test_nodes_panel_shows_links(actor_system: System) -> None:
     async with open_pair() as pair:
         screen = Screen(pair.here)
         (row,) = rows((await screen.sample(tab="nodes"))["part"])

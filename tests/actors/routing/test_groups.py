@@ -64,7 +64,7 @@ async def test_permanently_failed_member_leaves(system: System) -> None:
     assert group.members == ()
 
 
-async def test_a_member_stays_over_a_restart(system: System) -> None:
+async def test_group_membership_survives_a_restart(system: System) -> None:
     group: Group[Said] = Group("workers")
     ref = await supervised(system, Recorder, [])
     group.join(ref)

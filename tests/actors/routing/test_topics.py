@@ -141,13 +141,13 @@ async def test_subscribe_lagged_keeps_the_counts(system: System) -> None:
 async def test_the_publisher_is_the_sender(system: System) -> None:
     senders: list[object] = []
 
-    class Nosy(Reader):
+    class SenderRecorder(Reader):
         @handles(Note)
         def note(self, msg: Note) -> None:
             senders.append(self.context.sender)
 
     topic: Topic[Note] = Topic("notes")
-    topic.subscribe(await system.spawn(Nosy, []))
+    topic.subscribe(await system.spawn(SenderRecorder, []))
     publisher = await system.spawn(Doer)
     await publisher.ask(DoNow(lambda _: topic.publish(Note(1))))
     topic.publish(Note(2))

@@ -107,14 +107,14 @@ def test_a_strategy_does_not_change_with_the_mapping_it_was_given() -> None:
     assert strategy.directive(ValueError()) == "stop"
 
 
-def test_the_most_specific_class_decides() -> None:
+def test_most_specific_exception_class_selects_the_directive() -> None:
     strategy = one_for_one(on={Exception: "escalate", OSError: "stop", FileNotFoundError: "resume"})
     assert strategy.directive(FileNotFoundError()) == "resume"
     assert strategy.directive(PermissionError()) == "stop"
     assert strategy.directive(KeyError()) == "escalate"
 
 
-def test_the_nearest_class_in_the_method_order_decides_between_two_bases() -> None:
+def test_mro_selects_between_directives_of_two_base_classes() -> None:
     class Both(KeyError, OSError):
         pass
 
@@ -127,7 +127,7 @@ def test_unmatched_failure_is_restarted() -> None:
     assert one_for_one(on={OSError: "stop"}).directive(ValueError()) == "restart"
 
 
-def test_a_group_is_decided_by_its_most_severe_member() -> None:
+def test_exception_group_uses_its_most_severe_directive() -> None:
     strategy = one_for_one(on={KeyError: "escalate", OSError: "stop", TypeError: "resume"})
 
     def of(*members: Exception) -> Directive:
@@ -165,7 +165,7 @@ def leaves(exc: Exception) -> list[Exception]:
 
 
 @given(st.recursive(LEAVES, grouped))
-def test_a_group_is_as_severe_as_its_leaves(failure: Exception) -> None:
+def test_nested_exception_group_severity_comes_from_its_leaves(failure: Exception) -> None:
     choices: dict[type[Exception], Directive] = {KeyError: "escalate", OSError: "stop", TypeError: "resume"}
     order: list[Directive] = ["resume", "restart", "stop", "escalate"]
     worst = max(order.index(choices.get(type(leaf), "restart")) for leaf in leaves(failure))
@@ -207,7 +207,7 @@ def test_a_restarted_child_keeps_its_place_and_a_new_one_is_last() -> None:
 
 
 @pytest.mark.parametrize("make", MAKERS)
-def test_restart_kinds(make: Callable[..., Strategy]) -> None:
+def test_restart_kind_determines_whether_a_child_restarts(make: Callable[..., Strategy]) -> None:
     policy = policy_of(make(), p="permanent", t="transient", u="transient", v="temporary", w="temporary")
     assert policy.ended("v", None, 1.0) == RemoveChild("v")
     assert policy.ended("w", ValueError(), 1.0) == RemoveChild("w")
@@ -222,7 +222,7 @@ def test_restart_kinds(make: Callable[..., Strategy]) -> None:
 
 @pytest.mark.parametrize("make", MAKERS)
 @pytest.mark.parametrize("restart", get_args(RestartKind))
-def test_directives(make: Callable[..., Strategy], restart: RestartKind) -> None:
+def test_directive_determines_the_supervisor_decision(make: Callable[..., Strategy], restart: RestartKind) -> None:
     strategy = make(on={KeyError: "escalate", OSError: "stop", TypeError: "resume"})
     policy = policy_of(strategy, a="permanent", b=restart)
     cause = KeyError()

@@ -91,7 +91,7 @@ async def test_crashes_and_restarts_are_counted() -> None:
 
 
 @virtual
-async def test_an_actor_counts_by_the_class_that_its_factory_makes() -> None:
+async def test_actor_metrics_use_the_class_returned_by_the_factory() -> None:
     async with small_system() as system:
         metrics = ActorMetrics(system)
         ref = await system.spawn(lambda: Recorder([]))

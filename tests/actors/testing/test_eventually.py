@@ -45,7 +45,7 @@ async def test_a_lambda_is_named_by_its_source(autojump_clock: trio.testing.Mock
         await eventually(lambda: len(queue) == 3, within=0.1)
 
 
-async def test_an_assertion_in_the_condition_means_not_yet(autojump_clock: trio.testing.MockClock) -> None:
+async def test_assertion_error_in_the_condition_is_retried(autojump_clock: trio.testing.MockClock) -> None:
     def ready() -> bool:
         assert trio.current_time() >= 1, "too early"
         return True

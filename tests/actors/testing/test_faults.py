@@ -169,7 +169,7 @@ async def test_empty_plan_changes_nothing(actor_system_both: System, form: Any) 
     assert handled == [1, 2]
 
 
-async def test_crashes_come_before_and_after(actor_system_both: System, form: Any) -> None:
+async def test_crashes_are_injected_before_and_after_handling(actor_system_both: System, form: Any) -> None:
     plan = FaultPlan(2, crash=1.0)
     handled: list[int] = []
     ref = await start(actor_system_both, plan.wrap(form), handled)
@@ -211,7 +211,7 @@ async def test_dropped_messages_are_accounted_for(actor_system_both: System, for
     await probe.expect_none()
 
 
-async def test_duplicates_come_again_behind_the_others(actor_system_both: System, form: Any) -> None:
+async def test_duplicates_are_redelivered_after_queued_messages(actor_system_both: System, form: Any) -> None:
     plan = FaultPlan(2, duplicate=1.0)
     handled: list[int] = []
     ref = await start(actor_system_both, plan.wrap(form), handled)
@@ -260,7 +260,7 @@ async def test_ask_cancelled_during_its_delay_is_not_handled(actor_system: Syste
 # ---------------------------------------------------------------- unchanged behavior
 
 
-async def test_names_and_lookups_of_a_class_stay(actor_system: System) -> None:
+async def test_fault_wrapper_preserves_class_names_and_lookups(actor_system: System) -> None:
     plan = FaultPlan(1, crash=0.5)
     faulty: Callable[[list[int]], Counting] = plan.wrap(Counting)
     assert faulty.__name__ == "Counting"
@@ -271,7 +271,7 @@ async def test_names_and_lookups_of_a_class_stay(actor_system: System) -> None:
     assert unnamed.name.startswith("counting-")
 
 
-async def test_the_original_is_not_changed(actor_system: System) -> None:
+async def test_fault_wrapper_leaves_the_original_unchanged(actor_system: System) -> None:
     plan = FaultPlan(1, crash=1.0)
     plan.wrap(Counting)
     original = Counting([])

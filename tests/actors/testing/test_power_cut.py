@@ -269,7 +269,7 @@ class LazyDisk:
 
 @settings(max_examples=200)
 @given(STEPS, st.integers(0, 2**32))
-def test_whatever_a_lazy_disk_leaves_is_among_the_states(
+def test_crash_states_cover_every_random_writeback_outcome(
     steps: list[tuple[str, str, bytes | None, int | None]], seed: int
 ) -> None:
     cut = PowerCut(block=LazyDisk.BLOCK)

@@ -32,7 +32,7 @@ def test_run_queue_is_fifo_by_default() -> None:
     assert [run(order, *tasks) for tasks in ("abc", "cab")] == ["abc", "cab"]
 
 
-def test_a_rank_holds_from_its_turn_on() -> None:
+def test_rank_applies_from_its_scheduler_step_onward() -> None:
     order = opened(("a", 2, -1))
     assert [run(order, *tasks) for tasks in ("abc", "abc", "abc")] == ["abc", "bca", "bca"]
     assert order.moves == [("a", 2, -1)]

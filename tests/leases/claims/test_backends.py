@@ -119,7 +119,7 @@ async def test_claim_does_not_revoke_a_supplied_lease(store: CoordinationStore, 
             await store.time_to_live(own)
 
 
-async def test_a_mutex_and_an_election(store: CoordinationStore, store_factory: Factory) -> None:
+async def test_mutex_and_election_work_on_every_backend(store: CoordinationStore, store_factory: Factory) -> None:
     async with two(store_factory) as (a, b):
         inside = 0
 

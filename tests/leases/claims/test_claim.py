@@ -235,7 +235,7 @@ async def test_other_clients_see_the_holder_and_its_published_value(autojump_clo
             assert holder.value == b"later"
 
 
-async def test_an_unseated_holder_is_lost_and_the_next_has_a_higher_token(
+async def test_evicted_holder_loses_the_claim_and_its_successor_has_a_higher_token(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     store = MemoryStore()
@@ -272,7 +272,7 @@ async def test_an_unseated_holder_is_lost_and_the_next_has_a_higher_token(
         assert await keys(store) == []
 
 
-async def test_a_waiter_may_be_unseated_too(autojump_clock: trio.testing.MockClock) -> None:
+async def test_waiter_can_be_evicted(autojump_clock: trio.testing.MockClock) -> None:
     store = MemoryStore()
     async with process(store) as a, process(store, "b") as b, a.claim(), trio.open_nursery() as nursery:
 

@@ -52,7 +52,7 @@ async def test_a_leader_may_proclaim_another_value_as_long_as_it_leads(autojump_
                     await a.client.commit([leadership.compare()], [effect])
 
 
-async def test_a_leader_that_is_unseated_cannot_proclaim(autojump_clock: trio.testing.MockClock) -> None:
+async def test_evicted_leader_cannot_proclaim(autojump_clock: trio.testing.MockClock) -> None:
     store = MemoryStore()
     async with process(store) as a, process(store, "b") as b:
         with pytest.raises(ClaimLost):

@@ -158,7 +158,7 @@ def test_record_round_trip() -> None:
     assert ClaimRecord.new(b"").nonce != ClaimRecord.new(b"").nonce
 
 
-def test_the_first_format_is_a_line_and_the_value() -> None:
+def test_claim_format_1_is_a_header_line_and_the_value() -> None:
     assert ClaimRecord(b"0123456789abcdef", b"host:1").pack() == b"claim/1 0123456789abcdef\nhost:1"
 
 

@@ -122,7 +122,7 @@ async def test_password_sources(tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
             Credentials("app", **wrong)
 
 
-async def test_a_password_that_cannot_be_read(tmp_path: Path) -> None:
+async def test_unreadable_password_is_an_error(tmp_path: Path) -> None:
     missing = str(tmp_path / "none")
     for credentials, source in (
         (Credentials("app", password_file=missing), missing),
@@ -282,7 +282,9 @@ async def test_a_store_that_hangs_up_on_a_bad_token_gets_a_new_one(variable: str
     assert transport.attempts == 2
 
 
-async def test_a_closed_connection_and_an_expired_token_at_once(variable: str, autojump_clock: object) -> None:
+async def test_call_handles_a_closed_connection_combined_with_an_expired_token(
+    variable: str, autojump_clock: object
+) -> None:
     transport = AuthServer()
     calls = calls_over(transport, variable)
     await ask(calls)
@@ -322,7 +324,9 @@ def test_secrets_are_in_no_repr(variable: str) -> None:
 @pytest.mark.parametrize(
     "answer", [b"{}", b"nonsense", b'{"token":""}', b'{"token":"a\\r\\nb"}', b'{"token":"\\u00e4"}']
 )
-async def test_a_login_without_a_proper_token(answer: bytes, variable: str, autojump_clock: object) -> None:
+async def test_login_reply_without_a_valid_token_is_an_error(
+    answer: bytes, variable: str, autojump_clock: object
+) -> None:
     class Odd(AuthServer):
         async def call(self, *args: object, **options: object) -> bytes:
             await trio.lowlevel.checkpoint()
@@ -361,7 +365,7 @@ async def put(calls: RpcClient, key: bytes) -> bytes:
     return await calls.invoke("/v3/kv/put", body, kind="write", operation=f"put {key.decode()!r}")
 
 
-async def test_tokens_of_a_real_server(short_lived: EtcdServer, tmp_path: Path) -> None:
+async def test_token_authentication_against_a_real_server(short_lived: EtcdServer, tmp_path: Path) -> None:
     server = short_lived
     await server.enable_auth("root's")
     root = await server.log_in("root", "root's")

@@ -286,7 +286,7 @@ async def test_pooled_connection_closed_by_the_server() -> None:
         assert (len(peer.requests), peer.connections) == (4, 3)
 
 
-async def test_a_refused_connection_was_not_sent() -> None:
+async def test_connection_refusal_is_classified_as_not_sent() -> None:
     async with Peer(sending()).listening() as endpoint:
         pass
     async with client(endpoint) as talker:

@@ -82,7 +82,7 @@ class SilentDropProxy:
 
 
 @RPC
-async def test_connections_that_died_silently_cost_one_call(rpc: str | None, etcd_default: EtcdServer) -> None:
+async def test_silently_dropped_connections_fail_only_one_call(rpc: str | None, etcd_default: EtcdServer) -> None:
     between = SilentDropProxy(etcd_default.port)
     async with serving(between.serve) as endpoint:
         url = etcd_default.url("dead", proxy=endpoint, timeout=1, **options(rpc))

@@ -69,7 +69,7 @@ async def test_connections_are_bounded_and_more_calls_wait(autojump_clock: trio.
         assert trio.current_time() == pytest.approx(3, abs=0.1)
 
 
-async def test_a_call_that_gets_no_connection_in_time_was_not_sent(autojump_clock: trio.testing.MockClock) -> None:
+async def test_pool_timeout_is_classified_as_not_sent(autojump_clock: trio.testing.MockClock) -> None:
     async with over_memory(Peer(sending()), connections=1) as gateway, trio.open_nursery() as nursery:
         nursery.start_soon(partial(_swallow, gateway, within=10))
         await trio.testing.wait_all_tasks_blocked()
@@ -83,7 +83,7 @@ async def _swallow(gateway: Gateway, within: float) -> None:
         await call(gateway, within=within)
 
 
-async def test_a_call_that_is_not_answered_in_time_was_sent(autojump_clock: trio.testing.MockClock) -> None:
+async def test_response_timeout_is_classified_as_sent(autojump_clock: trio.testing.MockClock) -> None:
     peer = Peer(sending())
     async with over_memory(peer) as gateway:
         with pytest.raises(SentUnanswered) as caught:
@@ -170,7 +170,7 @@ async def test_a_connection_that_the_server_closed_is_noticed_before_it_is_used(
         await gateway.aclose()
 
 
-async def test_a_refused_connection_was_not_sent_and_costs_no_time() -> None:
+async def test_connection_refusal_fails_immediately_as_not_sent() -> None:
     async with Peer(sending()).listening() as endpoint:
         pass
     started = trio.current_time()

@@ -273,7 +273,7 @@ def test_non_object_json_is_rejected(split: Callable[[bytes], list[bytes]]) -> N
             split(data)
 
 
-def test_an_object_is_bounded() -> None:
+def test_streamed_json_object_size_is_limited() -> None:
     splitter = JsonSplitter(100)
     assert splitter.feed(b'{"a":"' + b"x" * 90) == []
     with pytest.raises(InvalidJsonStream):

@@ -154,7 +154,7 @@ async def test_lease_unknown_to_a_new_leader_is_not_reported_lost(autojump_clock
         assert await keep(calls, LEASES[:3]) == dict.fromkeys(LEASES[:3], 10)
 
 
-async def test_a_lease_that_is_not_answered_is_missing_and_not_gone(autojump_clock: object) -> None:
+async def test_unanswered_renewal_is_not_reported_as_lease_loss(autojump_clock: object) -> None:
     lessor = FakeLeaseServer()
     lessor.silent = {LEASES[1], LEASES[2]}
     async with kept_by(lessor) as calls:
@@ -252,7 +252,7 @@ async def test_mismatch_in_one_request_does_not_affect_others(autojump_clock: ob
 
 
 @pytest.mark.parametrize("body", [b"nonsense", b'{"result":5}\n', b"[]"])
-async def test_garbage_in_place_of_renewals(body: bytes, autojump_clock: object) -> None:
+async def test_malformed_renewal_replies(body: bytes, autojump_clock: object) -> None:
     lessor = FakeLeaseServer()
 
     async def behave(request: Request, stream: trio.abc.Stream) -> None:
@@ -292,7 +292,7 @@ async def calling(*servers: EtcdServer, **settings: float) -> AsyncGenerator[Rpc
 
 
 @pytest.mark.parametrize("binary", ["default", "alternate"])
-async def test_real_leases(binary: str, request: pytest.FixtureRequest) -> None:
+async def test_keepalive_against_a_real_server(binary: str, request: pytest.FixtureRequest) -> None:
     server: EtcdServer = request.getfixturevalue(f"etcd_{binary}")
     ids = await granted(server, 30, 60)
     async with calling(server) as calls:
@@ -367,7 +367,7 @@ async def test_open_and_close_leak_nothing(etcd_default: EtcdServer) -> None:
     assert threading.active_count() <= threads
 
 
-async def test_a_renewal_in_a_batch_costs_a_fraction_of_one_alone(etcd_default: EtcdServer) -> None:
+async def test_batched_renewals_are_cheaper_than_single_ones(etcd_default: EtcdServer) -> None:
     etcd3 = pytest.importorskip("etcd3")
     ids = await granted(etcd_default, 60, 300)
     async with calling(etcd_default) as calls:

@@ -115,7 +115,7 @@ async def test_open_with_a_non_etcd_server(rpc: str | None) -> None:
 
 
 @RPC
-async def test_certificates(rpc: str | None) -> None:
+async def test_store_validates_tls_certificates(rpc: str | None) -> None:
     right, wrong = Certificates(), Certificates()
     with EtcdServer(tls=right, client_certificates=True) as server:
         client = right.client()
@@ -142,7 +142,7 @@ def guarded() -> Iterator[EtcdServer]:
 
 
 @RPC
-async def test_logins(rpc: str | None, guarded: EtcdServer, tmp_path: Path) -> None:
+async def test_store_authenticates_with_a_password(rpc: str | None, guarded: EtcdServer, tmp_path: Path) -> None:
     good, bad = tmp_path / "good", tmp_path / "bad"
     good.write_text(PASSWORD + "\n")
     bad.write_text("wrong\n")
@@ -217,7 +217,7 @@ async def test_a_store_can_be_opened_again(etcd_default: EtcdServer) -> None:
 # ---------------------------------------------------------------- limits of the server
 
 
-async def test_a_value_over_the_limit(etcd_default: EtcdServer) -> None:
+async def test_oversized_value_is_rejected(etcd_default: EtcdServer) -> None:
     async with open_etcd(etcd_default.url("large", rpc="gateway")) as store:
         await store.put("a", bytes(LIMITS.max_value), lease=NO_LEASE)
         with pytest.raises(ValueTooLarge) as caught:
@@ -225,7 +225,7 @@ async def test_a_value_over_the_limit(etcd_default: EtcdServer) -> None:
         assert (caught.value.key, caught.value.limit) == ("a", LIMITS.max_value)
 
 
-async def test_which_of_several_leases_is_missing(etcd_default: EtcdServer) -> None:
+async def test_error_identifies_the_missing_lease(etcd_default: EtcdServer) -> None:
     async with open_etcd(etcd_default.url("missing", rpc="gateway")) as store:
         there = (await store.grant(60)).id
         for leases, missing in (((there, 7), 7), ((7, there), 7), ((8, 7), 8)):

@@ -248,7 +248,7 @@ async def test_watch_from_a_compacted_revision(together: bool, autojump_clock: o
     assert (caught.value.revision, caught.value.oldest) == (11, 15)
 
 
-async def test_a_revision_that_the_store_has_not_reached(autojump_clock: object) -> None:
+async def test_watching_a_future_revision_is_rejected(autojump_clock: object) -> None:
     watcher = Watcher(CREATED, revision=9)
     async with calling(watcher) as calls:
         with pytest.raises(_errors.RevisionNotReached) as caught:

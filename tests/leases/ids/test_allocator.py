@@ -305,7 +305,7 @@ async def test_a_reservation_that_is_not_answered_is_read_back(
     assert ids.rewind is None
 
 
-async def test_a_store_that_is_down_costs_no_ids(autojump_clock: trio.testing.MockClock) -> None:
+async def test_store_outage_wastes_no_ids(autojump_clock: trio.testing.MockClock) -> None:
     store = MemoryStore()
     ids = IdAllocator(store, "orders", block=2)
     assert await ids.next() == 1

@@ -86,7 +86,7 @@ def test_write_adds_unused_blocks_and_removes_spent_ones(tmp_path: Path) -> None
     assert read_cache(LAYER, directory, PLACE) == CachedIds(50, tuple(block(n) for n in range(10, 10 + MAX_BLOCKS)))
 
 
-def test_counters_do_not_mix(tmp_path: Path) -> None:
+def test_cache_keeps_counters_separate(tmp_path: Path) -> None:
     others = [attrs.evolve(PLACE, store="memory:1"), attrs.evolve(PLACE, key="ids/others")]
     write_cache(LAYER, tmp_path, PLACE, KEPT)
     for other in others:

@@ -288,7 +288,7 @@ async def test_a_lease_survives_a_failure_of_half_its_ttl_whenever_it_begins(
 
 
 @pytest.mark.row("channels:A80")
-async def test_calls_are_bounded_in_all_and_per_backend(autojump_clock: MockClock) -> None:
+async def test_renewal_calls_are_limited_globally_and_per_backend(autojump_clock: MockClock) -> None:
     settings = KeepaliveSettings(batch=1, concurrency=12, per_backend=3, jitter=0.0)
     backends = [FakeBackend(f"fake:{number}", behaves=after(0.01)) for number in range(8)]
     together: list[int] = []

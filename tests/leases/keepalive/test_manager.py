@@ -574,7 +574,7 @@ def test_the_meter_works_without_clock_boottime(monkeypatch, clocks, expected):
     assert meter() == expected
 
 
-def test_the_meter_counts_from_when_it_was_made(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_suspend_meter_counts_from_its_creation(monkeypatch: pytest.MonkeyPatch) -> None:
     import leases._keepalive._suspend_clock as module
 
     assert SuspendMeter()() == 0.0

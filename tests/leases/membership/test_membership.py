@@ -566,7 +566,7 @@ async def test_view_is_closed_after_its_block() -> None:
         assert one.hub.snapshot().prefixes == ()
 
 
-async def test_members_come_and_go_and_all_see_the_same() -> None:
+async def test_members_converge_under_churn() -> None:
     async with processes(5) as group, AsyncExitStack() as stack:
         views = [await stack.enter_async_context(members(each.hub, "main")) for each in group]
 

@@ -203,7 +203,7 @@ async def changes(store: CoordinationStore, after: int, last: int) -> list[objec
 
 
 @pytest.mark.parametrize("seed", range(4))
-async def test_random_calls_are_answered_alike(other: Backend, seed: int) -> None:
+async def test_embedded_store_matches_etcd_on_random_calls(other: Backend, seed: int) -> None:
     limits = StoreLimits(min_ttl=2)
     async with other.open("beside") as store:
         ahead = (await store.status()).revision - 1

@@ -55,7 +55,7 @@ async def test_size_limit_includes_framing() -> None:
     assert list(await payloads.names(lease_id)) == ["a"]
 
 
-async def test_foreign_and_newer_values_are_named() -> None:
+async def test_foreign_and_newer_payload_formats_are_reported() -> None:
     store = MemoryStore()
     payloads = CoordinatedPayloads(store)
     lease_id = (await payloads.grant(5)).id

@@ -85,7 +85,7 @@ async def test_context_exit_closes_the_store_and_keeps_its_data() -> None:
         assert payloads.get_now(lease_id, ["a"]) == {"a": (b"1",)}
 
 
-async def test_ids_repeat_by_seed() -> None:
+async def test_lease_ids_are_deterministic_for_a_seed() -> None:
     one, other = MemoryPayloads(seed=7), MemoryPayloads(seed=7)
     assert [(await one.grant(5)).id for _ in range(3)] == [(await other.grant(5)).id for _ in range(3)]
     assert one.uid != other.uid

@@ -48,7 +48,7 @@ async def test_supplied_store_stays_open() -> None:
                 pass
 
 
-async def test_servers_by_url(redis_server: RedisServer, etcd_default: EtcdServer) -> None:
+async def test_payload_server_is_selected_by_url(redis_server: RedisServer, etcd_default: EtcdServer) -> None:
     for url in (redis_server.url, store_url(etcd_default.endpoint, "payloads-by-url")):
         async with open_payloads(url) as payloads:
             lease_id = (await payloads.grant(5)).id

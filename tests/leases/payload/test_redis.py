@@ -200,7 +200,9 @@ async def test_eviction_policy_is_rejected(own_server: RedisServer) -> None:
             pass
 
 
-async def test_logins(own_server: RedisServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_redis_password_authentication(
+    own_server: RedisServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     good, wrong = tmp_path / "good", tmp_path / "wrong"
     good.write_text(f"{PASSWORD}\nanother line\n")
     wrong.write_text("something else")
@@ -298,7 +300,7 @@ async def test_open_with_a_non_redis_server(caplog: pytest.LogCaptureFixture) ->
     assert [record for record in caplog.records if record.levelno >= logging.ERROR] == []
 
 
-async def test_tls(redis_server: RedisServer) -> None:
+async def test_redis_over_tls(redis_server: RedisServer) -> None:
     certificates, others = Certificates(), Certificates()
     pair, client = certificates.server(), certificates.client()
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=certificates.ca)
@@ -338,7 +340,7 @@ async def test_tls(redis_server: RedisServer) -> None:
             pass
 
 
-async def test_without_coredis(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_missing_coredis_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "coredis", None)
     with pytest.raises(CoredisMissing, match=r"pip install coredis"):
         async with RedisPayloads("redis://127.0.0.1:1"):
@@ -348,7 +350,7 @@ async def test_without_coredis(monkeypatch: pytest.MonkeyPatch) -> None:
 # ---------------------------------------------------------------- storage layout
 
 
-async def test_foreign_and_damaged_values_are_named(redis_server: RedisServer) -> None:
+async def test_foreign_and_corrupt_values_are_reported(redis_server: RedisServer) -> None:
     async with RedisPayloads(redis_server.url) as payloads:
         lease_id = (await payloads.grant(60)).id
         place = key(lease_id)

@@ -266,7 +266,7 @@ async def test_ids_of_leases(payloads: PayloadStore) -> None:
 # ---------------------------------------------------------------- concurrency
 
 
-async def test_two_clients_see_the_same(payload_backend: Backend) -> None:
+async def test_two_clients_see_the_same_payloads(payload_backend: Backend) -> None:
     async with payload_backend.open() as one, payload_backend.open() as other:
         assert one.uid == other.uid
         lease_id = await lease(one)
@@ -276,7 +276,7 @@ async def test_two_clients_see_the_same(payload_backend: Backend) -> None:
         assert await one.get(lease_id, ["a"]) == {}
 
 
-async def test_many_tasks_at_a_time(payloads: PayloadStore) -> None:
+async def test_concurrent_payload_operations(payloads: PayloadStore) -> None:
     lease_id = await lease(payloads)
 
     async def work(number: int) -> None:

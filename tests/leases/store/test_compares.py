@@ -92,7 +92,7 @@ async def test_value_compares_on_a_missing_key_fail(
     assert not await holds(store, Compare("a", "value", relation, operand))
 
 
-async def test_the_named_compares(store: CoordinationStore) -> None:
+async def test_compare_convenience_constructors(store: CoordinationStore) -> None:
     assert await holds(store, Compare.absent("a"), Compare.unmodified("a", 0), Compare.leased_by("a", NO_LEASE))
     assert not await holds(store, Compare.present("a"))
     lease = (await store.grant(1000)).id

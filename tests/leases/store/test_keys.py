@@ -59,7 +59,7 @@ async def test_recreated_key_restarts_its_version(store: CoordinationStore) -> N
     assert await store.get("a") == KeyValue("a", b"three", again, again, 1, NO_LEASE)
 
 
-async def test_revisions_are_of_the_store_and_not_of_the_key(store: CoordinationStore) -> None:
+async def test_revisions_are_store_wide(store: CoordinationStore) -> None:
     revisions = [await store.put(key, b"", lease=NO_LEASE) for key in ("a", "b", "a", "c")]
     assert revisions == sorted(set(revisions))
 
@@ -240,7 +240,7 @@ async def test_invalid_lease_id_or_revision_is_rejected(store: CoordinationStore
     assert await store.get("a") is None
 
 
-async def test_the_lease_of_a_write_must_be_named(store: CoordinationStore) -> None:
+async def test_write_requires_an_explicit_lease_argument(store: CoordinationStore) -> None:
     with pytest.raises(TypeError):
         await cast("Any", store).put("a", b"")
     assert not issubclass(KeyExists, LeaseContractViolation)  # an operational error, not misuse

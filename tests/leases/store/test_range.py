@@ -168,7 +168,7 @@ async def test_a_key_as_it_was_at_a_revision(store: CoordinationStore) -> None:
     assert await store.get("a", revision=last) is None
 
 
-async def test_a_revision_that_is_not_reached(store: CoordinationStore) -> None:
+async def test_reading_a_future_revision_is_rejected(store: CoordinationStore) -> None:
     future = (await store.status()).revision + 1_000_000
     for call in (
         lambda: store.get("a", revision=future),

@@ -245,7 +245,7 @@ async def test_an_unknown_lease_refuses_the_whole_transaction(store: Coordinatio
     assert result.succeeded
 
 
-async def test_the_size_of_a_transaction_is_limited_in_all(store: CoordinationStore) -> None:
+async def test_total_transaction_size_is_limited(store: CoordinationStore) -> None:
     half = b"x" * 740_000
     result = await store.transact([], [put("a", half), put("b", half)])
     assert {len(value) for value in (await written(store)).values()} == {740_000}

@@ -189,7 +189,7 @@ def test_valid_transaction_is_accepted(then: Sequence[Action], otherwise: Sequen
     check_transaction([Compare.absent("a")] * 3, then, otherwise, LIMITS)
 
 
-def test_the_size_of_a_transaction_counts_all_of_it() -> None:
+def test_transaction_size_includes_every_part() -> None:
     whole = ([Compare.value_is("a", b"x" * 9)], [put("a", b"x" * 9), Get("a")], [put("b", b"x" * 9), Get("a")])
     check_transaction(*whole, StoreLimits(max_transaction=32))
     with pytest.raises(ValueTooLarge) as caught:

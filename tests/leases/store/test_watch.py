@@ -103,7 +103,7 @@ async def test_change_wakes_a_waiting_receiver(store: CoordinationStore) -> None
     assert [change.key for batch in received for change in batch.changes] == ["a"]
 
 
-async def test_a_watch_begins_in_the_past(store: CoordinationStore) -> None:
+async def test_watch_can_start_at_a_past_revision(store: CoordinationStore) -> None:
     before = await now(store)
     revisions = [await store.put(f"{number % 3}", b"%d" % number, lease=NO_LEASE) for number in range(6)]
     await store.delete("1")

@@ -152,7 +152,7 @@ async def test_slow_reader_does_not_block_others() -> None:
         assert process.hub.snapshot().counts.overflows == 1
 
 
-async def test_a_predicate_that_calls_the_store_s_callers_back_holds_up_nothing() -> None:
+async def test_reentrant_predicate_does_not_block_the_hub() -> None:
     """A listener only schedules new views and work, so the hub never waits for it."""
     async with simulated_process() as process, trio.open_nursery() as nursery:
         done = trio.Event()
@@ -355,7 +355,7 @@ async def test_unexpected_error_stops_the_run_but_not_the_views() -> None:
         nursery.cancel_scope.cancel()
 
 
-async def test_a_hub_runs_once_at_a_time() -> None:
+async def test_concurrent_hub_runs_are_rejected() -> None:
     async with simulated_process() as process:
         await trio.testing.wait_all_tasks_blocked()
         with pytest.raises(HubAlreadyRunning, match="'watches' is already running"):

@@ -29,14 +29,14 @@ def filled(revision: int, *items: KeyValue) -> PrefixCache:
 # ---------------------------------------------------------------- lists
 
 
-def test_all_pages_are_of_the_revision_of_the_first() -> None:
+def test_all_pages_use_the_revision_of_the_first() -> None:
     made = PrefixListing()
     assert made.add(Page((item("a", 2), item("b", 3)), True, 3, 7)) == "b"
     assert made.add(Page((item("c", 4),), False, 3, 9)) is None
     assert (made.revision, set(made.items)) == (7, {"a", "b", "c"})
 
 
-def test_a_list_may_be_of_a_revision_that_was_chosen() -> None:
+def test_listing_can_use_an_explicit_revision() -> None:
     made = PrefixListing(5)
     assert made.add(Page((), False, 0, 9)) is None
     assert made.revision == 5

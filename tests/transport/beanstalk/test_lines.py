@@ -167,7 +167,7 @@ IDS = [line.decode() for line, _, _ in NUMBERS]
 
 
 @pytest.mark.parametrize(("line", "make", "most"), NUMBERS, ids=IDS)
-def test_a_number_in_its_range(line: bytes, make: type[Delete], most: int) -> None:
+def test_numeric_arguments_are_range_checked(line: bytes, make: type[Delete], most: int) -> None:
     for number in (0, 1, most):
         assert read(line % b"%d" % number) == make(number)
     for number in (most + 1, 10 * most, 10**100):
@@ -195,7 +195,7 @@ def test_nothing_may_follow_the_last_number(line: bytes, make: type[Delete], mos
 
 
 @pytest.mark.parametrize("place", range(4))
-def test_the_numbers_of_put(place: int) -> None:
+def test_put_numeric_arguments_are_validated(place: int) -> None:
     numbers = [b"1", b"2", b"3", b"4"]
     for bad in (b"-1", b"x", b"+1", b"%d" % (MAX_UINT32 + 1), b""):
         assert read(b"put " + b" ".join([*numbers[:place], bad, *numbers[place + 1 :]])) == BAD
@@ -218,7 +218,7 @@ def test_the_numbers_of_put(place: int) -> None:
         (b"pause-tube %b 0", lambda name: PauseTube(name, 0)),
     ],
 )
-def test_the_names_of_tubes(line: bytes, make: type[Use]) -> None:
+def test_tube_names_are_validated(line: bytes, make: type[Use]) -> None:
     for name in (b"+", b"/", b"123", b"(", b"a-", NAME_BYTES, b"x" * LONGEST_NAME):
         assert is_tube_name(name)
         assert read(line % name) == make(name)

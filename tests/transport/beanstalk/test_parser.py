@@ -139,7 +139,7 @@ def test_body_after_a_malformed_put_is_parsed_as_commands() -> None:
     assert parse(b"put -1 0 60 7\r\ntestjob\r\nstats\r\n") == [BAD, UNKNOWN, Stats()]
 
 
-def test_whether_a_job_is_being_read() -> None:
+def test_parser_reports_whether_it_is_reading_a_job_body() -> None:
     parser = CommandParser()
     assert not parser.is_reading_job
     parser.receive(b"put 0 0 1 3\r\nab")
@@ -227,7 +227,7 @@ def test_parsing_is_independent_of_chunk_boundaries(stream: bytes, sizes: list[i
 
 
 @given(st.binary(max_size=2000), st.integers(1, 300))
-def test_noise_never_raises(noise: bytes, size: int) -> None:
+def test_arbitrary_input_never_raises(noise: bytes, size: int) -> None:
     parser = CommandParser()
     for at in range(0, len(noise), size):
         for command in parser.receive(noise[at : at + size]):

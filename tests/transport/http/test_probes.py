@@ -147,7 +147,7 @@ async def test_without_a_token_file_nothing_can_be_done_by_post() -> None:
         assert service.shutdown_request is None
 
 
-async def test_pages_stand_beside_the_probes_and_cannot_replace_them() -> None:
+async def test_custom_pages_cannot_replace_probe_routes() -> None:
     async with open_runtime(QUIET) as context:
         service = ServiceLifecycle()
         metrics = ("text/plain; version=0.0.4", b"tenure_up 1\n")

@@ -85,7 +85,7 @@ def test_websocket_library_parses_our_frames(kind: ConnectionType, mask: bool, m
 
 
 @given(st.binary(max_size=2000), st.binary(min_size=4, max_size=4))
-def test_a_mask_is_undone_by_itself(data: bytes, key: bytes) -> None:
+def test_masking_twice_restores_the_payload(data: bytes, key: bytes) -> None:
     assert masked(data, key) == bytes(byte ^ key[index % 4] for index, byte in enumerate(data))
     assert masked(masked(data, key), key) == data
 

@@ -118,7 +118,7 @@ def test_unauthenticated_client_receives_no_proof() -> None:
 
 
 @given(st.binary(max_size=300), st.booleans(), st.integers(0, 2))
-def test_any_bytes_are_a_typed_error(data: bytes, dials: bool, position: int) -> None:
+def test_arbitrary_handshake_bytes_raise_a_typed_error(data: bytes, dials: bool, position: int) -> None:
     ours, theirs = Handshake(identity("a"), 1, dials=dials), Handshake(identity("b"), 1, dials=not dials)
     if position and dials:
         ours.receive(theirs.receive(ours.begin()))

@@ -47,7 +47,7 @@ def test_invalid_bundle_is_rejected(message: bytes) -> None:
 
 
 @given(st.binary(max_size=60))
-def test_any_bytes_are_a_bundle_or_one_error(data: bytes) -> None:
+def test_arbitrary_bytes_parse_as_a_bundle_or_raise_one_error_type(data: bytes) -> None:
     try:
         frames, others = read_bundle(BEGIN + data)
     except BundleRefused:

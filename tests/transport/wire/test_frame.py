@@ -91,7 +91,7 @@ def test_frame_deadline_is_clamped(deadline: float, left: float) -> None:
 # ---------------------------------------------------------------- rejected transactions
 
 
-def test_an_operation_that_must_be_known_is_refused_and_another_is_skipped() -> None:
+def test_unknown_required_operation_is_rejected_and_optional_one_is_skipped() -> None:
     with pytest.raises(OperationUnknown) as caught:
         read_frame(header(operation=127), 0)
     assert (caught.value.operation, caught.value.id) == (127, 7)
@@ -145,7 +145,7 @@ def test_oversized_meta_error_suggests_bytes_field() -> None:
 @given(
     st.binary(max_size=80) | st.builds(lambda flags, rest: header(flags=flags) + rest, st.integers(0, 255), st.binary())
 )
-def test_any_bytes_are_a_frame_or_refused(data: bytes) -> None:
+def test_arbitrary_bytes_parse_as_a_frame_or_are_rejected(data: bytes) -> None:
     try:
         frame = read_frame(data, 0)
     except Refused:

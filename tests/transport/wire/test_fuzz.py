@@ -87,7 +87,7 @@ def read_or_none(cls: type[Any], packed: bytes) -> Any:
 
 
 @given(st.binary(max_size=100), st.binary(max_size=5))
-def test_any_meta_is_a_message_or_refused(meta: bytes, body: bytes) -> None:
+def test_arbitrary_metadata_deserializes_or_is_rejected(meta: bytes, body: bytes) -> None:
     for cls in NUMBERS:
         for whole in (meta, b"\x92\xce" + int(NUMBERS[cls]).to_bytes(4, "big") + meta):
             try:
@@ -97,7 +97,7 @@ def test_any_meta_is_a_message_or_refused(meta: bytes, body: bytes) -> None:
 
 
 @given(fields, st.data())
-def test_a_damaged_message_is_a_message_or_refused(value: dict[str, Any], data: st.DataObject) -> None:
+def test_corrupt_message_deserializes_or_is_rejected(value: dict[str, Any], data: st.DataObject) -> None:
     packed = bytearray(pack(value))
     for _ in range(data.draw(st.integers(1, 3))):
         packed[data.draw(st.integers(0, len(packed) - 1))] = data.draw(st.integers(0, 255))
@@ -106,7 +106,7 @@ def test_a_damaged_message_is_a_message_or_refused(value: dict[str, Any], data: 
 
 
 @given(fields)
-def test_both_ways_of_reading_a_class_agree(value: dict[str, Any]) -> None:
+def test_msgspec_and_cattrs_deserialization_agree(value: dict[str, Any]) -> None:
     packed = pack(value)
     simple, hooked = read_or_none(Simple, packed), read_or_none(Hooked, packed)
     assert (simple is None) == (hooked is None)
@@ -129,7 +129,7 @@ DEEP = b"\x91" * 100_000 + b"\xc0"
     ],
     ids=["itself", "unknown field", "a class that holds itself", "union"],
 )
-def test_a_hundred_thousand_levels_are_refused(packed: bytes) -> None:
+def test_deeply_nested_input_is_rejected(packed: bytes) -> None:
     for cls in NUMBERS:
         with pytest.raises(MessageRefused):
             read(cls, packed)

@@ -190,7 +190,7 @@ def between(old: type[Any], new: type[Any]) -> tuple[Link, Link]:
     )
 
 
-def test_versions_of_a_class_understand_each_other() -> None:
+def test_message_versions_are_mutually_compatible() -> None:
     forward, back = between(Deposit, NewDeposit)
     assert forward.carry(Deposit(5, "unknown there")) == NewDeposit(5)
     assert back.carry(NewDeposit(5, "USD")) == Deposit(5)
@@ -314,7 +314,7 @@ def test_unknown_class_affects_one_message() -> None:
         (Put, {"tube": "a", "job": 5}, "Expected `bytes | null`, got `int`"),
     ],
 )
-def test_fields_that_do_not_fit_are_named(cls: type[Any], fields: object, problem: str) -> None:
+def test_deserialization_error_names_the_invalid_fields(cls: type[Any], fields: object, problem: str) -> None:
     link = Link(messages(cls))
     number = link.sent.number(f"{__name__}.{cls.__name__}")
     with pytest.raises(MessageRefused) as caught:
@@ -340,6 +340,6 @@ def test_invalid_meta_is_rejected(meta: bytes) -> None:
 
 
 @pytest.mark.parametrize("number", [9, -1])
-def test_a_class_by_a_number_that_was_never_given_is_refused(number: int) -> None:
+def test_unknown_class_atom_is_rejected(number: int) -> None:
     with pytest.raises(NameRefused):
         messages(Deposit).read(pack([number, {}]), b"", NamesReceived())

@@ -166,7 +166,7 @@ def holder(kind: Any, *, slots: bool) -> type[Any]:
 
 @pytest.mark.parametrize("slots", [True, False], ids=["slots", "dict"])
 @pytest.mark.parametrize(("kind", "value"), WORKS, ids=[str(kind) for kind, _ in WORKS])
-def test_a_value_arrives_as_it_was(kind: Any, value: Any, slots: bool) -> None:
+def test_supported_values_round_trip(kind: Any, value: Any, slots: bool) -> None:
     cls = holder(kind, slots=slots)
     arrived: Any = Link(messages(cls)).carry(cls(value))
     assert arrived.value == value
@@ -328,7 +328,7 @@ def test_a_class_whose_fields_cannot_be_known_is_refused(cls: type[Any], problem
         Messages().add(cls)
 
 
-def test_simple_classes_do_not_pass_through_python() -> None:
+def test_simple_classes_use_the_native_fast_path() -> None:
     """The figures in docs/reference/wire.md depend on it."""
     out, back = TypeChecker(reading=False), TypeChecker(reading=True)
     assert [cls for cls in (Circle, IntBox, Keywords) if not (out.is_simple(cls) and back.is_simple(cls))] == []

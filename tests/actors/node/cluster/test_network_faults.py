@@ -37,7 +37,7 @@ FAULTS: dict[str, tuple[float, dict[str, str]]] = {
 """The fault and its duration in seconds, by host."""
 
 
-async def test_each_fault_is_noticed_once_by_both_sides_and_by_nobody_else() -> None:
+async def test_network_fault_is_detected_once_and_only_by_the_affected_nodes() -> None:
     """One node is linked to all the others, and each link has a different fault at the same time."""
     with Network("hub", *FAULTS) as network:
         network.delay("distant", 100, jitter=50)

@@ -162,7 +162,7 @@ def test_label_identifies_cluster_and_slot() -> None:
 
 
 @pytest.mark.parametrize("page", [0, 1])
-def test_one_good_page_of_ids_is_enough(tmp_path: Path, page: int) -> None:
+def test_id_file_is_readable_with_one_intact_page(tmp_path: Path, page: int) -> None:
     files, path = LocalFiles(), tmp_path / "ids"
     create_ids(files, path, TOPOLOGY, 7)
     data = bytearray(path.read_bytes())

@@ -45,14 +45,14 @@ async def hold(script: Sequence[Step]) -> None:
 @pytest.mark.row("tubes:H8")
 @given(meetings(clients=4))
 @examples(40)
-def test_conversations(script: list[Step]) -> None:
+def test_random_sessions_match_beanstalkd(script: list[Step]) -> None:
     trio.run(hold, script)
 
 
 @pytest.mark.row("tubes:H7")
 @given(meetings(clients=4, timed=True))
 @examples(5)
-def test_conversations_in_which_time_passes(script: list[Step]) -> None:
+def test_timed_sessions_match_beanstalkd(script: list[Step]) -> None:
     difference = None
     for _ in range(MOST_TRIES):
         try:
@@ -67,7 +67,7 @@ def test_conversations_in_which_time_passes(script: list[Step]) -> None:
 
 @given(streams)
 @examples(25)
-def test_any_bytes(pieces: tuple[bytes, ...]) -> None:
+def test_replies_to_arbitrary_bytes_match_beanstalkd(pieces: tuple[bytes, ...]) -> None:
     async def main() -> None:
         with Beanstalkd() as oracle:
             expected = await listen_to_all(oracle.connect, pieces)

@@ -125,7 +125,7 @@ async def a_warning(server: Server) -> None:
 
 
 @pytest.mark.row("tubes:H12")
-async def test_draining(server: Server) -> None:
+async def test_drain_mode_matches_beanstalkd(server: Server) -> None:
     client = await server.client()
     await client.put(b"before")
     await server.drain()
@@ -148,7 +148,7 @@ async def test_max_job_size_is_configurable(kind: str) -> None:
         assert (await client.stats())["max-job-size"] == 3
 
 
-async def test_a_socket_file(kind: str, tmp_path: Path) -> None:
+async def test_server_listens_on_a_unix_socket(kind: str, tmp_path: Path) -> None:
     """A stale socket file is replaced."""
     place = tmp_path / "socket"
     with socket.socket(socket.AF_UNIX) as left:

@@ -22,7 +22,7 @@ def program() -> None:
 
 @given(scripts(clients=3))
 @settings(max_examples=40)
-def test_conversations(script: list[Say]) -> None:
+def test_job_store_sessions_match_beanstalkd(script: list[Say]) -> None:
     async def main() -> None:
         async with trio.open_nursery() as nursery:
             await converse(oracle.connect, [MinimalServer(nursery).connect], script, figures=False)
@@ -33,7 +33,7 @@ def test_conversations(script: list[Say]) -> None:
 
 @given(streams)
 @settings(max_examples=40)
-def test_any_bytes(pieces: tuple[bytes, ...]) -> None:
+def test_job_store_replies_to_arbitrary_bytes_match_beanstalkd(pieces: tuple[bytes, ...]) -> None:
     async def main() -> None:
         async with trio.open_nursery() as nursery:
             expected = await listen_to_all(oracle.connect, pieces)

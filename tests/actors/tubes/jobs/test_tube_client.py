@@ -113,7 +113,7 @@ async def test_server_disconnect(beanstalkd: Beanstalkd) -> None:
             await client.exchange(b"quit\r\n")
 
 
-async def test_a_socket_file(tmp_path: Path) -> None:
+async def test_client_connects_over_a_unix_socket(tmp_path: Path) -> None:
     place = tmp_path / "socket"
     listening = trio.socket.socket(trio.socket.AF_UNIX)
     await listening.bind(str(place))
@@ -132,7 +132,7 @@ async def test_pipeline_larger_than_socket_buffers(beanstalkd: Beanstalkd) -> No
         assert replies[-2:] == [b"INSERTED 200\r\n", b"FOUND 1 65000\r\n%b\r\n" % body]
 
 
-async def test_a_stream_in_memory_and_raw_bytes(autojump_clock: trio.testing.MockClock) -> None:
+async def test_client_supports_memory_streams_and_raw_bytes(autojump_clock: trio.testing.MockClock) -> None:
     async with trio.open_nursery() as nursery, TubeClient(await MinimalServer(nursery).connect()) as client:
         assert await client.put(b"x") == 1
         assert await client.exchange(b"pe", 0) == []

@@ -103,7 +103,7 @@ async def test_jobs_that_the_server_has_moved_to_newer_files_are_found_once(tmp_
     assert summary(found.jobs[1]) == (1, b"default", 3, 0, 60, b"old", "buried")
 
 
-async def test_a_torn_end_costs_one_job_and_the_next_file_is_read(tmp_path: Path) -> None:
+async def test_torn_binlog_tail_loses_one_job_and_the_next_file_is_read(tmp_path: Path) -> None:
     with Beanstalkd("-b", str(tmp_path), "-f0") as server:
         async with TubeClient(await server.connect()) as client:
             for body in (b"one", b"two", b"three"):

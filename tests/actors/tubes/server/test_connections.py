@@ -310,7 +310,7 @@ class ExhaustedListener(socket.socket):
 
 @pytest.mark.row("tubes:H15")
 @pytest.mark.actor_system(real_clock=True)
-async def test_without_a_descriptor_clients_are_accepted_later(actor_system: System, slots: int) -> None:
+async def test_accept_recovers_from_file_descriptor_exhaustion(actor_system: System, slots: int) -> None:
     with ExhaustedListener(socket.AF_INET) as listener:
         listener.bind(("127.0.0.1", 0))
         listener.listen()

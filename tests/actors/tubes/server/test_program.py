@@ -65,7 +65,7 @@ async def test_non_socket_file_is_not_replaced(tmp_path: Path) -> None:
     assert path.read_text(encoding="utf-8") == "mine"
 
 
-async def test_an_address_that_is_taken_is_an_error() -> None:
+async def test_address_in_use_is_an_error() -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
         async with running(address=f"127.0.0.1:{port}") as program:

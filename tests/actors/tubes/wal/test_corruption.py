@@ -57,7 +57,7 @@ def refused(directory: Path, error: type[Exception], **options: Any) -> Any:
 
 @pytest.mark.row("tubes:H13")
 @pytest.mark.parametrize("close", [True, False])
-async def test_any_byte_that_is_flipped_is_found(tmp_path: Path, close: bool) -> None:
+async def test_every_corrupted_log_byte_is_detected(tmp_path: Path, close: bool) -> None:
     harness = await write(tmp_path, close=close)
     dice = Random(1)
     used = {log.number: log.used for log in harness.log.used}
@@ -80,7 +80,7 @@ async def test_any_byte_that_is_flipped_is_found(tmp_path: Path, close: bool) ->
 
 
 @pytest.mark.row("tubes:H13")
-async def test_zeros_in_place_of_records_are_damage(tmp_path: Path) -> None:
+async def test_zeroed_records_are_reported_as_corruption(tmp_path: Path) -> None:
     await write(tmp_path, close=False)
     path = log_files(tmp_path)[0]
     data = path.read_bytes()
