@@ -197,7 +197,7 @@ def test_checker_detects_an_ack_before_the_last_fsync(operation: str) -> None:
     persist(early, TARGET, seal_envelope(2, DATA * 2))
     with pytest.raises(PowerCutFailed) as caught:
         cut.check(recover)
-    assert "which is none of (2,)" in caught.value.problem
+    assert "expected one of (2,)" in caught.value.problem
 
 
 @pytest.mark.row("runtime:R119")
