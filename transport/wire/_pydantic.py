@@ -65,7 +65,7 @@ def _children(value: Any) -> dict[Any, Any] | None:
         return {name: getattr(value, name) for name in cls.model_fields} | dict(value.model_extra or ())
     if issubclass(cls, dict):
         return dict(value)
-    return dict(enumerate(value)) if issubclass(cls, list | tuple) else None
+    return dict(enumerate(list[Any](value))) if issubclass(cls, list | tuple) else None
 
 
 def _models_in(value: Any, path: str = "") -> Iterator[tuple[str, Any]]:

@@ -115,7 +115,9 @@ def class_of(kind: Kind) -> Any:
     """Return the attrs class, dataclass or Pydantic model behind `kind`, or None for any other type."""
     kind = unwrap(kind)
     found = origin_of(kind) or kind
-    if isinstance(found, type) and (attrs.has(found) or dataclasses.is_dataclass(found) or is_model(found)):
+    if is_model(found):
+        return found
+    if isinstance(found, type) and (attrs.has(found) or dataclasses.is_dataclass(found)):
         return found
     return None
 

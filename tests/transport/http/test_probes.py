@@ -300,7 +300,7 @@ async def test_probe_server_from_environment(token: Path) -> None:
         await service.start(context, probe)
         assert (await ask(probe, "GET", "/hello")).body == b"hello"
         assert (await ask(probe, "POST", "/drainz")).status == 401
-    for address in ("8080", "localhost:8080", "127.0.0.1:", "127.0.0.1:x", "127.0.0.1:99999", ":80", "::1"):
+    for address in ("8080", "name.invalid:8080", "127.0.0.1:", "127.0.0.1:x", "127.0.0.1:99999", ":80", "::1"):
         with pytest.raises(HttpSettingsInvalid):
             ProbeServer.from_environment(service, {"TENURE_HEALTH_BIND": address})
 

@@ -410,7 +410,7 @@ async def test_a_server_serves_after_its_bind_and_can_be_bound_again() -> None:
 @pytest.mark.parametrize(
     ("field", "value"),
     [
-        ("host", "localhost"), ("host", ""), ("host", 1), ("port", -1), ("port", 65536), ("port", True),
+        ("host", "name.invalid"), ("host", ""), ("host", 1), ("port", -1), ("port", 65536), ("port", True),
         ("connections", 0), ("request_bytes", 255), ("read_timeout", 0), ("write_timeout", inf), ("read_timeout", "2"),
     ],
 )  # fmt: skip
