@@ -10,13 +10,13 @@ from random import Random
 from typing import TYPE_CHECKING, Final
 
 import trio
-from lifecycle._metrics._discovery import observed
 
 from actors._core._open_system import open_system
 from actors._supervision._backoff import Backoff
 from actors._supervision._child import Child
 from actors._supervision._policy import one_for_one
 from leases import CoordinatedPayloads, InstantStore, LeaseManager, WatchHub, open_payloads, open_store
+from lifecycle._metrics._discovery import observed
 from lifecycle._util._durations import to_seconds
 
 from .._errors import NameTaken

@@ -22,13 +22,13 @@ def main() -> int:
     parser = argparse.ArgumentParser(
         prog="python -m tests.soak", description="Leases, channels or tubes, while things go wrong."
     )
-    parser.add_argument("--seconds", type=float, default=600, help="on each store (600)")
-    parser.add_argument("--seed", type=int, default=random.randrange(10**6), help="the same seed, the same dice")
-    parser.add_argument("--store", choices=("embedded", "etcd"), help="this one only")
+    parser.add_argument("--seconds", type=float, default=600, help="duration per store (default: 600)")
+    parser.add_argument("--seed", type=int, default=random.randrange(10**6), help="random seed")
+    parser.add_argument("--store", choices=("embedded", "etcd"), help="run on this store only")
     parser.add_argument("--rpc", choices=("gateway", "etcd3py"), help="one transport for all calls to etcd")
-    parser.add_argument("--channels", action="store_true", help="messages between processes, instead of leases")
-    parser.add_argument("--tubes", action="store_true", help="jobs of a tube server, instead of leases")
-    parser.add_argument("--server", choices=("played", "real"), help="with --tubes: only this one")
+    parser.add_argument("--channels", action="store_true", help="soak channels instead of leases")
+    parser.add_argument("--tubes", action="store_true", help="soak tubes instead of leases")
+    parser.add_argument("--server", choices=("played", "real"), help="with --tubes: run this server only")
     parser.add_argument(
         "--operator", action="store_true", help="channel workers through deploys, outages and failovers"
     )
@@ -37,7 +37,7 @@ def main() -> int:
     if given.operator or given.full_size:
         (soak_operator if given.operator else soak_full_size)(partial(print, flush=True))
         return 0
-    faulthandler.dump_traceback_later(2 * given.seconds + 300, exit=True)  # something hangs
+    faulthandler.dump_traceback_later(2 * given.seconds + 300, exit=True)  # in case of a hang
     say, broken = partial(print, flush=True), 0
     only, places = (given.server, ("played", "real")) if given.tubes else (given.store, ("embedded", "etcd"))
     kind = "server" if given.tubes else "store"

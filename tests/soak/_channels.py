@@ -1,7 +1,6 @@
-"""The soak of channels: producers and consumers end in every way and are replaced, while their ways to the store are
-disturbed, and the stores fail for a moment now and then. No message may be lost, or overtake one of its producer.
+"""The channel soak: no message may be lost or reordered while members, connections and stores fail.
 
-On the embedded store processes are played; on an etcd, with a Redis, they are real.
+Processes are simulated on the embedded store, and real on etcd with Redis.
 """
 
 from __future__ import annotations
@@ -24,27 +23,27 @@ from actors.mq._channel._keys import ids_name
 from actors.testing import eventually, run_virtual
 from leases import MemoryPayloads, MemoryStore
 from leases.memory import MemoryClient
-from tests.actors.mq.processes._child import Order, Worker
-from tests.actors.mq.processes._children import Child, Site, Stage
-from tests.actors.mq.processes._play import Play
-from tests.actors.mq.processes._told import Told
+from tests.actors.mq.processes._child import Command, Worker
+from tests.actors.mq.processes._children import Child, ProcessGroup, Site
+from tests.actors.mq.processes._controlled import ControlledProcess
+from tests.actors.mq.processes._workload import RandomWorkload
 from tests.leases._etcd import EtcdServer
 from tests.leases._proxy import open_proxy
 from tests.leases.payload._redis import RedisServer
+from tests.soak._environments import EtcdWorld, MemoryWorld, NotedFaults, Place
 from tests.soak._ledger import Ledger
-from tests.soak._worlds import EtcdWorld, MemoryWorld, NotedFaults, Place
 
 TTL = 10
-"""Seconds. The stores fail for less, or they would end the channel; a way is disturbed for longer, too."""
+"""Seconds. Store outages are shorter, or the channel would expire; connection faults may be longer."""
 
 World = EtcdWorld | MemoryWorld
 
 
-# ---------------------------------------------------------------- on the embedded store
+# ---------------------------------------------------------------- embedded store
 
 
-class Played(Told):
-    """A process that is played. One that is stopped goes on, and reaches nobody."""
+class SimulatedProcess(ControlledProcess):
+    """A simulated process. Pausing it partitions it from the store."""
 
     def __init__(self, name: str, store: MemoryClient, payloads: MemoryPayloads) -> None:
         super().__init__(name)
@@ -52,7 +51,7 @@ class Played(Told):
         self._store = store
         self._payloads = payloads
         self._life = trio.CancelScope()
-        self._tells, self._told = trio.open_memory_channel[Order | None](inf)
+        self._tells, self._told = trio.open_memory_channel[Command | None](inf)
 
     async def run(self, task_status: trio.TaskStatus[None]) -> None:
         with self._life:
@@ -60,14 +59,14 @@ class Played(Told):
                 open_kv_client(self._store, payload=self._payloads, instance=self.name) as kv,
                 trio.open_nursery() as nursery,
             ):
-                worker = Worker(self.name, kv, self.hear_, nursery)
+                worker = Worker(self.name, kv, self.on_report, nursery)
                 task_status.started()
                 while (order := await self._told.receive()) is not None:
                     nursery.start_soon(worker.obey, order)
                 nursery.cancel_scope.cancel()
-        self.has_ended_()
+        self.on_exit()
 
-    def send_(self, order: Order | None) -> None:
+    def send_(self, order: Command | None) -> None:
         self._tells.send_nowait(order)
 
     async def kill(self) -> None:
@@ -77,16 +76,16 @@ class Played(Told):
 
     async def stop(self) -> None:
         self._store.partition(patience=TTL)
-        self.place.dead = True  # or a disturbance would end this one
+        self.place.dead = True  # prevents fault injection from healing this partition
         await trio.lowlevel.checkpoint()
 
-    def go_on(self) -> None:
+    def resume(self) -> None:
         self.place.dead = False
         self._store.heal()
 
 
-class Village(Stage):
-    """Processes that are played."""
+class SimulatedGroup(ProcessGroup):
+    """A group of simulated processes."""
 
     def __init__(self, ledger: Ledger, seed: int, nursery: trio.Nursery) -> None:
         super().__init__()
@@ -98,37 +97,37 @@ class Village(Stage):
         self._dice = Random(seed)
         self._nursery = nursery
 
-    async def child(self, name: str) -> Told:
+    async def child(self, name: str) -> ControlledProcess:
         faults = NotedFaults(
             self._dice.getrandbits(32), lambda what, length: self._ledger.outages.add(what, name, length)
         )
         client = self.store.client(name, faults)
-        child = Played(name, client, self.memory)
+        child = SimulatedProcess(name, client, self.memory)
         self.children.append(child)
         await self._nursery.start(child.run)
         self._nursery.start_soon(self._lives, child)
         return child
 
-    async def _lives(self, child: Played) -> None:
+    async def _lives(self, child: SimulatedProcess) -> None:
         self.places.append(child.place)
         await child.ended()
         self.places.remove(child.place)
 
     @asynccontextmanager
     async def kept(self) -> AsyncGenerator[None, None]:
-        """Somebody keeps the channel in this block. Soon after it, nothing of it is left."""
+        """Keep the channel alive during the block, and check for leaks afterward."""
         async with open_kv_client(self.store, payload=self.memory) as kv, kv.producer("jobs", ttl=TTL):
             yield
         await eventually(lambda: not self.store.state().leases, within=3 * TTL)
         assert [item.key for item in (await self.store.range("")).items] == [f"ids/{ids_name('default')}"]
 
 
-# ---------------------------------------------------------------- on an etcd
+# ---------------------------------------------------------------- etcd
 
 
 @attrs.define
 class Servers(EtcdWorld):
-    """An etcd and a Redis."""
+    """An etcd server and a Redis server."""
 
     redis: RedisServer
     faults: ClassVar[tuple[str, ...]] = (*EtcdWorld.faults, "SIGSTOP of Redis")
@@ -143,8 +142,8 @@ class Servers(EtcdWorld):
             self.redis.resume()
 
 
-class Town(Site):
-    """Each process has a way of its own to the etcd."""
+class RealGroup(Site):
+    """A group of real processes, each with its own proxy to etcd."""
 
     def __init__(self, ledger: Ledger, etcd: EtcdServer, redis: RedisServer, nursery: trio.Nursery) -> None:
         super().__init__("soak", etcd, redis, nursery)
@@ -166,18 +165,20 @@ class Town(Site):
 
     @asynccontextmanager
     async def kept(self) -> AsyncGenerator[None, None]:
-        """Somebody keeps the channel in this block. Soon after it, nothing of it is left."""
-        async with self.look() as kv, kv.producer("jobs", ttl=TTL):
+        """Keep the channel alive during the block, and check for leaks afterward."""
+        async with self.open_client() as kv, kv.producer("jobs", ttl=TTL):
             yield
             traces = await self.traces()
         await self.is_clean(traces, within=3 * TTL)
 
 
-# ---------------------------------------------------------------- what goes wrong
+# ---------------------------------------------------------------- fault injection
 
 
-async def _disturb(stage: Village | Town, ledger: Ledger, dice: Random, end: float, *, stores: bool) -> None:
-    """One thing after the other goes wrong: with the ways to the store, or with the store itself."""
+async def _disturb(
+    stage: SimulatedGroup | RealGroup, ledger: Ledger, dice: Random, end: float, *, stores: bool
+) -> None:
+    """Inject connection and store faults, one at a time."""
     pause, longest = (50.0, 0.3 * TTL) if stores else (5.0, 1.5 * TTL)
     while trio.current_time() < end:
         await trio.sleep(dice.uniform(pause / 5, pause))
@@ -187,32 +188,34 @@ async def _disturb(stage: Village | Town, ledger: Ledger, dice: Random, end: flo
             await stage.world.disturb(fault, dice.choice(places), dice.uniform(0.1, longest), dice)
 
 
-async def _tell(stage: Stage, ledger: Ledger, seconds: float) -> None:
+async def _tell(stage: ProcessGroup, ledger: Ledger, seconds: float) -> None:
     for line in range(1, 21):
         await trio.sleep(seconds / 20)
         put, done = stage.names("put"), stage.names("done")
         ledger.say(f"{line * seconds / 20:5.0f} s: {len(put)} put, {len(put - done)} of them not done yet")
 
 
-async def _soak(stage: Village | Town, ledger: Ledger, seconds: float, seed: int) -> Ledger:
-    play = Play(stage, seed, TTL, pause=0.1, patience=10 * TTL, counts=ledger.counts)
+async def _soak(stage: SimulatedGroup | RealGroup, ledger: Ledger, seconds: float, seed: int) -> Ledger:
+    workload = RandomWorkload(stage, seed, TTL, pause=0.1, patience=10 * TTL, counts=ledger.counts)
     async with stage.kept(), trio.open_nursery() as nursery:
         end = trio.current_time() + seconds
         nursery.start_soon(_tell, stage, ledger, seconds)
         for stores in (False, True):
             nursery.start_soon(partial(_disturb, stage, ledger, Random(f"{seed}/{stores}"), end, stores=stores))
-        await play.run(seconds)
-    for complaint in play.complaints():
-        ledger.wrong(complaint)
+        await workload.run(seconds)
+    for complaint in workload.violations():
+        ledger.violation(complaint)
     return ledger
 
 
 def soak_channels(store: str, seconds: float, seed: int, say: Callable[[str], None]) -> Ledger:
-    """On the *embedded* store, in virtual time, where a seed repeats the run; or on an *etcd*, in real time."""
+    """Run on "embedded" (in virtual time, reproducible by seed) or "etcd" (in real time)."""
 
     log, listener = logging.getLogger("tenure"), logging.Handler(logging.WARNING)
 
-    async def main(open_stage: Callable[[Ledger, trio.Nursery], Village | Town], slack: float, late: float) -> Ledger:
+    async def main(
+        open_stage: Callable[[Ledger, trio.Nursery], SimulatedGroup | RealGroup], slack: float, late: float
+    ) -> Ledger:
         ledger = Ledger(slack, late, say)
         listener.emit = lambda record: ledger.note(f"log: {record.getMessage()}")  # type: ignore[method-assign]
         async with trio.open_nursery() as nursery:
@@ -222,8 +225,8 @@ def soak_channels(store: str, seconds: float, seed: int, say: Callable[[str], No
 
     with patch.multiple(log, handlers=[listener], propagate=False):
         if store == "embedded":
-            village = partial(main, lambda ledger, nursery: Village(ledger, seed, nursery), 0.1, 0.01)
-            return run_virtual(village, seed=seed)
+            simulated_group = partial(main, lambda ledger, nursery: SimulatedGroup(ledger, seed, nursery), 0.1, 0.01)
+            return run_virtual(simulated_group, seed=seed)
         with EtcdServer(name="soak") as etcd, RedisServer() as redis:
-            town = partial(main, lambda ledger, nursery: Town(ledger, etcd, redis, nursery), 0.3, 3.0)
-            return trio.run(town, clock=MockClock(rate=1))  # which begins at 0, as the other
+            real_group = partial(main, lambda ledger, nursery: RealGroup(ledger, etcd, redis, nursery), 0.3, 3.0)
+            return trio.run(real_group, clock=MockClock(rate=1))  # starts at 0, like the virtual clock

@@ -1,4 +1,4 @@
-"""What must be true of leases, claims and ids, what excuses that it is not, and the story of what has no excuse."""
+"""The invariants of leases, claims and ids, the outages that justify a loss, and violation reports."""
 
 from __future__ import annotations
 
@@ -13,16 +13,21 @@ import trio
 
 from leases import ClaimLost, HeldClaim, HoldingError, LeaseHandle, LeaseLost
 
-IN_FLIGHT = 3.0  # seconds that a renewal may be under way, and so may take effect after the last holder has left
+IN_FLIGHT = 3.0  # seconds by which a renewal in flight may follow the last release
 
 SHARE = 0.75
-"""The part of what is left of a lease within which a manager tries again, whatever it was doing: half for a call that
-hangs, a third of the rest for the pause after it, with its jitter, and something to spare."""
+"""The fraction of the remaining TTL within which a manager retries.
+
+It allows half for a hung call, a third of the rest for backoff with jitter, and a margin.
+"""
 
 
 @attrs.define
 class Outage:
-    """Nothing passed between the store and a process, or all if that is empty. One that `renews` renews every lease."""
+    """A period in which one process (or all, if none is named) could not reach the store.
+
+    `renews` means that it reset all TTLs.
+    """
 
     process: str
     begin: float
@@ -32,8 +37,10 @@ class Outage:
 
 @attrs.define
 class Outages:
-    """All, in the order of their begin. `slack` is what a call may take that nothing disturbs, and `late` what the
-    store may take to end a lease that is over, both in seconds."""
+    """All outages by start time.
+
+    `slack` is the seconds allowed for a healthy call, and `late` for the store to expire a lease.
+    """
 
     slack: float
     late: float
@@ -41,7 +48,7 @@ class Outages:
     all: list[Outage] = attrs.field(factory=list[Outage])
 
     def add(self, what: str, process: str = "", length: float = 0.0, ago: float = 0.0, renews: bool = False) -> Outage:
-        """One that begins now, or has begun some time ago. One without length is a call that fails."""
+        """Record an outage. One of zero length is a single failed call."""
         outage = Outage(process, trio.current_time() - ago, trio.current_time() - ago + length, renews)
         insort(self.all, outage, key=lambda outage: outage.begin)
         self.tell(f"{process or 'store'}: {what}{f' for {length:.2f} s' if 0 < length < inf else ''}")
@@ -49,17 +56,17 @@ class Outages:
 
     @contextmanager
     def during(self, what: str, process: str = "", *, renews: bool = False) -> Generator[None, None, None]:
-        """Nothing passes in this block."""
+        """Record an outage for the duration of the block."""
         outage = self.add(what, process, inf, renews=renews)
         yield
         outage.end = trio.current_time()
         self.tell(f"{process or 'store'}: {what} is over")
 
     def excuse(self, process: str, ttl: int, lost: float) -> bool:
-        """Whether a lease may be lost at a time: the manager had no chance to renew it.
+        """Return whether outages justify losing a lease at this time.
 
-        That is due when half of the TTL is left, or before. From then on there is a chance whenever the way to the
-        store is whole for `SHARE` of what is left at that moment, and `slack`.
+        Renewal is due by half of the TTL. After that it is possible whenever the store stays reachable for `SHARE` of
+        the remaining TTL plus `slack`.
         """
         whole = lost - ttl / 2
         for outage in (*self.all, Outage("", lost, lost)):
@@ -70,7 +77,7 @@ class Outages:
         return True
 
     def due(self, left: float, ttl: int) -> float:
-        """When a lease that nobody holds since `left` has gone at the latest."""
+        """Return the latest allowed expiry of a lease that was released at `left`."""
         end = left + IN_FLIGHT
         for outage in self.all:
             if outage.begin <= end:
@@ -84,7 +91,7 @@ class Outages:
 
 @attrs.define(eq=False)
 class Lease:
-    """A lease that was held: by which handles, each with its process and since when; and since when by none."""
+    """A lease's handles with their processes and start times, and the time of its last release."""
 
     id: int
     ttl: int
@@ -93,7 +100,7 @@ class Lease:
 
 
 class Ledger:
-    """Hears of everything, and says what is wrong. `broken` counts the promises that were not kept."""
+    """The event log and invariant checker. `broken` counts violations."""
 
     def __init__(self, slack: float, late: float, say: Callable[[str], None]) -> None:
         self.outages = Outages(slack, late, self.note)
@@ -110,12 +117,12 @@ class Ledger:
         self._ids: set[int] = set()
 
     def note(self, text: str, about: object = None) -> None:
-        """Something has happened: to one thing, or to everything."""
+        """Log an event, optionally for one subject."""
         if not self._story or self._story[-1][2] != text:
             self._story.append((self._clock.current_time(), about, text))
 
-    def wrong(self, what: str, about: object = None) -> None:
-        """A promise was broken: say so, three times with all about this one thing, and all that has happened lately."""
+    def violation(self, what: str, about: object = None) -> None:
+        """Report a violation. The first three include the subject's history and recent events."""
         now = trio.current_time()
         self.broken += 1
         if self.broken <= 3:
@@ -124,14 +131,14 @@ class Ledger:
             self.say("\n".join(f"    {time:8.2f}  {text}" for time, _, text in story[-60:]))
 
     def loses(self, process: str, ttl: int, error: LeaseLost | ClaimLost, about: object, *, early: bool) -> None:
-        """A holder was told of a loss; `early` if that was before its time."""
+        """Record a loss notification; `early` means before the lease's deadline."""
         self.note(f"{process} is told of a loss: {error.reason}", about)
-        # Not the error itself: its traceback would hold the handle.
+        # Store only the text, because the traceback would keep the handle alive.
         self._losses.append((process, ttl, trio.current_time(), type(error).__name__, str(error), about, early))
 
     @contextmanager
     def holding(self, process: str, handle: LeaseHandle) -> Generator[None, None, None]:
-        """Somebody holds a lease in this block, which ends when it is lost."""
+        """Record that a lease is held during the block, which ends if it is lost."""
         lease = self.leases.setdefault(handle.lease_id, Lease(handle.lease_id, handle.ttl))
         lease.holders[handle] = process, trio.current_time()
         self.counts["leases: handles taken"] += 1
@@ -148,10 +155,10 @@ class Ledger:
             self.note(f"{process} leaves it to {len(lease.holders)}", lease.id)
 
     def compare(self, asked: float, found: Collection[int]) -> None:
-        """The store has these leases, by an answer to a question that was asked at a time."""
-        for process, ttl, lost, kind, told, about, early in self._losses:  # all outages until then are known by now
+        """Check the store's lease list, given the time at which it was requested."""
+        for process, ttl, lost, kind, told, about, early in self._losses:  # earlier outages are all recorded
             if early or not self.outages.excuse(process, ttl, lost):
-                self.wrong(f"{process} had no excuse at {lost:.2f} s: {told}", about)
+                self.violation(f"{process} lost a lease without an outage at {lost:.2f} s: {told}", about)
             else:
                 self.counts[f"{kind}, excused"] += 1
         self._losses.clear()
@@ -159,27 +166,29 @@ class Ledger:
         for lease in list(self.leases.values()):
             for handle, (process, since) in lease.holders.items():
                 if lease.id not in found and since < asked and handle.remaining() > 0:
-                    self.wrong(f"{process} holds lease {lease.id}, and the store has none", lease.id)
+                    self.violation(f"{process} holds lease {lease.id}, which is not in the store", lease.id)
                 if now > handle.deadline + 1 and not handle.lost.is_set():
-                    self.wrong(f"{process} was not told that lease {lease.id} is lost", lease.id)
+                    self.violation(f"{process} was not notified that lease {lease.id} is lost", lease.id)
             if not lease.holders and lease.id not in found:
                 late = asked - lease.left > IN_FLIGHT + lease.ttl + self.outages.late
                 self.counts[f"leases: gone {'late, excused' if late else 'in time'}"] += 1
                 del self.leases[lease.id]
             elif not lease.holders and asked > self.outages.due(lease.left, lease.ttl):
-                self.wrong(f"lease {lease.id} is there, and nobody holds it since {lease.left:.2f} s", lease.id)
+                self.violation(f"lease {lease.id} still exists after its release at {lease.left:.2f} s", lease.id)
                 del self.leases[lease.id]
 
     @contextmanager
     def claiming(self, process: str, held: HeldClaim) -> Generator[None, None, None]:
-        """Somebody has the claim in this block: nobody else has it, and nobody has had it with a later token."""
+        """Record that the claim is held during the block, and check exclusivity and token order."""
         self.note(f"{process} has the claim with token {held.token}", "claim")
         for other in self._inside:
             with suppress(HoldingError):
                 other.check()
-                self.wrong(f"{process} has the claim with token {held.token}, and {other} is held", "claim")
+                self.violation(f"{process} has the claim with token {held.token}, and {other} is held", "claim")
         if held.token <= self._last_token:
-            self.wrong(f"{process} has the claim with token {held.token}, after one with {self._last_token}", "claim")
+            self.violation(
+                f"{process} has the claim with token {held.token}, after one with {self._last_token}", "claim"
+            )
         self._last_token = held.token
         self._inside.append(held)
         self.counts["claim: holders"] += 1
@@ -190,16 +199,16 @@ class Ledger:
             self.note(f"{process} leaves the claim with token {held.token}", "claim")
 
     def wrote(self, revision: int, token: int) -> None:
-        """A fenced write was taken at a revision: none with a lower token may come after it."""
+        """Record a fenced write, and check that tokens do not decrease with the revision."""
         place = bisect(self._writes, (revision, token))
         self._writes.insert(place, (revision, token))
         tokens = [token for _, token in self._writes[max(0, place - 1) : place + 2]]
         if tokens != sorted(tokens):
-            self.wrong(f"writes were taken with the tokens {tokens}, in this order", "claim")
+            self.violation(f"fenced writes were accepted out of order: {tokens}", "claim")
         self.counts["claim: writes taken"] += 1
 
     def gives(self, process: str, ids: Collection[int]) -> None:
         if not self._ids.isdisjoint(ids):
-            self.wrong(f"{process} was given ids that were given before: {sorted(self._ids.intersection(ids))}")
+            self.violation(f"{process} received duplicate ids: {sorted(self._ids.intersection(ids))}")
         self._ids.update(ids)
         self.counts["ids: given"] += len(ids)

@@ -1,4 +1,4 @@
-"""What one process of the soak does: hold leases, contend for a claim, take ids."""
+"""The workload of one lease soak process: hold leases, contend for a claim and allocate ids."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ import attrs
 import trio
 
 from leases import NO_LEASE, ClaimLost, ClaimTaken, Compare, IdAllocator, LeaseHandle, Put, StoreError
+from tests.soak._environments import Place
 from tests.soak._ledger import Ledger
-from tests.soak._worlds import Place
 
 TTLS = (3, 10, 45)
 CLAIM_TTL = 5
@@ -20,14 +20,17 @@ CLAIM_TTL = 5
 
 @attrs.define
 class Process:
-    """One life of a process. Each of its tasks has dice of its own, so that none disturbs the others' luck."""
+    """One incarnation of a process.
+
+    Each task has its own random generator, so that tasks do not affect each other's choices.
+    """
 
     place: Place
     ledger: Ledger
     dice: Random
 
     async def live(self, until: float, patience: trio.CancelScope) -> None:
-        """Until a time; half of the processes end as if they were killed, without another word to the store."""
+        """Run until the given time. Half of the processes then simulate a kill."""
         async with trio.open_nursery() as nursery:
             for task in (*[self.hold_leases] * 6, *[self.contend] * 2, self.take_ids):
                 nursery.start_soon(task, Random(self.dice.random()))
@@ -42,7 +45,7 @@ class Process:
         self.ledger.counts["leases: renewals"] += manager.renewals
         self.ledger.counts["leases: renewals that failed"] += manager.failures
         if manager.handles or hub.prefixes:
-            self.ledger.wrong(f"{self.place.name} has left {manager.handles} handles, and views of {hub.prefixes}")
+            self.ledger.violation(f"{self.place.name} leaked {manager.handles} handles and views of {hub.prefixes}")
 
     async def hold_leases(self, dice: Random) -> None:
         while True:
@@ -52,11 +55,11 @@ class Process:
                     await trio.sleep(handle.ttl * dice.uniform(0.1, 3.0))
                 if dice.random() < 0.7:
                     handle.release()
-            del handle  # one that was not released is collected, without a word
+            del handle  # an unreleased handle is garbage collected
             await trio.sleep(dice.uniform(0.1, 3.0))
 
     async def lease(self, dice: Random) -> LeaseHandle | None:
-        """A new one, or one that others hold."""
+        """Grant a new lease or share an existing one."""
         held = [lease for lease in self.ledger.leases.values() if lease.holders]
         with trio.fail_after(30), suppress(StoreError):
             if not held or dice.random() < 0.4:
@@ -67,7 +70,7 @@ class Process:
         return None
 
     async def contend(self, dice: Random) -> None:
-        """Hold the claim, often for longer than its TTL; and write once more after it, as who has slept."""
+        """Hold the claim, often past its TTL, then attempt a stale write as a paused process would."""
         claim, name = self.place.leases.claim("soak", ttl=CLAIM_TTL), self.place.name
         while True:
             fence: tuple[Compare, int] | None = None
@@ -89,7 +92,7 @@ class Process:
                 await self.write(*fence)
 
     async def write(self, fence: Compare, token: int) -> None:
-        """Also make the store forget the past, now and then: watches must bear it."""
+        """Make a fenced write, and sometimes compact the store to test the watches."""
         store = self.place.leases.store
         try:
             done = await store.commit([fence], [Put("fenced", b"%d" % token, lease=NO_LEASE)])
@@ -97,7 +100,7 @@ class Process:
             if done.revision % 50 == 0:
                 await store.compact(done.revision)
                 self.ledger.counts["faults: compaction"] += 1
-        except StoreError as error:  # unless it was refused, it was done or not, and nobody knows its revision
+        except StoreError as error:  # unless it was refused, the outcome and revision are unknown
             self.ledger.counts[f"claim: {type(error).__name__} of a write"] += 1
 
     async def take_ids(self, dice: Random) -> None:
@@ -109,4 +112,4 @@ class Process:
             except StoreError as error:
                 self.ledger.counts[f"ids: {type(error).__name__}"] += 1
             await trio.sleep(dice.uniform(0.05, 1.0))
-        self.ledger.wrong(f"{self.place.name} takes the counter of ids for rewound: {ids.rewind}")
+        self.ledger.violation(f"{self.place.name} reported a rewound id counter: {ids.rewind}")

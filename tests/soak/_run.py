@@ -1,4 +1,4 @@
-"""One run of the soak, and what it must leave behind: nothing."""
+"""One run of the lease soak, with its leak checks."""
 
 from __future__ import annotations
 
@@ -22,16 +22,16 @@ from trio.testing import MockClock
 from actors.testing import run_virtual
 from leases import MemoryStore
 from tests.leases._etcd import EtcdServer
+from tests.soak._environments import EtcdWorld, MemoryWorld, Place
 from tests.soak._ledger import Ledger
 from tests.soak._process import TTLS, Process
-from tests.soak._worlds import EtcdWorld, MemoryWorld, Place
 
 LOOK_EVERY = 0.5
 
 
 @attrs.define
 class Soak:
-    """Processes that live and die in a world, where something goes wrong most of the time."""
+    """A set of processes that restart repeatedly under nearly constant faults."""
 
     world: MemoryWorld | EtcdWorld
     ledger: Ledger
@@ -40,7 +40,7 @@ class Soak:
     places: list[Place] = attrs.field(factory=list[Place])
 
     async def run(self) -> None:
-        """Until the time is over: then everybody leaves, and no lease may stay, whoever had it."""
+        """Run until the deadline, stop all processes, and check that no lease remains."""
         end = trio.current_time() + self.seconds
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.observe)
@@ -52,13 +52,13 @@ class Soak:
             left = trio.current_time()
             while (found := await self.world.leases()) is None or found:
                 if found and trio.current_time() > self.ledger.outages.due(left, max(TTLS)):
-                    self.ledger.wrong(f"the leases {sorted(found)} are there at the end")
+                    self.ledger.violation(f"leaked leases: {sorted(found)}")
                     break
                 await trio.sleep(LOOK_EVERY)
             nursery.cancel_scope.cancel()
 
     async def live(self, name: str, end: float) -> None:
-        """A process that is begun anew when it has ended. The first one lives as long as the soak."""
+        """Restart a process whenever it exits. The first process runs for the whole soak."""
         dice = Random(f"{self.seed}/{name}")
         for life in count(1):
             if trio.current_time() >= end:
@@ -71,7 +71,7 @@ class Soak:
                     self.places.remove(place)
 
     async def disturb(self, faults: tuple[str, ...], pause: float, end: float) -> None:
-        """One thing after the other goes wrong."""
+        """Inject faults one at a time."""
         dice = Random(f"{self.seed}/{faults}")
         while trio.current_time() < end:
             await trio.sleep(dice.uniform(pause / 5, pause))
@@ -81,11 +81,11 @@ class Soak:
                 self.ledger.counts[f"faults: {fault}"] += 1
                 seconds = (
                     dice.uniform(0.1, 3.0) if dice.random() < 0.8 else dice.uniform(3.0, 25.0)
-                )  # most leases bear 3
+                )  # most leases survive 3 s
                 await self.world.disturb(fault, place, seconds, dice)
 
     async def observe(self) -> None:
-        """Look at the store, and at the clock: a machine that is too busy is an outage as well."""
+        """Poll the store's leases, and record scheduling stalls as outages."""
         outages, begun, lines = self.ledger.outages, trio.current_time(), 0
         while True:
             asked = trio.current_time()
@@ -109,7 +109,7 @@ class Soak:
 
 
 def soak(store: str, seconds: float, seed: int, say: Callable[[str], None], **options: str) -> Ledger:
-    """On the *embedded* store, in virtual time, where a seed repeats the run; or on an *etcd*, in real time."""
+    """Run on "embedded" (in virtual time, reproducible by seed) or "etcd" (in real time)."""
     before, marks, log, listener = _open(), Random(seed), logging.getLogger("tenure"), logging.Handler(logging.WARNING)
     with ExitStack() as stack:
         server = stack.enter_context(EtcdServer(name="soak")) if store == "etcd" else None
@@ -123,10 +123,10 @@ def soak(store: str, seconds: float, seed: int, say: Callable[[str], None], **op
             try:
                 await Soak(world, ledger, seconds, seed).run()
             except Exception:
-                ledger.wrong("an exception, or something that hangs, has ended the soak")
+                ledger.violation("an exception or a hang ended the soak")
                 raise
             if trio.lowlevel.current_statistics().tasks_living > tasks:
-                ledger.wrong("tasks are left")
+                ledger.violation("tasks leaked")
             return ledger
 
         stack.enter_context(patch.multiple(log, handlers=[listener], propagate=False))

@@ -1,8 +1,7 @@
-"""The soak of tubes: clients do everything they may, while the server is killed, crashes, is started again and finds
-its disk full. Every job that a client was told of is accounted for exactly once.
+"""The tube soak: every accepted job is accounted for exactly once through kills, crashes, restarts and full disks.
 
-It goes in rounds, each with a server of other settings on a new directory. At the end of a round the jobs are counted,
-the server is started again, they are counted again, and all are finished, in their order.
+Each round uses different settings and a new directory. It ends by listing the jobs before and after a restart, and
+draining them in order.
 """
 
 from __future__ import annotations
@@ -23,21 +22,21 @@ from actors.testing import run_virtual
 from actors.tubes import TubeClient, TubeJob, TubeTimedOut
 from actors.tubes._datadir._ids import ID_BLOCK_SIZE
 from tests.soak._ledger import Ledger
-from tests.soak._tubes_books import Books
 from tests.soak._tubes_clients import TUBES, visit
-from tests.soak._tubes_places import Place, Policy, played_place, real_place
+from tests.soak._tubes_history import JobHistory
+from tests.soak._tubes_servers import Policy, SoakServer, real_server, simulated_server
 
 Stage = Literal["played", "real"]
 
 ROUND = 25.0
-"""Seconds for which there is load."""
+"""Seconds of load."""
 
 CLIENTS = 12
 AT_ONCE = 200
 
 
-async def _disturb(place: Place, books: Books, dice: Random, end: float) -> None:
-    """One thing after the other goes wrong."""
+async def _disturb(place: SoakServer, books: JobHistory, dice: Random, end: float) -> None:
+    """Inject faults one at a time."""
     while True:
         await trio.sleep(dice.uniform(0.5, 4.0))
         if trio.current_time() >= end:
@@ -49,8 +48,8 @@ async def _disturb(place: Place, books: Books, dice: Random, end: float) -> None
         books.ledger.note(f"{fault} is over")
 
 
-async def _take_stock(client: TubeClient) -> tuple[int, dict[int, tuple[TubeJob, dict[str, Any]]]]:
-    """The next id, and all jobs that are there, each asked for by its id: that is above them all."""
+async def _list_jobs(client: TubeClient) -> tuple[int, dict[int, tuple[TubeJob, dict[str, Any]]]]:
+    """Return the next job id and all stored jobs, found by looking up every lower id."""
     await client.use("last")
     last = await client.put(b"", priority=0)
     await client.delete(last)
@@ -66,8 +65,8 @@ async def _take_stock(client: TubeClient) -> tuple[int, dict[int, tuple[TubeJob,
     return last, found
 
 
-async def _finish_all(client: TubeClient, books: Books) -> None:
-    """Take all jobs that are left, as a worker does: the least priority number first, then the least id."""
+async def _finish_all(client: TubeClient, books: JobHistory) -> None:
+    """Drain the remaining jobs, checking that they are ordered by priority and then id."""
     for tube in TUBES:
         await client.watch(tube)
         await client.use(tube)
@@ -84,15 +83,15 @@ async def _finish_all(client: TubeClient, books: Books) -> None:
         place = (await client.stats_job(found.id))["pri"], found.id
         job = books.hands(found, "the last worker", asked, since)
         if place < before:
-            books.wrong(f"job {found.id} with its priority comes after {before}: {place}", job)
+            books.violation(f"job {found.id} with its priority comes after {before}: {place}", job)
         before = place
         await client.delete(found.id)
         if job is not None:
             books.deleted(job, "the last worker")
 
 
-async def _alone(place: Place) -> TubeClient:
-    """A client, when all others are gone."""
+async def _alone(place: SoakServer) -> TubeClient:
+    """Connect after all other clients have left."""
     client = await place.connect()
     with trio.fail_after(60):
         while True:
@@ -101,36 +100,38 @@ async def _alone(place: Place) -> TubeClient:
             await trio.sleep(0.05)
 
 
-async def _round(place: Place, books: Books, dice: Random, seconds: float) -> None:
+async def _round(place: SoakServer, books: JobHistory, dice: Random, seconds: float) -> None:
     end = trio.current_time() + seconds
     async with trio.open_nursery() as nursery:
         for number in range(CLIENTS):
             nursery.start_soon(visit, "abcdefghijklmnop"[number], place, books, Random(dice.random()), end)
         nursery.start_soon(_disturb, place, books, Random(dice.random()), end)
     async with await _alone(place) as client:
-        before, found = await _take_stock(client)
+        before, found = await _list_jobs(client)
         books.compare(found, "at the end")
     restart = dice.choice(place.restarts)
     await place.disturb(restart, dice)
     async with await _alone(place) as client:
-        last, found = await _take_stock(client)
+        last, found = await _list_jobs(client)
         books.compare(found, f"after {restart}")
         if not 0 < last - before <= 1 + ID_BLOCK_SIZE * (restart == "kill -9"):
-            books.wrong(f"after {restart}, job {last} comes after {before}")
+            books.violation(f"after {restart}, job {last} comes after {before}")
         await _finish_all(client, books)
-        _, found = await _take_stock(client)
+        _, found = await _list_jobs(client)
         books.compare(found, "when all are finished")
         figures = await client.stats()
         if left := {name: figures[name] for name in figures if name.startswith("current-jobs-") and figures[name]}:
-            books.wrong(f"all jobs are finished, and the server counts {left}")
+            books.violation(f"all jobs are finished, and the server counts {left}")
     for job in books.jobs.values():
         if job.id and not job.gone:
-            books.wrong(f"job {job.id} is there at the end", job)
+            books.violation(f"job {job.id} remains after the drain", job)
 
 
 async def _soak(stage: Stage, ledger: Ledger, seconds: float, seed: int) -> None:
     dice = Random(seed)
-    open_place: Callable[..., AbstractAsyncContextManager[Place]] = played_place if stage == "played" else real_place
+    open_place: Callable[..., AbstractAsyncContextManager[SoakServer]] = (
+        simulated_server if stage == "played" else real_server
+    )
     end = trio.current_time() + seconds
     number = dice.randrange(12)
     while (left := end - trio.current_time()) > 1:
@@ -141,13 +142,13 @@ async def _soak(stage: Stage, ledger: Ledger, seconds: float, seed: int) -> None
         ledger.counts[f"rounds: {policy}"] += 1
         before = ledger.counts["jobs: put"], ledger.counts["jobs: deleted"]
         async with open_place(policy, ledger, dice) as place:
-            await _round(place, Books(ledger, place.may_refuse), dice, min(ROUND, left))
+            await _round(place, JobHistory(ledger, place.may_refuse), dice, min(ROUND, left))
         put, deleted = ledger.counts["jobs: put"] - before[0], ledger.counts["jobs: deleted"] - before[1]
         ledger.say(f"{trio.current_time():5.0f} s: {policy}: {put} put, {deleted} deleted, {ledger.broken} broken")
 
 
 def soak_tubes(stage: Stage, seconds: float, seed: int, say: Callable[[str], None]) -> Ledger:
-    """*played* in this process, in virtual time, where a seed repeats the run; or a *real* program, in real time."""
+    """Run a "played" server (in process, in virtual time, reproducible by seed) or a "real" one (in real time)."""
     log, listener = logging.getLogger("tenure"), logging.Handler(logging.WARNING)
 
     async def main() -> Ledger:
@@ -156,7 +157,7 @@ def soak_tubes(stage: Stage, seconds: float, seed: int, say: Callable[[str], Non
         try:
             await _soak(stage, ledger, seconds, seed)
         except Exception:
-            ledger.wrong(f"an exception has ended the soak\n{traceback.format_exc()}")
+            ledger.violation(f"an exception has ended the soak\n{traceback.format_exc()}")
         return ledger
 
     with patch.multiple(log, handlers=[listener], propagate=False):

@@ -1,4 +1,4 @@
-"""Clients of a tube server that do everything a client may do, and leave at any moment."""
+"""Tube clients that send random commands and disconnect at random."""
 
 from __future__ import annotations
 
@@ -21,27 +21,27 @@ from actors.tubes import (
 )
 
 if TYPE_CHECKING:
-    from tests.soak._tubes_books import Books, Job
-    from tests.soak._tubes_places import Place
+    from tests.soak._tubes_history import Job, JobHistory
+    from tests.soak._tubes_servers import SoakServer
 
 TUBES = tuple(f"tube-{number}" for number in range(6))
 TTRS = (1, 2, 30)
 PRIORITIES = (0, 5, 1024, 2**32 - 1)
 
-MOST_JOBS = 300
-"""From so many on, nobody puts new ones."""
+MAX_JOBS = 300
+"""The job count at which producers pause."""
 
 PATIENCE = 60.0
-"""Seconds after which a call hangs."""
+"""Seconds after which a call counts as hung."""
 
 
 @attrs.define(eq=False, repr=False)
-class Visitor:
-    """One connection, and what its client has reserved."""
+class RandomClient:
+    """One connection and its reserved jobs."""
 
     name: str
     client: TubeClient
-    books: Books
+    books: JobHistory
     dice: Random
     used: str = "default"
     jobs: list[Job] = attrs.field(factory=list["Job"])
@@ -50,7 +50,7 @@ class Visitor:
         return self.name
 
     async def stay(self, end: float) -> None:
-        """Do one thing after the other, until there is a reason to leave."""
+        """Run random commands until it is time to disconnect."""
         dice = self.dice
         await self.client.use(dice.choice(TUBES))
         self.used = await self.client.list_tube_used()
@@ -70,10 +70,10 @@ class Visitor:
                 elif dice.random() < 0.7:
                     await self.take()
                 else:
-                    await self.meddle()
+                    await self.administer()
 
     async def leave(self) -> None:
-        """In the middle of something, or not."""
+        """Disconnect, sometimes in the middle of a command."""
         self.books.count("clients: left")
         match self.dice.randrange(5):
             case 0:
@@ -94,11 +94,11 @@ class Visitor:
     # ---------------------------------------------------------------- jobs
 
     async def put(self) -> None:
-        """One job, or several at once."""
+        """Put one job or a batch."""
         books, dice = self.books, self.dice
-        if books.living > MOST_JOBS:  # many of them are buried
+        if books.living > MAX_JOBS:  # many of them are buried
             with books.kicking(self.used), suppress(TubeRefused):
-                await self.client.kick(MOST_JOBS)
+                await self.client.kick(MAX_JOBS)
             await trio.sleep(0.01)
             return
         jobs: list[Job] = []
@@ -117,7 +117,7 @@ class Visitor:
                 books.was_refused(job, word.decode())
 
     async def take(self) -> None:
-        """Reserve a job, and wait for one sometimes."""
+        """Reserve a job, sometimes blocking."""
         books, dice = self.books, self.dice
         asked, since = books.moment(), trio.current_time()
         try:
@@ -131,7 +131,7 @@ class Visitor:
             self.has(job)
 
     async def sweep(self) -> None:
-        """Take many jobs with one message, and delete most of them with another."""
+        """Reserve a batch of jobs, and delete most of them in a second batch."""
         books, dice = self.books, self.dice
         asked, since = books.moment(), trio.current_time()
         number = dice.choice((3, 30))
@@ -149,14 +149,14 @@ class Visitor:
                 books.deleted(job, self)
             else:
                 job.deleting -= 1
-                books.disobeyed(job, self)
+                books.reservation_lost(job, self)
 
     def has(self, job: Job | None) -> None:
-        if job is not None and job not in self.jobs:  # it may have had the job before, for too long
+        if job is not None and job not in self.jobs:  # an earlier reservation may have timed out
             self.jobs.append(job)
 
     async def finish(self, job: Job) -> None:
-        """Do something with a job that the client has, unless its time is over."""
+        """Run a random command on a reserved job, which may have timed out."""
         books, client, dice = self.books, self.client, self.dice
         asked, since = books.moment(), trio.current_time()
         self.jobs.remove(job)
@@ -174,7 +174,7 @@ class Visitor:
                     priority = dice.choice(PRIORITIES)
                     job.priorities.add(priority)
                     await client.release(job.id, priority=priority, delay=dice.choice((0, 0, 1)))
-                    if books.obeyed(job, self, asked):
+                    if books.reservation_used(job, self, asked):
                         job.priorities = {priority}
                     books.note(f"{self} has released it with {priority}", job)
                 case "b":
@@ -182,7 +182,7 @@ class Visitor:
                     job.priorities.add(priority)
                     kicks = books.burying(job)
                     await client.bury(job.id, priority=priority)
-                    if books.obeyed(job, self, asked):
+                    if books.reservation_used(job, self, asked):
                         job.priorities = {priority}
                         books.buried(job, kicks)
                     books.note(f"{self} has buried it with {priority}", job)
@@ -191,24 +191,24 @@ class Visitor:
                     books.touched(job, self, asked, since)
                     self.jobs.append(job)
                 case _:
-                    await trio.sleep(dice.choice((0, 0.1, 0.1, 1.5)))  # that is too long for some jobs
+                    await trio.sleep(dice.choice((0, 0.1, 0.1, 1.5)))  # exceeds some jobs' time to run
                     self.jobs.append(job)
         except TubeNotFound:
-            books.disobeyed(job, self)
+            books.reservation_lost(job, self)
         except TubeRefused as error:
             self.refused(error)
             self.jobs.append(job)
 
     def refused(self, error: TubeRefused) -> None:
-        """There is a good reason not to do what was asked: a full disk."""
+        """Check that a full disk explains a refused command."""
         self.books.count(f"answers: {error.reply} to a change")
         if error.reply != "OUT_OF_MEMORY" or not self.books.may_refuse():
-            self.books.wrong(str(error))
+            self.books.violation(str(error))
 
-    # ---------------------------------------------------------------- the rest
+    # ---------------------------------------------------------------- other commands
 
-    async def meddle(self) -> None:
-        """Something that others notice, or a look at what there is."""
+    async def administer(self) -> None:
+        """Run an administrative or inspection command."""
         books, client, dice = self.books, self.client, self.dice
         try:
             match dice.randrange(9):
@@ -238,7 +238,7 @@ class Visitor:
             self.refused(error)
 
     async def look_at(self, job: Job) -> None:
-        """Ask for one job by its id; perhaps take it, or make it ready."""
+        """Look up a job by id, and sometimes reserve or kick it."""
         books, asked, since = self.books, self.books.moment(), trio.current_time()
         match self.dice.randrange(3):
             case 0:
@@ -255,8 +255,8 @@ class Visitor:
                     await self.client.kick_job(job.id)
 
 
-async def visit(name: str, place: Place, books: Books, dice: Random, end: float) -> None:
-    """Connect again and again. Who loses the connection must have a reason."""
+async def visit(name: str, place: SoakServer, books: JobHistory, dice: Random, end: float) -> None:
+    """Reconnect repeatedly, and report disconnects that no injected fault explains."""
     number = 0
     while trio.current_time() < end:
         number += 1
@@ -268,12 +268,12 @@ async def visit(name: str, place: Place, books: Books, dice: Random, end: float)
             continue
         books.count("clients: connected")
         async with client:
-            visitor = Visitor(f"{name}{number}", client, books, dice)
+            visitor = RandomClient(f"{name}{number}", client, books, dice)
             try:
                 await visitor.stay(end)
             except (TubeDisconnected, trio.BrokenResourceError) as error:
                 books.count("clients: lost their connection")
                 if not place.excuses(life):
-                    books.wrong(f"{visitor} has lost its connection for no reason: {error}")
+                    books.violation(f"{visitor} has lost its connection for no reason: {error}")
             except trio.TooSlowError:
-                books.wrong(f"a call of {visitor} hangs")
+                books.violation(f"a call of {visitor} hangs")

@@ -1,4 +1,4 @@
-"""The soak of channels: it runs, in virtual time, and notices what it is there to notice."""
+"""The channel soak passes in virtual time and detects injected bugs."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 SEED = 4
 
 
-def test_nothing_is_lost_or_overtaken() -> None:
+def test_no_message_is_lost_or_reordered() -> None:
     ledger = soak_channels("embedded", 60, SEED, print)
     assert not ledger.broken
     for what in ("members: killed", "members: slept too long", "messages: handed over again", "faults: restart"):
@@ -25,22 +25,22 @@ def test_nothing_is_lost_or_overtaken() -> None:
     assert ledger.counts["messages: put"] > 500
 
 
-async def believe(sender: CommitTracker, shipment: WriteBatch) -> None:
-    """What has no answer was done, surely."""
+async def assume_applied(sender: CommitTracker, write_batch: WriteBatch) -> None:
+    """Inject a bug: assume that an unanswered write was applied."""
     sender._in_flight = None
-    sender._done(shipment, 0)
+    sender._done(write_batch, 0)
 
 
 def put_last(queue: ReadyQueue, item: UnackedMessage) -> None:
-    """What comes again comes after all others."""
+    """Inject a bug: requeue at the back instead of in order."""
     lane = queue._lane(item)
     lane.ready.append(item)
     lane.queue()
 
 
 @pytest.mark.parametrize(
-    ("place", "name", "mutant"), [(CommitTracker, "_settle", believe), (ReadyQueue, "put_back", put_last)]
+    ("place", "name", "mutant"), [(CommitTracker, "_settle", assume_applied), (ReadyQueue, "put_back", put_last)]
 )
-def test_a_broken_promise_is_noticed(monkeypatch: pytest.MonkeyPatch, place: type, name: str, mutant: object) -> None:
+def test_soak_detects_an_injected_bug(monkeypatch: pytest.MonkeyPatch, place: type, name: str, mutant: object) -> None:
     monkeypatch.setattr(place, name, mutant)
     assert soak_channels("embedded", 30, SEED, print).broken

@@ -1,4 +1,4 @@
-"""The soak of tubes: it runs, in virtual time, and notices what it is there to notice."""
+"""The tube soak passes in virtual time and detects injected bugs."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def test_every_job_is_accounted_for() -> None:
 
 
 def leave_with_jobs(store: TubeStore, guest: ClientState) -> None:
-    """What a guest has is nobody's afterwards."""
+    """Inject a bug: do not release a disconnected client's jobs."""
     guest.reserved.clear()
     leave(store, guest)
 
@@ -37,9 +37,9 @@ leave = TubeStore.leave
     ("place", "name", "mutant"),
     [
         (TubeStore, "leave", leave_with_jobs),
-        (WalBuffer, "change", lambda notes, job: None),  # a job is as it was put
+        (WalBuffer, "change", lambda notes, job: None),  # state changes are not logged
     ],
 )
-def test_a_broken_promise_is_noticed(monkeypatch: pytest.MonkeyPatch, place: type, name: str, mutant: object) -> None:
+def test_soak_detects_an_injected_bug(monkeypatch: pytest.MonkeyPatch, place: type, name: str, mutant: object) -> None:
     monkeypatch.setattr(place, name, mutant)
     assert soak_tubes("played", 12, SEED, lambda text: None).broken

@@ -1,4 +1,4 @@
-"""Clients that play processes of their own: on the same stores, in virtual time, and mortal."""
+"""Simulated processes: channel clients that share in-memory stores, run in virtual time and can be killed."""
 
 from __future__ import annotations
 
@@ -21,20 +21,22 @@ if TYPE_CHECKING:
     from leases import WatchStream
     from leases.memory import MemoryClient
 
-Way = Literal["inline", "at hand", "fetched", "inline beside fetched"]
-"""How payloads come to a consumer: with the message, or out of a payload store that has them at hand, or that must be
-asked, and may be slow. In the last way that store is there, and small messages do not use it. In the last two ways the
-coordination store must be asked too, as one beyond a network."""
+PayloadMode = Literal["inline", "at hand", "fetched", "inline beside fetched"]
+"""The payload path: inline, from a synchronous store ("at hand"), or from an asynchronous one ("fetched").
 
-in_every_way = pytest.mark.parametrize("shared", get_args(Way), indirect=True)
-"""Runs a test once for each way."""
+The last mode keeps small messages inline beside an asynchronous store. In the last two, the coordination store is
+asynchronous too.
+"""
 
-AFTERWARDS = 2000.0
-"""Seconds after which no lease is left that nobody keeps."""
+all_payload_modes = pytest.mark.parametrize("shared", get_args(PayloadMode), indirect=True)
+"""Runs a test once for each payload mode."""
+
+EXPIRY_WAIT = 2000.0
+"""Seconds until every unrenewed lease has expired."""
 
 
 class Remote:
-    """A coordination store that answers nothing at once, and whose changes are received."""
+    """A store wrapper that hides the synchronous fast paths, as a networked store would."""
 
     def __init__(self, store: MemoryClient) -> None:
         self._store = store
@@ -56,7 +58,7 @@ class RemoteWatch:
 
 
 class Process:
-    """A client, and its connection to the store."""
+    """A channel client with its own store connection."""
 
     def __init__(self, name: str, store: MemoryClient) -> None:
         self.name = name
@@ -71,7 +73,7 @@ class Process:
         assert self._kv is not None
         return self._kv
 
-    async def live(self, shared: Shared, task_status: trio.TaskStatus[None]) -> None:
+    async def live(self, shared: SharedStores, task_status: trio.TaskStatus[None]) -> None:
         with self._life:
             store: Any = self.store if shared.payloads is shared.memory else Remote(self.store)
             async with open_kv_client(
@@ -82,21 +84,21 @@ class Process:
         self._ended.set()
 
     async def kill(self) -> None:
-        """As by SIGKILL: the store hears no more of it, not even that it ends."""
+        """Simulate SIGKILL: no further request reaches the store."""
         self.store.partition()
         self._life.cancel()
         await self._ended.wait()
 
     async def stop(self) -> None:
-        """Close the client in good order."""
+        """Close the client gracefully."""
         self._stop.set()
         await self._ended.wait()
 
 
-class Shared:
-    """What processes share: a coordination store and a payload store."""
+class SharedStores:
+    """The coordination store and payload store that simulated processes share."""
 
-    def __init__(self, nursery: trio.Nursery, way: Way = "inline") -> None:
+    def __init__(self, nursery: trio.Nursery, way: PayloadMode = "inline") -> None:
         self.store = MemoryStore(seed=1)
         self.memory = MemoryPayloads(seed=1)
         self.faulty = FaultyPayloads(self.memory)
@@ -107,29 +109,29 @@ class Shared:
         self._processes: list[Process] = []
 
     async def process(self, name: str = "a") -> Process:
-        """One more process."""
+        """Start a simulated process."""
         process = Process(name, self.store.client(name))
         self._processes.append(process)
         await self._nursery.start(process.live, self)
         return process
 
     async def close(self) -> None:
-        """End all processes in good order, and see that nothing is left for ever."""
+        """Stop all processes, and assert that their keys, leases and payloads expire."""
         for process in self._processes:
             await process.stop()
-        await trio.sleep(AFTERWARDS)
+        await trio.sleep(EXPIRY_WAIT)
         assert [key for key in await self.keys() if not key.startswith("ids/")] == []
         assert self.store.state().leases == ()
-        assert (await self.memory.usage(1)).count == 0  # a call frees what has ended
+        assert (await self.memory.usage(1)).count == 0  # any call collects expired leases
         assert " 0 leases, 0 of " in repr(self.memory)
 
-    # ---------------------------------------------------------------- a look into the stores
+    # ---------------------------------------------------------------- store inspection
 
     async def keys(self, prefix: str = "") -> list[str]:
         return [item.key for item in (await self.store.range(prefix, keys_only=True)).items]
 
     async def payload_names(self, endpoint: Producer | Consumer) -> list[str]:
-        """The names of all payloads of a channel."""
+        """Return the names of a channel's payloads."""
         return sorted(await self.memory.names(lease_of_payloads(endpoint)))
 
 
@@ -150,7 +152,7 @@ def own_lease(endpoint: Producer | Consumer) -> int:
 
 
 def numbers(count: int, first: int = 0) -> list[bytes]:
-    """Payloads that differ."""
+    """Return distinct, numbered payloads."""
     return [b"%d" % number for number in range(first, first + count)]
 
 
@@ -159,7 +161,7 @@ def payloads_of(messages: Iterable[Message]) -> list[object]:
 
 
 async def take(consumer: Consumer, count: int, within: float = 5.0) -> list[Message]:
-    """So many messages, in hand."""
+    """Get `count` messages without settling them."""
     messages: list[Message] = []
     with trio.fail_after(within):
         while len(messages) < count:
@@ -168,7 +170,7 @@ async def take(consumer: Consumer, count: int, within: float = 5.0) -> list[Mess
 
 
 async def consume(consumer: Consumer, count: int, within: float = 5.0) -> list[object]:
-    """The payloads of so many messages, each done before the next is got."""
+    """Get and acknowledge `count` messages one at a time, and return their payloads."""
     found: list[object] = []
     with trio.fail_after(within):
         for _ in range(count):
@@ -179,7 +181,7 @@ async def consume(consumer: Consumer, count: int, within: float = 5.0) -> list[o
 
 
 async def is_empty(consumer: Consumer, lasting: float = 1.0) -> bool:
-    """Whether nothing comes for a while. What comes is put back."""
+    """Return whether no message arrives for `lasting` seconds. One that does is put back."""
     with trio.move_on_after(lasting):
         (await consumer.get()).put_back()
         return False

@@ -1,4 +1,4 @@
-"""Something happens at each step of a program in turn: so at each point where any of its tasks waits, or may."""
+"""Inject an action, such as a cancellation, at each scheduler step of a program in turn."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ MOST = 2000
 
 
 class Steps(trio.abc.Instrument):
-    """Calls `act` when tasks, whichever, have been scheduled so many times since `begin`."""
+    """An instrument that calls `act` a given number of task steps after `begin`."""
 
     def __init__(self, step: int) -> None:
         self.act: Callable[[], object] = lambda: None
@@ -28,7 +28,7 @@ class Steps(trio.abc.Instrument):
         self.act, self._left = act, self._step
 
     def end(self) -> None:
-        """From now on it is too late."""
+        """Disable the action."""
         self._left = 0
 
     def before_task_step(self, task: trio.lowlevel.Task) -> None:
@@ -40,8 +40,10 @@ class Steps(trio.abc.Instrument):
 
 
 def at_each_step(main: Callable[[Steps], Awaitable[None]]) -> int:
-    """Run a program in virtual time again and again, until what it has begun is over before the step. How many steps
-    there were."""
+    """Rerun a program in virtual time, acting one step later each time, until it finishes first.
+
+    Return the step count.
+    """
     for step in range(1, MOST):
         steps = Steps(step)
 

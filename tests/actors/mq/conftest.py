@@ -1,4 +1,4 @@
-"""Stores that several clients share, in virtual time."""
+"""Fixtures for clients that share stores in virtual time."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import trio
 from actors.testing import run_virtual
 from leases import KeepaliveSettings
 
-from ._clients import Process, Shared
+from ._clients import Process, SharedStores
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -19,33 +19,35 @@ if TYPE_CHECKING:
 
 @pytest.fixture
 def virtual_time(request: pytest.FixtureRequest) -> None:
-    """The test runs in virtual time, though it does not ask for a clock."""
+    """Run the test in virtual time."""
     request.node.add_marker(pytest.mark.trio(run=run_virtual), append=False)
 
 
 @pytest.fixture(autouse=True)
 def never_suspended(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The managers of leases need not look for a suspended machine each second of virtual time, of which there are
-    thousands. So a loss is announced in time only if they know when to wake."""
+    """Make the lease manager's suspend check hourly.
+
+    This speeds up virtual time, and tests that its timers alone report a lost lease on time.
+    """
     monkeypatch.setattr("leases._keepalive._manager.KeepaliveSettings", partial(KeepaliveSettings, look_every=3600))
 
 
 @pytest.fixture
-async def shared(request: pytest.FixtureRequest, virtual_time: None) -> AsyncIterator[Shared]:
-    """Nothing may be left in them when a test has succeeded and all leases have ended."""
+async def shared(request: pytest.FixtureRequest, virtual_time: None) -> AsyncIterator[SharedStores]:
+    """Provide shared stores, and check them for leaks after the test."""
     async with trio.open_nursery() as nursery:
-        stores = Shared(nursery, getattr(request, "param", "inline"))
+        stores = SharedStores(nursery, getattr(request, "param", "inline"))
         yield stores
         await stores.close()
 
 
 @pytest.fixture
-async def a(shared: Shared) -> Process:
-    """A process."""
+async def a(shared: SharedStores) -> Process:
+    """Provide a simulated process."""
     return await shared.process("a")
 
 
 @pytest.fixture
-async def b(shared: Shared) -> Process:
-    """Another process."""
+async def b(shared: SharedStores) -> Process:
+    """Provide a second simulated process."""
     return await shared.process("b")

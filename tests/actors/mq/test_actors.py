@@ -20,10 +20,10 @@ from actors.mq import (
 )
 from leases import MemoryStore
 
-from ._clients import consume, in_every_way, is_empty, numbers, take
+from ._clients import all_payload_modes, consume, is_empty, numbers, take
 
 
-@in_every_way
+@all_payload_modes
 @pytest.mark.parametrize("end", ["drain", "aclose"])
 async def test_told_messages_are_put_in_order_before_the_producer_ends(a, end):
     async with a.kv.producer("jobs") as producer, a.kv.consumer("jobs") as consumer:

@@ -1,4 +1,4 @@
-"""Every error can happen, says what it is about, and is known by its class."""
+"""Every channel error can be triggered, names its subject and is identified by its class."""
 
 from __future__ import annotations
 
@@ -29,15 +29,15 @@ async def refuse_a_payload(a: Process) -> None:
         await producer.put({"part": object()})  # type: ignore[dict-item]
 
 
-async def read_what_is_no_payload(a: Process) -> None:
+async def read_corrupt_payload(a: Process) -> None:
     unpack(b"?")
 
 
-async def ask_for_what_cannot_be(a: Process) -> None:
+async def pass_invalid_setting(a: Process) -> None:
     await a.kv.open_producer("x", capacity=0)
 
 
-async def ask_for_another_channel(a: Process) -> None:
+async def pass_conflicting_setting(a: Process) -> None:
     async with a.kv.producer("x", capacity=1):
         await a.kv.open_producer("x", capacity=2)
 
@@ -47,11 +47,11 @@ async def put_too_much(a: Process) -> None:
         await producer.put(bytes(100))
 
 
-async def join_what_is_not_there(a: Process) -> None:
+async def join_missing_channel(a: Process) -> None:
     await a.kv.open_consumer(7)
 
 
-async def join_what_is_broken(a: Process) -> None:
+async def join_broken_channel(a: Process) -> None:
     async with a.kv.producer("x"), actors.mq.open_kv_client(a.store, payload=MemoryPayloads()) as other:
         await other.open_producer("x")
 
@@ -61,7 +61,7 @@ async def be_the_second_consumer(a: Process) -> None:
         await a.kv.open_consumer("x")
 
 
-async def use_what_is_closed(a: Process) -> None:
+async def use_closed_endpoint(a: Process) -> None:
     consumer = await a.kv.open_consumer("x")
     await consumer.aclose()
     await consumer.get()
@@ -94,45 +94,45 @@ async def use_a_closed_client(a: Process) -> None:
     await a.kv.open_producer("x")
 
 
-async def close_what_cannot_be_closed(a: Process) -> None:
+async def fail_to_close(a: Process) -> None:
     producer = await a.kv.open_producer("x")
     a.store.faults.next("revoke", "error", error=ZeroDivisionError("a mistake in a store"), times=2)
     await a.kv.aclose()
     assert producer.is_closed
 
 
-async def get_what_is_not_there(a: Process) -> None:
+async def get_from_empty_channel(a: Process) -> None:
     async with a.kv.consumer("x") as consumer:
         consumer.get_nowait()
 
 
 PROVOKED: dict[type[ChannelError], tuple[Provoke, str]] = {
     _errors.PayloadRefused: (refuse_a_payload, "'part'"),
-    _errors.PayloadDamaged: (read_what_is_no_payload, "corrupt"),
-    _errors.SettingRefused: (ask_for_what_cannot_be, "capacity=0"),
-    _errors.ChannelDiffers: (ask_for_another_channel, "capacity=1"),
+    _errors.PayloadDamaged: (read_corrupt_payload, "corrupt"),
+    _errors.SettingRefused: (pass_invalid_setting, "capacity=0"),
+    _errors.ChannelDiffers: (pass_conflicting_setting, "capacity=1"),
     _errors.PayloadTooLarge: (put_too_much, "limit of 10 bytes"),
-    _errors.ChannelNotFound: (join_what_is_not_there, "Channel 7"),
-    _errors.ChannelBroken: (join_what_is_broken, "channel 1"),
+    _errors.ChannelNotFound: (join_missing_channel, "Channel 7"),
+    _errors.ChannelBroken: (join_broken_channel, "channel 1"),
     _errors.ConsumerPresent: (be_the_second_consumer, "a has it"),
-    _errors.ChannelClosed: (use_what_is_closed, "'x' (1)"),
+    _errors.ChannelClosed: (use_closed_endpoint, "'x' (1)"),
     _errors.DeliveryOver: (settle_twice, "Settle each message once"),
     _errors.PutInterrupted: (interrupt_a_put, "put it again"),
     _errors.ClientClosed: (use_a_closed_client, "client a"),
-    _errors.CloseFailed: (close_what_cannot_be_closed, "ZeroDivisionError"),
-    _errors.NoMessage: (get_what_is_not_there, "'x' (1)"),
+    _errors.CloseFailed: (fail_to_close, "ZeroDivisionError"),
+    _errors.NoMessage: (get_from_empty_channel, "'x' (1)"),
 }
 
 
 @pytest.mark.row("channels:A107")
-def test_there_is_no_error_that_cannot_happen() -> None:
+def test_every_error_class_has_a_test_case() -> None:
     classes = {one for one in vars(_errors).values() if isinstance(one, type) and issubclass(one, ChannelError)}
     assert classes - {ChannelError} == PROVOKED.keys()
 
 
 @pytest.mark.row("channels:A107")
 @pytest.mark.parametrize("error", PROVOKED, ids=lambda error: error.__name__)
-async def test_each_mistake_has_an_error_of_its_own(a: Process, error: type[ChannelError]) -> None:
+async def test_each_misuse_raises_its_own_error_class(a: Process, error: type[ChannelError]) -> None:
     provoke, words = PROVOKED[error]
     with pytest.raises(ChannelError) as caught:
         await provoke(a)
@@ -140,11 +140,11 @@ async def test_each_mistake_has_an_error_of_its_own(a: Process, error: type[Chan
     assert words in str(caught.value)
 
 
-# ---------------------------------------------------------------- no decision by an error's text
+# ---------------------------------------------------------------- no branching on error text
 
 
 def text_decisions(source: str) -> list[int]:
-    """The lines where something is decided by the text of an error that was caught."""
+    """Return the lines that branch on the text of a caught exception."""
     found: list[int] = []
     for handler in ast.walk(ast.parse(source)):
         if not isinstance(handler, ast.ExceptHandler) or handler.name is None:
@@ -173,7 +173,7 @@ def _reads_text(test: ast.AST, name: str) -> bool:
 
 
 @pytest.mark.row("channels:A107")
-def test_nothing_is_decided_by_the_text_of_an_error() -> None:
+def test_source_never_branches_on_error_text() -> None:
     folder = Path(actors.mq.__file__).parent
     modules = sorted(folder.rglob("*.py"))
     assert len(modules) > 30
@@ -189,6 +189,6 @@ def test_nothing_is_decided_by_the_text_of_an_error() -> None:
         "x = 1 if error.reason else 2",
     ],
 )
-def test_a_planted_decision_by_text_is_found(decision: str) -> None:
+def test_error_text_check_detects_a_violation(decision: str) -> None:
     assert text_decisions(f"try:\n    pass\nexcept E as error:\n    {decision}\n") == [4]
     assert text_decisions(f"error = None\n{decision}\n") == []

@@ -1,4 +1,4 @@
-"""A process is cut off from the store, or all of them are gone: what is over after the TTL, and what goes on before."""
+"""Store outages and abandoned channels, before and after the TTL."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ from ._clients import consume, is_empty, keys_of, lease_of_payloads, numbers, ow
 if TYPE_CHECKING:
     from leases.memory import FaultKind
 
-    from ._clients import Process, Shared
+    from ._clients import Process, SharedStores
 
 TTL = 90
 
 
 @pytest.mark.parametrize("shared", ["inline", "fetched"], indirect=True)
-async def test_an_outage_shorter_than_the_ttl_is_only_a_pause(shared: Shared, a: Process, b: Process) -> None:
-    """The same leases, members and claims go on; what was put and settled meanwhile is written after it, once."""
+async def test_members_survive_an_outage_shorter_than_the_ttl(shared: SharedStores, a: Process, b: Process) -> None:
+    """Leases, members and claims are kept, and pending puts and acks are written once afterward."""
     async with a.kv.producer("frames") as producer, a.kv.consumer("frames") as frames, b.kv.producer("frames") as other:
         await producer.put_many(numbers(4))
         held = await take(frames, 2)
@@ -47,8 +47,8 @@ async def test_an_outage_shorter_than_the_ttl_is_only_a_pause(shared: Shared, a:
 
 
 @pytest.mark.parametrize("shared", ["inline", "fetched"], indirect=True)
-async def test_an_outage_longer_than_the_ttl_is_the_end(shared: Shared, a: Process, b: Process) -> None:
-    """Of those who were cut off: they know it before the others go on, and nothing that they do later is accepted."""
+async def test_outage_longer_than_the_ttl_closes_members(shared: SharedStores, a: Process, b: Process) -> None:
+    """Partitioned members close before others take over, and their later writes are fenced."""
     producer, frames = await a.kv.open_producer("frames"), await a.kv.open_consumer("frames")
     keeper = await b.kv.open_producer("frames")
     await producer.put_many(numbers(4))
@@ -87,8 +87,8 @@ async def test_an_outage_longer_than_the_ttl_is_the_end(shared: Shared, a: Proce
     await keeper.aclose()
 
 
-async def test_a_channel_that_all_have_left_ends_in_both_stores(shared: Shared, a: Process, b: Process) -> None:
-    """Each in its own time. What stays is the count of channels: no id is ever used again."""
+async def test_abandoned_channel_expires_in_both_stores(shared: SharedStores, a: Process, b: Process) -> None:
+    """Only the id counter remains, so ids are never reused."""
     producer, frames = await a.kv.open_producer("frames"), await b.kv.open_consumer("frames")
     await producer.put_many([b"x" * 5000] * 5)
     (await take(frames, 1))[0].extend()
@@ -104,8 +104,10 @@ async def test_a_channel_that_all_have_left_ends_in_both_stores(shared: Shared, 
 
 
 @pytest.mark.parametrize("role", ["producer", "consumer"])
-async def test_whoever_comes_just_in_time_has_all_of_it(shared: Shared, a: Process, b: Process, role: str) -> None:
-    """All members are dead, and the leases of the channel have a second left: it goes on as if nothing had been."""
+async def test_join_just_before_expiry_keeps_all_messages(
+    shared: SharedStores, a: Process, b: Process, role: str
+) -> None:
+    """All members are dead, and the channel's leases have one second left."""
     producer = await a.kv.open_producer("frames")
     await producer.put_many([b"x" * 5000, *numbers(3)])
     await a.kill()
@@ -128,10 +130,10 @@ async def test_whoever_comes_just_in_time_has_all_of_it(shared: Shared, a: Proce
 @pytest.mark.row("channels:B12")
 @pytest.mark.parametrize("role", ["producer", "consumer"])
 @pytest.mark.parametrize("fault", ["error", "lost_reply", "lost_request"])
-async def test_what_cannot_be_taken_back_is_one_warning(
-    shared: Shared, a: Process, b: Process, role: str, fault: FaultKind, caplog: pytest.LogCaptureFixture
+async def test_failed_leave_logs_one_warning(
+    shared: SharedStores, a: Process, b: Process, role: str, fault: FaultKind, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """One try, no exception, nothing held; and the record and the claim go by their lease, together."""
+    """There is one attempt and no exception. The record and the claim expire with the lease."""
     async with b.kv.producer("frames"):
         endpoint = await (a.kv.open_producer("frames") if role == "producer" else a.kv.open_consumer("frames"))
         own, key = own_lease(endpoint), endpoint._engine.membership.key

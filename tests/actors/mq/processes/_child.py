@@ -1,7 +1,6 @@
-"""A process with producers and consumers, which does what it is told.
+"""A child process that runs producers and consumers on command.
 
-Orders come in on a connection, and each is answered. What happens to messages is said at once, and before it is
-settled: so a process that is killed has said all that it has done.
+It reports each message before settling it, so the parent's record is complete even after a kill.
 """
 
 from __future__ import annotations
@@ -37,7 +36,7 @@ E = TypeVar("E", Producer, Consumer)
 
 @attrs.frozen
 class Setup:
-    """Which stores a process uses, and what it is called."""
+    """The name and store URLs of a process."""
 
     name: str
     store: str
@@ -45,8 +44,8 @@ class Setup:
 
 
 @attrs.frozen
-class Order:
-    """A method of `Worker`, and its arguments. It is answered under its number."""
+class Command:
+    """A numbered call of a `Worker` method."""
 
     number: int
     name: str
@@ -55,7 +54,7 @@ class Order:
 
 @attrs.frozen
 class Answer:
-    """What has come of an order: a value, or the class of an error, with its reason if it has one."""
+    """The result of a command: a value, or an error's class name and reason."""
 
     number: int
     value: Any = None
@@ -65,10 +64,9 @@ class Answer:
 
 @attrs.frozen
 class Event:
-    """Something has happened to a message; or a producer or consumer has closed itself, and `message` is the reason; or
-    it is what was logged.
+    """A message event, a log record, or an endpoint closing itself (`message` is then the reason).
 
-    `place` is what has an order: a producer in a sub-channel. `at` is by a clock that all processes share.
+    `place` identifies an ordered stream: one producer in one sub-channel. `at` uses a clock common to all processes.
     """
 
     what: What
@@ -80,7 +78,7 @@ class Event:
 
 
 class Worker:
-    """What a process can be told. Its producers and consumers have names of their own."""
+    """The commands that a child accepts. They refer to producers and consumers by name."""
 
     def __init__(self, name: str, kv: KvClient, tell: Callable[[Event | Answer], None], nursery: trio.Nursery) -> None:
         self.name = name
@@ -90,13 +88,13 @@ class Worker:
         self.producers: dict[str, Producer] = {}
         self.consumers: dict[str, Consumer] = {}
         self.put_by: dict[str, int] = {}
-        self.putting: dict[str, trio.Event] = {}  # those that do so until they are closed; set when they have ended
+        self.putting: dict[str, trio.Event] = {}  # set when a keep_putting loop ends
         self.in_hand: deque[Message] = deque()
 
     def say(self, what: What, message: str, place: str = "", deliveries: int = 0) -> None:
         self.tell(Event(what, message, place, deliveries))
 
-    async def obey(self, order: Order) -> None:
+    async def obey(self, order: Command) -> None:
         try:
             value = await getattr(self, order.name)(**order.arguments)
         except (ChannelError, LeasesError) as error:
@@ -108,11 +106,11 @@ class Worker:
     # ---------------------------------------------------------------- producers and consumers
 
     async def produce(self, channel: str | int = "jobs", name: str = "", **options: Any) -> tuple[int, str]:
-        """Open a producer; its channel, and which member it is."""
+        """Open a producer, and return its channel and member ids."""
         return self._opened(self.producers, name, await self.kv.open_producer(channel, **options))
 
     async def consume(self, channel: str | int = "jobs", name: str = "", **options: Any) -> tuple[int, str]:
-        """Open a consumer; the same."""
+        """Open a consumer, and return its channel and member ids."""
         return self._opened(self.consumers, name, await self.kv.open_consumer(channel, **options))
 
     def _opened(self, table: dict[str, E], name: str, opened: E) -> tuple[int, str]:
@@ -120,7 +118,7 @@ class Worker:
         return opened.channel, opened.member
 
     async def close(self, name: str = "") -> None:
-        """Close what has this name. What it is putting is put before."""
+        """Close the named endpoint after its current put."""
         if name in self.producers:
             producer = self.producers.pop(name)
             if name in self.putting:
@@ -130,14 +128,16 @@ class Worker:
             await self.consumers.pop(name).aclose()
 
     async def closed(self, name: str = "") -> None:
-        """Wait until the consumer of this name is closed, and do nothing about it."""
+        """Wait until the named consumer has closed itself."""
         await eventually(lambda: self.consumers[name].is_closed, within=30)
 
     # ---------------------------------------------------------------- putting
 
     async def put(self, count: int = 1, name: str = "", times: int = 0) -> None:
-        """Put so many messages, each when the one before is put. In each is its name, so many `times`; by default,
-        every fourth is too large for the coordination store."""
+        """Put messages sequentially.
+
+        Each holds its name, repeated `times`; by default every fourth goes to the payload store.
+        """
         for _ in range(count):
             number = self.put_by.get(name, 0)
             self.put_by[name] = number + 1
@@ -147,11 +147,11 @@ class Worker:
             self.say("put", message)
 
     async def put_poison(self, name: str = "") -> None:
-        """Put a message that kills who gets it."""
+        """Put a message that kills its consumer's process."""
         await self.producers[name].put(POISON, headers={"name": "poison", "times": 0})
 
     async def keep_putting(self, pause: float = 0.0, name: str = "", times: int = 0) -> None:
-        """From now on, until it is closed."""
+        """Put messages until the producer is closed."""
         self.putting[name] = trio.Event()
         self.nursery.start_soon(self._put_on, pause, name, times, self.putting[name])
 
@@ -169,7 +169,7 @@ class Worker:
     # ---------------------------------------------------------------- getting
 
     async def get(self, count: int = 1, name: str = "") -> list[str]:
-        """Get so many messages, and keep them in hand."""
+        """Get messages without settling them."""
         got = [await self._get(name) for _ in range(count)]
         self.in_hand += got
         return [_name(message) for message in got]
@@ -186,20 +186,20 @@ class Worker:
         return message
 
     async def ack(self, count: int = 1) -> None:
-        """So many of those in hand are done, the first first."""
+        """Acknowledge the oldest messages in flight."""
         for _ in range(count):
             await self._ack(self.in_hand.popleft())
 
     async def _ack(self, message: Message) -> None:
-        await message.ack()  # which is no checkpoint: nothing is written before it is said
+        await message.ack()  # not a checkpoint, so the event is reported before the ack is stored
         self.say("done", _name(message))
 
     async def flush(self, name: str = "") -> None:
-        """Wait until what is done is written."""
+        """Wait until the acks are stored."""
         await self.consumers[name].flush()
 
     async def keep_working(self, pause: float = 0.0, name: str = "") -> None:
-        """From now on do what comes, until it is closed."""
+        """Acknowledge messages until the consumer is closed."""
         self.nursery.start_soon(self._work_on, pause, name)
 
     async def _work_on(self, pause: float, name: str) -> None:
@@ -219,11 +219,11 @@ def _name(message: Message) -> str:
     return str(message.headers["name"])
 
 
-# ---------------------------------------------------------------- its main
+# ---------------------------------------------------------------- entry point
 
 
 def main(setup: Setup, line: Connection) -> None:
-    """Live until the other end of the line says None, or is gone; then close everything in good order."""
+    """Run until the parent sends None or disconnects, then close gracefully."""
     handler, log = logging.Handler(), logging.getLogger("tenure")
     handler.emit = lambda record: line.send(Event("logged", record.getMessage()))  # type: ignore[method-assign]
     log.addHandler(handler)
@@ -245,10 +245,10 @@ async def _live(setup: Setup, line: Connection) -> None:
         nursery.cancel_scope.cancel()
 
 
-async def _next(line: Connection) -> Order | None:
+async def _next(line: Connection) -> Command | None:
     await trio.lowlevel.wait_readable(line.fileno())
     try:
-        order: Order | None = line.recv()
+        order: Command | None = line.recv()
     except (EOFError, ConnectionResetError):
         return None
     return order

@@ -1,4 +1,4 @@
-"""Processes of a test, and where they meet: a namespace on an etcd, and a Redis."""
+"""Child processes, and the etcd namespace and Redis server that they share."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ from actors.mq._channel._records import Meta, read
 from actors.testing import eventually
 from leases import open_store
 
-from ._child import LIMITS, TTL, Event, Order, Setup, main
-from ._told import SLOW, START, Told
+from ._child import LIMITS, TTL, Command, Event, Setup, main
+from ._controlled import SLOW, START, ControlledProcess
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from tests.leases._etcd import EtcdServer
     from tests.leases.payload._redis import RedisServer
 
-# Forked from a process that has imported everything, once for all: a start takes some milliseconds, and not a second.
+# A fork server with preloaded modules starts a child in milliseconds instead of a second.
 _LATE = [
     "anyio._backends._trio",
     "leases.etcd._etcd3py_session",
@@ -40,8 +40,8 @@ _context = multiprocessing.get_context("forkserver")
 _context.set_forkserver_preload([main.__module__, *_LATE])
 
 
-class Child(Told):
-    """A process of its own."""
+class Child(ControlledProcess):
+    """A controlled operating system process."""
 
     def __init__(self, setup: Setup) -> None:
         super().__init__(setup.name)
@@ -49,7 +49,7 @@ class Child(Told):
         self._process = _context.Process(target=main, args=(setup, self._there), name=setup.name, daemon=True)
 
     async def run(self, task_status: trio.TaskStatus[None]) -> None:
-        """Hear it to its end. Cancelled, kills it."""
+        """Receive the process's reports until it exits. Cancellation kills it."""
         await trio.to_thread.run_sync(self._process.start)
         self._there.close()
         task_status.started()
@@ -57,15 +57,15 @@ class Child(Told):
             with suppress(EOFError, ConnectionResetError):
                 while True:
                     await trio.lowlevel.wait_readable(self._line.fileno())
-                    self.hear_(self._line.recv())
+                    self.on_report(self._line.recv())
             await trio.lowlevel.wait_readable(self._process.sentinel)
         finally:
-            self._process.kill()  # reaches one that is stopped, too
+            self._process.kill()  # also kills a stopped process
             self._process.join(START)
             self._line.close()
-            self.has_ended_()
+            self.on_exit()
 
-    def send_(self, order: Order | None) -> None:
+    def send_(self, order: Command | None) -> None:
         with suppress(OSError):
             self._line.send(order)
 
@@ -74,44 +74,44 @@ class Child(Told):
         assert self._process.exitcode == 0, f"{self} ended with {self._process.exitcode}\n{self.failure}"
 
     async def kill(self) -> None:
-        """kill -9."""
+        """Send SIGKILL."""
         self._process.kill()
         await self.ended()
 
     async def stop(self) -> None:
-        """SIGSTOP, and wait until it stands still."""
+        """Send SIGSTOP and wait until the process has stopped."""
         assert self._process.pid is not None
         os.kill(self._process.pid, signal.SIGSTOP)
         status = Path(f"/proc/{self._process.pid}/stat")
         await eventually(lambda: status.read_text().rpartition(") ")[2].startswith("T"))
 
-    def go_on(self) -> None:
-        """SIGCONT."""
+    def resume(self) -> None:
+        """Send SIGCONT."""
         assert self._process.pid is not None
         os.kill(self._process.pid, signal.SIGCONT)
 
 
-class Stage:
-    """Where processes meet: what all of them have said."""
+class ProcessGroup:
+    """A group of processes and their reported events."""
 
     def __init__(self) -> None:
-        self.children: list[Told] = []
+        self.children: list[ControlledProcess] = []
 
-    async def child(self, name: str) -> Told:
-        """A process more."""
+    async def child(self, name: str) -> ControlledProcess:
+        """Start a process."""
         raise NotImplementedError
 
-    def all(self, what: str) -> list[tuple[Told, Event]]:
-        """What all processes have said of one kind, in its order, and who has."""
-        said = [(child, event) for child in self.children for event in child.said(what)]
-        return sorted(said, key=lambda pair: pair[1].at)
+    def all(self, what: str) -> list[tuple[ControlledProcess, Event]]:
+        """Return the events of one kind from all processes, in order, each with its process."""
+        events_of = [(child, event) for child in self.children for event in child.events_of(what)]
+        return sorted(events_of, key=lambda pair: pair[1].at)
 
     def names(self, what: str) -> set[str]:
-        """The messages that were put, handed over or done."""
-        return {event.message for child in self.children for event in child.said(what)}
+        """Return the message names in the events of one kind."""
+        return {event.message for child in self.children for event in child.events_of(what)}
 
     async def all_done(self, within: float = START) -> None:
-        """Wait until every message that was put is done."""
+        """Wait until every stored message is acknowledged."""
 
         def done() -> bool:
             left = self.names("put") - self.names("done")
@@ -122,15 +122,15 @@ class Stage:
 
 
 @attrs.frozen
-class Traces:
-    """The leases of channels and of who takes part in them, by their ids: in the etcd, and those of payloads."""
+class LeaseIds:
+    """The ids of the channel, member and payload leases."""
 
     leases: set[int]
     payloads: set[int]
 
 
-class Site(Stage):
-    """A namespace on real servers, for one test or a part of one. `open_site` makes it."""
+class Site(ProcessGroup):
+    """A private namespace on real servers. Create it with `open_site`."""
 
     def __init__(self, name: str, etcd: EtcdServer, redis: RedisServer, nursery: trio.Nursery) -> None:
         super().__init__()
@@ -140,42 +140,42 @@ class Site(Stage):
         self.nursery = nursery
 
     async def child(self, name: str, *, store: str = "") -> Child:
-        """`store` is another URL of the same etcd."""
+        """Start a process. `store` is an alternative URL for the same etcd."""
         child = Child(Setup(name, store or self.etcd.url(self.name), self.redis.url))
         self.children.append(child)
         await self.nursery.start(child.run)
         return child
 
     @asynccontextmanager
-    async def look(self) -> AsyncGenerator[KvClient, None]:
-        """A client that takes part in nothing."""
+    async def open_client(self) -> AsyncGenerator[KvClient, None]:
+        """Open a client in the test's own process."""
         url = self.etcd.url(self.name)
         async with open_kv_client(url, payload=self.redis.url, instance="test", limits=LIMITS) as kv:
             yield kv
 
-    # ---------------------------------------------------------------- what is stored
+    # ---------------------------------------------------------------- store inspection
 
     async def stored(self, prefix: str = "") -> dict[str, KeyValue]:
-        """What is in the namespace."""
+        """Return the contents of the namespace."""
         async with open_store(self.etcd.url(self.name), limits=LIMITS) as store:
             return {item.key: item for item in (await store.range(prefix)).items}
 
     async def payloads(self) -> list[str]:
-        """The names of all payloads of the channels there."""
-        async with self.look() as kv:
+        """Return the payload names of all channels."""
+        async with self.open_client() as kv:
             leases = (await self.traces()).payloads
             return [name for lease in leases for name in await kv.stores.payloads.names(lease)]
 
-    async def traces(self) -> Traces:
-        """What there is of channels. Ask for it while somebody takes part."""
+    async def traces(self) -> LeaseIds:
+        """Return the lease ids in use. Call it while the channels have members."""
         there = await self.stored()
         metas = [read(Meta, self.name, item) for key, item in there.items() if key.endswith("/meta")]
         assert metas, "there is a channel"
         leases = {item.lease for item in there.values() if item.lease}
-        return Traces(leases, {meta.payload_lease for meta in metas})
+        return LeaseIds(leases, {meta.payload_lease for meta in metas})
 
-    async def is_clean(self, traces: Traces, within: float = TTL + 2 + SLOW) -> None:
-        """Wait until nothing is left in either store but the counter of ids."""
+    async def is_clean(self, traces: LeaseIds, within: float = TTL + 2 + SLOW) -> None:
+        """Wait until both stores hold nothing but the id counter."""
 
         async def clean() -> bool:
             keys = set(await self.stored())
@@ -189,8 +189,7 @@ class Site(Stage):
 
 @asynccontextmanager
 async def open_site(etcd: EtcdServer, redis: RedisServer) -> AsyncGenerator[Site, None]:
-    """A namespace of its own. Processes that are left at the end of the block are killed. If it fails, what they have
-    logged is printed."""
+    """Open a namespace. On exit, kill the remaining processes, and print their logs if the block failed."""
     async with trio.open_nursery() as nursery:
         site = Site(f"test-{token_hex(4)}", etcd, redis, nursery)
         try:
@@ -202,13 +201,13 @@ async def open_site(etcd: EtcdServer, redis: RedisServer) -> AsyncGenerator[Site
         nursery.cancel_scope.cancel()
 
 
-async def side_by_side(etcd: EtcdServer, redis: RedisServer, *plays: Callable[[Site], Awaitable[None]]) -> None:
-    """Each on a site of its own, at the same time: much of theirs is waiting for leases to end."""
+async def run_scenarios(etcd: EtcdServer, redis: RedisServer, *plays: Callable[[Site], Awaitable[None]]) -> None:
+    """Run scenarios concurrently in separate namespaces, because they mostly wait for leases to expire."""
 
-    async def play(one: Callable[[Site], Awaitable[None]]) -> None:
+    async def workload(one: Callable[[Site], Awaitable[None]]) -> None:
         async with open_site(etcd, redis) as site:
             await one(site)
 
     async with trio.open_nursery() as nursery:
         for one in plays:
-            nursery.start_soon(play, one)
+            nursery.start_soon(workload, one)

@@ -1,4 +1,4 @@
-"""The servers that the processes of all tests share. A test that breaks one starts its own."""
+"""Shared etcd and Redis servers. A test that disrupts a server starts its own."""
 
 from __future__ import annotations
 

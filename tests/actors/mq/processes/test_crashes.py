@@ -1,4 +1,4 @@
-"""Processes that are killed, or that a message kills: nothing is lost, and nothing is left."""
+"""Killed processes and poison messages cause no message loss and no leaks."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ import trio
 from actors.testing import eventually
 
 from ._child import TTL
-from ._children import side_by_side
-from ._told import SLOW
+from ._children import run_scenarios
+from ._controlled import SLOW
 
 if TYPE_CHECKING:
     from tests.leases._etcd import EtcdServer
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from ._children import Site
 
 HANDED_OVER = TTL + 2 + SLOW
-"""Seconds after which others have what a dead process had."""
+"""Seconds allowed for failover from a dead process."""
 
 
 @pytest.mark.row("channels:A2")
@@ -28,19 +28,19 @@ HANDED_OVER = TTL + 2 + SLOW
 @pytest.mark.row("channels:A28")
 @pytest.mark.row("channels:A50")
 @pytest.mark.row("channels:A67")
-async def test_what_dead_processes_had_is_done_by_others(etcd: EtcdServer, redis: RedisServer) -> None:
-    await side_by_side(
+async def test_survivors_finish_the_work_of_killed_processes(etcd: EtcdServer, redis: RedisServer) -> None:
+    await run_scenarios(
         etcd,
         redis,
-        a_consumer_dies_with_messages_in_hand,
+        consumer_dies_with_messages_in_flight,
         a_producer_dies_before_anybody_reads,
-        a_consumer_leaves_in_good_order,
+        consumer_closes_gracefully,
         all_die,
-        a_message_kills_who_gets_it,
+        poison_message,
     )
 
 
-async def a_consumer_dies_with_messages_in_hand(site: Site) -> None:
+async def consumer_dies_with_messages_in_flight(site: Site) -> None:
     producer, dies, lives = [await site.child(name) for name in ("producer", "dies", "lives")]
     await producer.do("produce", ttl=TTL)
     await producer.do("put", count=20)
@@ -48,11 +48,11 @@ async def a_consumer_dies_with_messages_in_hand(site: Site) -> None:
     had = await dies.do("get", count=10)
     await lives.do("consume")
     await lives.do("keep_working")
-    assert not lives.said("handed")
+    assert not lives.events_of("handed")
 
     await dies.kill()
     await site.all_done(HANDED_OVER)
-    done = [event.message for event in lives.said("done")]
+    done = [event.message for event in lives.events_of("done")]
     assert len(done) == 20
     assert done[:10] == had
 
@@ -61,24 +61,24 @@ async def a_producer_dies_before_anybody_reads(site: Site) -> None:
     producer, consumer = [await site.child(name) for name in ("producer", "consumer")]
     channel, member = await producer.do("produce", ttl=TTL)
     await producer.do("keep_putting")
-    await producer.says("put", 8)
+    await producer.wait_for_events("put", 8)
     await producer.kill()
 
-    joined, own = await consumer.do("consume", channel=channel)  # in time: what nobody uses for a TTL is gone
+    joined, own = await consumer.do("consume", channel=channel)  # before the unused channel expires
     assert joined == channel
     assert own != member
     await consumer.do("keep_working")
     await site.all_done()
-    done = [int(event.message.rpartition("/")[2]) for event in consumer.said("done")]
+    done = [int(event.message.rpartition("/")[2]) for event in consumer.events_of("done")]
     assert done == list(range(len(done)))
     await consumer.do("produce", channel=channel)
     await consumer.do("put", count=4)
     await site.all_done()
 
 
-async def a_consumer_leaves_in_good_order(site: Site) -> None:
+async def consumer_closes_gracefully(site: Site) -> None:
     producer, leaves, comes = [await site.child(name) for name in ("producer", "leaves", "comes")]
-    await producer.do("produce", ttl=TTL, kind="mpsc")  # whose next consumer needs the place of the first
+    await producer.do("produce", ttl=TTL, kind="mpsc")  # the next consumer needs the first one's claim
     await producer.do("put", count=10)
     await leaves.do("consume")
     await leaves.do("get", count=5)
@@ -86,7 +86,7 @@ async def a_consumer_leaves_in_good_order(site: Site) -> None:
     await leaves.do("close")
 
     await comes.do("consume")
-    got = await comes.do("get", count=8, within=2.0)  # no lease had to end
+    got = await comes.do("get", count=8, within=2.0)  # without waiting for lease expiry
     assert got == [f"producer/{number}" for number in range(2, 10)]
     await comes.do("ack", count=8)
     await comes.do("close")
@@ -107,8 +107,8 @@ async def all_die(site: Site) -> None:
     await site.is_clean(traces)
 
 
-async def a_message_kills_who_gets_it(site: Site) -> None:
-    """It has killed three, and the fourth is not given it."""
+async def poison_message(site: Site) -> None:
+    """Check that the message kills three consumers and is not delivered to the fourth."""
     producer, *consumers = [await site.child(name) for name in ("producer", "a", "b", "c", "d")]
     await producer.do("produce", ttl=TTL, max_deliveries=3)
     await producer.do("put", count=5)

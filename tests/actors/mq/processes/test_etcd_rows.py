@@ -110,7 +110,7 @@ async def a(site):
 @pytest.fixture
 async def b(site):
     """A second client with its own connections."""
-    async with site.look() as kv:
+    async with site.open_client() as kv:
         yield kv
 
 

@@ -1,4 +1,4 @@
-"""Stores that are out of reach, that restart, and that come back empty."""
+"""Stores that are unreachable, restart or lose their data."""
 
 from __future__ import annotations
 
@@ -13,19 +13,19 @@ from tests.leases._proxy import open_proxy
 from tests.leases.payload._redis import RedisServer
 
 from ._child import TTL
-from ._children import open_site, side_by_side
-from ._told import SLOW, Refused
+from ._children import open_site, run_scenarios
+from ._controlled import SLOW, CommandFailed
 
 if TYPE_CHECKING:
     from ._children import Child, Site
 
 
-async def test_who_cannot_reach_the_store(etcd: EtcdServer, redis: RedisServer) -> None:
-    await side_by_side(etcd, redis, a_short_outage_is_borne, a_long_outage_ends_a_member, the_servers_restart)
+async def test_store_outages_and_restarts(etcd: EtcdServer, redis: RedisServer) -> None:
+    await run_scenarios(etcd, redis, short_outage, a_long_outage_ends_a_member, the_servers_restart)
 
 
 async def flow(child: Child, **settings: int) -> int:
-    """Put and do messages, until told to stop; in which channel."""
+    """Start producing and consuming, and return the channel id."""
     channel, _ = await child.do("produce", name="p", **settings)
     await child.do("consume", name="c")
     await child.do("keep_putting", name="p", pause=0.02)
@@ -34,15 +34,15 @@ async def flow(child: Child, **settings: int) -> int:
 
 
 async def more(*children: Child, count: int = 20) -> None:
-    """Wait until each has put and done more."""
-    before = {child: (len(child.said("put")), len(child.said("done"))) for child in children}
+    """Wait until every process has made progress."""
+    before = {child: (len(child.events_of("put")), len(child.events_of("done"))) for child in children}
     for child, (put, done) in before.items():
-        await child.says("put", put + count)
-        await child.says("done", done + count)
+        await child.wait_for_events("put", put + count)
+        await child.wait_for_events("done", done + count)
 
 
 async def finish(site: Site, *children: Child) -> None:
-    """Put no more, and see that everything is done: each message once, if nobody had to start anew."""
+    """Stop producing, and check that every message is acknowledged: exactly once, unless a member restarted."""
     for child in children:
         await child.do("close", name="p")
     await site.all_done()
@@ -50,12 +50,12 @@ async def finish(site: Site, *children: Child) -> None:
 
 
 async def members(site: Site) -> set[str]:
-    async with site.look() as kv:
+    async with site.open_client() as kv:
         seen = await kv.channel("jobs")
     return {member.member for member in (*seen.producers, *seen.consumers)}
 
 
-async def a_short_outage_is_borne(site: Site) -> None:
+async def short_outage(site: Site) -> None:
     async with open_proxy(site.etcd.endpoint) as proxy:
         far = await site.child("far", store=site.etcd.url(site.name, proxy=proxy.endpoint))
         near = await site.child("near")
@@ -73,7 +73,7 @@ async def a_short_outage_is_borne(site: Site) -> None:
         assert await members(site) == before
         await finish(site, far, near)
         assert not site.all("closed")
-        await far.end()  # before its proxy
+        await far.end()  # before its proxy closes
 
 
 async def a_long_outage_ends_a_member(site: Site) -> None:
@@ -90,19 +90,19 @@ async def a_long_outage_ends_a_member(site: Site) -> None:
             (put, "in flight"),
             (got, "member lease"),
         ):
-            with trio.fail_after(TTL + SLOW), pytest.raises(Refused) as refused:  # and not only when it is back
+            with trio.fail_after(TTL + SLOW), pytest.raises(CommandFailed) as refused:  # while the store is still down
                 await far.answer(order)
             assert refused.value.error == "ChannelClosed"
             assert reason in refused.value.reason
         await eventually(lambda: is_alone(site, near), within=TTL + 2 + SLOW, poll=0.2)
-        proxy.heal()  # what was on its way arrives now
+        proxy.heal()  # delayed requests arrive now
         await far.end()
         await more(near)
         await finish(site, near)
 
 
 async def is_alone(site: Site, child: Child) -> bool:
-    async with site.look() as kv:
+    async with site.open_client() as kv:
         seen = await kv.channel("jobs")
     return {member.instance for member in (*seen.producers, *seen.consumers)} == {child.name}
 
@@ -121,7 +121,7 @@ async def the_servers_restart(_: Site) -> None:
             assert not site.all("closed")
 
             redis.kill()
-            redis.launch()  # and has forgotten everything
+            redis.launch()  # with no data
             await redis.ready()
             await more(one, two)
             assert not site.all("closed")
@@ -131,7 +131,7 @@ async def the_servers_restart(_: Site) -> None:
 
 
 async def only_lost_payloads_are_missing(site: Site) -> bool:
-    async with site.look() as kv:
+    async with site.open_client() as kv:
         seen = await kv.channel("jobs")
     missing = site.names("put") - site.names("done")
     assert all(int(name.rpartition("/")[2]) % 4 == 3 for name in missing), "only every fourth message is in Redis"

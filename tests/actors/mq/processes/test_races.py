@@ -1,4 +1,4 @@
-"""What happens seldom, and only when many do the same at the same time: played in one process."""
+"""Rare races between clients, reproduced in one process."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ if TYPE_CHECKING:
     from leases.memory import MemoryClient
 
 
-class Slow(Remote):
-    """Each answer of a watch is held until somebody lets it `pass_`, once it is `holding`."""
+class GatedWatches(Remote):
+    """A store whose watch responses wait for `pass_` while `holding` is set."""
 
     def __init__(self, store: MemoryClient) -> None:
         super().__init__(store)
@@ -37,7 +37,7 @@ class Slow(Remote):
 
 
 class SlowWatch:
-    def __init__(self, slow: Slow, stream: WatchStream) -> None:
+    def __init__(self, slow: GatedWatches, stream: WatchStream) -> None:
         self.slow = slow
         self.stream = stream
 
@@ -49,10 +49,10 @@ class SlowWatch:
 
 
 @pytest.mark.usefixtures("virtual_time")
-async def test_a_consumer_does_not_take_itself_for_deleted() -> None:
-    """The endpoints of a client share one view of a channel, which may not show the newest of them yet."""
+async def test_lagging_shared_view_does_not_close_a_new_consumer() -> None:
+    """A client's endpoints share one view of the member list, which may not show the newest member yet."""
     store, payloads = MemoryStore(seed=1), MemoryPayloads(seed=1)
-    slow: Any = Slow(store.client("here"))
+    slow: Any = GatedWatches(store.client("here"))
     async with (
         open_kv_client(slow, payload=payloads) as here,
         open_kv_client(store, payload=payloads) as there,
@@ -62,7 +62,7 @@ async def test_a_consumer_does_not_take_itself_for_deleted() -> None:
         async with there.producer("jobs") as jobs:
             await trio.sleep(1)
             async with here.consumer("jobs") as second:
-                slow.pass_.release()  # so that it hears of the producer, and not yet of itself
+                slow.pass_.release()  # the view shows the producer but not yet the consumer
                 await trio.sleep(1)
                 assert second._subscriber.receiver.closed is None
                 slow.holding = False
@@ -75,8 +75,8 @@ async def test_a_consumer_does_not_take_itself_for_deleted() -> None:
                     await (await second.get()).ack()
 
 
-class Crowded(Remote):
-    """Somebody else is always faster to take an id of a channel; the first time by making the one that is wanted."""
+class ContendedIds(Remote):
+    """A store in which every id allocation loses a race. The first winner creates the requested channel."""
 
     def __init__(self, store: MemoryClient, there: KvClient) -> None:
         super().__init__(store)
@@ -93,17 +93,17 @@ class Crowded(Remote):
 
 
 @pytest.mark.usefixtures("virtual_time")
-async def test_a_channel_that_others_have_made_needs_no_id() -> None:
+async def test_id_contention_falls_back_to_the_existing_channel() -> None:
     store, payloads = MemoryStore(seed=1), MemoryPayloads(seed=1)
     async with open_kv_client(store, payload=payloads) as there:
-        crowded: Any = Crowded(store.client("here"), there)
+        crowded: Any = ContendedIds(store.client("here"), there)
         async with open_kv_client(crowded, payload=payloads) as here, here.consumer("jobs") as worker:
             assert crowded.attempts > 1
             assert worker.channel == (await there.channel("jobs")).id
 
 
-class Far(Remote):
-    """Each transaction takes a while; `refused` is how many found the store other than it should be."""
+class SlowCommits(Remote):
+    """A store with slow transactions. `refused` counts the failed compares."""
 
     refused = 0
 
@@ -117,8 +117,8 @@ class Far(Remote):
 
 
 @pytest.mark.usefixtures("virtual_time")
-async def test_producers_of_one_client_do_not_compete_for_room() -> None:
-    far: Any = Far(MemoryStore(seed=1).client("here"))
+async def test_producers_of_one_client_do_not_conflict_on_capacity() -> None:
+    far: Any = SlowCommits(MemoryStore(seed=1).client("here"))
     async with open_kv_client(far, payload=MemoryPayloads(seed=1)) as kv, AsyncExitStack() as stack:
         producers = [await stack.enter_async_context(kv.producer("jobs")) for _ in range(20)]
         for _ in range(5):

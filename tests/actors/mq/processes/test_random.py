@@ -1,4 +1,4 @@
-"""Everything at once: processes come, and go in every way, while messages flow."""
+"""Random process failures under load."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from ._child import TTL
-from ._play import Play
+from ._workload import RandomWorkload
 
 if TYPE_CHECKING:
     from ._children import Site
@@ -17,13 +17,13 @@ SECONDS = 15.0
 
 
 @pytest.mark.row("channels:A50")
-async def test_nothing_is_lost_overtaken_or_left(site: Site) -> None:
-    play = Play(site, randrange(10**6))
-    print("seed", play.seed)  # repeats who does what, and not how it falls together
-    async with site.look() as kv, kv.producer("jobs", ttl=TTL):
-        await play.run(SECONDS)
+async def test_random_process_failures_lose_and_reorder_nothing(site: Site) -> None:
+    workload = RandomWorkload(site, randrange(10**6))
+    print("seed", workload.seed)  # reproduces the actions but not their timing
+    async with site.open_client() as kv, kv.producer("jobs", ttl=TTL):
+        await workload.run(SECONDS)
         traces = await site.traces()
-    assert list(play.complaints()) == []
-    print(play.counts)
-    assert play.counts["messages: put"] > 100
+    assert list(workload.violations()) == []
+    print(workload.counts)
+    assert workload.counts["messages: put"] > 100
     await site.is_clean(traces)

@@ -1,4 +1,4 @@
-"""Many producers and consumers, and an etcd of several servers."""
+"""Many members, etcd failover and TLS."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.leases._certificates import Certificates
 from tests.leases._etcd import EtcdCluster, EtcdServer
 
 from ._child import LIMITS, TTL
-from ._told import START
+from ._controlled import START
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -30,7 +30,7 @@ EACH = 2
 
 @pytest.mark.row("channels:A117")
 async def test_many_producers_and_consumers(site: Site) -> None:
-    """In a few processes, all at the same time: each gets on, and none fails."""
+    """All members, spread over a few processes, make progress without errors."""
     putting = [await site.child(f"p{number}") for number in range(4)]
     getting = [await site.child(f"c{number}") for number in range(2)]
 
@@ -58,13 +58,13 @@ async def test_many_producers_and_consumers(site: Site) -> None:
 
 
 async def all_have_one(site: Site) -> bool:
-    """Whether each consumer has a sub-channel."""
-    async with site.look() as kv:
+    """Return whether each consumer owns a sub-channel."""
+    async with site.open_client() as kv:
         return len({sub.owner for sub in (await kv.channel("jobs")).subs} - {None}) == CONSUMERS
 
 
 @pytest.mark.row("channels:A115")
-async def test_the_first_of_several_servers_dies(redis: RedisServer) -> None:
+async def test_channel_survives_loss_of_first_etcd_endpoint(redis: RedisServer) -> None:
     with EtcdCluster() as cluster:
         url = cluster.url("channels")
         async with (
@@ -87,7 +87,7 @@ async def test_the_first_of_several_servers_dies(redis: RedisServer) -> None:
 
 
 @pytest.mark.row("channels:A115")
-async def test_a_server_that_wants_tls_and_a_login(redis: RedisServer, tmp_path: Path) -> None:
+async def test_etcd_with_tls_and_authentication(redis: RedisServer, tmp_path: Path) -> None:
     certificates, password = Certificates(), tmp_path / "password"
     password.write_text("correct horse")
     with EtcdServer(tls=certificates) as server:

@@ -45,7 +45,7 @@ def released(release, site, command, **options):
 
 @pytest.mark.parametrize("retention", [None, math.inf])
 async def test_channel_written_by_the_release_opens_whole(release, site, retention):
-    async with site.look() as kv:
+    async with site.open_client() as kv:
         await (await kv.open_producer("warm-up")).aclose()  # so that imports use up none of the channel's TTL
         await released(release, site, "write")()
         if retention is not None:
@@ -106,7 +106,7 @@ async def test_old_and_new_members_share_a_channel(release, site, creator):
         accepted = {*old["put"], *new["put"]}
         await eventually(lambda: accepted <= {*old["got"], *new["got"]}, TIMEOUT, poll=0.1)
 
-    async with site.look() as kv, trio.open_nursery() as nursery:
+    async with site.open_client() as kv, trio.open_nursery() as nursery:
         if creator == "new":
             await (await kv.open_producer("jobs", ttl=TTL, retention=600)).aclose()
         nursery.start_soon(read_events, await nursery.start(released(release, site, "serve", stdout=subprocess.PIPE)))
@@ -130,7 +130,7 @@ async def test_old_and_new_members_share_a_channel(release, site, creator):
 
 async def test_released_consumer_leaves_new_payload_kinds_in_the_channel(release, site):
     payloads = ["text", {"nested": [None]}, "large" * 10_000]
-    async with site.look() as kv, kv.producer("jobs", max_dead_letters=1) as producer:
+    async with site.open_client() as kv, kv.producer("jobs", max_dead_letters=1) as producer:
         for payload in [*payloads, {"flat": 1}, b"last"]:
             await producer.put(payload)
         with trio.fail_after(TIMEOUT):
