@@ -92,18 +92,18 @@ class _ClassCodec:
         return f"invalid {self._cls.__name__}: {problem.removesuffix(', or set `longest`')}"
 
 
-_codec_for: Final[Callable[[type[object]], _ClassCodec]] = lru_cache(maxsize=1024)(_ClassCodec)
+_codec_for: Final = cast("Callable[[type[object]], _ClassCodec]", lru_cache(maxsize=1024)(_ClassCodec))
 
 
 def is_message_class(cls: type) -> bool:
     """Return whether `cls` is an attrs class, a dataclass or a Pydantic model. Does not import Pydantic."""
     model = getattr(sys.modules.get("pydantic"), "BaseModel", ())
-    return issubclass(cls, model) or dataclasses.is_dataclass(cls) or attrs.has(cls)
+    return attrs.has(cls) or dataclasses.is_dataclass(cls) or issubclass(cls, model)
 
 
 def check_payload_class(cls: object) -> None:
     """Raise TypeError unless a payload can be decoded as `cls`."""
-    if cls in _BUILTIN_PAYLOADS:
+    if isinstance(cls, type) and cls in _BUILTIN_PAYLOADS:
         return
     if not isinstance(cls, type) or not is_message_class(cls):
         names = ", ".join(builtin.__name__ for builtin in _BUILTIN_PAYLOADS)
