@@ -5,6 +5,7 @@ from __future__ import annotations
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
+from lifecycle._util._environment import simulated_environment
 from lifecycle._util._parse import normalize_url
 
 from ._errors import StoreUrlInvalid
@@ -50,6 +51,8 @@ def _from_url(url: str, limits: StoreLimits | None) -> AbstractAsyncContextManag
         from .memory import MemoryStore
 
         return MemoryStore() if limits is None else MemoryStore(limits=limits)
+    if scheme in ("sqlite", "etcd") and (environment := simulated_environment()) is not None:
+        return environment.open_store(url, limits)
     if scheme == "sqlite":
         from .sqlite import SqliteStore
 

@@ -16,6 +16,7 @@ from actors._errors import RestartLimitExceeded, SystemStopped, WouldDeadlock, W
 from actors._mailbox._dead_letters import DeadLetters
 from lifecycle import leaves, scope_until
 from lifecycle._util._durations import to_optional_seconds, to_seconds
+from lifecycle._util._environment import new_random, simulated_environment
 from lifecycle._util._exceptions import interrupted_error
 
 from ._asks import CancellationQueue
@@ -63,9 +64,9 @@ class System(Spawner):
         self.group: TaskGroup = service.group
         self.inline: bool = inline and tracer is None
         self.tracer = tracer
-        self.slice: TimeSlice = TimeSlice(slices)
+        self.slice: TimeSlice = TimeSlice(slices if simulated_environment() is None else "count")
         self.control_types: ControlTypes = ControlTypes()
-        self.random: random.Random = random.Random(seed)
+        self.random: random.Random = new_random(seed)
         self.timers: Timers = Timers()
         self.dead_letters: DeadLetters = DeadLetters()
         """Counts, recent records and subscriptions for messages that were never processed."""

@@ -6,7 +6,6 @@ import os
 import socket
 from contextlib import AsyncExitStack, asynccontextmanager
 from datetime import timedelta
-from random import Random
 from typing import TYPE_CHECKING, Final
 
 import trio
@@ -18,6 +17,7 @@ from actors._supervision._policy import one_for_one
 from leases import CoordinatedPayloads, InstantStore, LeaseManager, WatchHub, open_payloads, open_store
 from lifecycle._metrics._discovery import observed
 from lifecycle._util._durations import to_seconds
+from lifecycle._util._environment import new_random, simulated_environment
 
 from .._errors import NameTaken
 from ..keepalive import LeaseKeepalive, WatchFollower
@@ -69,7 +69,9 @@ async def open_kv_client(
     stores that were given as URLs. Raises the errors of opening the stores, and CloseFailed.
     """
     close_within = to_seconds(close_within)
-    instance = f"{socket.gethostname()}:{os.getpid()}" if instance is None else instance
+    if instance is None:
+        environment = simulated_environment()
+        instance = f"{socket.gethostname()}:{os.getpid()}" if environment is None else environment.name
     async with AsyncExitStack() as stack:
         store = await stack.enter_async_context(open_store(control, limits=limits))
         min_ttl = store.limits.min_ttl if isinstance(payload, str) else None
@@ -78,7 +80,7 @@ async def open_kv_client(
             system = await stack.enter_async_context(open_system(name=f"kv {instance}"))
         seed = _seed(system) if isinstance(store, InstantStore) else None
         manager, hub = LeaseManager(name=f"kv {instance}", seed=seed), WatchHub(store, seed=seed)
-        random = Random(None if seed is None else seed + 1)
+        random = new_random(None if seed is None else seed + 1)
         inline = min(inline, TransactionLimits.of(store.limits).size)
         elsewhere = (
             not isinstance(store, InstantStore)

@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import TYPE_CHECKING, TypeAlias
 
 import attrs
+import trio
 
+from actors import ActorError
 from actors._core._handlers import handles
 from actors._core._message import Request
 from actors._supervision._backoff import Backoff
 from actors._supervision._child import Child
 from actors._supervision._policy import one_for_one
+from lifecycle._util._environment import simulated_environment
 
 from ._frontend._frontend import Connect, Frontend
 from ._frontend._server_state import ServerState
@@ -81,6 +85,7 @@ class TubeServer(ServerBase[Connect | GetAddresses | Drain]):
         self._given = tuple(listeners)
         self._arrivals = arrivals
         self._own: list[socket.socket] = []
+        self._simulated: list[trio.SocketListener] = []
         self._bodies = owner, frontend
         self._slots: Slots | None = None
 
@@ -90,7 +95,10 @@ class TubeServer(ServerBase[Connect | GetAddresses | Drain]):
         slots = self._slots = await open_slots(context.service, settings)
         self._helpers.append(context.start_soon(slots.reserve_ids))
         for address in self._addresses:
-            self._own.append(listen(*address))
+            if simulated_environment() is None:
+                self._own.append(listen(*address))
+            else:  # The frontend's fast path needs real file descriptors.
+                self._simulated += await trio.open_tcp_listeners(address[1], host=address[0] or None)
         strategy = one_for_one(max_restarts=10, within=10, backoff=Backoff(0.05, max=1))
         family = await context.supervise(
             strategy, *[Child(owner, slot, name=f"owner-{slot.number}") for slot in slots.all]
@@ -104,8 +112,20 @@ class TubeServer(ServerBase[Connect | GetAddresses | Drain]):
         self._frontend: Ref[Connect] = await family.start(
             Child(frontend, self._server, [*self._given, *self._own], name="frontend")
         )
+        self._helpers += [context.start_soon(self._accept_simulated, listener) for listener in self._simulated]
+
+    async def _accept_simulated(self, listener: trio.SocketListener) -> None:
+        with suppress(trio.ClosedResourceError):
+            while True:
+                stream = await listener.accept()
+                try:
+                    await self._frontend.ask(Connect(stream))
+                except ActorError:  # The frontend is restarting or stopping.
+                    stream.socket.close()
 
     async def _end(self) -> None:
+        while self._simulated:
+            self._simulated.pop().socket.close()
         for listener in self._own:
             close(listener)
         self._own.clear()
@@ -134,7 +154,8 @@ class TubeServer(ServerBase[Connect | GetAddresses | Drain]):
     @handles(GetAddresses)
     def get_addresses(self, msg: GetAddresses) -> tuple[str, ...]:
         """See `GetAddresses`."""
-        return tuple(map(name_of, (*self._given, *self._own)))
+        simulated = ("{}:{}".format(*listener.socket.getsockname()) for listener in self._simulated)
+        return (*map(name_of, (*self._given, *self._own)), *simulated)
 
     @handles(Drain)
     def drain(self, msg: Drain) -> Later[None]:

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import re
-import secrets
 from typing import TYPE_CHECKING
 
 import attrs
 
 from leases._errors import NewerFormat
+from lifecycle._util._environment import id_random
 
 if TYPE_CHECKING:
     from leases._store._values import KeyValue
@@ -33,7 +33,7 @@ class ClaimRecord:
     @classmethod
     def new(cls, value: bytes) -> ClaimRecord:
         """Create a record with a new nonce."""
-        return cls(secrets.token_hex(8).encode(), value)
+        return cls(id_random().randbytes(8).hex().encode(), value)
 
     @classmethod
     def of(cls, store: str, item: KeyValue) -> ClaimRecord:

@@ -13,6 +13,7 @@ from leases._store._transaction import Get, Put
 from leases._store._validation import check_binding, check_key
 from leases._store._values import NO_LEASE, KeyValue
 from lifecycle._util._backoff import backoff_delay
+from lifecycle._util._environment import new_random
 from lifecycle._util._rate_limited_log import RateLimitedLog
 from lifecycle._util._validation import is_integer
 
@@ -114,7 +115,7 @@ class IdAllocator:
         self._location: CounterLocation = CounterLocation(store.uid, key, lease)
         self._block: int = block
         self._cache: BlockCache | None = cache
-        self._random: Random = Random(seed)
+        self._random: Random = new_random(seed)
         self._blocks: AllocatorState = AllocatorState(self._location, start)
         self._lock: trio.Lock = trio.Lock()
         self._request_scope: trio.CancelScope = trio.CancelScope()

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, TypeVar
 import trio
 
 from lifecycle._util._durations import to_seconds
+from lifecycle._util._environment import new_random, run_in_thread
 from lifecycle._util._rate_limited_log import RateLimitedLog
 
 from ._block import CachedIds
@@ -51,7 +52,7 @@ class BlockCache:
         self._layer: FileLayer | None = layer
         self._lock_timeout: float = patience
         self._limiter: trio.CapacityLimiter = trio.CapacityLimiter(2)
-        self._random: Random = Random()
+        self._random: Random = new_random()
         self._log: RateLimitedLog = RateLimitedLog("tenure.leases.ids")
         self._problem: Exception | None = None
         self._swept: bool = False
@@ -108,7 +109,7 @@ class BlockCache:
         give_up = trio.current_time() + self._lock_timeout
         while True:
             try:
-                done = await trio.to_thread.run_sync(work, layer, limiter=self._limiter)
+                done = await run_in_thread(work, layer, limiter=self._limiter)
             except (OSError, LifecycleError) as error:
                 self._problem = error
             else:

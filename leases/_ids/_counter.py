@@ -10,12 +10,12 @@ no value repeats. A bare decimal number is also valid, so that operators can set
 from __future__ import annotations
 
 import re
-import secrets
 from typing import TYPE_CHECKING, Final
 
 import attrs
 
 from leases._errors import ArgumentRefused, IdCounterBound, IdCounterDamaged, NewerFormat
+from lifecycle._util._environment import id_random
 
 if TYPE_CHECKING:
     from leases._store._values import KeyValue
@@ -81,4 +81,4 @@ def counter_key(name: object) -> str:
 
 def new_nonce() -> str:
     """Return a random nonce for a reservation."""
-    return secrets.token_hex(8)
+    return id_random().randbytes(8).hex()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from datetime import timedelta
-from random import Random, SystemRandom
+from random import Random
 from typing import TYPE_CHECKING, final
 
 import trio
@@ -21,6 +21,7 @@ from leases._errors import (
 from leases._store._validation import check_lease_id, check_ttl
 from lifecycle._metrics._discovery import observed
 from lifecycle._util._durations import to_whole_seconds
+from lifecycle._util._environment import id_random, new_random
 from lifecycle._util._rate_limited_log import RateLimitedLog
 
 from ._cleanup import CleanupQueue
@@ -72,10 +73,10 @@ class LeaseManager:
     ) -> None:
         self.name: str = name
         self.settings: KeepaliveSettings = KeepaliveSettings() if settings is None else settings
-        self._random = SystemRandom() if seed is None else Random(seed)
+        self._random = id_random() if seed is None else Random(seed)
         self._clock = LeaseClock(SuspendMeter() if suspended is None else suspended)
         self._log = RateLimitedLog("tenure.leases.keepalive", manager=name)
-        jitter = Random(seed)
+        jitter = new_random(seed)
         self._registry = Registry(self.settings, jitter, name=name, on_lost=self._lost)
         self._releases = _ReleaseBridge(self._registry, self._registry.collect)
         self._probes = LeaseProber(self.settings, self._registry.timing, self._clock)

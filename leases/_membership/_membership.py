@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-import secrets
 from collections import deque
 from contextlib import asynccontextmanager
 from datetime import timedelta
@@ -25,6 +24,7 @@ from leases._store._transaction import Compare, Put
 from leases._store._validation import clamp_ttl
 from lifecycle._util._backoff import backoff_delay
 from lifecycle._util._durations import to_optional_whole_seconds
+from lifecycle._util._environment import id_random
 
 from ._member import Member, MemberInfo, cluster_prefix, member_key, pack_member
 from ._publish import INITIAL_RETRY_DELAY, LEAVE_TIMEOUT, MAX_RETRIES, publish
@@ -267,7 +267,7 @@ async def join(
     another store error, including OutcomeUnknown.
     """
     ttl = to_optional_whole_seconds(ttl)
-    record = pack_member(f"{cluster_prefix(cluster)}{info.name}", info, mark=secrets.token_hex(8))
+    record = pack_member(f"{cluster_prefix(cluster)}{info.name}", info, mark=id_random().randbytes(8).hex())
     if lease is None:
         seconds = clamp_ttl(DEFAULT_TTL, store.limits) if ttl is None else ttl
         handle = await manager.grant(store, seconds, label=f"member {info.name} of {cluster}")

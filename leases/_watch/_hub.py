@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import random
 from contextlib import asynccontextmanager
 from copy import copy
 from typing import TYPE_CHECKING
@@ -11,6 +10,7 @@ import trio
 
 from leases._errors import HubAlreadyRunning
 from leases._store._validation import check_prefix
+from lifecycle._util._environment import new_random
 from lifecycle._util._rate_limited_log import RateLimitedLog
 
 from ._prefix_watcher import HubState, PrefixWatcher
@@ -50,7 +50,7 @@ class WatchHub:
         self._store = store
         self._counts = HubCounts()
         self._log = RateLimitedLog("tenure.leases.hub", hub=name)
-        self._shared = HubState(store, self.settings, random.Random(seed), self._counts, self._log)
+        self._shared = HubState(store, self.settings, new_random(seed), self._counts, self._log)
         self._watchers: dict[str, PrefixWatcher] = {}
         self._nursery: trio.Nursery | None = None
         self._busy = False

@@ -9,6 +9,7 @@ import attrs
 
 from leases._store._values import StoreLimits
 from lifecycle._util._durations import to_seconds
+from lifecycle._util._environment import new_random
 
 from ._client import MemoryClient
 from ._faults import MemoryFaults, check_duration
@@ -56,9 +57,9 @@ class MemoryStore(MemoryClient):
         retention: Retention | None = None,
         quota: int = 2 * 1024**3,
     ) -> None:
-        self._seed = Random().getrandbits(32) if seed is None else seed
+        self._seed = new_random().getrandbits(32) if seed is None else seed
         server = MemoryServer(
-            f"memory:{Random().getrandbits(64):016x}",
+            f"memory:{new_random().getrandbits(64):016x}",
             limits=limits or StoreLimits(),
             random=Random(self._seed),
             retention=retention or Retention(),

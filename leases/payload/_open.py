@@ -15,6 +15,7 @@ from leases._store._values import StoreLimits
 from leases.memory import MemoryClient
 from leases.payload._store import PayloadStore
 from lifecycle._util._durations import to_optional_whole_seconds
+from lifecycle._util._environment import simulated_environment
 from lifecycle._util._parse import normalize_url
 
 from ._coordinated import CoordinatedPayloads
@@ -77,6 +78,9 @@ def _from_url(url: str, limits: StoreLimits | None, min_ttl: int | None) -> Abst
     scheme, found, _ = normalized.partition("://")
     if normalized.rstrip("/") == EMBEDDED:
         return MemoryPayloads(limits=limits or _with_min_ttl(MEMORY_PAYLOAD_LIMITS, min_ttl))
+    environment = simulated_environment()
+    if environment is not None and (scheme in SCHEMES or normalized.startswith("sqlite:")):
+        return _on_simulated(environment.open_store(url, limits or _with_min_ttl(REDIS_LIMITS, min_ttl), payloads=True))
     if normalized.startswith("sqlite:"):
         return _on_sqlite(url, limits, min_ttl)
     if found and scheme in SCHEMES:
@@ -91,6 +95,12 @@ def _from_url(url: str, limits: StoreLimits | None, min_ttl: int | None) -> Abst
 
 def _with_min_ttl(limits: StoreLimits, min_ttl: int | None) -> StoreLimits:
     return limits if min_ttl is None else attrs.evolve(limits, min_ttl=min_ttl)
+
+
+@asynccontextmanager
+async def _on_simulated(opening: AbstractAsyncContextManager[CoordinationStore]) -> AsyncGenerator[PayloadStore, None]:
+    async with opening as store:
+        yield CoordinatedPayloads(store)
 
 
 @asynccontextmanager

@@ -15,6 +15,8 @@ from typing import TYPE_CHECKING, Final, Literal, Protocol, TypeAlias, final
 
 import attrs
 
+from lifecycle._util._environment import simulated_environment
+
 if TYPE_CHECKING:
     from types import TracebackType
     from typing import Self
@@ -178,6 +180,12 @@ class FileLayer(Protocol):
 @final
 class LocalFiles:
     """The `FileLayer` for the local file system. It is stateless, so instances can be shared."""
+
+    def __new__(cls) -> Self:
+        """Return the real file system, or the host's disk on a simulated host."""
+        environment = simulated_environment()
+        layer: Self = super().__new__(cls) if environment is None else environment.files
+        return layer
 
     def __repr__(self) -> str:
         return "LocalFiles()"

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import errno
 import os
-import secrets
 from typing import TYPE_CHECKING, Final
+
+from lifecycle._util._environment import id_random
 
 from ._errors import Committed, PersistFailed, PersistStep
 
@@ -94,7 +95,7 @@ class _AtomicWrite:
 def create_temporary(layer: FileLayer, target: Path, mode: int) -> OpenFile:
     """Create and lock a temporary file next to `target`, with a name that `sweep_temporaries` recognizes."""
     for _ in range(_ATTEMPTS):
-        name = f".{target.name[:40]}.{os.getpid()}-{secrets.token_hex(8)}{TEMPORARY_SUFFIX}"
+        name = f".{target.name[:40]}.{os.getpid()}-{id_random().randbytes(8).hex()}{TEMPORARY_SUFFIX}"
         file = layer.create(target.parent / name, mode)
         try:
             if _try_lock(layer, file):

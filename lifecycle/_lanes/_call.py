@@ -18,6 +18,7 @@ from outcome import Error
 from lifecycle._report._report import BlockingState, BlockingTask
 from lifecycle._tasks._stack import thread_frames
 from lifecycle._util._durations import to_seconds
+from lifecycle._util._environment import simulated_environment
 
 from ._admission import LaneTicket
 from ._errors import LaneMisused, LongRunningRefused
@@ -234,8 +235,10 @@ class Call(LaneTicket, Generic[T]):
         self.task = trio.lowlevel.current_task()
         self.started = True
         self.state = "running"
+        environment = simulated_environment()
+        start = trio.lowlevel.start_thread_soon if environment is None else environment.start_thread
         try:
-            trio.lowlevel.start_thread_soon(self.work, self.deliver, self.thread_name)
+            start(self.work, self.deliver, self.thread_name)
         except BaseException:
             self.pool.release(self)
             raise

@@ -27,6 +27,7 @@ from lifecycle._tasks._group import TaskGroup, yield_until
 from lifecycle._tasks._shared_state import TaskTreeState
 from lifecycle._tasks._stack import task_stack
 from lifecycle._util._durations import to_optional_seconds
+from lifecycle._util._environment import simulated_environment
 from lifecycle._util._exceptions import leaves, split_cancelled
 from lifecycle._util._logs import place
 
@@ -157,7 +158,9 @@ class RuntimeCoordinator:
         self.context: ServiceContext = ServiceContext(self.root, RuntimeHandle(self))
         self.report: ShutdownReport | None = None
         self.degraded: bool = False
-        self._on_overrun = on_overrun
+        # A simulated host shares the real process and its clock is virtual, so it can neither exit nor use a watchdog.
+        is_real = simulated_environment() is None
+        self._on_overrun = on_overrun if is_real else "wait"
         self._body = _Body()
         self._requested = trio.Event()
         self._ended = trio.Event()
@@ -167,7 +170,7 @@ class RuntimeCoordinator:
         self.delayed: _DelayedShutdown | None = None
         self._drain_timer = trio.CancelScope()
         self._watchdog: DeadlineWatchdog | None = None
-        if config.signals and config.on_overrun != "wait":
+        if is_real and config.signals and config.on_overrun != "wait":
             self._watchdog = DeadlineWatchdog(
                 f"Runtime {config.name!r}", config.shutdown_within, config.overrun_status, self._report_blocked_loop
             )

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Literal
 import trio
 
 from lifecycle._errors import SignalsUnavailable
+from lifecycle._util._environment import simulated_environment
 
 from ._watchdog import STOP_SIGNALS, DeadlineWatchdog
 
@@ -34,6 +35,8 @@ def take_signals(stack: ExitStack, runtime: str, watchdog: DeadlineWatchdog | No
 
     Raises `SignalsUnavailable` outside the main thread.
     """
+    if (environment := simulated_environment()) is not None:  # The watchdog would exit the real process.
+        return stack.enter_context(environment.open_signal_receiver(*STOP_SIGNALS))
     try:
         signals = stack.enter_context(trio.open_signal_receiver(*STOP_SIGNALS))
     except RuntimeError as exc:

@@ -14,6 +14,7 @@ from lifecycle._errors import OperationalError
 from lifecycle._metrics._discovery import observed
 from lifecycle._tasks._task import TaskHandle, WatchedTask, enclosing_tasks
 from lifecycle._util._durations import to_optional_seconds
+from lifecycle._util._environment import wall_time
 
 from ._backlog import MissedTicks, RunBacklog, RunNowAnswer
 from ._errors import InvalidSchedule, ScheduleInUse, ScheduleNotRunning
@@ -36,7 +37,7 @@ _log = logging.getLogger("tenure.lifecycle")
 
 
 def utc_now() -> datetime:
-    return datetime.now(UTC)
+    return datetime.fromtimestamp(wall_time(), UTC)
 
 
 @final

@@ -130,7 +130,7 @@ def soak(store: str, seconds: float, seed: int, say: Callable[[str], None], **op
             return ledger
 
         stack.enter_context(patch.multiple(log, handlers=[listener], propagate=False))
-        stack.enter_context(patch("secrets.token_hex", lambda size: f"{marks.getrandbits(8 * size):0{2 * size}x}"))
+        stack.enter_context(patch("random.SystemRandom.randbytes", marks.randbytes))
         ledger = trio.run(main, clock=MockClock(rate=1)) if server else run_virtual(main, seed=seed)  # both begin at 0
     gc.collect()
     patience = time.monotonic() + 15  # Trio keeps a thread for ten seconds

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import secrets
 from collections.abc import Iterator
 
 import attrs
 
 from lifecycle._util._durations import to_seconds
+from lifecycle._util._environment import id_random
 from lifecycle._util._validation import is_finite
 
 from ._errors import LinkSettingsInvalid
@@ -19,7 +19,7 @@ MAX_NAME_BYTES = 200
 
 
 def _new_incarnation() -> int:
-    return secrets.randbits(63)
+    return id_random().getrandbits(63)
 
 
 def _token_bytes(token: bytes | str) -> bytes:

@@ -7,6 +7,8 @@ from typing import final
 
 import trio
 
+from lifecycle._util._environment import simulated_environment
+
 _RESYNC_INTERVAL = 30.0
 _MAX_DRIFT = 1.0
 _CLOCK = trio.lowlevel.RunVar["WallClock | None"]("tenure_wall_clock", default=None)
@@ -20,17 +22,20 @@ class WallClock:
     Trio's clock is virtual, which it detects from the clock's rate.
     """
 
-    __slots__ = ("_asked", "_offset", "_real", "_ticks")
+    __slots__ = ("_asked", "_environment", "_offset", "_real", "_ticks")
 
     def __init__(self) -> None:
         self._ticks = trio.lowlevel.current_clock().current_time
         self._asked = self._ticks()
         self._real = monotonic()
-        self._offset = time() - self._asked
+        self._environment = simulated_environment()
+        self._offset = (time() if self._environment is None else self._environment.time()) - self._asked
 
     @classmethod
     def of_run(cls) -> WallClock:
         """Return the clock of this Trio run. Clients share it, so that they agree on the time under a virtual clock."""
+        if simulated_environment() is not None:  # Each simulated host has its own wall clock.
+            return cls()
         clock = _CLOCK.get() or cls()
         _CLOCK.set(clock)
         return clock
@@ -40,7 +45,9 @@ class WallClock:
         ticks = self._ticks()
         if ticks - self._asked > _RESYNC_INTERVAL:
             real = monotonic()
-            if abs((real - self._real) - (ticks - self._asked)) < _MAX_DRIFT:
+            if self._environment is not None:
+                self._offset = self._environment.time() - ticks
+            elif abs((real - self._real) - (ticks - self._asked)) < _MAX_DRIFT:
                 self._offset = time() - ticks
             self._asked, self._real = ticks, real
         return ticks + self._offset

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import logging
-import secrets
 from typing import TYPE_CHECKING, Final, final
 
 import attrs
 import msgspec
 import trio
 
+from lifecycle._util._environment import id_random
 from lifecycle._util._struct import Struct
 from transport.link import Identity, Links, Why
 from transport.wire import Frame, Operation, OperationUnknown, Refused, read_frame
@@ -86,7 +86,7 @@ class SessionManager:
 
     def begin_anew(self) -> int:
         """Choose and return a new incarnation number for later links."""
-        self.links.me = attrs.evolve(self.links.me, incarnation=secrets.randbits(63))
+        self.links.me = attrs.evolve(self.links.me, incarnation=id_random().getrandbits(63))
         return self.links.me.incarnation
 
     # -- disconnecting
@@ -148,7 +148,7 @@ class SessionManager:
         if restarted and session is not None:
             self.lose(session, "the peer restarted")
             session = None
-        fresh = secrets.randbits(62) + 1
+        fresh = id_random().getrandbits(62) + 1
         self._negotiating[link] = session, fresh
         link.press(Frame(Operation.SESSION, meta=pack(SessionOffer(session.id if session else 0, fresh))))
 

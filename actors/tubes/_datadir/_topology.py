@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import hashlib
-import secrets
 from typing import TYPE_CHECKING, Final, final
 
 import attrs
 from xxhash import xxh3_64_intdigest
 
 from actors.tubes._errors import HashBroken, TopologyRefused
+from lifecycle._util._environment import id_random
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -94,7 +94,7 @@ def new_topology(slots: int = 1, *, partitions: int = PARTITIONS, map: Sequence[
         map = [partition % slots for partition in range(partitions)]
     elif len(map) != partitions:
         raise TopologyRefused(f"map has {len(map)} entries for {partitions} partitions")
-    return Topology(secrets.token_hex(16), slots, tuple(map))
+    return Topology(id_random().randbytes(16).hex(), slots, tuple(map))
 
 
 def hash_of(name: bytes) -> int:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import os
-import secrets
 from collections import deque
 from typing import TYPE_CHECKING, ClassVar
 
 import trio
+
+from lifecycle._util._environment import id_random
 
 from ._connection_counters import ConnectionCounters
 
@@ -48,7 +49,7 @@ class ServerState:
         self.connection_permits: trio.Semaphore = trio.Semaphore(settings.max_connections)
         """One permit per allowed connection."""
         self.opened_at: float = trio.current_time()
-        self.id: str = secrets.token_hex(8)
+        self.id: str = id_random().randbytes(8).hex()
         self.pid: int = os.getpid()
         """The process that handles the server's signals."""
 

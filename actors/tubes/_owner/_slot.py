@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from functools import partial
 from typing import TYPE_CHECKING, final
 
@@ -13,6 +12,7 @@ from actors.tubes._jobs._pauses import Pauses
 from actors.tubes._jobs._saved_job import in_order, save
 from actors.tubes._wal._blocking import run_to_completion
 from actors.tubes._wal._settings import LogLabel
+from lifecycle._util._environment import wall_time
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
@@ -54,7 +54,7 @@ class LogLocation:
         owns = partial(_owns, topology.slot_of, number)
         open_it = partial(
             open_log, directory.files, directory.slot(number), label, self._settings,
-            now=trio.current_time(), wall=time.time(), owns=owns,
+            now=trio.current_time(), wall=wall_time(), owns=owns,
         )  # fmt: skip
         return await run_to_completion(run_blocking, open_it)
 

@@ -5,12 +5,13 @@ from __future__ import annotations
 import errno
 import logging
 import re
-import secrets
 from array import array
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final, final
 
 import attrs
+
+from lifecycle._util._environment import id_random
 
 from ._records import END_SIZE, FLOOR_SIZE, HEADER_SIZE, LogHeader
 
@@ -138,7 +139,7 @@ class LogDirectory:
         Returns None when out of disk space or file descriptors, and logs the cause unless this is a retry.
         """
         path = self.file_path(number)
-        seed = secrets.randbits(64)
+        seed = id_random().getrandbits(64)
         try:
             try:
                 file = self.files.create(path, 0o600)

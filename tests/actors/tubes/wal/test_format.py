@@ -68,7 +68,7 @@ async def test_written_bytes_match_format_1(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, autojump_clock: trio.abc.Clock
 ) -> None:
     salts = iter(range(0x0123456789ABCDEF, 2**64, 2**60))
-    monkeypatch.setattr("secrets.randbits", lambda bits: next(salts))
+    monkeypatch.setattr("random.SystemRandom.getrandbits", lambda self, bits: next(salts))
     await write(tmp_path)
     files = LocalFiles()
     assert files.names(tmp_path) == files.names(FORMAT)

@@ -1,0 +1,89 @@
+"""The seam between Tenure and the machine: randomness, the wall clock, threads, signals, files and stores.
+
+In production, `simulated_environment()` is None and the functions here use the operating system. A simulation sets
+`ENVIRONMENT` for the tasks of each host. The network needs no seam, because Trio's socket factory is replaceable.
+"""
+
+from __future__ import annotations
+
+import time
+from contextvars import ContextVar
+from random import Random, SystemRandom
+from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar, TypeVarTuple
+
+import trio
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Callable
+    from contextlib import AbstractAsyncContextManager, AbstractContextManager
+
+    from outcome import Outcome
+
+T = TypeVar("T")
+Ts = TypeVarTuple("Ts")
+
+
+class Environment(Protocol):
+    """What a simulated process uses in place of the operating system. Types from higher layers appear as `Any`."""
+
+    name: str
+    """The host name and process number, as `HOST:NUMBER`."""
+    random: Random
+    files: Any
+    """The host's `FileLayer`."""
+
+    def time(self) -> float:
+        """Return the host's wall-clock time in seconds since the epoch."""
+        ...
+
+    def start_thread(self, work: Callable[[], T], deliver: Callable[[Outcome[T]], object], name: str, /) -> None:
+        """Replace `trio.lowlevel.start_thread_soon`."""
+        ...
+
+    def open_signal_receiver(self, *signals: int) -> AbstractContextManager[AsyncIterator[int]]:
+        """Replace `trio.open_signal_receiver`."""
+        ...
+
+    def open_store(self, url: str, limits: Any, /, *, payloads: bool = False) -> AbstractAsyncContextManager[Any]:
+        """Connect to the `CoordinationStore` that replaces the server or file at `url`."""
+        ...
+
+
+ENVIRONMENT: Final[ContextVar[Environment | None]] = ContextVar("tenure_environment", default=None)
+
+simulated_environment: Final = ENVIRONMENT.get
+
+_SYSTEM_RANDOM: Final = SystemRandom()
+
+
+def new_random(seed: int | None = None) -> Random:
+    """Return a new generator. Without `seed`, it is seeded by the operating system or the simulation."""
+    environment = simulated_environment()
+    return Random(environment.random.getrandbits(64) if seed is None and environment is not None else seed)
+
+
+def id_random() -> Random:
+    """Return the generator for unique IDs. It is cryptographic, except in a simulation. Use `secrets` for secrets."""
+    environment = simulated_environment()
+    return _SYSTEM_RANDOM if environment is None else environment.random
+
+
+def wall_time() -> float:
+    """Return the time in seconds since the epoch."""
+    environment = simulated_environment()
+    return time.time() if environment is None else environment.time()
+
+
+async def run_in_thread(
+    fn: Callable[[*Ts], T], /, *args: *Ts, abandon_on_cancel: bool = False, limiter: trio.CapacityLimiter | None = None
+) -> T:
+    """Call `trio.to_thread.run_sync`, or its simulated equivalent."""
+    environment = simulated_environment()
+    if environment is None:
+        return await trio.to_thread.run_sync(fn, *args, abandon_on_cancel=abandon_on_cancel, limiter=limiter)
+    await trio.lowlevel.checkpoint_if_cancelled()
+    send, receive = trio.open_memory_channel["Outcome[T]"](1)
+    environment.start_thread(lambda: fn(*args), send.send_nowait, "worker")
+    with trio.CancelScope(shield=not abandon_on_cancel):
+        result = await receive.receive()
+    return result.unwrap()
