@@ -24,6 +24,7 @@ from actors.tubes._datadir._ids import ID_BLOCK_SIZE, RETRY_INTERVAL, save_next_
 from actors.tubes._datadir._topology import new_topology
 from actors.tubes._datadir._topology_file import encode_topology
 from actors.tubes._listen import name_of
+from actors.tubes._owner._slots import close_directory
 from actors.tubes._server import Drain, GetAddresses
 from actors.tubes._server_base import ServerBase
 from actors.tubes._settings import TubeSettings
@@ -115,7 +116,7 @@ class TubeProcesses(ServerBase[GetAddresses | Drain]):
     async def _end(self) -> None:
         if self._directory is not None and self._shared is not None:
             await save_next_id(self._directory.ids, self._shared.numbers[NEXT], self._run)
-            await self._run(self._directory.close)
+            await close_directory(self._directory, self._run)
         if self._shared is not None:
             self._shared.close()
         if self._folder is not None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from functools import partial
 from typing import TYPE_CHECKING, Final, final
 
@@ -13,6 +14,7 @@ from actors.tubes._jobs._tube import DEFAULT
 from actors.tubes._limits import JobMemory
 from actors.tubes._wal._blocking import run_to_completion
 from actors.tubes._wal._settings import LogSettings
+from lifecycle import LeaseExpired
 from lifecycle._lanes._draining import DrainingLane
 
 from ._slot import LogLocation, Slot
@@ -24,6 +26,8 @@ if TYPE_CHECKING:
     from lifecycle import ServiceContext
 
 SHUTDOWN_CALLS: Final = 2
+
+_log = logging.getLogger("tenure.tubes")
 
 
 @final
@@ -68,7 +72,7 @@ class Slots:
             for slot in self.all:
                 if slot.log is not None:
                     slot.log.release()
-            await self._run(self._directory.close)
+            await close_directory(self._directory, self._run)
 
 
 async def open_slots(context: ServiceContext, settings: TubeSettings) -> Slots:
@@ -79,3 +83,11 @@ async def open_slots(context: ServiceContext, settings: TubeSettings) -> Slots:
     files = local_files(settings.fence)
     directory = await run_to_completion(run, partial(open_directory, files, settings.directory, settings.slots))
     return Slots(directory.topology, IdSequences(directory.ids), directory, run, settings)
+
+
+async def close_directory(directory: DataDirectory, run: DrainingLane) -> None:
+    """Unlock the data directory, unless the shutdown deadline has passed and a write may still be in flight."""
+    try:
+        await run(directory.close)
+    except LeaseExpired:
+        _log.warning("The shutdown deadline has passed. %s stays locked until the process exits.", directory.path)
