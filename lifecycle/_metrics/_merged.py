@@ -46,8 +46,8 @@ class MergedMetrics(Collector):
     @contextmanager
     def including(self, member: Collector) -> Generator[None, None, None]:
         """Include `member`, which must have no histograms, for a `with` block."""
-        self._definitions |= member._definitions
-        self._counters |= member._counters
+        self._definitions.update(member._definitions)
+        self._counters.update(member._counters)
         self._members[member] = dict(_values(member))
         try:
             yield

@@ -6,6 +6,7 @@ import trio
 
 from actors import open_system
 from actors.metadata_io import MetadataIo
+from actors.mq import open_kv_client
 from actors.node import Node, NodeKeeper, NodeSettings
 from actors.page._metrics import start_metrics
 from actors.scheduled import ScheduledTask
@@ -70,3 +71,11 @@ async def test_counters_are_exact_across_restarts_and_equal_names(actor_system):
             nursery.cancel_scope.cancel()
         renewals = first.snapshot().renewals + second.snapshot().renewals
         assert scrape(page)['tenure_leases_renewals_total{manager="m"}'] == renewals > 0
+
+
+async def test_channel_clients_that_close_between_scrapes_are_counted(actor_system):
+    page = start_metrics(actor_system, ServiceLifecycle())
+    for _ in range(2):
+        async with open_kv_client(system=actor_system) as client, client.producer("jobs") as producer:
+            await producer.put(b"job")
+    assert scrape(page)['tenure_channels_messages_total{channel="jobs",event="put"}'] == 2
