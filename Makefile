@@ -24,7 +24,7 @@ FLAKE8 := $(BIN)/flake8 --isolated --select=ASYNC --disable=ASYNC9,ASYNC100,ASYN
 PIP := $(BIN)/python -m pip --disable-pip-version-check --no-cache-dir -qq
 # Where flake8-async can find something. It takes minutes for all of them, so it reads only what has changed since, and
 # leaves the tests, which are most of the lines, to Ruff.
-SOURCES := lifecycle leases transport actors examples benchmarks
+SOURCES := lifecycle leases transport actors _tenure examples benchmarks
 ASYNCHRONOUS := $(shell grep -rlwsE --include='*.py' 'async|await|trio|BaseException' $(SOURCES))
 
 .PHONY: help demo servers test test-system test-all check bench soak docs clean
@@ -42,7 +42,7 @@ help:
 	@echo "make clean        remove the environments, servers, caches and builds"
 
 demo: $(VENV)/.core
-	@$(BIN)/tenure demo $(ARGS)
+	@$(BIN)/tenure demo --full $(ARGS)
 
 servers:
 	@.ci/servers || echo "Tests that need a missing server will be skipped." >&2

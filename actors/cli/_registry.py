@@ -27,6 +27,6 @@ COMMANDS = {
     "channels": Command("Show the channels in a store."),
     "tubes": Command("Run a work-queue server for beanstalkd clients."),
     "bench": Command("Measure actor message throughput on this machine."),
-    "demo": Command("Count words in a directory with actors that crash and restart."),
+    "demo": Command("Process a directory with actors that crash and restart."),
     "completion": Command("Print or install a shell completion script."),
 }

@@ -6,13 +6,15 @@ Start reading at `_pipeline`. The actors are in `_reader`, `_worker`, `_tally` a
 Each file is counted exactly once. The tally stores counts by path with the file's size and modification time, so a
 duplicate report has no effect and a modified file is recounted. Readers retry after a worker crash and report only
 complete files. An interrupted run loses at most the work since the last checkpoint, which the next run repeats.
+
+`_full` is the larger demo behind `make demo`, with worker processes, a tube and a channel.
 """
 
 from __future__ import annotations
 
 from ._errors import CheckpointRefused, CheckpointUnwritable, DemoError, PathUnusable
 from ._result import Repairs, Result
-from ._run import run
+from ._run import run, run_full_ as run_full_
 from ._settings import Settings, standard_library
 
 __all__ = [

@@ -43,9 +43,14 @@ def write_status(terminal: TextIO, line: str) -> None:
     terminal.flush()
 
 
+def progress_bar(done: int, total: int) -> str:
+    """Format a fixed-width bar."""
+    filled = BAR_WIDTH * done // max(1, total)
+    return f"[{'#' * filled:.<{BAR_WIDTH}}]"
+
+
 def progress_line(progress: Progress) -> str:
     """Format the progress bar to fit one terminal line."""
-    done = BAR_WIDTH * progress.settled // max(1, progress.expected)
-    bar = "#" * done + "." * (BAR_WIDTH - done)
+    bar = progress_bar(progress.settled, progress.expected)
     files = f"{progress.settled:,}/{progress.expected:,} files"
-    return f"[{bar}] {files}, {progress.lines:,} lines, {progress.recovered} crashes retried"
+    return f"{bar} {files}, {progress.lines:,} lines, {progress.recovered} crashes retried"

@@ -80,7 +80,7 @@ def list_files(root: Path, limit: int | None = None) -> DirectoryListing:
 
 def open_file(root: Path, path: str) -> tuple[File, bytes]:
     """Return the file's current version and its first block. Raises `OSError` or `FileError`."""
-    with _opened(root, path) as fd:
+    with opened(root, path) as fd:
         file = _file(path, os.fstat(fd))
         return file, _read_block(fd, file, 0)
 
@@ -91,12 +91,13 @@ def read_block(root: Path, file: File, start: int) -> bytes:
     The file is reopened on each call so that an abandoned read leaks no descriptor. Raises `FileChanged` if it was
     modified before or during the read.
     """
-    with _opened(root, file.path) as fd:
+    with opened(root, file.path) as fd:
         return _read_block(fd, file, start)
 
 
 @contextmanager
-def _opened(root: Path, path: str) -> Generator[int, None, None]:
+def opened(root: Path, path: str) -> Generator[int, None, None]:
+    """Open a regular file and yield its descriptor. Raises `OSError` or `NotAFile`."""
     # O_NONBLOCK prevents a hang if a FIFO replaced the file. It has no effect on regular files.
     fd = os.open(root / path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
     try:

@@ -58,7 +58,7 @@ class Pipeline:
         """List the files and run the actors that count them."""
         settings = self.settings
         listing = await trio.to_thread.run_sync(list_files, settings.path, settings.limit, abandon_on_cancel=True)
-        _require_files(settings.path, listing)
+        require_files(settings.path, listing)
         resumed = Checkpoint(
             self.earlier.root,
             counted={path: each for path, each in self.earlier.counted.items() if listing.files.get(path) == each.file},
@@ -130,7 +130,7 @@ def until_stopped(system: System) -> Generator[None, None, None]:
             raise
 
 
-def _require_files(root: Path, listing: DirectoryListing) -> None:
+def require_files(root: Path, listing: DirectoryListing) -> None:
     if not listing.files:
         why = listing.errors.get(".")
         raise PathUnusable(root, "contains no files" if why is None else f"cannot be read ({why})")

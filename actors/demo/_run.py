@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import stat
 import time
+from pathlib import Path
 
 from actors import StartFailed
 from lifecycle import Runtime, RuntimeConfig, ShutdownReport, leaves
@@ -12,6 +13,7 @@ from lifecycle import Runtime, RuntimeConfig, ShutdownReport, leaves
 from ._checkpoint import Checkpoint, load
 from ._errors import CheckpointRefused, CheckpointUnwritable, DemoError, PathUnusable
 from ._files import reason_of
+from ._full._result import FullResult
 from ._pipeline import Pipeline
 from ._result import Repairs, Result
 from ._settings import Settings
@@ -59,14 +61,19 @@ def _run(pipeline: Pipeline) -> ShutdownReport:
         raise leaves(ours)[0] from failures
 
 
-def _load_previous(settings: Settings) -> Checkpoint:
-    """Load the unfinished checkpoint for this directory, or return an empty one to start over."""
-    root, path = settings.path, settings.checkpoint_path()
+def require_directory(root: Path) -> None:
+    """Raise `PathUnusable` unless `root` is a directory."""
     try:
         if not stat.S_ISDIR(os.stat(root).st_mode):
             raise PathUnusable(root, "is not a directory")
     except OSError as error:
         raise PathUnusable(root, f"cannot be read ({reason_of(error)})") from error
+
+
+def _load_previous(settings: Settings) -> Checkpoint:
+    """Load the unfinished checkpoint for this directory, or return an empty one to start over."""
+    root, path = settings.path, settings.checkpoint_path()
+    require_directory(root)
     found = load(path)
     resolved = str(root.resolve())
     if settings.checkpoint is None:
@@ -79,3 +86,11 @@ def _load_previous(settings: Settings) -> Checkpoint:
     if found.root != resolved:
         raise CheckpointRefused(path, f"belongs to {found.root}: name another, or give --fresh to replace it")
     return found
+
+
+def run_full_(settings: Settings) -> tuple[FullResult, ShutdownReport]:
+    """Run `tenure demo --full`. It is imported here so that the word count starts without the other components."""
+    from ._full._service import run_service
+
+    require_directory(settings.path)
+    return run_service(settings)

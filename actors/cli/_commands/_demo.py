@@ -10,9 +10,12 @@ from actors.cli._help import fail
 from actors.cli._parser import Parser, duration, integer, number
 
 DESCRIPTION = """\
-Readers send text or log files to a pool of workers, which count words, lines and functions. Injected faults crash some
+By default, readers send files to a pool of workers, which count words, lines and functions. Injected faults crash some
 workers, and a supervisor restarts them. Totals are checkpointed every second. Ctrl-C finishes the files in flight; a
-second Ctrl-C stops immediately. The next run resumes from the checkpoint."""
+second Ctrl-C stops immediately. The next run resumes from the checkpoint.
+
+With --full, worker processes checksum the files, using a tube, a channel and leases on a temporary SQLite store, a
+metadata writer and a scheduled task. The demo serves the dashboard, kills one worker, and verifies every file."""
 
 EPILOG = """\
 Exit status: 0 success; 1 a file failed or the shutdown report is unhealthy; 2 invalid arguments, directory or
@@ -22,12 +25,24 @@ checkpoint; 70 shutdown timeout; 130 interrupted with work still in flight."""
 DEFAULT_PACE = 5.0
 """Minimum duration in seconds for the default directory, to leave time to watch and interrupt the run."""
 
+FULL_PACE = 15.0
+FULL_LIMIT = 500
+"""Files of the default directory that `--full` processes. The standard library's size varies between installations."""
+
 
 def run(arguments: list[str]) -> int:
     """Run `tenure demo` and return its exit status."""
-    options = parser().parse(arguments)
+    syntax = parser()
+    options = syntax.parse(arguments)
+    if options.full:
+        for name in ("checkpoint", "fault_rate", "seed", "every", "fresh"):
+            if getattr(options, name) != syntax.get_default(name):
+                syntax.error(f"--{name.replace('_', '-')} applies only to the word count, not to --full")
+        if options.path is None:
+            options.limit = options.limit or FULL_LIMIT
+            options.pace = FULL_PACE if options.pace is None else options.pace
 
-    from actors.demo import DemoError, Settings, run as run_demo, standard_library
+    from actors.demo import DemoError, Settings, run as run_demo, run_full_, standard_library
 
     # The report is printed below. Critical records stay enabled because they precede a forced exit.
     logging.getLogger("tenure").setLevel(logging.CRITICAL)
@@ -45,6 +60,10 @@ def run(arguments: list[str]) -> int:
         terminal=sys.stderr,
     )
     try:
+        if options.full:
+            outcome, report = run_full_(settings)
+            print(outcome.to_json(report) if options.json else outcome.render(report))
+            return outcome.exit_status(report)
         result = run_demo(settings)
     except DemoError as error:
         return fail("demo", str(error), 2)
@@ -61,6 +80,7 @@ def parser() -> Parser:
     add = parser.add_argument
     add("path", nargs="?", type=Path, metavar="PATH",
         help="Input directory (default: the sources of Python's standard library).")  # fmt: skip
+    add("--full", action="store_true", help="Run all six components, with worker processes and the dashboard.")
     add("--workers", type=integer(1, 1000), default=4, metavar="N", help="Number of workers (default: %(default)s).")
     add("--checkpoint", type=Path, metavar="FILE",
         help="Checkpoint file (default: a file in the user's cache).")  # fmt: skip
@@ -72,8 +92,9 @@ def parser() -> Parser:
     add("--every", type=duration(0.001, 86400), default=1.0, metavar="SECONDS",
         help="Checkpoint interval (default: %(default)g).")  # fmt: skip
     add("--pace", type=duration(0, 86400), metavar="SECONDS",
-        help=f"Spread the work over this long (default: {DEFAULT_PACE:g} without a path, 0 with one).")  # fmt: skip
-    add("--limit", type=integer(1, 10**9), metavar="N", help="Count at most N files.")
+        help="Spread the work over this long "
+        f"(default: 0 with a path; otherwise {DEFAULT_PACE:g}, or {FULL_PACE:g} with --full).")  # fmt: skip
+    add("--limit", type=integer(1, 10**9), metavar="N", help="Process at most N files.")
     add("--json", action="store_true", help="Print the result as JSON.")
     add("--fresh", action="store_true", help="Ignore the checkpoint and start over.")
     return parser
