@@ -185,7 +185,7 @@ class Tensor:
         (1 << 64, "exceeds 64 bits; use a string"),
         (-(1 << 63) - 1, "exceeds 64 bits"),
         ("\ud800", "unpaired surrogate"),
-        (Color.RED, "type Colour is not supported"),
+        (Color.RED, "type Color is not supported"),
         (Name("x"), "type Name is not supported"),
         (memoryview(bytes(8))[::2], "not C-contiguous; use a contiguous copy"),
         (array.array("u", "x"), "buffer format 'w' is not supported"),
