@@ -7,6 +7,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING
 
 from lifecycle._util._background import running
+from lifecycle._util._event_loop import require_trio
 
 from ._claims._claim import Claim
 from ._claims._election import Election
@@ -107,6 +108,7 @@ async def open_leases(
     handles are lost with reason *unkept*, and their keys expire after the TTL. To run the components under a supervisor
     instead, use `actors.keepalive`.
     """
+    require_trio("open_leases")
     async with open_store(where, limits=limits) as store:
         manager = LeaseManager(name=name) if keepalive is None else LeaseManager(settings=keepalive, name=name)
         hub = WatchHub(store)

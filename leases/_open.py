@@ -6,6 +6,7 @@ from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
 from lifecycle._util._environment import simulated_environment
+from lifecycle._util._event_loop import require_trio
 from lifecycle._util._parse import normalize_url
 
 from ._errors import StoreUrlInvalid
@@ -36,6 +37,7 @@ async def open_store(
         StoreUrlInvalid: The URL is invalid.
         StoreError: The store cannot be opened, such as `StoreUnavailable` after the URL's `timeout`.
     """
+    require_trio("open_store")
     if not isinstance(where, str):
         if limits is not None:
             raise StoreUrlInvalid(where.uid, "limits= applies only to a URL; an open store has its own limits")

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, final
 
 import attrs
 import trio
-from trio.lowlevel import current_task
+from trio.lowlevel import current_task, in_trio_task
 
 from actors._errors import (
     ActorCrashed,
@@ -241,7 +241,9 @@ class CellExtras:
     def sender_of(self, item: MessageEnvelope) -> Cell | None:
         """Return the sender of the current message. For an inline ask, that is the actor of the running task."""
         _, sender, _ = item
-        return current_task().context.get(CURRENT) if sender is INLINE else sender
+        if sender is not INLINE:
+            return sender
+        return current_task().context.get(CURRENT) if in_trio_task() else None  # aio.ask has no Trio task
 
     # -- behaviors
 

@@ -110,7 +110,7 @@ class ActorContext(Spawner, Generic[M_contra]):
             return inf
         _, sender, ask = item
         if sender is INLINE:
-            return trio.current_effective_deadline()
+            return trio.current_effective_deadline() if trio.lowlevel.in_trio_task() else inf  # see aio.ask
         return inf if ask is None else ask.deadline()
 
     @property

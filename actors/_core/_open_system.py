@@ -10,6 +10,7 @@ import trio
 
 from lifecycle import RuntimeConfig, open_runtime
 from lifecycle._util._durations import to_seconds
+from lifecycle._util._event_loop import require_trio
 
 from ._system import System
 
@@ -111,6 +112,7 @@ async def open_system(
     a signal during startup is not a failure.
     """
     shutdown_within = to_seconds(shutdown_within)
+    require_trio("open_system")
     options = (shutdown_within, inline, slices, tracer, seed)
     leaving: _BlockExit | None = None
     stray: BaseException | None = None

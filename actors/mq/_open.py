@@ -18,6 +18,7 @@ from leases import CoordinatedPayloads, InstantStore, LeaseManager, WatchHub, op
 from lifecycle._metrics._discovery import observed
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._environment import new_random, simulated_environment
+from lifecycle._util._event_loop import require_trio
 
 from .._errors import NameTaken
 from ..keepalive import LeaseKeepalive, WatchFollower
@@ -68,6 +69,7 @@ async def open_kv_client(
     Leaving the block closes all endpoints (allowing `close_within` seconds for those still opening), and then the
     stores that were given as URLs. Raises the errors of opening the stores, and CloseFailed.
     """
+    require_trio("open_kv_client")
     close_within = to_seconds(close_within)
     if instance is None:
         environment = simulated_environment()

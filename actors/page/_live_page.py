@@ -97,16 +97,24 @@ class LivePage(Actor[GetAddress]):
             admin_token_file=settings.admin_token_file,
             name=self.context.path,
         )
-        await surface.bind()
+        await self._open(surface)
         self.context.start_service(self._serve, self.context.service.stopping, name="server")
 
     async def _serve(self, stopping: trio.Event) -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._sampler.run)
             nursery.start_soon(self._panels.run)
-            nursery.start_soon(self._close_after, stopping)
-            await self._surface.serve()
+            await self._serve_http(stopping, nursery)
             nursery.cancel_scope.cancel()
+
+    # `actors.aio` overrides the next two methods, because there the ASGI server owns the socket.
+
+    async def _open(self, surface: HttpSurface) -> None:
+        await surface.bind()
+
+    async def _serve_http(self, stopping: trio.Event, nursery: trio.Nursery) -> None:
+        nursery.start_soon(self._close_after, stopping)
+        await self._surface.serve()
 
     async def _close_after(self, stopping: trio.Event) -> None:
         await stopping.wait()

@@ -109,6 +109,7 @@ FIGURES: Final = (
         "cost",
     ),
     Figure("ask_inline_vs_beam", "ask an idle actor / gen_server:call", "tenure.ask_inline", "beam.call", 1),
+    Figure("aio_vs_plain_endpoint", "FastAPI endpoint that asks an actor / a plain one", "aio.ask", "aio.plain", 0.8),
 )
 
 

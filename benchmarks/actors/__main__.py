@@ -13,10 +13,10 @@ from benchmarks._common import _command, _idle, _trio_baseline
 from benchmarks._common._harness import Case, CaseFailed, interleave
 from benchmarks._common._results import document, table
 from benchmarks._environments import PEERS
-from benchmarks.actors import _beam, _cases
+from benchmarks.actors import _aio, _beam, _cases
 from benchmarks.actors._peer_cases import benches
 
-_PARTS = ("raw", "tenure", "peers", "beam")
+_PARTS = ("raw", "tenure", "peers", "beam", "aio")
 
 
 def main(argv: Sequence[str] | None = None) -> int:
@@ -24,7 +24,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     parser = _command.parser(
         "actors", "Measure the actor model.", "smaller cases, and only the peers that have an environment"
     )
-    parser.add_argument("--only", metavar="PARTS", help="comma-separated: raw, tenure, peers, beam or peer names")
+    parser.add_argument("--only", metavar="PARTS", help="comma-separated: raw, tenure, peers, beam, aio or peer names")
     options = parser.parse_args(argv)
     rounds, scale = _command.size(options)
     parts = set(options.only.split(",")) if options.only else {*_PARTS}
@@ -39,6 +39,8 @@ def main(argv: Sequence[str] | None = None) -> int:
             cases += _cases.cases()
         if parts >= {"raw", "tenure"}:
             cases += _idle.cases(_command.idle_count(options))
+        if "aio" in parts:
+            cases += stack.enter_context(_aio.cases())
         if "beam" in parts:
             try:
                 cases += stack.enter_context(_beam.cases())

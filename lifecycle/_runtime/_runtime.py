@@ -11,6 +11,7 @@ import trio
 from lifecycle._errors import AlreadyInTrio, AlreadyRun
 from lifecycle._report._publish import publish
 from lifecycle._report._report import ShutdownReport
+from lifecycle._util._event_loop import require_trio
 
 from ._config import RuntimeConfig, RuntimePlan
 from ._coordinator import RuntimeCoordinator, RuntimeHandle
@@ -90,6 +91,7 @@ async def open_runtime(config: RuntimeConfig | None = None) -> AsyncGenerator[Se
     Without a `config`, no signal handlers are installed. `on_overrun` defaults to "wait". Raises `ConfigInvalid` or the
     errors of `RuntimePlan.build`.
     """
+    require_trio("open_runtime")
     plan = Runtime.plan(RuntimeConfig(signals=False) if config is None else config)
     coordinator = RuntimeCoordinator(plan.config, plan.config.on_overrun or "wait", RuntimeResources(plan.config))
     async with coordinator.opened() as context:

@@ -40,6 +40,7 @@ PACKAGES = (
     "actors.tubes",
     "actors.node",
     "actors.page",
+    "actors.aio",
     "actors.testing",
     "actors.scheduled",
     "actors.metadata_io",

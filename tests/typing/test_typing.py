@@ -26,6 +26,7 @@ FILES = (
     "node_planted.py",
     "processes_surface.py",
     "processes_planted.py",
+    "aio_planted.py",
 )
 MARK = re.compile(r"#\s*BAD\b")
 

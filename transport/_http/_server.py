@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from trio.abc import HalfCloseableStream
 
     from ._site import HttpSite, WebSocketUpgrade
+    from ._websocket import HttpSocket
 
 LINGER_SECONDS = 1.0
 LINGER_BYTES = 65536
@@ -106,7 +107,7 @@ class HttpSurface:
         if self._listener is not None and not self._bound:  # serve() has taken the listener
             raise ContractViolation(f"HTTP server {self._name!r} is already running")
         self.close()
-        self._token = None if self._token_file is None else await AdminToken.read(self._token_file)
+        await self.read_token_()
         host, port = self._settings.host, self._settings.port
         try:
             (self._listener,) = await trio.open_tcp_listeners(port, host=host)
@@ -158,6 +159,42 @@ class HttpSurface:
         await self.bind()
         await self.serve()
 
+    # -- request handling, shared with the ASGI adapter
+
+    @property
+    def settings_(self) -> HttpSettings:
+        return self._settings
+
+    async def read_token_(self) -> None:
+        """Read the admin token file. Raises `AdminTokenRefused`."""
+        self._token = None if self._token_file is None else await AdminToken.read(self._token_file)
+
+    async def answer_(self, request: HttpRequest) -> HttpAnswer | WebSocketUpgrade:
+        """Apply the access checks and route the request. Raises only `Cancelled`."""
+        if self._site is not None and self._site.has(request.path):
+            return await self._site.answer(request, self._token)
+        return await self._routes.answer(request, self._token)
+
+    @staticmethod
+    def error_(status: int) -> HttpAnswer:
+        """Return the standard error response for `status`."""
+        return error_response(status)
+
+    async def run_websocket_(self, talk: WebSocketUpgrade, socket: HttpSocket) -> None:
+        """Run the handler of an accepted WebSocket until it returns or the server closes, then close the socket."""
+        code, reason = 1000, "done"
+        try:
+            with self._until_close(inf) as scope:
+                await talk.run(socket)
+            if scope.cancelled_caught:
+                code, reason = 1001, "server shutting down"
+        except SocketClosed as exc:
+            code, reason = exc.code, exc.reason
+        except Exception:
+            _log.exception("HTTP server %r: WebSocket handler failed", self._name)
+            code, reason = 1011, "internal server error"
+        await socket.close(code, reason)
+
     # -- connections
 
     async def _accept(self, listener: _Listener, nursery: trio.Nursery) -> AcceptFailed | None:
@@ -206,11 +243,7 @@ class HttpSurface:
     async def _exchange(self, stream: HalfCloseableStream) -> None:
         exchange = HttpExchange(self._settings.request_bytes)
         try:
-            request = await self._read(stream, exchange)
-            if self._site is not None and self._site.has(request.path):
-                answer = await self._site.answer(request, self._token)
-            else:
-                answer = await self._routes.answer(request, self._token)
+            answer = await self.answer_(await self._read(stream, exchange))
         except HttpGone:
             return
         except HttpRefused as exc:
@@ -230,20 +263,10 @@ class HttpSurface:
         from ._websocket import HttpSocket  # a server without a site needs no websockets
 
         begin, trailing = exchange.switch(talk.headers)
-        socket = HttpSocket(stream, trailing, self._settings.write_timeout)
-        code, reason = 1000, "done"
-        try:
-            with self._until_close(inf) as scope:
-                await stream.send_all(begin)
-                await talk.run(socket)
-            if scope.cancelled_caught:
-                code, reason = 1001, "server shutting down"
-        except SocketClosed as exc:
-            code, reason = exc.code, exc.reason
-        except Exception:
-            _log.exception("HTTP server %r: WebSocket handler failed", self._name)
-            code, reason = 1011, "internal server error"
-        await socket.close(code, reason)
+        with self._until_close(inf) as scope:
+            await stream.send_all(begin)
+        if not scope.cancelled_caught:
+            await self.run_websocket_(talk, HttpSocket(stream, trailing, self._settings.write_timeout))
 
     async def _read(self, stream: HalfCloseableStream, exchange: HttpExchange) -> HttpRequest:
         with self._until_close(self._settings.read_timeout):

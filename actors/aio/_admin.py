@@ -1,0 +1,131 @@
+"""The probes, metrics and dashboard as an ASGI application."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, cast, final
+
+import attrs
+import trio
+
+from actors._supervision._child import Child
+from actors._supervision._policy import one_for_one
+from actors.page import LivePage, PageSettings, PageSources
+from lifecycle import ServiceLifecycle
+from transport import HttpAnswer, HttpSurface
+
+from ._asgi import AsgiSocket, read_body, request_of, respond
+from ._to_asyncio import call_asyncio
+from ._to_trio import call
+
+if TYPE_CHECKING:
+    import os
+    from collections.abc import Callable, Collection, Mapping
+
+    from actors._core._system import System
+    from transport import HttpPage, HttpSocket
+
+    from ._asgi import Message, Receive, Send
+
+
+@final
+class AdminApp:
+    """An ASGI application that serves the dashboard, `/metrics`, `/livez`, `/readyz` and `/drainz`.
+
+    Mount it with `app.mount("/admin", admin)` and call `start` during the lifespan. Without a running system, every
+    request gets status 503. The arguments are those of `actors.page.PageSettings`, and the `Host`, `Origin` and token
+    checks are those of `actors.page.LivePage`. Reading needs no authentication, so do not expose the path publicly.
+    """
+
+    def __init__(
+        self, *, admin_token_file: str | os.PathLike[str] | None = None, hosts: Collection[str] = (), viewers: int = 16
+    ) -> None:
+        self._settings = PageSettings(admin_token_file=admin_token_file, hosts=hosts, viewers=viewers)
+        self._attached: tuple[System, HttpSurface] | None = None
+
+    async def start(
+        self, system: System, sources: PageSources | None = None, pages: Mapping[str, HttpPage] | None = None
+    ) -> ServiceLifecycle:
+        """Serve `system` until it stops, and return the service behind the probes. Works on asyncio and on Trio.
+
+        `sources` and `pages` are as for `LivePage`. Unless `sources` has a service, one is started and marked ready.
+        `/metrics` requires the `metrics` extra, and covers the components that start after this call, so call it first.
+
+        Raises `StartFailed` if the token file is invalid, and `RuntimeError` if a system is being served already.
+        """
+        if self._surface() is not None:
+            raise RuntimeError("This AdminApp is already serving a running system")
+        return await call(self._start(system, sources or PageSources(), pages or {}))
+
+    async def _start(self, system: System, sources: PageSources, pages: Mapping[str, HttpPage]) -> ServiceLifecycle:
+        def attach(surface: HttpSurface) -> None:
+            self._attached = system, surface
+
+        service = sources.service
+        if service is None:
+            service = ServiceLifecycle()
+            await service.start(system.service)
+            service.mark_ready()
+        sources = attrs.evolve(sources, service=service)
+        if "/metrics" not in pages:
+            pages = {**sources.metrics_pages_(system), **pages}
+        page = Child(MountedPage, attach, self._settings, sources, pages, name="admin-app")
+        await system.supervise(one_for_one(), page)
+        return service
+
+    def _surface(self) -> HttpSurface | None:
+        if self._attached is None:
+            return None
+        system, surface = self._attached
+        return surface if system.report is None else None
+
+    async def __call__(self, scope: Message, receive: Receive, send: Send) -> None:
+        """Serve one HTTP or WebSocket connection. Raises `ValueError` for other scope types, as ASGI specifies."""
+        if scope["type"] == "websocket":
+            await receive()  # websocket.connect
+        elif scope["type"] != "http":
+            raise ValueError(f"Unsupported ASGI scope type {scope['type']!r}")
+        surface = self._surface()
+        if surface is None:
+            await respond(scope, send, HttpSurface.error_(503))
+        elif trio.lowlevel.in_trio_task():
+            await _serve(surface, scope, receive, send)
+        else:
+            await call(_serve(surface, scope, lambda: call_asyncio(receive()), lambda each: call_asyncio(send(each))))
+
+
+async def _serve(surface: HttpSurface, scope: Message, receive: Receive, send: Send) -> None:
+    body = await read_body(receive, surface.settings_) if scope["type"] == "http" else b""
+    answer = surface.error_(body) if isinstance(body, int) else await surface.answer_(request_of(scope, body))
+    if isinstance(answer, HttpAnswer):
+        await respond(scope, send, answer)
+    elif scope["type"] == "http":  # an upgrade request to a server without WebSocket support
+        await respond(scope, send, surface.error_(501))
+    else:
+        await send({"type": "websocket.accept", "subprotocol": dict(answer.headers)["Sec-WebSocket-Protocol"]})
+        socket = AsgiSocket(receive, send, surface.settings_.write_timeout)
+        await surface.run_websocket_(answer, cast("HttpSocket", socket))
+
+
+@final
+class MountedPage(LivePage):
+    """The dashboard actor without a listening socket. Each incarnation passes its routes to `attach`."""
+
+    def __init__(
+        self,
+        attach: Callable[[HttpSurface], None],
+        settings: PageSettings,
+        sources: PageSources,
+        pages: Mapping[str, HttpPage],
+    ) -> None:
+        super().__init__(settings, sources, pages)
+        self._attach = attach
+
+    async def _open(self, surface: HttpSurface) -> None:
+        await surface.read_token_()
+        self._attach(surface)
+
+    async def _serve_http(self, stopping: trio.Event, nursery: trio.Nursery) -> None:
+        try:
+            await self._close_after(stopping)
+        finally:
+            self._surface.close()

@@ -1,0 +1,97 @@
+"""Use a Trio context manager around asyncio code."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import asynccontextmanager
+from typing import TYPE_CHECKING, Generic, TypeVar, final
+
+import trio
+
+from ._guest import Completion, GuestRun
+from ._to_trio import TrioTask
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator
+    from contextlib import AbstractAsyncContextManager
+
+T = TypeVar("T")
+
+
+@asynccontextmanager
+async def enter(manager: AbstractAsyncContextManager[T], /) -> AsyncGenerator[T, None]:
+    """Enter a Tenure or Trio context manager from asyncio: `async with aio.enter(open_leases(url)) as leases`.
+
+    The block behaves as it would on Trio. `manager` sees the block's exception or cancellation. If `manager` cancels
+    its block, as a lost claim does, the asyncio task is cancelled, and `manager` exits only after the block has
+    unwound. Context variables that `manager` sets are not visible in the block. On Trio, this simply enters `manager`.
+    """
+    async with manager if trio.lowlevel.in_trio_task() else _BridgedManager(manager) as value:
+        yield value
+
+
+@final
+class _BridgedManager(Generic[T]):
+    """Holds a context manager open in a Trio task, because cancel scopes must exit in the task that entered them."""
+
+    def __init__(self, manager: AbstractAsyncContextManager[T]) -> None:
+        host = asyncio.current_task()
+        assert host is not None
+        self._manager = manager
+        self._host = host
+        self._earlier_cancels = host.cancelling()
+        self._entry_finished = Completion(host.get_loop())
+        self._values: list[T] = []
+        self._block_exited = trio.Event()
+        self._block_error: BaseException | None = None
+        self._cancelled_host = False
+
+    async def __aenter__(self) -> T:
+        self._task = TrioTask(await GuestRun.acquire(), self._hold())
+        cancelled = await self._entry_finished.wait(self._abort)
+        if cancelled is not None or not self._values:
+            await self._task.join(cancelled)  # raises
+        return self._values.pop()
+
+    async def __aexit__(self, _: object, exc: BaseException | None, __: object) -> bool:
+        only_by_manager = self._cancelled_host and self._host.uncancel() <= self._earlier_cancels
+        if isinstance(exc, GeneratorExit):  # the abandoned coroutine cannot await
+            self._abort()
+            return False
+        if not isinstance(exc, asyncio.CancelledError):
+            self._block_error = exc
+        elif not only_by_manager:
+            self._abort()
+            await self._task.join(exc)  # noqa: ASYNC102 (this is asyncio code; the call always raises)
+        self._block_exited.set()
+        await self._task.join()  # noqa: ASYNC102 (this is asyncio code)
+        return True  # join raises the block's exception unless the manager has suppressed it
+
+    def _abort(self) -> None:
+        self._task.cancel()
+        self._block_exited.set()
+
+    def _cancel_host(self) -> None:
+        if not self._block_exited.is_set():
+            self._cancelled_host = self._host.cancel()
+
+    async def _hold(self) -> None:
+        try:
+            async with self._manager as value:
+                self._values.append(value)
+                self._entry_finished.set()
+                await self._wait_for_block()
+        finally:
+            self._entry_finished.set()
+
+    async def _wait_for_block(self) -> None:
+        try:
+            await self._block_exited.wait()
+        except trio.Cancelled:  # noqa: ASYNC103 (the block's own exception takes precedence)
+            self._host.get_loop().call_soon(self._cancel_host)  # after the host has resumed from __aenter__
+            with trio.CancelScope(shield=True):
+                await self._block_exited.wait()
+            if self._block_error is None:
+                raise
+        if self._block_error is not None:
+            raise self._block_error

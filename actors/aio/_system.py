@@ -1,0 +1,116 @@
+"""Run an actor system in an asyncio block or in the lifespan of an ASGI application."""
+
+from __future__ import annotations
+
+import logging
+import signal
+import threading
+from contextlib import asynccontextmanager
+from datetime import timedelta
+from inspect import isasyncgenfunction, iscoroutinefunction
+from typing import TYPE_CHECKING, Literal, TypedDict, TypeVar, Unpack
+
+import trio
+
+from actors._core._open_system import open_system as open_trio_system
+
+from ._enter import enter
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, Callable
+    from contextlib import AbstractAsyncContextManager
+
+    from actors._core._system import System
+    from actors._telemetry._tracing import Tracer
+    from lifecycle import ServiceContext
+
+T = TypeVar("T")
+
+_log = logging.getLogger("tenure.actors")
+
+
+class _SystemOptions(TypedDict, total=False):
+    name: str
+    shutdown_within: float | timedelta
+    inline: bool
+    slices: Literal["time", "count"]
+    tracer: Tracer | None
+    seed: int | None
+
+
+def open_system(
+    context: ServiceContext | None = None, /, **options: Unpack[_SystemOptions]
+) -> AbstractAsyncContextManager[System]:
+    """Run an actor system for the duration of an `async with` block in asyncio code.
+
+    Arguments, errors and shutdown are those of `actors.open_system`: leaving the block drains the actors, and an
+    exception or cancellation kills them. No signal handlers are installed.
+    """
+    return enter(open_trio_system(context, **options))
+
+
+def lifespan(
+    setup: Callable[[System], AbstractAsyncContextManager[T]],
+    /,
+    *,
+    stop_server: bool = True,
+    **options: Unpack[_SystemOptions],
+) -> Callable[[object], AbstractAsyncContextManager[T]]:
+    """Return an ASGI lifespan that runs an actor system: `FastAPI(lifespan=aio.lifespan(setup))`.
+
+    When the server shuts down, the actors drain first, so that they can still use what `setup` opened. Then `setup`
+    resumes. Both steps share `shutdown_within`; if `setup` exceeds it, it is cancelled and `TimeoutError` is raised.
+
+    Args:
+        setup: An `@asynccontextmanager` function that runs on Trio. It receives the system, starts actors, and yields.
+            A mapping that it yields becomes `request.state`. An exception before the `yield` fails the server's start.
+        stop_server: Whether to send this process SIGTERM if the system fails or stops by itself. ASGI has no other way
+            to stop a server. It applies only in the main thread, so not under Starlette's `TestClient`.
+        options: The keyword arguments of `actors.open_system`.
+    """
+    _check_setup(setup)
+
+    @asynccontextmanager
+    async def run(_app: object) -> AsyncGenerator[T, None]:
+        serving = False
+        try:
+            async with enter(_open_application(setup, options)) as state:
+                serving = True
+                yield state
+                serving = False
+        except Exception as error:
+            if serving:
+                _on_early_exit(error, stop_server)
+            raise
+        if serving:
+            _on_early_exit(None, stop_server)
+
+    return run
+
+
+def _check_setup(setup: object) -> None:
+    if not callable(setup) or isasyncgenfunction(setup) or iscoroutinefunction(setup):
+        raise TypeError(f"setup must be an @asynccontextmanager function with one `yield` (got {setup!r})")
+
+
+@asynccontextmanager
+async def _open_application(
+    setup: Callable[[System], AbstractAsyncContextManager[T]], options: _SystemOptions
+) -> AsyncGenerator[T, None]:
+    async with open_trio_system(**options) as system:
+        with trio.CancelScope() as scope:
+            async with setup(system) as state:
+                yield state
+                system.drain()
+                # A stopped system cancels its block, which would interrupt the cleanup in `setup`.
+                scope.shield, scope.deadline = True, system.deadline.end
+                await system.wait_stopped()
+        if scope.cancelled_caught:
+            raise TimeoutError(f"Shutdown of system {system.name!r} exceeded shutdown_within={system.within_:g} s")
+
+
+def _on_early_exit(error: Exception | None, stop_server: bool) -> None:
+    level = logging.WARNING if error is None else logging.CRITICAL
+    _log.log(level, "The actor system stopped while the ASGI server was running", exc_info=error)
+    if stop_server and threading.current_thread() is threading.main_thread():
+        signal.raise_signal(signal.SIGTERM)

@@ -1,0 +1,114 @@
+"""Await asyncio code from Trio."""
+
+from __future__ import annotations
+
+import asyncio
+from contextvars import copy_context
+from typing import TYPE_CHECKING, Final, Generic, TypeVar, final
+
+import outcome
+import trio
+
+from ._guest import host_loop
+from ._to_trio import check_awaitable, discard
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable
+
+T = TypeVar("T")
+
+_THREAD_LOOP: Final = trio.lowlevel.RunVar["asyncio.AbstractEventLoop | None"]("tenure_asyncio_loop", default=None)
+
+
+async def call_asyncio(coroutine: Awaitable[T], /) -> T:
+    """Await an asyncio coroutine from an actor or other Trio code: `await aio.call_asyncio(pool.fetch(query))`.
+
+    It runs in a new asyncio task with a copy of the caller's context variables, including the trace context. Its result
+    or exception is passed on unchanged. The task runs on the loop that hosts Tenure. A plain Trio program has none, so
+    all its calls share one loop in a worker thread, which stops when Trio exits. On asyncio, this simply awaits it.
+
+    Cancelling the caller cancels the task and waits for it. If the task completes anyway, its result is returned.
+    Raises `RuntimeError` if something else cancels the task.
+    """
+    check_awaitable(coroutine, "call_asyncio")
+    if not trio.lowlevel.in_trio_task():
+        return await coroutine
+    try:
+        await trio.lowlevel.checkpoint_if_cancelled()
+        task = _AsyncioTask(host_loop() or _thread_loop(), coroutine)
+    except BaseException:
+        discard(coroutine)
+        raise
+    return await task.join()
+
+
+@final
+class _AsyncioTask(Generic[T]):
+    """An asyncio task owned by a Trio task. The loop may be in another thread."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, awaitable: Awaitable[T]) -> None:
+        self._loop = loop
+        self._awaitable = awaitable
+        self._token = trio.lowlevel.current_trio_token()
+        self._done = trio.Event()
+        self._result: outcome.Outcome[T] | None = None
+        """None until the task has finished, and if it was cancelled."""
+        loop.call_soon_threadsafe(self._start, context=copy_context())
+
+    def _start(self) -> None:
+        self._task = self._loop.create_task(self._main())
+        self._task.add_done_callback(self._on_done)
+
+    async def _main(self) -> None:
+        try:
+            self._result = outcome.Value(await self._awaitable)
+        except asyncio.CancelledError:
+            raise
+        except BaseException as exc:  # noqa: ASYNC103 (join raises it; here SystemExit would stop the loop)
+            self._result = outcome.Error(exc)
+
+    def _on_done(self, _: object) -> None:
+        discard(self._awaitable)
+        self._token.run_sync_soon(self._done.set)
+
+    async def join(self) -> T:
+        try:
+            await self._done.wait()
+        except BaseException as exc:  # noqa: ASYNC103 (a cancellation is raised again at the next checkpoint)
+            self._loop.call_soon_threadsafe(lambda: self._task.cancel())
+            with trio.CancelScope(shield=True):
+                await self._done.wait()
+            if self._result is None or not isinstance(exc, trio.Cancelled):
+                raise
+        if self._result is None:
+            raise RuntimeError("The asyncio task of aio.call_asyncio() was cancelled, but its Trio caller was not")
+        return self._result.unwrap()
+
+
+def _thread_loop() -> asyncio.AbstractEventLoop:
+    """Return this Trio run's asyncio loop. It outlasts each call because connection pools are bound to one loop."""
+    loop = _THREAD_LOOP.get()
+    if loop is None:
+        loop = asyncio.new_event_loop()
+        _THREAD_LOOP.set(loop)
+        trio.lowlevel.spawn_system_task(_run_in_thread, loop, name="asyncio loop")
+    return loop
+
+
+async def _run_in_thread(loop: asyncio.AbstractEventLoop) -> None:
+    stop = asyncio.Event()
+
+    def run() -> None:
+        with asyncio.Runner(loop_factory=lambda: loop) as runner:
+            runner.run(stop.wait())
+
+    async def stop_at_exit() -> None:
+        try:
+            await trio.sleep_forever()
+        finally:
+            loop.call_soon_threadsafe(stop.set)
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(stop_at_exit)
+        with trio.CancelScope(shield=True):
+            await trio.to_thread.run_sync(run, thread_name="tenure-asyncio", limiter=trio.CapacityLimiter(1))

@@ -1,0 +1,92 @@
+"""Await Trio code from asyncio."""
+
+from __future__ import annotations
+
+from collections.abc import Coroutine
+from contextvars import copy_context
+from inspect import isawaitable
+from typing import TYPE_CHECKING, Generic, TypeVar, final
+
+import trio
+from trio.lowlevel import in_trio_task, spawn_system_task
+
+from ._guest import Completion, GuestRun
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable
+
+T = TypeVar("T")
+
+
+def check_awaitable(value: object, function: str) -> None:
+    """Raise `TypeError` unless `value` can be awaited."""
+    if not isawaitable(value):
+        raise TypeError(f"aio.{function}() takes a coroutine, as in aio.{function}(fn(arg)) (got {value!r})")
+
+
+def discard(awaitable: object) -> None:
+    """Close a coroutine that may never have started, to prevent a "never awaited" warning."""
+    if isinstance(awaitable, Coroutine):
+        awaitable.close()
+
+
+@final
+class TrioTask(Generic[T]):
+    """A Trio task owned by an asyncio task. It takes over one use of `run`, which `join` releases."""
+
+    __slots__ = ("_done", "_error", "_run", "_scope", "_value")
+    _value: T
+
+    def __init__(self, run: GuestRun, awaitable: Awaitable[T]) -> None:
+        self._run = run
+        self._scope = trio.CancelScope()
+        self._done = Completion(run.loop)
+        self._error: BaseException | None = None
+        spawn_system_task(self._main, awaitable, name="actors.aio", context=copy_context())
+
+    async def _main(self, awaitable: Awaitable[T]) -> None:
+        try:
+            with self._scope:
+                self._value = await awaitable
+        except BaseException as exc:  # noqa: ASYNC103 (join raises it; here it would crash the whole run)
+            self._error = exc
+        self._done.set()
+
+    def cancel(self) -> None:
+        self._scope.cancel()
+
+    async def join(self, cancelled: BaseException | None = None) -> T:
+        """Wait for the task and return its result. After `cancel`, pass the cancellation to raise.
+
+        The task's exception takes precedence over a cancellation, so that a failure is never hidden.
+        """
+        cancelled = await self._done.wait(self.cancel) or cancelled
+        cancelled = await self._run.release() or cancelled
+        try:
+            if self._error is not None:
+                raise self._error
+            if cancelled is not None:
+                raise cancelled
+            return self._value
+        finally:
+            self._error = cancelled = None  # break the reference cycle through the traceback
+
+
+async def call(coroutine: Awaitable[T], /) -> T:
+    """Await a Tenure or Trio coroutine from asyncio: `await aio.call(ref.ask(Get()))`.
+
+    It runs in a new Trio task with a copy of the caller's context variables, including the trace context. Its result or
+    exception is passed on unchanged. On Trio, this simply awaits `coroutine`.
+
+    Cancelling the caller, for example with `asyncio.timeout`, cancels the coroutine and waits for its cleanup. If it
+    completes anyway, its result is discarded; if it fails, its exception replaces `CancelledError`.
+    """
+    check_awaitable(coroutine, "call")
+    if in_trio_task():
+        return await coroutine
+    try:
+        run = await GuestRun.acquire()
+    except BaseException:
+        discard(coroutine)
+        raise
+    return await TrioTask(run, coroutine).join()

@@ -1,0 +1,14 @@
+"""A clear error for entry points that are used under the wrong event loop."""
+
+from __future__ import annotations
+
+import trio
+
+
+def require_trio(function: str) -> None:
+    """Raise `RuntimeError` unless the caller is a Trio task. `function` names an async context manager."""
+    if not trio.lowlevel.in_trio_task():
+        raise RuntimeError(
+            f"{function}() must run on Trio. Under asyncio, use `async with actors.aio.enter({function}(...))`, "
+            "or actors.aio.lifespan() in an ASGI application."
+        )

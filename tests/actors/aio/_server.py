@@ -1,0 +1,92 @@
+"""Run a real ASGI server in a subprocess, and generate load."""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import os
+import re
+import signal
+import subprocess
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import attrs
+import httpx2
+
+from tools.conformance import ROOT
+
+SERVERS = {
+    "uvicorn": "uvicorn --port 0 --no-access-log --loop asyncio --http h11 --ws wsproto",
+    "uvloop": "uvicorn --port 0 --no-access-log --loop uvloop",
+    "workers": "uvicorn --port 0 --no-access-log --workers 2 --timeout-worker-healthcheck 60",
+    "hypercorn-trio": "hypercorn --bind 127.0.0.1:0 --worker-class trio",
+}
+
+
+def wait_for(condition, timeout=50):
+    deadline = time.monotonic() + timeout
+    while not (value := condition()):
+        assert time.monotonic() < deadline, "timed out"
+        time.sleep(0.02)
+    return value
+
+
+@attrs.define
+class Server:
+    process: subprocess.Popen
+    log: object
+    client: httpx2.Client
+
+    def kill(self):
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(self.process.pid, signal.SIGKILL)
+
+
+@contextlib.contextmanager
+def serving(kind, app, directory, *, python=sys.executable, cwd=ROOT, **variables):
+    path = directory / "server.log"
+    command = [python, "-m", *SERVERS[kind].split(), app]
+    env = {**os.environ, "PYTHONPATH": "", **variables}
+    with (
+        path.open("w") as log,
+        subprocess.Popen(command, cwd=cwd, env=env, stdout=log, stderr=log, start_new_session=True) as process,
+        httpx2.Client(timeout=30, trust_env=False) as client,
+    ):
+        server = Server(process, path.read_text, client)
+
+        def url():
+            assert process.poll() is None, server.log()
+            if kind == "workers" and server.log().count("startup complete") < 2:
+                return None
+            return re.search(r"unning on (http://\S+) ", server.log())
+
+        try:
+            client.base_url = wait_for(url)[1]
+            yield server
+        finally:
+            server.kill()
+            print(server.log()[-5000:])
+
+
+@contextlib.contextmanager
+def load(request):
+    """Call `request(number)` from eight threads until the server is gone. Yields the list of accepted numbers."""
+    accepted, numbers, finished = [], itertools.count(), False
+
+    def send():
+        with contextlib.suppress(httpx2.TransportError):
+            while not finished:
+                number = next(numbers)
+                request(number).raise_for_status()
+                accepted.append(number)
+
+    with ThreadPoolExecutor(8) as pool:
+        senders = [pool.submit(send) for _ in range(8)]
+        try:
+            yield accepted
+        finally:
+            finished = True
+    for sender in senders:
+        sender.result()

@@ -1,0 +1,132 @@
+"""FastAPI under real servers."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import re
+
+import httpx2
+import pytest
+from websockets.exceptions import ConnectionClosed, InvalidStatus
+from websockets.sync.client import connect
+
+from ._server import load, serving, wait_for
+
+pytestmark = pytest.mark.system
+
+APP = "tests.actors.aio._app:app"
+TOKEN = "0123456789abcdef" * 2
+AUTHORIZED = {"Authorization": f"Bearer {TOKEN}"}
+
+
+@pytest.fixture(scope="module", params=["uvicorn", "uvloop", "hypercorn-trio"])
+def start(request, tmp_path_factory):
+    token = tmp_path_factory.mktemp("token") / "token"
+    token.write_text(TOKEN)
+    token.chmod(0o600)
+    return lambda path=token: serving(request.param, APP, tmp_path_factory.mktemp("server"), TOKEN_FILE=str(path))
+
+
+@pytest.fixture(scope="module")
+def server(start):
+    with start() as server:
+        yield server
+        assert "Traceback" not in server.log()
+
+
+def viewer(server, **options):
+    url = f"ws://127.0.0.1:{server.client.base_url.port}/admin/live"
+    return connect(url, subprotocols=["tenure.ui.v1"], proxy=None, **options)
+
+
+def test_admin_app_serves_probes_metrics_and_dashboard(server):
+    get = server.client.get
+    assert get("/admin/readyz").json() == {"status": "ready", "state": "ready"}
+    assert get("/admin/livez").status_code == 200
+    assert "Worker" in get("/admin/metrics").text
+    assert "/worker" in get("/admin/tree.json").text
+    assert get("/admin/actor.json", params={"path": "/worker"}).status_code == 200
+    page = get("/admin", follow_redirects=True)
+    assert "default-src 'none'" in page.headers["content-security-policy"]
+    assert get("/admin/", headers={"If-None-Match": page.headers["etag"]}).status_code == 304
+    assert server.client.head("/admin/").headers["content-length"] == str(len(page.content))
+    assert get("/admin/missing").status_code == 404
+
+
+def test_admin_app_applies_the_dashboard_access_checks(server):
+    def restart(headers, path="/supervised"):
+        return server.client.post("/admin/actor/restart", json={"path": path}, headers=headers).status_code
+
+    assert restart({}) == restart({"Authorization": "Bearer wrong"}) == 401
+    assert server.client.post("/admin/drainz").status_code == 401
+    assert restart({**AUTHORIZED, "Host": "other.example"}) == 421
+    assert restart({**AUTHORIZED, "Origin": "http://other.example"}) == 403
+    assert restart({**AUTHORIZED, "Content-Type": "text/plain"}) == 415
+    assert restart(AUTHORIZED) == 200
+    assert restart(AUTHORIZED, "x" * 33_000) == 413
+    with pytest.raises(InvalidStatus, match="403"), viewer(server, origin="http://other.example"):
+        pass
+
+
+def test_viewer_limit_applies_and_a_disconnect_frees_the_slot(server):
+    def first_update(socket):
+        with contextlib.suppress(ConnectionClosed):
+            socket.send('{"wish": {}}')
+            return json.loads(socket.recv(30))
+
+    def reconnect():
+        with viewer(server) as socket:
+            return first_update(socket)
+
+    with viewer(server) as first:
+        assert first_update(first)["seq"] == 1
+        with viewer(server) as second, pytest.raises(ConnectionClosed, match="1013"):
+            second.recv(30)
+    assert wait_for(reconnect)["seq"] == 1
+
+
+def test_client_disconnect_cancels_the_handler_of_a_streaming_response(server):
+    with server.client.stream("GET", "/stream"):
+        wait_for(lambda: "handler started" in server.log())
+    server.client.post("/jobs/1").raise_for_status()
+    wait_for(lambda: "done 1" in server.log())
+    assert "handler cancelled" in server.log()
+
+
+def test_sigterm_under_load_finishes_every_accepted_message(start):
+    with start() as server, viewer(server):
+        with load(lambda number: server.client.post(f"/jobs/{number}")) as accepted:
+            wait_for(lambda: len(accepted) > 100)
+            server.process.terminate()
+            server.process.wait(50)
+        assert set(accepted) <= set(map(int, re.findall(r"done (\d+)", server.log())))
+        assert "cleaned up" in server.log()
+        assert "Traceback" not in server.log()
+
+
+@pytest.mark.parametrize(("path", "logged"), [("/jobs/-1", "negative job"), ("/admin/drainz", "system stopped")])
+def test_server_exits_when_its_actor_system_stops(start, path, logged):
+    with start() as server:
+        with contextlib.suppress(httpx2.TransportError):
+            server.client.post(path, headers=AUTHORIZED)
+        server.process.wait(30)
+        assert logged in server.log()
+
+
+def test_setup_failure_fails_the_server_start(start, tmp_path):
+    with pytest.raises(AssertionError, match="AdminTokenRefused"), start(tmp_path / "missing") as server:
+        server.process.wait(30)  # hypercorn may log its address before it exits
+        raise AssertionError(server.log())
+
+
+def test_starlette_test_client_can_run_the_lifespan_repeatedly():
+    from fastapi.testclient import TestClient
+
+    from ._app import app
+
+    for _ in range(2):
+        assert TestClient(app).get("/admin/readyz").status_code == 503
+        with TestClient(app) as client:
+            assert client.get("/admin/readyz").status_code == 200
+            assert client.post("/admin/drainz", headers=AUTHORIZED).status_code == 403  # no token file

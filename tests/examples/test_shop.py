@@ -1,0 +1,100 @@
+"""The shop example, copied out of the checkout and run from an installed wheel."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shutil
+import signal
+import subprocess
+import sys
+import venv
+from functools import partial
+from pathlib import Path
+from uuid import UUID
+
+import fastapi
+import pytest
+import trio
+
+from tests.actors.aio._server import load, serving, wait_for
+from tests.leases._etcd import EtcdServer
+from tools.conformance import ROOT
+
+pytestmark = pytest.mark.system
+
+
+@pytest.fixture(scope="module")
+def python(tmp_path_factory):
+    """Return an interpreter that has Tenure from a wheel, and third-party packages from this environment."""
+    directory = tmp_path_factory.mktemp("wheel")
+    subprocess.run([sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", directory], cwd=ROOT, check=True)
+    venv.create(directory / "venv", symlinks=True)
+    python = directory / "venv/bin/python"
+    install = ["install", "-q", "--no-deps", "--no-index", "--no-compile", *directory.glob("*.whl")]
+    subprocess.run([sys.executable, "-m", "pip", "--python", python, *install], cwd=directory, check=True)
+    (site,) = directory.glob("venv/lib/*/site-packages")
+    # Python ignores .pth files in these directories, so the editable install of the checkout stays invisible.
+    (site / "dependencies.pth").write_text("\n".join(str(Path(each.__file__).parents[1]) for each in (fastapi, trio)))
+    found = subprocess.check_output([python, "-Ic", "import actors; print(actors.__file__)"], text=True)
+    assert found.startswith(str(site))
+    return python
+
+
+@pytest.fixture(params=["sqlite", "etcd"])
+def start(request, python, tmp_path):
+    shutil.copytree(ROOT / "examples/shop", tmp_path / "shop")
+    start = partial(
+        serving, app="shop.app:app", directory=tmp_path, python=python, cwd=tmp_path, SHOP_REPORT_CRON="* * * * * *"
+    )
+    if request.param == "sqlite":
+        yield start
+    else:
+        with EtcdServer() as etcd:
+            yield partial(start, SHOP_STORE=etcd.url("shop"))
+
+
+def order(server, number):
+    return server.client.post("/orders", json={"id": str(UUID(int=number)), "item": f"item {number}"})
+
+
+def unfulfilled(accepted, directory):
+    return set(accepted) - {UUID(path.stem).int for path in directory.glob("receipts/*.json")}
+
+
+def reporters(server):
+    return re.findall(r"Sales report from process (\d+):", server.log())
+
+
+def test_shop_loses_no_accepted_order_to_sigkill(start, tmp_path):
+    with start("workers") as server, load(partial(order, server)) as accepted:
+        wait_for(lambda: len(accepted) > 200)
+        server.kill()
+    assert unfulfilled(accepted, tmp_path)
+    with start("uvicorn") as server:
+        wait_for(lambda: not unfulfilled(accepted, tmp_path))
+        wait_for(lambda: 'channel="orders"' in server.client.get("/admin/metrics").text)
+        for number in accepted:
+            assert server.client.get(f"/receipts/{UUID(int=number)}").json()["order"]["item"] == f"item {number}"
+
+
+@pytest.mark.parametrize("kind", ["workers", "hypercorn-trio"])
+def test_shop_retries_orders_and_keeps_them_across_sigterm(start, kind, tmp_path):
+    with start(kind) as server, load(partial(order, server)) as accepted:
+        wait_for(lambda: len(accepted) > 100)
+        server.process.terminate()
+        assert server.process.wait(25) == 0
+        assert not re.search("NOT HEALTHY|shutdown failed|Lifespan", server.log())
+    with start(kind):
+        wait_for(lambda: not unfulfilled(accepted, tmp_path))
+    assert {1, 2} <= {json.loads(path.read_text())["attempts"] for path in tmp_path.glob("receipts/*.json")}
+
+
+def test_shop_report_runs_on_one_leader_and_fails_over(start):
+    with start("workers") as server:
+        wait_for(lambda: len(reporters(server)) >= 3)
+        (leader,) = set(reporters(server))
+        os.kill(int(leader), signal.SIGKILL)
+        wait_for(lambda: sum(pid != leader for pid in reporters(server)) >= 3)
+        assert len(set(reporters(server))) == 2
