@@ -141,7 +141,7 @@ async def actor_system(request: pytest.FixtureRequest) -> AsyncIterator[System]:
     options = _options(request.node)
     options.pop("real_clock", None)
     async with open_test_system(**options) as system:
-        yield system
+        yield system  # noqa: ASYNC119 (registered as a fixture in pytest_addoption)
 
 
 def inline_dispatch(request: pytest.FixtureRequest) -> bool:
@@ -161,4 +161,4 @@ async def actor_system_both(request: pytest.FixtureRequest, inline_dispatch: boo
     options.pop("real_clock", None)
     options["inline"] = inline_dispatch
     async with open_test_system(**options) as system:
-        yield system
+        yield system  # noqa: ASYNC119 (registered as a fixture in pytest_addoption)

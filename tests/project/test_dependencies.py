@@ -30,7 +30,7 @@ def test_every_imported_package_is_declared():
         elif isinstance(node, ast.ImportFrom) and not node.level:
             imported.add(node.module.partition(".")[0])
     # _typeshed exists only for type checkers; annotationlib is in the standard library from Python 3.14.
-    imported -= {*PACKAGES, *sys.stdlib_module_names, "_typeshed", "annotationlib"}
+    imported -= {*PACKAGES, "_tenure", *sys.stdlib_module_names, "_typeshed", "annotationlib"}
     declared = {canonicalize_name(requirement.name) for requirement in requirements()}
     providers = packages_distributions()
     assert "trio" in imported
