@@ -43,6 +43,7 @@ FIGURE_KEYS = {
     "bytes_per_idle_actor",
     "stop_10000_vs_tasks",
     "ask_inline_vs_beam",
+    "aio_vs_plain_endpoint",
 }
 
 
@@ -257,7 +258,7 @@ def figures(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Callable[...,
 
 
 def test_the_command_gives_every_key(figures: Callable[..., tuple[dict[str, object], str]]) -> None:
-    found, output = figures("--only", "raw,tenure")
+    found, output = figures("--only", "raw,tenure,aio")
     assert set(found) == FIGURE_KEYS | {"peers", "environment", "cpu", "wall"}
     assert {figure.name for figure in FIGURES} == FIGURE_KEYS
     assert [key for key in FIGURE_KEYS if found[key] is None] == ["ask_inline_vs_beam"]
