@@ -87,7 +87,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         self.before_stop_: Callable[[], Awaitable[None]] | None = None
         self.outlasts_ = 0
         """The rank for `wait_for_other_actors`."""
-        self.is_draining_ = False
+        self.is_draining_: bool = False
         """Whether the supervisor is draining its children, which then carry out their own restarts."""
         self._scheduled: dict[Cell, RestartDue] = {}
         self._expiry_scheduled = False

@@ -7,8 +7,7 @@ from contextlib import suppress
 
 import attrs
 import trio
-from hypothesis import example, given, settings
-from hypothesis import strategies as st
+from hypothesis import example, given, settings, strategies as st
 
 from actors import (
     ActorStopped,

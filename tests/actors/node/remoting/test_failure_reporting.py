@@ -186,7 +186,8 @@ async def test_undefined_reply_or_parameter_type_is_named(autojump_clock):
             pair.b.allow(undefined_parameter)
 
 
-async def test_error_text_that_is_not_utf8_reaches_the_asker(autojump_clock):
+async def test_error_text_that_is_not_utf8_reaches_the_asker(autojump_clock, caplog):
+    caplog.set_level("CRITICAL", "tenure")  # pytest-xdist cannot send a captured log that contains a surrogate
     async with open_pair(b_grants=MAY_SPAWN, unread_failures=True) as pair:
         pair.b.allow(Worker)
         ref = await pair.a.spawn_on("b", Worker)
