@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from ._keyspace import MemoryKeyspace
 
 _MAX_BATCH = 1000  # Soft limit: a revision is never split.
+_MAX_IDLE_PREFIXES = 1024
 
 
 class WatchCursor:
@@ -30,7 +31,17 @@ class WatchCursor:
         self.wake: Callable[[], None] = wake
         self._space = space
         self._name = name
+        self._after = after  # The revision of the last change that was read, or the start.
         self._next = after + 1 if after < space.revision else 0  # The next revision to read; 0 if caught up.
+
+    def idle_range(self) -> tuple[int, int] | None:
+        """If caught up, return `(after, through)`: revisions in which the prefix did not change."""
+        return None if self._next else (self._after, self._space.revision)
+
+    def skip(self, after: int, through: int) -> None:
+        """Move past the `idle_range` of an earlier cursor, if the next revision is within it."""
+        if after < self._next <= through:
+            self._next = through + 1 if through < self._space.revision else 0
 
     def offer(self, revision: int) -> bool:
         """Record that `revision` has matching changes. Return True if the cursor was caught up and needs waking."""
@@ -56,7 +67,10 @@ class WatchCursor:
             found += [change for change in self._space.changes(revision) if change.key.startswith(self.prefix)]
             revision += 1
         self._next = revision if revision <= last else 0
-        return Batch(tuple(found), found[-1].revision) if found else None
+        if not found:
+            return None
+        self._after = found[-1].revision
+        return Batch(tuple(found), self._after)
 
 
 class CursorIndex:
@@ -65,8 +79,12 @@ class CursorIndex:
     def __init__(self) -> None:
         self._groups: dict[str, dict[WatchCursor, None]] = {}
         self._lengths: list[int] = []  # Distinct prefix lengths, sorted.
+        # Idle watches are reopened every few seconds from their last change, and would rescan ever more history.
+        self._idle: dict[str, tuple[int, int]] = {}
 
     def add(self, cursor: WatchCursor) -> None:
+        if cursor.prefix in self._idle:
+            cursor.skip(*self._idle[cursor.prefix])
         if cursor.prefix not in self._groups:
             self._groups[cursor.prefix] = {}
             self._index_lengths()
@@ -74,8 +92,12 @@ class CursorIndex:
 
     def remove(self, cursor: WatchCursor) -> None:
         group = self._groups.get(cursor.prefix)
-        if group is not None:
-            group.pop(cursor, None)
+        if group is not None and cursor in group:
+            del group[cursor]
+            if (idle := cursor.idle_range()) is not None:
+                if len(self._idle) >= _MAX_IDLE_PREFIXES:
+                    self._idle.clear()
+                self._idle[cursor.prefix] = idle
             if not group:
                 del self._groups[cursor.prefix]
                 self._index_lengths()
