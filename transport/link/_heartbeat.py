@@ -58,7 +58,8 @@ class FailureDetector:
 
     @property
     def dead(self) -> bool:
-        return self._silence >= self._dead
+        # Rounding can leave a remainder too small to advance a virtual clock, which would be polled forever.
+        return self._silence >= self._dead - 1e-9
 
 
 @final
