@@ -69,6 +69,7 @@ bench: $(VENV)/.test servers
 	$(BIN)/python -m benchmarks.channels $(ARGS)
 	$(BIN)/python -m benchmarks.tubes $(ARGS)
 	$(BIN)/python -m benchmarks.links $(ARGS)
+	$(BIN)/python -m benchmarks.simulation $(ARGS)
 	$(BIN)/python -m benchmarks.start $(ARGS)
 	$(BIN)/python -m benchmarks.metrics $(ARGS)
 	$(BIN)/python -m benchmarks.page $(ARGS)
@@ -77,6 +78,7 @@ soak: $(VENV)/.test servers
 	$(BIN)/python -m tests.soak $(ARGS)
 	$(BIN)/python -m tests.soak --channels $(ARGS)
 	$(BIN)/python -m tests.actors.mq.model --count 200
+	$(BIN)/python -m tests.actors.testing.simulation --seeds 2000
 	$(BIN)/python -m tests.soak --operator
 	$(BIN)/python -m tests.soak --full-size
 	$(BIN)/python -m tests.soak --tubes $(ARGS)

@@ -32,13 +32,23 @@ MARK = (
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", MARK)
+    config.addinivalue_line("markers", "tenure_simulation(seeds=10, time_limit=3600): configure the simulation fixture")
 
 
-def pytest_addoption(pluginmanager: pytest.PytestPluginManager) -> None:
-    """Register the fixtures, except those that would override a fixture of a plugin that was loaded earlier."""
+def fault_numbers(text: str) -> list[int]:
+    return [int(number) for number in text.split(",") if number]
+
+
+def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
+    """Register the options and fixtures, except fixtures that would override those of an earlier plugin."""
+    add = parser.getgroup("tenure", "Tenure simulation").addoption
+    add("--tenure-seeds", type=int, metavar="COUNT", help="run each simulation test with COUNT seeds (default: 10)")
+    add("--tenure-seed", type=int, metavar="SEED", help="run only SEED, or start at SEED with --tenure-seeds")
+    add("--tenure-faults", type=fault_numbers, metavar="N,N", help="inject only these random faults, to replay a run")
     fixtures = {
         "actor_system": pytest.fixture(actor_system),
         "actor_system_both": pytest.fixture(actor_system_both),
+        "simulation": pytest.fixture(simulation),
         "inline_dispatch": pytest.fixture(inline_dispatch, params=[True, False], ids=["inline", "queued"]),
     }
     earlier = [
@@ -162,3 +172,14 @@ async def actor_system_both(request: pytest.FixtureRequest, inline_dispatch: boo
     options["inline"] = inline_dispatch
     async with open_test_system(**options) as system:
         yield system  # noqa: ASYNC119 (registered as a fixture in pytest_addoption)
+
+
+def simulation(request: pytest.FixtureRequest) -> None:
+    """Run an async test once per seed, each time with a new `actors.testing.Simulation` as this argument.
+
+    Set `seeds` and `time_limit` with `@pytest.mark.tenure_simulation(...)`. See `actors.testing.run_simulation`.
+    """
+    with explain_shadowing():
+        from actors.testing._simulation._pytest import simulate_test
+
+    simulate_test(request)

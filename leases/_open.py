@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import asynccontextmanager
+from contextlib import aclosing, asynccontextmanager
 from typing import TYPE_CHECKING
 
 from lifecycle._util._environment import simulated_environment
@@ -14,6 +14,8 @@ from ._errors import StoreUrlInvalid
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
     from contextlib import AbstractAsyncContextManager
+
+    from lifecycle._util._environment import Environment
 
     from ._store._protocol import CoordinationStore
     from ._store._values import StoreLimits
@@ -54,7 +56,7 @@ def _from_url(url: str, limits: StoreLimits | None) -> AbstractAsyncContextManag
 
         return MemoryStore() if limits is None else MemoryStore(limits=limits)
     if scheme in ("sqlite", "etcd") and (environment := simulated_environment()) is not None:
-        return environment.open_store(url, limits)
+        return open_simulated(environment, url, limits)
     if scheme == "sqlite":
         from .sqlite import SqliteStore
 
@@ -65,3 +67,14 @@ def _from_url(url: str, limits: StoreLimits | None) -> AbstractAsyncContextManag
         return EtcdStore(url) if limits is None else EtcdStore(url, limits=limits)
     shown = url if "@" not in url else f"{scheme}:..."
     raise StoreUrlInvalid(shown, f"expected {EMBEDDED!r}, 'sqlite:PATH' or 'etcd://HOST:PORT'")
+
+
+@asynccontextmanager
+async def open_simulated(
+    environment: Environment, url: str, limits: StoreLimits | None, *, payloads: bool = False
+) -> AsyncGenerator[CoordinationStore]:
+    """Open the simulated replacement of the store at `url`. Like the real clients, fail if it is unreachable."""
+    with environment.connect_store(url, limits, payloads=payloads) as connection:
+        async with aclosing(connection.client.simulated_(connection)) as store:
+            await store.status()
+            yield store

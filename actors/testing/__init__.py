@@ -1,4 +1,4 @@
-"""The test kit: virtual time, probes, fault injection, schedule exploration and power loss simulation.
+"""The test kit: virtual time, probes, fault injection, schedule exploration, power loss and cluster simulation.
 
 All randomness comes from a seed, so failures are reproducible. Test systems are checked for leaks and unobserved
 failures when they close. With pytest and pytest-trio, the fixtures `actor_system`, `actor_system_both` and
@@ -33,6 +33,10 @@ if TYPE_CHECKING:
     from ._probe import Probe as Probe, open_probe as open_probe
     from ._scheduler import run_virtual as run_virtual, seeded_scheduler as seeded_scheduler
     from ._simulated import simulated as simulated
+    from ._simulation._host import SimulatedHost as SimulatedHost
+    from ._simulation._run import run_simulation as run_simulation
+    from ._simulation._simulation import Simulation as Simulation
+    from ._simulation._trace import SimulationFailed as SimulationFailed, SimulationTrace as SimulationTrace
 else:
     from lifecycle._util._lazy import export_lazily
 

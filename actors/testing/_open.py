@@ -86,11 +86,11 @@ async def _end_leaked_tasks(system: System) -> None:
         for group in system.group.walk():
             for record in group.records():
                 if record.task is not None:
-                    _unshield(record.task)
+                    unshield(record.task)
         await trio.sleep(LEAK_GRACE)
 
 
-def _unshield(task: trio.lowlevel.Task) -> None:
+def unshield(task: trio.lowlevel.Task) -> None:
     todo = [task]
     while todo:
         task = todo.pop()

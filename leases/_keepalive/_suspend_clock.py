@@ -6,6 +6,8 @@ import sys
 import time
 from typing import final
 
+from lifecycle._util._environment import simulated_environment
+
 NOISE = 0.01
 """Differences below this many seconds are measurement noise."""
 
@@ -17,7 +19,9 @@ _CLOCKS = (
 
 
 def _offset() -> float:
-    """Return the seconds of suspension since boot, or 0 on unsupported platforms."""
+    """Return the seconds of suspension since boot, or 0 on unsupported platforms and simulated hosts."""
+    if simulated_environment() is not None:
+        return 0.0
     for running, stopping in _CLOCKS:
         try:
             return _difference(getattr(time, running), getattr(time, stopping))

@@ -25,6 +25,7 @@ from lifecycle._util._durations import to_seconds
 
 from ._faults import check_duration
 from ._network import SimulatedNetwork, SimulatedRequest
+from ._simulated import SimulatedStore
 from ._watch import MemoryWatch
 
 if TYPE_CHECKING:
@@ -33,8 +34,10 @@ if TYPE_CHECKING:
     from typing import Self
 
     from leases._store._base import TransactionCall
+    from leases._store._protocol import CoordinationStore
     from leases._store._transaction import Action, Compare, Get, List, TransactionResult
     from leases._store._values import KeyValue, LeaseGrant, LeaseInfo, Page, StoreLimits
+    from lifecycle._util._environment import StoreConnection
 
     from ..payload import MemoryPayloads
     from ._engine import Engine
@@ -271,6 +274,10 @@ class MemoryClient(StoreBase):
     def heal(self) -> None:
         """End a partition. Waiting calls proceed."""
         self._network.heal()
+
+    def simulated_(self, connection: StoreConnection) -> CoordinationStore:
+        """Internal: route this client's requests through a simulation's network, and return the store to use."""
+        return SimulatedStore(self, connection)
 
     def lose_watches(self) -> None:
         """Make this client's watches raise WatchLost, as if their connections broke."""

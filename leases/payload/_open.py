@@ -10,7 +10,7 @@ import attrs
 
 from leases._errors import StoreUrlInvalid
 from leases._net._url import redact
-from leases._open import EMBEDDED, open_store
+from leases._open import EMBEDDED, open_simulated, open_store
 from leases._store._values import StoreLimits
 from leases.memory import MemoryClient
 from leases.payload._store import PayloadStore
@@ -80,7 +80,8 @@ def _from_url(url: str, limits: StoreLimits | None, min_ttl: int | None) -> Abst
         return MemoryPayloads(limits=limits or _with_min_ttl(MEMORY_PAYLOAD_LIMITS, min_ttl))
     environment = simulated_environment()
     if environment is not None and (scheme in SCHEMES or normalized.startswith("sqlite:")):
-        return _on_simulated(environment.open_store(url, limits or _with_min_ttl(REDIS_LIMITS, min_ttl), payloads=True))
+        limits = limits or _with_min_ttl(REDIS_LIMITS, min_ttl)
+        return _on_simulated(open_simulated(environment, url, limits, payloads=True))
     if normalized.startswith("sqlite:"):
         return _on_sqlite(url, limits, min_ttl)
     if found and scheme in SCHEMES:

@@ -15,12 +15,27 @@ import trio
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
-    from contextlib import AbstractAsyncContextManager, AbstractContextManager
+    from contextlib import AbstractContextManager
 
     from outcome import Outcome
 
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
+
+
+class StoreConnection(Protocol):
+    """The simulated network path between a process and a store."""
+
+    client: Any
+    """A `MemoryClient` of the store."""
+
+    async def round_trip(self, request: Callable[[], T]) -> Outcome[T] | None:
+        """Run `request` at the store, even if the caller is cancelled meanwhile. Return None on a timeout."""
+        ...
+
+    async def deliver_event(self) -> bool:
+        """Wait for a watch event to cross the network. Return False on a timeout."""
+        ...
 
 
 class Environment(Protocol):
@@ -44,8 +59,8 @@ class Environment(Protocol):
         """Replace `trio.open_signal_receiver`."""
         ...
 
-    def open_store(self, url: str, limits: Any, /, *, payloads: bool = False) -> AbstractAsyncContextManager[Any]:
-        """Connect to the `CoordinationStore` that replaces the server or file at `url`."""
+    def connect_store(self, url: str, limits: Any, /, *, payloads: bool) -> AbstractContextManager[StoreConnection]:
+        """Connect to the store that replaces the server or file at `url`."""
         ...
 
 
@@ -85,5 +100,5 @@ async def run_in_thread(
     send, receive = trio.open_memory_channel["Outcome[T]"](1)
     environment.start_thread(lambda: fn(*args), send.send_nowait, "worker")
     with trio.CancelScope(shield=not abandon_on_cancel):
-        result = await receive.receive()
-    return result.unwrap()
+        return (await receive.receive()).unwrap()
+    raise AssertionError("nothing cancels this scope")

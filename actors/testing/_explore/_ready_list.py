@@ -103,7 +103,7 @@ def _where(task: Task) -> str:
 
 
 @contextmanager
-def ready_list(tasks: ReadyList) -> Generator[None]:
+def ready_list(tasks: random.Random) -> Generator[None]:
     """Install `tasks` as the scheduler of the next `trio.run` in the block. Use in one thread at a time.
 
     Raise `RuntimeError` if the installed Trio version is unsupported.

@@ -477,3 +477,14 @@ async def test_errors_name_the_public_operation(autojump_clock: MockClock) -> No
     assert store.state().revision == 4  # no-op writes do not advance the revision
     result = await store.commit([Compare.absent("key")], [Put("key", b"", lease=NO_LEASE)])
     assert (result.succeeded, result.revision, result.answers) == (True, 5, (None,))
+
+
+async def test_a_reopened_idle_watch_misses_no_change() -> None:
+    store = MemoryStore()
+    first = await store.put("watched/1", b"", lease=NO_LEASE)
+    async with store.watch("watched/", after=first):
+        await store.put("other", b"", lease=NO_LEASE)
+    second = await store.put("watched/2", b"", lease=NO_LEASE)
+    for after, expected in [(first, [second]), (first - 1, [first, second]), (first, [second])]:
+        async with store.watch("watched/", after=after) as watch:
+            assert [change.revision for change in (await watch.receive()).changes] == expected

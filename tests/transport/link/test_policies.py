@@ -334,3 +334,12 @@ def test_link_settings_report_all_errors() -> None:
         Identity("", cluster="x" * 201, versions=(2, 1), token=b"short", incarnation=-1)
     assert len(caught.value.mistakes) == 5
     assert "secret" not in repr(Identity("a", token=b"secret" * 3))
+
+
+def test_rounding_does_not_postpone_failure_detection() -> None:
+    for start in range(1, 200):
+        now = start / 7
+        detector = FailureDetector(now, step=0.3, suspect=2, dead=5)
+        for _ in range(20):
+            now += detector.poll(now)
+        assert detector.dead

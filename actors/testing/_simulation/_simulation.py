@@ -1,0 +1,153 @@
+"""The object through which a test starts hosts and injects faults."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+from itertools import combinations, count, permutations, product
+from math import inf
+from typing import TYPE_CHECKING, Final, TypeVarTuple, final
+
+import trio
+from trio.testing import wait_all_tasks_blocked
+
+from actors import InvalidSetting
+from lifecycle._util._durations import to_seconds
+
+from ._host import SimulatedHost
+from ._network import STORE
+from ._random_faults import KINDS, FaultInjector, draw_faults
+from ._world import TEST
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Iterable
+
+    from ._random_faults import FaultKind
+    from ._world import World
+
+Ts = TypeVarTuple("Ts")
+
+_RESERVED: Final = ("", STORE, TEST, "localhost")
+
+
+@final
+class Simulation:
+    """Simulated hosts with their network and stores. Get one from the `simulation` fixture or `run_simulation`.
+
+    Methods raise `InvalidSetting` for invalid arguments. All times are in virtual seconds.
+    """
+
+    def __init__(self, world: World, /) -> None:
+        self._world = world
+        self._hosts: dict[str, SimulatedHost] = {}
+        self._fault_numbers = count(1)
+        self._fault_random = world.random("faults")
+        self._injector = FaultInjector(self, world)
+
+    def __repr__(self) -> str:
+        return f"<Simulation seed={self.seed} hosts={list(self._hosts)}>"
+
+    @property
+    def seed(self) -> int:
+        """The seed of this run."""
+        return self._world.seed
+
+    async def start_host(
+        self,
+        name: str,
+        main: Callable[[*Ts], Awaitable[object]],
+        *args: *Ts,
+        restart_on: type[Exception] | tuple[type[Exception], ...] = (),
+    ) -> SimulatedHost:
+        """Run `main(*args)` on a new host, and return when all tasks are blocked.
+
+        `name` is a unique host name or IPv4 address. An exception from `main` fails the test, unless it matches
+        `restart_on`: then `main` runs again after one second, as under a service manager. Cancellation interrupts only
+        the wait.
+        """
+        if name in self._hosts or name in _RESERVED:
+            raise InvalidSetting(f"The host name {name!r} is reserved or already in use")
+        self._world.add_address(name)
+        errors = restart_on if isinstance(restart_on, tuple) else (restart_on,)
+        host = self._hosts[name] = SimulatedHost(self._world, name, lambda: main(*args), errors)
+        await wait_all_tasks_blocked()
+        return host
+
+    def partition(self, *groups: Iterable[SimulatedHost | str], one_way: bool = False) -> None:
+        """Block traffic between two or more groups of hosts until `heal`. Partitions accumulate.
+
+        A group holds hosts or their names, where `"store"` is etcd and Redis, and `"test"` is the test function. Hosts
+        in no group are unaffected. With `one_way`, only traffic from an earlier group to a later one is blocked.
+        """
+        names = [[each if isinstance(each, str) else each.name for each in group] for group in groups]
+        listed = [name for group in names for name in group]
+        if unknown := [name for name in listed if name not in (*self._hosts, STORE, TEST)]:
+            raise InvalidSetting(f"Unknown hosts in partition: {unknown}")
+        if len(names) < 2 or not all(names) or len(set(listed)) < len(listed):
+            raise InvalidSetting(f"A partition needs at least two nonempty groups with no host in common (got {names})")
+        sides = combinations(names, 2) if one_way else permutations(names, 2)
+        self._world.network.partitions.append(frozenset(pair for one, other in sides for pair in product(one, other)))
+        self.log("partition " + (" -/-> " if one_way else " | ").join(",".join(group) for group in names))
+
+    def heal(self) -> None:
+        """Remove all partitions. Connections that are still open deliver their delayed data."""
+        self._world.network.partitions.clear()
+        self._world.network.retransmit()
+        self.log("all partitions healed")
+
+    def set_latency(self, minimum: float | timedelta, maximum: float | timedelta | None = None) -> None:
+        """Set the range of the one-way network delay, initially 0.0002 to 0.002. `maximum` defaults to `minimum`."""
+        minimum = to_seconds(minimum)
+        maximum = minimum if maximum is None else to_seconds(maximum)
+        if not 0 <= minimum <= maximum < inf:
+            raise InvalidSetting(f"Latency must be finite, with 0 <= minimum <= maximum (got {minimum}, {maximum})")
+        self._world.network.latency = minimum, maximum
+        self.log(f"latency {minimum:g} to {maximum:g} s")
+
+    def stop_store(self) -> None:
+        """Begin an outage of etcd and Redis: requests fail, watches end, and leases do not expire. No data is lost."""
+        self._world.stores.set_available(False)
+        self._world.record("stopped", STORE)
+
+    def start_store(self) -> None:
+        """End the store outage. As in etcd, every lease is reset to its full TTL."""
+        self._world.stores.set_available(True)
+        self._world.record("started", STORE)
+
+    def lose_store_replies(self, probability: float) -> None:
+        """Lose each reply from etcd and Redis with `probability`. The request takes effect, but times out."""
+        if not 0 <= probability <= 1:
+            raise InvalidSetting(f"probability must be from 0 to 1 (got {probability!r})")
+        self._world.stores.reply_loss = probability
+        self._world.record(f"loses {probability:.0%} of replies", STORE)
+
+    async def inject_faults(
+        self,
+        duration: float | timedelta,
+        *,
+        hosts: Iterable[SimulatedHost] | None = None,
+        kinds: Iterable[FaultKind] | None = None,
+        interval: float | timedelta = 8.0,
+    ) -> None:
+        """Inject faults drawn from the seed for `duration` seconds. All are repaired on return or cancellation.
+
+        Faults begin every `interval` seconds on average, last up to 40 seconds and may overlap. `hosts` defaults to all
+        hosts. `kinds` defaults to all of `"partition"`, `"one_way_partition"`, `"latency"`, `"reset"`, `"crash"`,
+        `"kill"`, `"pause"`, `"clock_skew"`, `"store_outage"` and `"lost_replies"`.
+        """
+        duration, interval = to_seconds(duration), to_seconds(interval)
+        targets = sorted(self._hosts.values() if hosts is None else hosts, key=lambda host: host.name)
+        chosen = KINDS if kinds is None else tuple(sorted(kinds))
+        if not (0 < duration < inf and 0 < interval < inf):
+            raise InvalidSetting(f"duration and interval must be positive and finite (got {duration}, {interval})")
+        if not chosen or not set(chosen) <= set(KINDS):
+            raise InvalidSetting(f"kinds must be a nonempty list of {', '.join(KINDS)} (got {kinds!r})")
+        if not targets:
+            raise InvalidSetting("inject_faults needs at least one host")
+        async with trio.open_nursery() as nursery:
+            for fault in draw_faults(self._fault_random, duration, interval, chosen, targets, list(self._hosts)):
+                nursery.start_soon(self._injector.inject, next(self._fault_numbers), fault)
+            await trio.sleep(duration)
+
+    def log(self, text: str) -> None:
+        """Add a line to the timeline, with the time and the calling host."""
+        self._world.record(text)

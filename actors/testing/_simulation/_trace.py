@@ -1,0 +1,53 @@
+"""The result of a simulated run, and the report of a failed one."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, final
+
+import attrs
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+SHOWN_EVENTS: Final = 60
+
+
+@final
+@attrs.frozen
+class SimulationTrace:
+    """What happened in one simulated run."""
+
+    seed: int
+    duration: float
+    """Virtual seconds."""
+    faults: Mapping[int, str]
+    """Descriptions of the random faults that were injected, by number."""
+    timeline: tuple[str, ...] = attrs.field(repr=False)
+    """The last 1,000 events: faults, host starts and exits, Tenure's log records, and `Simulation.log` lines."""
+    digest: str
+    """A hash of the time and order of every task step. A replay has the same digest."""
+
+
+@attrs.define(eq=False)
+class SimulationFailed(AssertionError):
+    """A simulated run failed. `__cause__` is the exception from the test or host."""
+
+    trace: SimulationTrace
+    """The failing run, after fault reduction."""
+    problem: str
+    replay: str
+    """The command or call that repeats the run."""
+
+    def __str__(self) -> str:
+        trace = self.trace
+        faults = [f"  #{number} {text}" for number, text in trace.faults.items()]
+        omitted = " (most recent events)" if len(trace.timeline) > SHOWN_EVENTS else ""
+        lines = [
+            f"Seed {trace.seed} failed at {trace.duration:.3f} s: {self.problem}",
+            "Random faults:" if faults else "Random faults: none",
+            *faults,
+            f"Timeline{omitted}:",
+            *trace.timeline[-SHOWN_EVENTS:],
+            f"Replay: {self.replay}",
+        ]
+        return "\n".join(lines)

@@ -1,0 +1,196 @@
+"""Each scripted fault, as application code sees it."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+from pathlib import Path
+
+import pytest
+import trio
+
+from actors import InvalidSetting
+from actors.testing import run_simulation
+from leases import NO_LEASE, OutcomeUnknown, StoreUnavailable, open_store
+from lifecycle import Cron, LocalFiles, RuntimeConfig, Schedule, open_runtime, persist
+
+pytestmark = pytest.mark.tenure_simulation(seeds=2)
+
+
+async def echo(received):
+    async def handle(stream):
+        async for data in stream:
+            received.append(data)
+            await stream.send_all(data)
+
+    await trio.serve_tcp(handle, 7)
+
+
+async def connect(simulation):
+    received = []
+    host = await simulation.start_host("a", echo, received, restart_on=trio.BrokenResourceError)
+    return host, await trio.open_tcp_stream("a", 7), received
+
+
+async def assert_silent(stream):
+    with pytest.raises(trio.TooSlowError), trio.fail_after(60):
+        await stream.receive_some()
+
+
+@pytest.mark.parametrize("one_way", [False, True])
+async def test_a_partition_delays_data_until_it_heals(simulation, one_way):
+    host, stream, received = await connect(simulation)
+    simulation.partition([host], ["test"], one_way=one_way)
+    await stream.send_all(b"x")
+    await assert_silent(stream)
+    assert received == ([b"x"] if one_way else [])
+    simulation.heal()
+    assert await stream.receive_some() == b"x"
+
+
+async def test_latency_applies_in_each_direction(simulation):
+    _, stream, _ = await connect(simulation)
+    simulation.set_latency(timedelta(seconds=2))
+    await stream.send_all(b"x")
+    await stream.receive_some()
+    assert trio.current_time() == pytest.approx(4, abs=0.01)
+
+
+async def test_a_paused_host_applies_backpressure_and_then_continues(simulation):
+    host, stream, received = await connect(simulation)
+    host.pause()
+    with pytest.raises(trio.TooSlowError), trio.fail_after(60):
+        await stream.send_all(bytes(2**20))
+    assert not received
+    host.resume()
+    assert await stream.receive_some(1) == b"\0"
+
+
+async def test_a_reset_breaks_both_ends(simulation):
+    host, stream, _ = await connect(simulation)
+    host.reset_connections()
+    with pytest.raises(trio.BrokenResourceError):
+        await stream.receive_some()
+    await trio.sleep(0.5)
+    assert host.state == "down"
+    await trio.sleep(1)
+    assert host.state == "running"
+
+
+async def test_a_power_loss_is_silent_until_the_restart(simulation):
+    host, stream, _ = await connect(simulation)
+    host.crash()
+    await stream.send_all(b"x")
+    await assert_silent(stream)
+    await host.restart()
+    with pytest.raises(trio.BrokenResourceError):
+        await stream.receive_some()
+
+
+async def test_a_kill_closes_sockets(simulation):
+    host, stream, _ = await connect(simulation)
+    host.crash(power_loss=False)
+    assert await stream.receive_some() == b""
+    with pytest.raises(OSError, match="failed"):
+        await trio.open_tcp_stream("a", 7)
+
+
+@pytest.mark.parametrize("power_loss", [False, True])
+def test_a_crash_skips_cleanup_and_loses_only_unsynced_writes(power_loss):
+    survived = set()
+
+    async def test(simulation):
+        cleaned = []
+
+        async def main():
+            async with open_runtime() as context:
+                await context.lanes.storage_io.run(persist, LocalFiles(), Path("/data/synced"), b"kept")
+                LocalFiles().create(Path("/data/unsynced"))
+                try:
+                    await trio.sleep(2)
+                finally:
+                    cleaned.append(True)
+
+        host = await simulation.start_host("a", main)
+        await trio.sleep(1)
+        host.crash(power_loss=power_loss)
+        await trio.sleep(60)
+        assert not cleaned
+        assert host.files.open(Path("/data/synced")).read(9, 0) == b"kept"
+        survived.add("unsynced" in host.files.names(Path("/data")))
+
+    run_simulation(test)
+    assert survived == {True, not power_loss}
+
+
+async def test_stop_signals_only_the_simulated_runtime(simulation):
+    reasons = []
+
+    async def main():
+        async with open_runtime(RuntimeConfig()) as context:
+            await trio.sleep_forever()
+        reasons.append(context.runtime.report.reason)
+
+    a, b = [await simulation.start_host(name, main) for name in "ab"]
+    await a.stop()
+    assert (reasons, a.state, b.state) == (["signal"], "down", "running")
+
+
+async def test_cron_follows_the_wall_clock_of_each_host(simulation):
+    fired = {}
+
+    async def main(name):
+        async def job():
+            fired[name] = round(trio.current_time())
+
+        await trio.sleep(1)
+        await Schedule("job", job, Cron("30 0 * * *", "UTC")).run()
+
+    _, fast = [await simulation.start_host(name, main, name) for name in ("exact", "fast")]
+    fast.set_clock_skew(300)
+    await trio.sleep(2000)
+    assert fired == {"exact": 1800, "fast": 1500}
+
+
+async def test_a_write_takes_effect_if_only_its_reply_is_lost(simulation):
+    async with open_store("etcd://store:2379") as store:
+        simulation.lose_store_replies(1)
+        with pytest.raises(OutcomeUnknown):
+            await store.put("applied", b"", lease=NO_LEASE)
+        simulation.lose_store_replies(0)
+        simulation.partition(["test"], ["store"])
+        with pytest.raises(OutcomeUnknown):
+            await store.put("dropped", b"", lease=NO_LEASE)
+        simulation.heal()
+        assert (await store.count("applied"), await store.count("dropped")) == (1, 0)
+
+
+async def test_a_store_outage_spares_sqlite(simulation, tmp_path):
+    async with open_store("etcd://store:2379") as etcd, open_store(f"sqlite:{tmp_path}/state.db") as sqlite:
+        simulation.stop_store()
+        await sqlite.put("key", b"", lease=NO_LEASE)
+        with pytest.raises(StoreUnavailable):
+            await etcd.get("key")
+        simulation.start_store()
+        assert await etcd.get("key") is None
+    assert not list(tmp_path.iterdir())
+
+
+async def test_cancellation_repairs_random_faults(simulation):
+    host = await simulation.start_host("a", echo, [])
+    with trio.move_on_after(20):
+        await simulation.inject_faults(100, interval=0.2)
+    assert host.state == "running"
+    await trio.sleep(1)
+    await trio.open_tcp_stream("a", 7)
+
+
+async def test_invalid_arguments_are_rejected(simulation):
+    host = await simulation.start_host("a", trio.sleep_forever)
+    with pytest.raises(InvalidSetting, match="already in use"):
+        await simulation.start_host("a", trio.sleep_forever)
+    with pytest.raises(InvalidSetting, match="Unknown hosts"):
+        simulation.partition([host], ["typo"])
+    with pytest.raises(InvalidSetting, match="two nonempty groups"):
+        simulation.partition([host])
+    with pytest.raises(InvalidSetting, match="kinds"):
+        await simulation.inject_faults(1, kinds=["typo"])

@@ -1,0 +1,83 @@
+"""Tenure's guarantees hold under random faults, and the checks fail when a bug is planted."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from unittest.mock import Mock
+
+import pytest
+
+from actors import Terminated
+from actors._mailbox._queue import MessageQueue
+from actors.mq._producer._commit_tracker import CommitTracker
+from actors.testing import SimulationFailed, run_simulation
+from actors.tubes._wal import _log
+from leases import Compare, HeldClaim
+from lifecycle import persist
+from tools.conformance import ROOT
+
+from ._scenarios import SCENARIOS
+
+
+@pytest.mark.parametrize("name", SCENARIOS)
+@pytest.mark.tenure_simulation(seeds=6)
+async def test_guarantees_hold_under_random_faults(simulation, name):
+    await SCENARIOS[name](simulation)
+
+
+def test_a_seed_replays_in_another_process_with_another_hash_seed():
+    command = [sys.executable, "-m", __package__, "--first=3", "--seeds=1", "--digests"]
+    there = subprocess.check_output(command, cwd=ROOT, env={**os.environ, "PYTHONHASHSEED": "77"}, text=True)
+    assert there.split() == [run_simulation(scenario, seeds=[3])[0].digest for scenario in SCENARIOS.values()]
+
+
+def skip_the_fence(patch):
+    patch(HeldClaim, "compare", lambda self: Compare.absent("unrelated"))
+
+
+def reply_before_fsync(patch):
+    write = _log.write_chunks
+    patch(_log, "write_chunks", lambda chunks, sync: write(chunks, False))
+
+
+def skip_the_directory_fsync(patch):
+    def persist_unsynced(layer, *args, **kwargs):
+        return persist(Mock(wraps=layer, sync_directory=Mock()), *args, **kwargs)
+
+    patch("lifecycle._metadata._store.persist", persist_unsynced)
+
+
+def assume_an_unanswered_put_succeeded(patch):
+    async def settle(self, batch):
+        self._in_flight = None
+        self._done(batch, 0)
+
+    patch(CommitTracker, "_settle", settle)
+
+
+def notify_watchers_twice(patch):
+    post = MessageQueue.post
+
+    def post_twice(self, message, about=None):
+        for _ in range(2 if isinstance(message, Terminated) and message.reason.kind == "lost" else 1):
+            post(self, message, about)
+
+    patch(MessageQueue, "post", post_twice)
+
+
+@pytest.mark.parametrize(
+    ("plant", "scenario", "problem"),
+    [
+        (skip_the_fence, "claim", "a stale holder wrote"),
+        (reply_before_fsync, "tube", "LogDamaged|a deleted job returned|<= delivered"),
+        (skip_the_directory_fsync, "metadata", "a durable write was lost"),
+        (assume_an_unanswered_put_succeeded, "channel", r"<= set\(delivered\)"),
+        (notify_watchers_twice, "cluster", "a watch fired twice"),
+    ],
+)
+def test_a_planted_bug_is_caught(plant, scenario, problem, monkeypatch):
+    plant(monkeypatch.setattr)
+    with pytest.raises(SimulationFailed, match=problem):
+        run_simulation(SCENARIOS[scenario], seeds=40, faults=range(1000))  # Listing the faults skips reduction.
