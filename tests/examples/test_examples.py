@@ -79,9 +79,7 @@ def test_pipeline_counts_a_directory_and_heals(tmp_path: Path) -> None:
     assert (status, errors) == (0, "")
     kinds, _ = plain_count(root)
     assert re.search(rf"^all +120 .* {sum(kind['words'] for kind in kinds.values()):,} +\d", output, re.MULTILINE)
-    crashes = int(
-        re.findall(r"worker crashes: (\d+)", output)[0]
-    )  # workers that crash during shutdown may not restart
+    crashes = int(re.findall(r"worker crashes: (\d+)", output)[0])  # workers that crash during shutdown may not restart
     restarts = [int(n) for n in re.findall(r"/workers/\d (\d+)x", output)]
     assert 0 < crashes - 4 <= sum(restarts) <= crashes  # at the end some are not started again
     assert REPORT.findall(output) == [("demo", "healthy", "completed")]

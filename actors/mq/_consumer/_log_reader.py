@@ -174,7 +174,7 @@ class BatchReader:
         key_of = partial(self._membership.keys.batch, self._sub, page.progress.producer)
         last = key_of(page.last_batch)
         # etcd counts the whole prefix of a range, so the prefix is as narrow as possible.
-        prefix = commonprefix([key_of(page.first_batch), last])  # noqa: RUF071 (keys, not paths)
+        prefix = commonprefix([key_of(page.first_batch), last])  # noqa: RUF071, ASYNC240 (keys, not paths)
         after = key_of(page.first_batch - 1) if page.first_batch else ""
         found = await self._store.range(prefix, after=after, limit=page.batches)
         records = (decode(self._membership, self._prefix, item) for item in found.items if item.key <= last)
