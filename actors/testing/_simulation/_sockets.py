@@ -254,6 +254,8 @@ class SimulatedSocket(trio.socket.SocketType):
     def power_off(self) -> None:
         """Close without notifying the peer, which gets a reset only if it sends after the host has restarted."""
         self._route.drop()
+        if (peer := self._peer) is not None and peer._peer is None:  # Our SYN-ACK was lost, so the peer retransmits.
+            peer._route.send(partial(peer._on_syn, *self._address))
         self._release()
 
     def reset(self) -> None:

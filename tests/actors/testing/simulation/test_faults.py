@@ -86,6 +86,17 @@ async def test_a_power_loss_is_silent_until_the_restart(simulation):
         await stream.receive_some()
 
 
+async def test_a_connect_retries_after_a_power_loss_in_the_handshake(simulation):
+    host = await simulation.start_host("a", echo, [])
+    simulation.set_latency(1)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(trio.open_tcp_stream, "a", 7)
+        await trio.sleep(1.5)
+        host.crash()
+        await host.restart()
+    assert trio.current_time() == pytest.approx(3.5)
+
+
 async def test_a_kill_closes_sockets(simulation):
     host, stream, _ = await connect(simulation)
     host.crash(power_loss=False)
