@@ -39,9 +39,16 @@ SYSTEM_PATHS = (
     "tests/leases/claims/test_processes.py",
     "tests/leases/etcd/test_fault_recovery.py",
     "tests/leases/watch/test_hub_etcd.py",
+    "tests/leases/keepalive/test_keepalive_stores.py",
+    "tests/actors/tubes/server/test_claim.py",
+    # These are stress tests.
+    "tests/soak",
+    "tests/actors/core/test_tree.py::test_trees_may_be_4096_levels_deep",
+    "tests/actors/core/test_tree.py::test_a_deep_tree_is_dumped_and_reported_on",
     # These run Sphinx, the type checkers or the benchmark commands.
     "tests/project/test_docs_build.py",
     "tests/project/test_benchmarks.py",
+    "tests/project/test_tooling.py",
     "tests/typing",
 )
 SYSTEM_FIXTURES = frozenset({"installed_wheel", "tiny_disk"})

@@ -14,7 +14,6 @@ from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextma
 from math import inf
 from pathlib import Path
 from random import Random
-from types import SimpleNamespace
 from typing import Any, Protocol, TypeVar, TypeVarTuple
 from unittest.mock import patch
 
@@ -427,10 +426,9 @@ async def simulated_server(policy: Policy, ledger: Ledger, dice: Random) -> Asyn
         seed = dice.getrandbits(32)
         async with open_test_system(seed=seed, unread_failures=True) as system:
             place = SimulatedServer(Path(path), policy, system, seed)
-            wall = SimpleNamespace(time=lambda: 1e9 + trio.current_time())
             for module, name, played in (
                 (_owner, "DrainingLane", lane), (_slots, "DrainingLane", lane),
-                (_fence, "LocalFiles", lambda: place.disk), (_slot, "time", wall),
+                (_fence, "LocalFiles", lambda: place.disk), (_slot, "wall_time", lambda: 1e9 + trio.current_time()),
             ):  # fmt: skip
                 stack.enter_context(patch.object(module, name, played))
             await place.launch()

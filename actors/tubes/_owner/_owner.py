@@ -279,7 +279,7 @@ class Owner(Actor[OwnerMessage | Terminated]):
     def watch(self, session: SessionRef) -> None:
         """Subscribe to the session's exit."""
         assert isinstance(session, Ref), "only IpcOwner has proxies"
-        self.context.watch(session)
+        self.context.watch(session)  # pyright: ignore[reportUnknownArgumentType]  # isinstance erases the message type
 
     def _advance_and_get_client(self, msg: SessionRequest) -> ClientState | None:
         """Advance the store's clock, then return the sender's state."""
