@@ -83,7 +83,7 @@ class ProducerEngine(EndpointEngine):
     ) -> None:
         check_integer(weight, "weight")
         super().__init__(stores, target, "producer", settings, keep_shared_leases)
-        self.weight = weight
+        self.weight: int = weight
         self._small: int = 0  # bytes up to which a message is inline and cannot exceed the capacity
         self._instant = stores.payloads if isinstance(stores.payloads, InstantPayloads) else None
         self._payload_count: int = 0

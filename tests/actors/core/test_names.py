@@ -94,7 +94,7 @@ async def test_generated_names_are_never_reused(actor_system: System) -> None:
 
 
 @pytest.mark.parametrize("name", ["", " ", "a/b", "/", "x" * 201, "a\nb", "\x00", 7])
-async def test_invalid_name_is_rejected(actor_system: System, name: Any) -> None:
+async def test_invalid_actor_name_is_rejected(actor_system: System, name: Any) -> None:
     with pytest.raises(NameInvalid):
         await actor_system.spawn(Doer, name=name)
     with pytest.raises(NameInvalid):
