@@ -152,8 +152,10 @@ def test_mypy_knows_the_type_of_every_exported_name(tmp_path: Path) -> None:
 
 @pytest.mark.system
 @pytest.mark.parametrize("package", [name for name in PACKAGES if "." not in name])
-def test_the_types_of_the_public_interface_are_complete(tmp_path: Path, package: str) -> None:
+def test_the_types_of_the_public_interface_are_complete(tmp_path: Path, package: str, monkeypatch) -> None:
     pytest.importorskip("basedpyright", reason="basedpyright comes with the extra `test`")
+    # --verifytypes finds third-party base classes only through the Python on PATH.
+    monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=":")
     options = ("--pythonpath", sys.executable, "--verifytypes", package, "--ignoreexternal", "--outputjson")
     found = json.loads(run(sys.executable, "-m", "basedpyright", *options, cwd=tmp_path))["typeCompleteness"]
     gaps = [
