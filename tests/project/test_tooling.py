@@ -125,7 +125,7 @@ def test_a_missing_prerequisite_is_named_with_the_apt_line(tmp_path: Path, pytho
 
 
 def test_system_test_paths_exist() -> None:
-    assert [path for path in SYSTEM_PATHS if not (ROOT / path).exists()] == []
+    assert [path for path in SYSTEM_PATHS if not (ROOT / path.partition("::")[0]).exists()] == []
 
 
 @pytest.mark.parametrize(("mark", "is_system"), [("slow", True), ("system", True), ("row('runtime:R1')", False)])
