@@ -108,5 +108,5 @@ def test_unsupported_array_is_refused(value: Any, says: str) -> None:
 def test_third_party_dtype_with_a_builtin_code_is_refused() -> None:
     kinds = pytest.importorskip("ml_dtypes", reason="ml_dtypes is not needed by anything else")
     for kind in (kinds.bfloat16, kinds.float8_e4m3b11fnuz, kinds.int1):
-        with pytest.raises(PayloadRefused, match="dtype .* is not supported"):
+        with pytest.raises(PayloadRefused, match=r"dtype .* is not supported"):
             pack({"x": numpy.zeros(4, kind)})
