@@ -65,7 +65,7 @@ class MessageReceiver:
         self.activity: trio.Event = trio.Event()
         """Set when the consumer may have become idle or busy; work sharing replaces it after each check."""
         self.ran_empty: bool = False
-        """Set when the application asked for a message in vain although its window had space."""
+        """Set when a get found no message although the prefetch window had space."""
         self.got: int = 0
         self.past: Tally = Tally()  # totals of the feeds that have ended
         self._stores: ClientContext = stores

@@ -121,7 +121,7 @@ class GroupCommitter:
     async def commit(self) -> bool:
         """Attempt one transaction, and return False if nothing fits.
 
-        Each tracker is told the outcome. After a cancellation or a lost reply, each resolves its own write.
+        Each tracker receives the outcome. After a cancellation or a lost reply, each resolves its own write.
         """
         await self._refresh_capacity()
         group = self._next_group()
