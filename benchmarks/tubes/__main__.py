@@ -14,7 +14,7 @@ from benchmarks._common import _command
 from benchmarks._common._harness import interleave
 from benchmarks._common._results import Figure, document, table
 from benchmarks.tubes import _cases
-from benchmarks.tubes._tables import ExtraRatio, busy_clients, cost_lines, costs
+from benchmarks.tubes._tables import ExtraRatio, ExtraValue, busy_clients, cost_lines, costs
 
 FIGURES: Final = (
     Figure(
@@ -22,7 +22,7 @@ FIGURES: Final = (
         "commands of one client, one at a time / beanstalkd",
         "tenure.sequential",
         "beanstalkd.sequential",
-        0.6,
+        0.45,
     ),
     Figure(
         "sequential_vs_echo",
@@ -30,6 +30,9 @@ FIGURES: Final = (
         "tenure.sequential",
         "trio.sequential",
         0.85,
+    ),
+    Figure(
+        "clients_16", "16 clients without pipelining / beanstalkd", "tenure.concurrent", "beanstalkd.concurrent", 0.8
     ),
     Figure("pipelined_16", "one client, pipeline depth 16", "tenure.pipelined", "beanstalkd.pipelined", 1.5),
     Figure("clients_16x16", "16 clients, pipeline depth 16", "tenure.clients", "beanstalkd.clients", 1),
@@ -46,12 +49,12 @@ FIGURES: Final = (
         "16 clients, fsync before every reply / beanstalkd",
         "tenure.synced",
         "beanstalkd.synced",
-        5,
+        2,
         by="wall",
     ),
     Figure(
         "synced_16_vs_disk",
-        "alternative target: the same load / raw disk, 16 records per fsync",
+        "the same load / raw disk, 16 records per fsync",
         "tenure.synced",
         "disk.synced",
         1,
@@ -59,6 +62,15 @@ FIGURES: Final = (
     ),
     ExtraRatio(
         "bytes_per_job", "resident memory of a ready job of 100 bytes / beanstalkd", "tenure.kept", "beanstalkd.kept", 3
+    ),
+    ExtraRatio(
+        "bytes_after_restart", "the same after replaying the log", "tenure.replayed", "beanstalkd.replayed", 1.7
+    ),
+    ExtraValue(
+        "bytes_per_connection", "resident memory of a client blocked in reserve", "tenure.connected", "", 10_000
+    ),
+    ExtraValue(
+        "compaction_stall_ms", "slowest reply during log compaction", "tenure.compacting", "", 50, key="stall_ms"
     ),
     Figure(
         "idle_1000_vs_10",
@@ -78,9 +90,9 @@ def main(argv: Sequence[str] | None = None) -> int:
     with ExitStack() as stack:
         many = _cases.MANY if options.scale is None else 2 * _cases.FEW
         results = interleave(_cases.cases(stack, many), rounds, scale=scale, progress=_command.progress)
-        jobs = int(_cases.JOBS * (scale if options.scale or options.quick else 1))
-        _command.progress("memory")
-        more = interleave(_cases.memory(stack, jobs), 1 if options.quick else 3)
+        _command.progress("memory and compaction")
+        connections = max(100, int(_cases.CONNECTIONS * (options.scale or 1)))
+        more = interleave(_cases.capacity(stack, scale, connections), 1 if options.quick else 3)
     results.samples |= more.samples
     results.failed |= more.failed
 

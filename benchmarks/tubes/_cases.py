@@ -19,6 +19,10 @@ from benchmarks.tubes import _disk
 
 JOBS: Final = 200_000
 """Jobs stored to measure memory per job."""
+BACKLOG: Final = 1_000_000
+"""Jobs stored before a restart or a compaction."""
+CONNECTIONS: Final = 5000
+"""Connections opened to measure memory per connection."""
 SLOTS: Final = 4
 FEW: Final = 10
 """Waiting clients in the `few_idle` case."""
@@ -26,7 +30,8 @@ MANY: Final = 1000
 """Waiting clients in the `many_idle` case."""
 
 _ADDRESS: Final = ("-l", "127.0.0.1", "-p", "{port}")
-_SYNCED: Final = ("-b", "{store}", "-f", "0")
+_LOGGED: Final = ("-b", "{store}")
+_SYNCED: Final = (*_LOGGED, "-f", "0")
 
 
 def beanstalkd() -> list[str]:
@@ -66,7 +71,7 @@ class Target:
             server = [*self.command(), *self.flags]
             answer = send_command(self.worker, do, server=server, n=wanted, **more)
             n = int(answer["n"])
-            extra = {"clients": answer["load"] / n, "bytes_each": answer.get("bytes_each", 0.0)}
+            extra = {"clients": answer["load"] / n} | {key: answer.get(key, 0.0) for key in ("bytes_each", "stall_ms")}
             return Sample(n, answer["wall"], answer["cpu"], extra)
 
         return Case(f"{self.name}.{load}", load.rpartition("_")[2], n, run, optional=True, fixed=fixed)
@@ -85,10 +90,12 @@ def cases(stack: ExitStack, many: int = MANY) -> list[Case]:
     for one in (theirs, ours, sharded):
         made += [
             one.case("sequential", 20_000, "work"),
+            one.case("concurrent", 60_000, "work", clients=16),
             one.case("pipelined", 60_000, "work", depth=16),
             one.case("clients", 60_000, "work", clients=16, depth=16),
             one.case("watching", 10_000, "work", watched=8),
         ]
+    made.append(multiprocess.case("concurrent", 30_000, "work", clients=16))
     made.append(multiprocess.case("clients", 60_000, "work", clients=16, depth=16))
     for one in (theirs, ours):
         made += [one.case("few_idle", 3_000, "wait", idle=FEW), one.case("many_idle", 3_000, "wait", idle=many)]
@@ -100,11 +107,16 @@ def cases(stack: ExitStack, many: int = MANY) -> list[Case]:
     return made
 
 
-def memory(stack: ExitStack, jobs: int) -> list[Case]:
-    """Return cases that measure memory per job in a fresh server."""
-    return [
-        Target(name, command, stack.enter_context(child("tubes._load"))).case(
-            "kept", jobs, "keep", fixed=True, fresh=True
-        )
-        for name, command in (("beanstalkd", beanstalkd), ("tenure", tenure))
-    ]
+def capacity(stack: ExitStack, scale: float, connections: int) -> list[Case]:
+    """Return the memory and compaction cases, each on a fresh server. `scale` multiplies the numbers of jobs."""
+    worker = stack.enter_context(child("tubes._load"))
+    jobs, backlog = int(JOBS * scale), int(BACKLOG * scale)
+    made = [Target("tenure", tenure, worker, _LOGGED).case("compacting", backlog, "compact", fixed=True, fresh=True)]
+    for name, command in (("tenure", tenure), ("beanstalkd", beanstalkd)):
+        plain, logged = Target(name, command, worker), Target(name, command, worker, _LOGGED)
+        made += [
+            plain.case("kept", jobs, "keep", fixed=True, fresh=True),
+            plain.case("connected", connections, "connect", fixed=True, fresh=True),
+            logged.case("replayed", backlog, "replay", fixed=True, fresh=True),
+        ]
+    return made

@@ -24,6 +24,9 @@ from benchmarks.tubes._server import PROCESSORS, ServerProcess
 #: Jobs put before the baseline memory reading, and jobs per write.
 _WARMUP_JOBS, _BURST = 1000, 100
 
+#: A job that fills the log quickly when it is put and deleted repeatedly.
+_LARGE_PUT = b"put 0 0 600 32768\r\n" + bytes(32768) + b"\r\n"
+
 Answer = dict[str, float]
 
 
@@ -67,6 +70,57 @@ def keep(server: ServerProcess, n: int) -> Answer:
     return answer
 
 
+def replay(server: ServerProcess, n: int) -> Answer:
+    """Store `n` jobs, restart the server, and measure the memory per job above that of the empty server."""
+    answer: Answer = {"n": max(1, n // _BURST) * _BURST}
+    before = server.resident()
+    with server.connect() as stream, watch(server, answer):
+        run([Client(stream)], [puts(n, _BURST)])
+    server.restart()
+    with server.connect() as stream:
+        _until(Client(stream), b"current-jobs-ready", int(answer["n"]))
+    answer["bytes_each"] = (server.resident() - before) / answer["n"]
+    return answer
+
+
+def compact(server: ServerProcess, n: int) -> Answer:
+    """Store `n` jobs, then put and delete others until compaction has moved them all. Measures the slowest reply."""
+    answer: Answer = {"n": 0, "stall_ms": 0.0}
+    with server.connect() as stream:
+        client = Client(stream)
+
+        def timed(command: bytes, lines: int = 1) -> bytes:
+            start = time.perf_counter()
+            stream.sendall(command)
+            reply = client.read(lines)
+            answer["stall_ms"] = max(answer["stall_ms"], 1000 * (time.perf_counter() - start))
+            answer["n"] += 1
+            return reply
+
+        run([client], [puts(n, _BURST)])
+        last_file = _field(timed(b"stats\r\n", 2), b"binlog-current-index")
+        with watch(server, answer):
+            while _field(timed(b"stats\r\n", 2), b"binlog-oldest-index") <= last_file:
+                for _ in range(_BURST):
+                    if timed(b"delete " + timed(_LARGE_PUT).removeprefix(b"INSERTED ")) != b"DELETED\r\n":
+                        raise CaseFailed("a job could not be put and deleted")
+    return answer
+
+
+def connect(server: ServerProcess, n: int) -> Answer:
+    """Open `n` connections that each block in reserve, and measure the memory per connection."""
+    answer: Answer = {"n": n}
+    before = server.resident()
+    with ExitStack() as stack, watch(server, answer):
+        for _ in range(n):
+            client = Client(stack.enter_context(server.connect()))
+            client.select_tubes("idle")
+            client.stream.sendall(b"reserve\r\n")
+        _until(Client(stack.enter_context(server.connect())), b"current-waiting", n)
+        answer["bytes_each"] = (server.resident() - before) / n
+    return answer
+
+
 def wait(server: ServerProcess, n: int, idle: int) -> Answer:
     """Process `n` jobs sequentially while `idle` clients block in reserve, half of them on unrelated tubes."""
     answer: Answer = {"n": n}
@@ -98,19 +152,26 @@ def wait(server: ServerProcess, n: int, idle: int) -> Answer:
     return answer
 
 
+def _field(stats: bytes, name: bytes) -> int:
+    """Return a numeric field of a `stats` reply."""
+    return int(stats.partition(b"\n%s: " % name)[2].partition(b"\n")[0])
+
+
 def _until(client: Client, name: bytes, wanted: int) -> None:
     """Poll `stats` until field `name` equals `wanted`."""
     end, output = time.monotonic() + 30, b""
     while time.monotonic() < end:
         client.stream.sendall(b"stats\r\n")
         output = client.read(2)
-        if b"\n%s: %d\n" % (name, wanted) in output:
+        if _field(output, name) == wanted:
             return
         time.sleep(0.01)
     raise CaseFailed(f"{name.decode()} did not reach {wanted} within 30 seconds: {output!r}")
 
 
-LOADS: Final[Mapping[str, Callable[..., Answer]]] = {"work": work, "keep": keep, "wait": wait}
+LOADS: Final[Mapping[str, Callable[..., Answer]]] = {
+    load.__name__: load for load in (work, keep, replay, compact, connect, wait)
+}
 
 
 class LoadRunner:

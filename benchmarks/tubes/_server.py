@@ -17,8 +17,8 @@ from typing import Final
 from benchmarks._common._harness import CaseFailed
 from benchmarks._common._processes import ROOT
 
-STARTUP_TIMEOUT: Final = 20.0
-"""Startup timeout in seconds."""
+STARTUP_TIMEOUT: Final = 60.0
+"""Startup timeout in seconds, including log replay."""
 STOP_TIMEOUT: Final = 3.0
 """Seconds between SIGTERM and SIGKILL."""
 PROCESSORS: Final = sorted(os.sched_getaffinity(0))
@@ -46,13 +46,9 @@ class ServerProcess:
             )
         self._stderr = tempfile.TemporaryFile()  # noqa: SIM115 - the stack closes it
         self._stack.enter_context(self._stderr)
+        self._command = [substitutions.get(word, word) for word in command]
         try:
-            self._child = subprocess.Popen(
-                [substitutions.get(word, word) for word in command],
-                stdin=subprocess.DEVNULL,
-                stdout=subprocess.DEVNULL,
-                stderr=self._stderr,
-            )
+            self._child = self._spawn()
         except OSError as failure:
             self._stack.close()
             raise CaseFailed(str(failure)) from failure
@@ -62,6 +58,12 @@ class ServerProcess:
         except BaseException:
             self.close()
             raise
+
+    def restart(self) -> None:
+        """Stop the server, start it on the same port and data, and wait for its first reply."""
+        self._terminate()
+        self._child = self._spawn()
+        self._wait_until_ready()
 
     def close(self) -> None:
         """Stop the server and delete its data."""
@@ -90,6 +92,9 @@ class ServerProcess:
         made = socket.create_connection((HOST, self.port), timeout=60)
         made.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         return made
+
+    def _spawn(self) -> subprocess.Popen[bytes]:
+        return subprocess.Popen(self._command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=self._stderr)
 
     def _process_tree(self) -> list[int]:
         found = [self._child.pid]

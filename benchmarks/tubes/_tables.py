@@ -23,6 +23,15 @@ class ExtraRatio(Figure):
         return ours / theirs if ours is not None and theirs else None
 
 
+@attrs.frozen
+class ExtraValue(ExtraRatio):
+    """An additional measurement of one case, in its own unit."""
+
+    def value(self, results: Results, by: TimeSource | None = None) -> float | None:
+        """Return the median, or None if the case did not run."""
+        return results.extra(self.ours, self.key)
+
+
 def costs(results: Results) -> dict[str, dict[str, float | None]]:
     """Return server CPU, client CPU and wall microseconds per command for each case.
 
@@ -47,7 +56,7 @@ def busy_clients(found: Mapping[str, Mapping[str, float | None]]) -> list[str]:
     return [
         name
         for name, cost in found.items()
-        if name.endswith(".clients") and (cost["clients"] or 0) > (cost["server"] or 0)
+        if name.endswith((".clients", ".concurrent")) and (cost["clients"] or 0) > (cost["server"] or 0)
     ]
 
 

@@ -472,6 +472,10 @@ TUBE_KEYS = {
     "synced_16",
     "synced_16_vs_disk",
     "bytes_per_job",
+    "bytes_after_restart",
+    "bytes_per_connection",
+    "compaction_stall_ms",
+    "clients_16",
     "idle_1000_vs_10",
 }
 
@@ -496,7 +500,9 @@ def test_the_command_for_tubes_gives_every_key(tube_figures: Callable[[], tuple[
         pytest.skip(str(missing))
     found, output = tube_figures()
     assert found["environment"]["left_out"] == {}
-    assert [key for key in TUBE_KEYS if not found[key] > 0] == []
+    assert [key for key in TUBE_KEYS if found[key] is None] == []
+    # At this scale, resident memory may not grow at all.
+    assert [key for key in TUBE_KEYS if not key.startswith("bytes_") and not found[key] > 0] == []
     assert {"tenure4.watching", "beanstalkd.many_idle", "trio.sequential"} <= set(found["costs"])
     for name in TUBE_KEYS | set(found["costs"]):
         assert name in output
@@ -512,6 +518,7 @@ def test_tube_benchmarks_run_without_beanstalkd(
     monkeypatch.setattr(_tubes_cases, "beanstalkd", missing)
     found, output = tube_figures()
     others = {"sequential_vs_echo", "four_processes", "synced_16_vs_disk", "idle_1000_vs_10"}
+    others |= {"bytes_per_connection", "compaction_stall_ms"}
     assert {key for key in TUBE_KEYS if found[key] is not None} == others, found["environment"]["left_out"]
     assert "skipped: beanstalkd.sequential: there is none here" in output
 
