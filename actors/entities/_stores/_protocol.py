@@ -1,0 +1,145 @@
+"""The interface between the entity runtime and its stores."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, Protocol, TypeAlias
+
+from lifecycle._util._struct import Struct
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Mapping, Sequence
+
+EntityId: TypeAlias = tuple[str, bytes]
+"""An entity's type name and key."""
+
+RequestKey: TypeAlias = tuple[str, bytes, bytes]
+"""An entity's type name and key, and a request ID."""
+
+IMMEDIATELY: Final = 0.0
+"""The due time of a new outbox message. It does not depend on a clock, so clock skew cannot reorder messages."""
+
+
+class StoredState(Struct, frozen=True, gc=False):
+    """An entity's state as MessagePack, and the application's version number of its schema."""
+
+    version: int
+    data: bytes
+
+
+class StoredEntity(Struct, frozen=True, gc=False):
+    """What an activation loads."""
+
+    state: StoredState | None
+    reminders: dict[bytes, bytes]
+    """The message ID of each reminder, by name. Includes dead letters."""
+
+
+class StoredReply(Struct, frozen=True, gc=False):
+    """The MessagePack reply to a request with an ID."""
+
+    message_type: str
+    data: bytes
+    ttl: float
+    """The remaining seconds to keep it. The store measures them on its own clock, so clock skew has no effect."""
+
+
+class StoredMessage(Struct, frozen=True, gc=False):
+    """A reminder or outbox message. It is stored in the recipient's partition until a commit consumes it."""
+
+    id: bytes
+    """16 bytes that are unique and never change."""
+    partition: str
+    kind: str
+    key: bytes
+    message_type: str
+    data: bytes
+    due: float | None = IMMEDIATELY
+    """Seconds since the epoch, or None for a dead letter."""
+    reminder: bytes | None = None
+    """The reminder's name, or None for an outbox message."""
+    every: float | None = None
+    """The period of a repeating reminder, in seconds."""
+    attempts: int = 0
+    """The number of failed deliveries."""
+    error: str = ""
+    """The last delivery error, as printable text."""
+
+
+class WriteBatch(Struct):
+    """The writes of one commit. A message ID occurs in at most one of `added`, `failed` and `consumed`."""
+
+    states: dict[EntityId, StoredState | None]
+    """States to insert or replace. None deletes the state."""
+    replies: dict[RequestKey, StoredReply]
+    """Replies to insert or replace."""
+    added: dict[bytes, StoredMessage]
+    """Messages to insert in this order, by ID. They may belong to any partition."""
+    failed: dict[bytes, StoredMessage]
+    """Messages whose `due`, `attempts` and `error` change, by ID. Missing ones are ignored."""
+    consumed: list[bytes]
+    """The IDs of messages to delete. Missing ones are ignored."""
+
+
+class EntityStore(Protocol):
+    """An open entity store. Tasks may call it concurrently, and a read sees every commit that has returned.
+
+    Every call is a cancellable checkpoint, has a timeout, and reconnects if necessary. It raises only `StoreError`.
+    `OutcomeUnknown` and cancellation mean that a write may have been applied, or may be applied until the next
+    `acquire` of one of its partitions. After any other error, the write had no effect.
+    """
+
+    @property
+    def uid(self) -> str:
+        """The store's location for logs, without secrets."""
+        ...
+
+    @property
+    def id(self) -> str:
+        """A random hexadecimal ID that is stored with the data. It scopes ownership in the coordination store."""
+        ...
+
+    @property
+    def partitions(self) -> int:
+        """The stored number of partitions per entity type."""
+        ...
+
+    @property
+    def coordination_url(self) -> str | None:
+        """The coordination store that the processes of one machine share by default, if the store is a file."""
+        ...
+
+    async def acquire(self, partitions: Sequence[str]) -> dict[str, int]:
+        """Durably increment and return the epochs of `partitions`. Afterward, no commit of an older epoch applies."""
+        ...
+
+    async def load(
+        self, entities: Sequence[EntityId], requests: Sequence[RequestKey]
+    ) -> tuple[dict[EntityId, StoredEntity], dict[RequestKey, StoredReply]]:
+        """Return those of `entities` that have state or reminders, and the unexpired replies to `requests`."""
+        ...
+
+    async def commit(self, epochs: Mapping[str, int], batch: WriteBatch) -> Collection[str]:
+        """Apply `batch` atomically and durably if all `epochs` are current. Otherwise return the stale partitions.
+
+        An empty batch only checks the epochs, without a write lock or fsync.
+        """
+        ...
+
+    async def due(
+        self, partitions: Sequence[str], now: float, limit: int, skip: Collection[EntityId]
+    ) -> tuple[list[StoredMessage], float]:
+        """Return due messages in `partitions` for recipients other than `skip`, and the next due time after `now`.
+
+        The list has up to `limit` messages that are due `IMMEDIATELY`, in insertion order, followed by up to `limit`
+        others by due time, so that neither group starves the other. The next due time may be that of any partition,
+        and is `inf` if there is none.
+        """
+        ...
+
+    async def purge_replies(self, limit: int) -> int:
+        """Delete up to `limit` expired replies, and return their number."""
+        ...
+
+    async def backlog(self, now: float, limit: int) -> tuple[int, int]:
+        """Count the due messages and the dead letters of all partitions, each up to `limit`."""
+        ...
