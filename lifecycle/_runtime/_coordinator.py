@@ -163,6 +163,7 @@ class RuntimeCoordinator:
         self._on_overrun = on_overrun if is_real else "wait"
         self._body = _Body()
         self._requested = trio.Event()
+        self._requested_at: float | None = None
         self._ended = trio.Event()
         self._failures: list[Exception] = []
         self._failed_paths: list[str] = []
@@ -178,13 +179,15 @@ class RuntimeCoordinator:
 
     # -- requests
 
-    def request_shutdown(self, reason: str, within: float | None = None) -> bool:
-        """See `RuntimeHandle.request_shutdown`."""
+    def request_shutdown(self, reason: str, within: float | None = None, elapsed: float = 0.0) -> bool:
+        """See `RuntimeHandle.request_shutdown`. `within` is what remains of a request made `elapsed` seconds ago."""
+        now = trio.current_time()
         given = self.config.shutdown_within if within is None else within
         if self.delayed is not None and not self.tree.deadline.frozen:
-            reason, given = self.delayed.reason, min(given, self.delayed.end - trio.current_time())
-        first = self.tree.deadline.freeze(trio.current_time(), given, reason)
+            reason, given = self.delayed.reason, min(given, self.delayed.end - now)
+        first = self.tree.deadline.freeze(now, given, reason)
         if first:
+            self._requested_at = now - elapsed
             _log.info(
                 "runtime %s: shutdown requested (%s), timeout %.3g s",
                 self.config.name,
@@ -203,7 +206,7 @@ class RuntimeCoordinator:
         if delay >= given - cleanup_reserve(given):
             delay = given / 2  # a service's own, shorter timeout must leave time to drain
         if delay <= elapsed or self.tree.deadline.frozen:
-            self.request_shutdown(reason, max(0.0, given - elapsed))
+            self.request_shutdown(reason, max(0.0, given - elapsed), elapsed)
         elif self.delayed is None:
             start = trio.current_time() - elapsed
             self.delayed = _DelayedShutdown(reason, start + given)
@@ -421,6 +424,8 @@ class RuntimeCoordinator:
         return attrs.evolve(
             report,
             outcome=self._outcome(),
+            # Count from the same instant as the deadline. The root group closes later if the event loop was busy.
+            elapsed=report.elapsed if self._requested_at is None else trio.current_time() - self._requested_at,
             outcomes=report.outcomes + self._body.outcomes(),
             remaining=remaining,
             blocking=self._blocking(),
