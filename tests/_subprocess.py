@@ -1,10 +1,12 @@
-"""Run a subprocess for the duration of a block."""
+"""Run subprocesses and collect their output."""
 
 from __future__ import annotations
 
+import threading
+import time
 from collections.abc import AsyncGenerator, Mapping, Sequence
-from contextlib import asynccontextmanager
-from subprocess import PIPE
+from contextlib import asynccontextmanager, suppress
+from subprocess import PIPE, Popen, TimeoutExpired
 
 import trio
 
@@ -24,3 +26,33 @@ async def running(command: Sequence[str], environment: Mapping[str, str] | None 
             for pipe in (process.stdin, process.stdout):
                 if pipe is not None:
                     await pipe.aclose()
+
+
+def collect(process: Popen[str], timeout: float) -> tuple[int, str, str]:
+    """Wait for a process, and return its exit status and unread stdout and stderr. On a timeout, kill it and fail.
+
+    `Popen.communicate` reads the descriptors directly, so it loses whatever an earlier `readline` has buffered.
+    """
+
+    def read(pipe, lines):
+        if pipe is not None and not pipe.closed:
+            with pipe:
+                lines.extend(pipe)
+
+    output, errors = [], []
+    readers = [
+        threading.Thread(target=read, args=arguments, daemon=True)
+        for arguments in ((process.stdout, output), (process.stderr, errors))
+    ]
+    deadline = time.monotonic() + timeout
+    for reader in readers:
+        reader.start()
+    for reader in readers:
+        reader.join(deadline - time.monotonic())
+    with suppress(TimeoutExpired):
+        process.wait(deadline - time.monotonic())
+    if process.returncode is None or any(reader.is_alive() for reader in readers):
+        process.kill()
+        process.wait()
+        raise AssertionError(f"the process did not finish within {timeout} s:\n{''.join(output + errors)}")
+    return process.returncode, "".join(output), "".join(errors)

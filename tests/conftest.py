@@ -16,9 +16,10 @@ if TYPE_CHECKING:
 
     from _pytest.terminal import TerminalReporter
 
-# Hypothesis deadlines are disabled because they fail spuriously on loaded machines.
-hypothesis.settings.register_profile("default", deadline=None)
-hypothesis.settings.register_profile("ci", deadline=None, derandomize=True, print_blob=True)
+# Hypothesis's deadlines and its speed health check fail spuriously on loaded machines.
+_UNTIMED = hypothesis.settings(deadline=None, suppress_health_check=[hypothesis.HealthCheck.too_slow])
+hypothesis.settings.register_profile("default", _UNTIMED)
+hypothesis.settings.register_profile("ci", _UNTIMED, derandomize=True, database=None, print_blob=True)
 hypothesis.settings.load_profile("ci" if os.environ.get("CI") else "default")
 
 # Servers that `make test` unpacked are also found when pytest is run directly.

@@ -16,6 +16,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from tests._ports import free_port
+from tests._subprocess import collect
 from tests._temp_dirs import quick_place
 from tools.conformance import ROOT
 
@@ -51,9 +53,7 @@ def start(*arguments: str | Path, stderr: int = subprocess.PIPE, folder: Path = 
 @contextmanager
 def tube_server(command: Sequence[str] = ("tubes", "-l", "127.0.0.1")) -> Generator[int]:
     """Run `tenure tubes` on a free port, and yield the port."""
-    with socket.socket() as free:
-        free.bind(("127.0.0.1", 0))
-        port: int = free.getsockname()[1]
+    port = free_port()
     with start("-m", "actors.cli", *command, "-p", str(port)) as process:
         try:
             until(lambda: is_listening(port), process)
@@ -70,12 +70,7 @@ def is_listening(port: int) -> bool:
 
 def finish(process: subprocess.Popen[str]) -> tuple[int, str, str]:
     """Wait for the process, and return its exit status, stdout and stderr."""
-    try:
-        output, errors = process.communicate(timeout=LONGEST)
-    except subprocess.TimeoutExpired:
-        process.kill()
-        raise
-    return process.returncode, output, errors or ""
+    return collect(process, LONGEST)
 
 
 def run(*command: str | Path) -> tuple[int, str, str]:

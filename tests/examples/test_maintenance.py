@@ -6,8 +6,10 @@ import re
 import signal
 
 import pytest
+import trio
 
-from lifecycle import RuntimeConfig
+from examples.maintenance import PERIOD, plan_compaction, show_schedule
+from lifecycle import RuntimeConfig, open_runtime
 from tests.examples.programs import finish, python, start
 
 SCHEDULE = re.compile(r"^  (skip|coalesce|catch up) +(\d+) runs, +(\d+) ticks skipped, (\d+) waiting$", re.MULTILINE)
@@ -34,6 +36,7 @@ def test_sigint_shuts_down_cleanly_with_all_writes_durable() -> None:
     assert "shutdown of maintenance: healthy, completed in " in output
     assert "(reason: signal)" in output
     assert "nothing was still running" in output
+    assert [name for name, *_ in SCHEDULE.findall(output)] == ["skip", "coalesce", "catch up"]
     ledger = re.search(r"the ledger: (\d+) steps accepted, generation (\d+) durable", output)
     assert ledger is not None
     assert int(ledger[1]) == int(ledger[2]) > 100
@@ -42,14 +45,12 @@ def test_sigint_shuts_down_cleanly_with_all_writes_durable() -> None:
     assert all(int(count) > 1 for count in queue.groups())
 
 
-def test_missed_tick_policies_differ_in_skipped_and_pending_runs() -> None:
-    for _ in range(5):  # retry, because the counts are off by one if the signal lands at the start of a run
-        status, output, _ = until_busy()
-        assert status == 0
-        shown = {name: (int(runs), int(skips), int(waiting)) for name, runs, skips, waiting in SCHEDULE.findall(output)}
-        assert set(shown) == {"skip", "coalesce", "catch up"}
-        if shown["coalesce"][2] == 1 and shown["catch up"][2] == 3 and shown["skip"][1] > shown["coalesce"][1]:
-            break
+async def test_missed_tick_policies_differ_in_skipped_and_pending_runs(autojump_clock) -> None:
+    async with open_runtime() as context:
+        schedules = plan_compaction(context)
+        await trio.sleep(9.5 * PERIOD)  # late in the third run
+        output = "\n".join(show_schedule(schedule.snapshot()) for schedule in schedules)
+    shown = {name: (int(runs), int(skips), int(waiting)) for name, runs, skips, waiting in SCHEDULE.findall(output)}
     assert shown["skip"][2] == 0
     assert shown["coalesce"][2] == 1
     assert shown["catch up"][2] == 3

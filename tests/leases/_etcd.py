@@ -7,13 +7,11 @@ directory, in memory if possible. The synchronous methods block, so that session
 
 from __future__ import annotations
 
-import contextlib
 import http.client
 import os
 import random
 import shutil
 import signal
-import socket
 import subprocess
 import tempfile
 import threading
@@ -27,6 +25,7 @@ import pytest
 import trio
 
 from actors.testing import eventually
+from tests._ports import free_ports
 from tests._temp_dirs import quick_place
 
 from ._etcd_queries import EtcdFailed, EtcdQueries
@@ -40,9 +39,6 @@ if TYPE_CHECKING:
 Binary = Literal["default", "alternate"]
 
 READY = 30.0  # server timeout in seconds
-# Below the ephemeral range, so a port stays free while its server is down. Each test worker has its own range.
-_WORKER = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw")) % 12
-_PORTS = range(20000 + 1000 * _WORKER, 21000 + 1000 * _WORKER)
 
 
 def find_etcd(binary: Binary) -> Path | None:
@@ -69,25 +65,6 @@ def _missing(reason: str) -> NoReturn:
     if os.environ.get("CI"):
         pytest.fail(reason)
     pytest.skip(reason)
-
-
-def free_port() -> int:
-    """Return an unused loopback port."""
-    while True:
-        port = random.choice(_PORTS)
-        with socket.socket() as probe:
-            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # ignore connections in TIME_WAIT
-            with contextlib.suppress(OSError):
-                probe.bind(("127.0.0.1", port))
-                return port
-
-
-def free_ports(count: int) -> list[int]:
-    """Return several distinct unused ports."""
-    found = set[int]()
-    while len(found) < count:
-        found.add(free_port())
-    return list(found)
 
 
 class EtcdServer(EtcdQueries):

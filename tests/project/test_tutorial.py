@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import shutil
-import socket
 import sys
 from pathlib import Path
 
 import pytest
 
+from tests._ports import free_port
 from tests.project.tutorial_runner import PORTS, TASKS, TUTORIAL, follow, write_files
 
 
@@ -20,13 +20,7 @@ def test_tutorial_pages_are_collected() -> None:
 @pytest.fixture
 def ports() -> dict[str, str]:
     """Map each port that the pages use to a free one."""
-    held = [socket.socket() for _ in PORTS]
-    for each in held:
-        each.bind(("127.0.0.1", 0))
-    free = {port: str(each.getsockname()[1]) for port, each in zip(PORTS, held, strict=True)}
-    for each in held:
-        each.close()
-    return free
+    return {port: str(free_port()) for port in PORTS}
 
 
 @pytest.mark.parametrize("page", TUTORIAL + TASKS, ids=lambda page: page.stem)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import errno
 import os
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
@@ -27,6 +26,7 @@ from actors.tubes._datadir import _fence
 from actors.tubes._offline._check import check_directory
 from actors.tubes._owner import _owner, _slot, _slots
 from lifecycle import FileData, LocalFiles, OpenFile
+from tests._ports import free_port
 from tests.actors.tubes.server._programs import children_of
 from tests.actors.tubes.server._servers import Served, serving
 from tests.soak._ledger import Ledger
@@ -113,7 +113,7 @@ class RealServer:
     """What the servers write to their standard error."""
     policy: Policy
     ledger: Ledger
-    port: int = attrs.field(factory=lambda: free_port())
+    port: int = attrs.field(factory=free_port)
     life: int = 0
     is_down: bool = True
     full_until: float = -inf
@@ -229,15 +229,6 @@ class RealServer:
         found = check_directory(LocalFiles(), self.directory)
         if found.problem is not None or any(slot.damage or slot.jobs for slot in found.slots):
             self.ledger.violation(f"invalid data directory after shutdown: {found}"[:2000])
-
-
-def free_port() -> int:
-    """Return a free port below the ephemeral range, so that it stays free while the server is down."""
-    for port in range(18_000 + os.getpid() % 1000, 20_000):
-        with socket.socket() as one, suppress(OSError):
-            one.bind(("127.0.0.1", port))
-            return port
-    raise RuntimeError("no port is free")
 
 
 @asynccontextmanager

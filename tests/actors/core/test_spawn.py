@@ -152,10 +152,11 @@ async def test_a_stopped_system_spawns_nothing() -> None:
         busy.tell(sleeps(1))
         await settled()
         system.stop()
-        with pytest.raises(SystemStopped):
-            await system.spawn(Doer)
-        with pytest.raises(SystemStopped):
-            await system.supervise(one_for_one(), Child(Doer))
+        with trio.fail_after(30, shield=True):  # the end of the shutdown cancels this block
+            with pytest.raises(SystemStopped):
+                await system.spawn(Doer)
+            with pytest.raises(SystemStopped):
+                await system.supervise(one_for_one(), Child(Doer))
     with pytest.raises(SystemStopped):
         await system.spawn(Doer)
 

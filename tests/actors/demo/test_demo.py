@@ -91,7 +91,7 @@ def test_default_path_and_pace(tmp_path: Path) -> None:
         assert result["path"] == sysconfig.get_path("stdlib")
         assert result["files"]["counted"] == 40
         seconds.append(result["seconds"])
-    assert seconds[1] >= 1  # a lower bound holds on any machine
+    assert seconds[1] >= 39 / 40  # the time at which the last of the 40 files is due
 
 
 def test_hidden_and_package_directories_are_skipped(tmp_path: Path) -> None:

@@ -189,12 +189,13 @@ async def test_metrics_and_probes_are_on_the_same_port(tmp_path: Path) -> None:
     settings, sources = PageSettings(admin_token_file=write_token(tmp_path)), PageSources(service=service)
     async with open_runtime() as context:
         await service.start(context)
-        async with served(settings, sources) as page:
-            assert (await page.get("/readyz")).status == 503
-            service.mark_ready()
-            assert (await page.get("/readyz")).status == (await page.get("/livez")).status == 200
-            assert (await page.post("/drainz", None, "wrong")).status == 401
-            assert (await page.post("/drainz", None)).status == 200
-            assert service.state in ("draining", "stopped")
+        with trio.fail_after(30, shield=True):  # the end of the shutdown cancels this block
+            async with served(settings, sources) as page:
+                assert (await page.get("/readyz")).status == 503
+                service.mark_ready()
+                assert (await page.get("/readyz")).status == (await page.get("/livez")).status == 200
+                assert (await page.post("/drainz", None, "wrong")).status == 401
+                assert (await page.post("/drainz", None)).status == 200
+                assert service.state in ("draining", "stopped")
     async with served(pages={"/metrics": lambda: (200, "text/plain", b"up 1\n")}) as page:
         assert (await page.get("/metrics")).body == b"up 1\n"

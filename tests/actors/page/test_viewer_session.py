@@ -15,7 +15,7 @@ from actors.page import LivePage, PageSettings, _viewer_session as session
 from actors.testing import eventually
 from tests.transport.http._websocket import Closed, Websocket, websocket
 
-from .._systems import Doer
+from .._systems import Do, Doer
 from .._trees import ignore_cancel
 from ._served import Served, served
 
@@ -91,17 +91,18 @@ async def test_viewer_does_not_delay_shutdown() -> None:
     async with served() as page:
         slow = await page.system.spawn(Doer, name="slow")
         slow.tell(ignore_cancel(0.5))
-        async with viewer(page) as socket:
-            await next_update(socket)
-            page.system.stop()
-            left: list[float | None] = []
-            began = trio.current_time()
-            with pytest.raises(Closed) as raised:
-                while True:
-                    left.append((await next_update(socket))["head"]["left"])
-            assert raised.value.said == (1001, "server shutting down")
-            assert trio.current_time() - began < 4
-        assert slow.box_.cell.exit is not None
+        with trio.fail_after(30, shield=True):  # the end of the shutdown cancels this block
+            async with viewer(page) as socket:
+                await next_update(socket)
+                page.system.stop()
+                left: list[float | None] = []
+                began = trio.current_time()
+                with pytest.raises(Closed) as raised:
+                    while True:
+                        left.append((await next_update(socket))["head"]["left"])
+                assert raised.value.said == (1001, "server shutting down")
+                assert trio.current_time() - began < 4
+            assert slow.box_.cell.exit is not None
     assert page.system.report is not None
     assert page.system.report.is_healthy()
 
@@ -112,15 +113,18 @@ async def test_dashboard_with_siblings_stops_in_normal_order() -> None:
         supervision = await page.system.supervise(one_for_one(), Child(Doer, name="db"), Child(LivePage, name="second"))
         other = Served(page.system, await page.system.find("/second", LivePage).ask(_address()))
         slow = await page.system.spawn(Doer, name="slow")
-        slow.tell(ignore_cancel(1))
-        async with viewer(other) as socket:
-            await next_update(socket)
-            page.system.stop()
-            with pytest.raises(Closed):
-                while True:
-                    await next_update(socket)
-            assert slow.box_.cell.exit is None
-        assert supervision.ref
+        release = trio.Event()
+        slow.tell(Do(lambda _: release.wait()))
+        with trio.fail_after(30, shield=True):  # the end of the shutdown cancels this block
+            async with viewer(other) as socket:
+                await next_update(socket)
+                page.system.stop()
+                with pytest.raises(Closed):
+                    while True:
+                        await next_update(socket)
+                assert slow.box_.cell.exit is None
+            assert supervision.ref
+            release.set()
 
 
 def _address() -> Any:

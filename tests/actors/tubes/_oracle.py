@@ -13,7 +13,8 @@ from typing import TYPE_CHECKING
 import pytest
 import trio
 
-from tests.leases._etcd import _bound_to_this_process, free_port
+from tests._ports import free_port
+from tests.leases._etcd import _bound_to_this_process
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator

@@ -26,6 +26,7 @@ from leases.etcd import _etcd3py, _etcd3py_session
 from leases.etcd._etcd3py import Etcd3Py
 from leases.etcd._http import MAX_ERROR_SIZE
 from leases.etcd._protocol import HttpStatusError, ResponseTooLarge, SentUnanswered
+from tests._ports import free_port
 from tests.leases._certificates import Certificates
 from tests.leases._etcd import EtcdServer
 
@@ -287,8 +288,7 @@ async def test_pooled_connection_closed_by_the_server() -> None:
 
 
 async def test_connection_refusal_is_classified_as_not_sent() -> None:
-    async with Peer(sending()).listening() as endpoint:
-        pass
+    endpoint = Endpoint("127.0.0.1", free_port())
     async with client(endpoint) as talker:
         error = await talker.fails()
         assert isinstance(error, NotSent)

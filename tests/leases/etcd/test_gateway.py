@@ -20,6 +20,7 @@ from leases._net._endpoint import Endpoint, TlsFiles
 from leases._net._errors import NotSent
 from leases.etcd._gateway import Gateway
 from leases.etcd._protocol import HttpStatusError, SentUnanswered
+from tests._ports import free_port
 from tests.leases._certificates import Certificates
 from tests.leases._etcd import EtcdServer
 
@@ -171,8 +172,7 @@ async def test_a_connection_that_the_server_closed_is_noticed_before_it_is_used(
 
 
 async def test_connection_refusal_fails_immediately_as_not_sent() -> None:
-    async with Peer(sending()).listening() as endpoint:
-        pass
+    endpoint = Endpoint("127.0.0.1", free_port())
     started = trio.current_time()
     with pytest.raises(NotSent) as caught:
         await call(Gateway(), endpoint)

@@ -33,8 +33,9 @@ from leases import (
     ValueTooLarge,
 )
 from leases.etcd._rpc_client import RpcClient
+from tests._ports import free_port
 from tests.leases._certificates import Certificates
-from tests.leases._etcd import EtcdCluster, EtcdServer, free_port, store_url
+from tests.leases._etcd import EtcdCluster, EtcdServer, store_url
 
 from ._fake_server import Peer, answer, b64, sending
 

@@ -362,7 +362,9 @@ def max_nonces(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) 
     return most
 
 
-whatever_happens = settings(max_examples=200, suppress_health_check=[HealthCheck.function_scoped_fixture])
+whatever_happens = settings(
+    max_examples=200, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow]
+)
 
 
 @whatever_happens

@@ -20,9 +20,10 @@ import pytest
 import trio
 
 from actors.testing import eventually
+from tests._ports import free_port
 from tests._temp_dirs import quick_place
 
-from .._etcd import READY, _bound_to_this_process, _end, free_port
+from .._etcd import READY, _bound_to_this_process, _end
 
 if TYPE_CHECKING:
     from typing import Self

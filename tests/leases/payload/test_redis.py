@@ -34,9 +34,9 @@ from leases import (
 )
 from leases.payload import REDIS_LIMITS
 from lifecycle._util._background import running
+from tests._ports import free_port
 
 from .._certificates import Certificates
-from .._etcd import free_port
 from ._redis import RedisServer
 
 if TYPE_CHECKING:

@@ -10,8 +10,8 @@ import trio
 
 from actors.testing import eventually
 from leases import LoginRefused, NotAStore, RedisPayloads, StoreSilent, StoreUnavailable, open_payloads
+from tests._ports import free_port
 
-from .._etcd import free_port
 from ._redis import RedisServer, SentinelServer
 
 VALUE = {"a": (b"1",)}

@@ -19,7 +19,7 @@ from leases import (
     StoreUnavailable,
     WatchLost,
 )
-from tests.leases._etcd import free_port
+from tests._ports import free_port
 from tests.leases._proxy import TcpProxy, open_proxy
 
 if TYPE_CHECKING:

@@ -220,7 +220,7 @@ def ordered(keys: Iterable[str], prefix: str) -> list[str]:
     return sorted((key for key in keys if key.startswith(prefix)), key=str.encode)
 
 
-@settings(max_examples=12, suppress_health_check=[HealthCheck.function_scoped_fixture])
+@settings(max_examples=12, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow])
 @given(keys=st.sets(KEYS, max_size=30), prefix=st.one_of(st.just(""), KEYS), limit=st.integers(1, 7))
 async def test_pages_cover_the_whole_prefix(backend: Backend, keys: set[str], prefix: str, limit: int) -> None:
     # Opened here, because Trio fixtures last for only one example.

@@ -434,11 +434,12 @@ async def test_drain_lease_expires_at_its_deadline_or_shutdown_and_cannot_be_ext
         assert lease.deadline == now + 1000
         context.runtime.request_shutdown("asked", within=30)
         assert lease.deadline <= trio.current_time() + 30
-        assert await lease.run(lambda: 1) == 1
-        lease.tighten(trio.current_time())
-        with pytest.raises(LeaseExpired):
-            await lease.run(lambda: 2)
-        assert lease.left == 2
+        with trio.fail_after(30, shield=True):  # the end of the shutdown cancels this block
+            assert await lease.run(lambda: 1) == 1
+            lease.tighten(trio.current_time())
+            with pytest.raises(LeaseExpired):
+                await lease.run(lambda: 2)
+            assert lease.left == 2
 
 
 @pytest.mark.row("runtime:R85")

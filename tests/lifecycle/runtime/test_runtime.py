@@ -506,10 +506,11 @@ async def test_an_exception_in_the_block_keeps_its_traceback_and_its_identity() 
 
 
 async def test_concurrent_runtimes_share_no_state(autojump_clock: trio.testing.MockClock) -> None:
-    async with open_runtime() as one, open_runtime() as two:
-        one.group.spawn_service(until_stopping, one)
+    async with open_runtime() as two:
         handle = two.group.spawn_service(until_stopping, two)
-        one.runtime.request_shutdown(within=1)
+        async with open_runtime() as one:
+            one.group.spawn_service(until_stopping, one)
+            one.runtime.request_shutdown(within=1)
         await trio.sleep(2)
         assert not two.stopping.is_set()
         assert handle.outcome is None

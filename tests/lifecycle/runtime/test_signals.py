@@ -17,6 +17,7 @@ import trio
 
 from lifecycle import ServiceLifecycle, ShutdownReport, SignalsUnavailable, open_runtime
 from lifecycle._runtime._signals import SignalPolicy
+from tests._subprocess import collect
 
 ROOT = Path(__file__).parents[3]
 
@@ -78,19 +79,13 @@ class Child:
     def expect(self, line: str) -> None:
         assert self.process.stdout is not None
         found = self.process.stdout.readline().rstrip("\n")
-        assert found == line, found or self.process.communicate()[1]
+        assert found == line, found or self.finish()[2]
 
     def send(self, signum: signal.Signals) -> None:
         os.kill(self.process.pid, signum)
 
     def finish(self) -> tuple[int, str, str]:
-        try:
-            out, err = self.process.communicate(timeout=20)
-        except subprocess.TimeoutExpired:
-            self.process.kill()
-            out, err = self.process.communicate()
-            raise AssertionError(f"the process did not end: {out}\n{err}") from None
-        return self.process.returncode, out, err
+        return collect(self.process, timeout=20)
 
     def report(self) -> ShutdownReport:
         status, out, err = self.finish()
@@ -188,13 +183,15 @@ def test_second_signal_ends_a_process_with_an_uncancellable_task() -> None:
         async def main(context):
             context.group.spawn_service(ignore_cancel)
             say("ready")
+            await context.stopping.wait()
+            say("stopping")
             await trio.sleep_forever()
         run(main, shutdown_within=60)
         """
     )
     child.expect("ready")
     child.send(signal.SIGTERM)
-    time.sleep(0.2)
+    child.expect("stopping")  # two pending signals would be coalesced
     child.send(signal.SIGTERM)
     status, out, err = child.finish()
     assert status == 70

@@ -23,7 +23,8 @@ run(stuck, shutdown_within={within}, overrun_status=9, report_sink=lambda report
 """
 
 
-@pytest.mark.parametrize(("within", "signals"), [(0.1, [signal.SIGTERM]), (60, [signal.SIGINT, signal.SIGINT])])
+# The two signals differ, because the kernel coalesces equal ones that are both pending.
+@pytest.mark.parametrize(("within", "signals"), [(0.1, [signal.SIGTERM]), (60, [signal.SIGINT, signal.SIGTERM])])
 def test_blocked_process_exits_at_the_deadline_or_second_signal(tmp_path, within, signals):
     child = Child(LOCKED_DATABASE.format(path=str(tmp_path / "db"), within=within))
     child.expect("blocked")
@@ -115,7 +116,8 @@ def test_deadline_counts_from_the_arrival_of_the_signal():
             say(context.deadline.remaining(trio.current_time()) <= 29.7)
         run(main)
     """)
-    assert child.finish()[1].startswith("True")
+    child.expect("True")
+    assert child.report().elapsed >= 0.3
 
 
 def test_watchdog_ends_with_the_runtime():

@@ -96,7 +96,8 @@ async def test_drainz_requests_shutdown_once_and_responds(token: Path) -> None:
         assert service.shutdown_request is request_
         release.set()
     async with serving(token) as (_, service, probe):
-        assert (await ask(probe, "POST", "/drainz", BEARER)).status == 200
+        with trio.fail_after(30, shield=True):  # the end of the shutdown cancels this block
+            assert (await ask(probe, "POST", "/drainz", BEARER)).status == 200
         with trio.fail_after(5):
             await trio.sleep_forever()  # cancelled when shutdown completes
 
@@ -138,7 +139,8 @@ async def test_a_drain_without_the_token_is_refused(lines: tuple[str, ...], toke
         reply = await ask(probe, "POST", "/drainz", *lines)
         assert (reply.status, reply.headers["www-authenticate"]) == (401, "Bearer")
         assert service.shutdown_request is None
-        assert (await ask(probe, "POST", "/drainz", f"Authorization: bearer   {TOKEN}")).status == 200
+        with trio.fail_after(30, shield=True):  # the end of the shutdown cancels this block
+            assert (await ask(probe, "POST", "/drainz", f"Authorization: bearer   {TOKEN}")).status == 200
 
 
 async def test_without_a_token_file_nothing_can_be_done_by_post() -> None:
@@ -315,9 +317,10 @@ async def test_idle_client_does_not_delay_shutdown() -> None:
         await trio.testing.wait_all_tasks_blocked(0.01)
         assert (await ask(probe, "GET", "/livez")).status == 200
         context.runtime.request_shutdown("internal")
-        for stream in (idle, half):
-            async with stream:
-                assert await read_all(stream) == b""
+        with trio.fail_after(30, shield=True):  # the end of the shutdown cancels this block
+            for stream in (idle, half):
+                async with stream:
+                    assert await read_all(stream) == b""
     assert service.state == "stopped"  # stopped gracefully before the deadline
 
 
@@ -327,10 +330,11 @@ async def test_close_finishes_response_in_flight() -> None:
     probe = ProbeServer(service, pages={"/big": lambda: (200, "application/octet-stream", big)})
     async with open_runtime(QUIET) as context:
         await service.start(context, probe)
-        async with await connect(probe) as stream:
-            await stream.send_all(request("GET", "/big"))
-            first = await stream.receive_some(1)
-            context.runtime.request_shutdown("internal")
-            await eventually(lambda: probe.address is None)
-            reply = Reply.of(bytes(first) + await read_all(stream))
+        with trio.fail_after(30, shield=True):  # the end of the shutdown cancels this block
+            async with await connect(probe) as stream:
+                await stream.send_all(request("GET", "/big"))
+                first = await stream.receive_some(1)
+                context.runtime.request_shutdown("internal")
+                await eventually(lambda: probe.address is None)
+                reply = Reply.of(bytes(first) + await read_all(stream))
     assert len(reply.body) == len(big)

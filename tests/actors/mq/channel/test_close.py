@@ -15,6 +15,7 @@ import pytest
 import trio
 
 from actors.mq import ChannelClosed, open_kv_client
+from tests._subprocess import collect
 from tests.leases._recording import StoreLog
 
 from .._clients import all_payload_modes, consume, keys_of, numbers, own_lease, take
@@ -219,7 +220,7 @@ def test_sigint_stops_a_program_blocked_in_get() -> None:
         try:
             assert program.stdout.readline() == "waits\n"
             program.send_signal(signal.SIGINT)
-            out, errors = program.communicate(timeout=30)
+            _, out, errors = collect(program, timeout=30)
         finally:
             program.kill()
     assert out == "ended 1\n", errors

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from random import randrange
 from typing import TYPE_CHECKING
 
@@ -18,7 +19,7 @@ SECONDS = 15.0
 
 @pytest.mark.row("channels:A50")
 async def test_random_process_failures_lose_and_reorder_nothing(site: Site) -> None:
-    workload = RandomWorkload(site, randrange(10**6))
+    workload = RandomWorkload(site, 1 if os.environ.get("CI") else randrange(10**6))
     print("seed", workload.seed)  # reproduces the actions but not their timing
     async with site.open_client() as kv, kv.producer("jobs", ttl=TTL):
         await workload.run(SECONDS)

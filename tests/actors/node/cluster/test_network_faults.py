@@ -12,9 +12,9 @@ import pytest
 import trio
 
 from actors.testing import eventually
+from tests._ports import free_port
 from tests.actors.node.cluster._network import Network
 from tests.actors.node.cluster._processes import START, Peer, peer
-from tests.leases._etcd import free_port
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import resource
 import signal
-import socket
 import subprocess
 import sys
 from contextlib import asynccontextmanager
@@ -16,6 +15,7 @@ import trio
 
 from actors.testing import eventually
 from actors.tubes import TubeClient
+from tests._ports import free_port
 from tests.examples.programs import environment
 from tools.conformance import ROOT
 
@@ -24,12 +24,6 @@ if TYPE_CHECKING:
 
 LONGEST = 60.0
 """The timeout for a subprocess, in seconds."""
-
-
-def free_port() -> int:
-    """Return an unused port."""
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        return int(probe.getsockname()[1])
 
 
 def children_of(parent: int) -> dict[str, int]:
