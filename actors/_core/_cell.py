@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import logging
 from itertools import chain
+from math import inf
 from threading import get_ident
 from typing import TYPE_CHECKING, Any
 
@@ -86,6 +87,7 @@ class Cell(TaskRecord):
         "generation",
         "handled",
         "inline_error",
+        "inline_expires_at",
         "instance",
         "node",
         "outer_nurseries",
@@ -153,6 +155,8 @@ class Cell(TaskRecord):
         self.handled: int = 0
         self.abandoned: int = 0
         self.inline_error: Exception | None = None
+        self.inline_expires_at: float = inf
+        """The `Ask.expires_at` of the current inline ask, which has no `Ask` object."""
         self.asks: PendingAsks | None = None
         # Termination.
         self.failures: list[Exception] | None = None
@@ -457,7 +461,7 @@ class Cell(TaskRecord):
 
     def mark_handler_start(self) -> None:
         """Record when async processing of the current message began."""
-        self.since = trio.current_time()
+        self.since = self.system.clock_()
 
     # -- crashes
 

@@ -171,7 +171,7 @@ class CellExtras:
     def _ask_of(self, item: MessageEnvelope) -> Ask:
         message, sender, ask = item
         if sender is INLINE:
-            ask = self._inline_ask = Ask(message, self.sender_of(item), self._cell)
+            ask = self._inline_ask = Ask(message, self.sender_of(item), self._cell, self._cell.inline_expires_at)
         elif ask is None:
             ask = UnawaitedRequest(message, sender, self._cell)
             ask.abandoned = True  # sent with tell or send, so no caller is waiting

@@ -104,13 +104,17 @@ class ActorContext(Spawner, Generic[M_contra]):
 
     @property
     def deadline(self) -> float:
-        """The time on Trio's clock at which the current ask times out, or `inf` if it has no timeout."""
+        """The time on Trio's clock at which the current ask times out, or `inf` if it has no timeout.
+
+        This is the earlier of the ask's `timeout` and the deadline of the caller's cancel scopes.
+        """
         item = self.cell_.current
         if item is None:
             return inf
         _, sender, ask = item
         if sender is INLINE:
-            return trio.current_effective_deadline() if trio.lowlevel.in_trio_task() else inf  # see aio.ask
+            scopes = trio.current_effective_deadline() if trio.lowlevel.in_trio_task() else inf  # see aio.ask
+            return min(self.cell_.inline_expires_at, scopes)
         return inf if ask is None else ask.deadline()
 
     @property

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
+from math import inf
 from threading import get_ident
 from typing import TYPE_CHECKING, Any, Generic, Never, TypeAlias, TypeVar, cast
 
@@ -10,6 +12,7 @@ from trio.lowlevel import checkpoint, checkpoint_if_cancelled, current_task, res
 from actors._errors import ActorStopped, AskCycle, WouldDeadlock, WrongThread
 from actors._mailbox._queue import INLINE
 
+from ._ask_timeouts import check_timeout, raise_timeout
 from ._current import current_cell
 from ._deadlock import TrackedWait, stop_edges
 from ._reply import Ask
@@ -96,17 +99,24 @@ class Ref(Generic[M_contra]):
         """
         await self.box_.send((msg, current_cell(), None))
 
-    async def ask(self, msg: Asked[M_contra, R], /) -> R:
+    async def ask(self, msg: Asked[M_contra, R], /, *, timeout: float | timedelta | None = None) -> R:  # noqa: ASYNC109
         """Send a request and return the reply.
 
-        Use a cancel scope such as `trio.fail_after` for a timeout. Cancelling skips a request that is still queued. If
-        its handler is running, the handler is cancelled (see `Request.shield`) and may have had partial effects. Always
-        checks for cancellation before sending, and yields at least once per time slice.
+        `timeout`, in seconds or as a `timedelta`, limits the wait for mailbox space and for the reply. It acts like
+        `trio.fail_after` around the call, but is much cheaper. By default there is none. Enclosing cancel scopes also
+        apply.
 
-        If the actor is idle and the handler is a `def`, the handler runs inline on the caller's stack.
+        A timeout or cancellation skips a request that is still queued. If its handler is running, the handler is
+        cancelled (see `Request.shield`) and may have had partial effects. Always checks for cancellation before
+        sending, and yields at least once per time slice.
+
+        If the actor is idle and the handler is a `def`, the handler runs inline on the caller's stack. A `def` handler
+        cannot be interrupted, so its reply is returned even if it ran past the timeout.
 
         Raises:
 
+        - `trio.TooSlowError`: the timeout expired. With a timeout of 0, the request is not sent.
+        - `ValueError`: `timeout` is negative or not a duration.
         - `ActorStopped`: the actor is stopping or has terminated.
         - `ActorCrashed`: the handler raised an exception.
         - `MailboxFull`, `MessageDropped`: the overflow policy rejected or dropped the request.
@@ -115,6 +125,13 @@ class Ref(Generic[M_contra]):
         - `AskCycle`: waiting would deadlock.
         """
         box = self.box_
+        cell = box.cell
+        if timeout is None:
+            expires_at = inf
+        elif seconds := check_timeout(timeout):
+            expires_at = cell.system.clock_() + seconds
+        else:
+            await raise_timeout(cell.path, msg)
         # A parked loop implies an empty mailbox and no running handler, so an inline call can neither overtake nor
         # overlap another message.
         if box.waiter is not None:
@@ -124,13 +141,15 @@ class Ref(Generic[M_contra]):
                 slice_.left -= 1
                 if slice_.left < 0 or slice_.clock() > slice_.end:
                     await checkpoint()
+                    if timeout is not None and cell.system.clock_() >= expires_at:
+                        await raise_timeout(cell.path, msg)
                     slice_.renew()
                     handler = box.inline.get(type(msg))
                 else:
                     await checkpoint_if_cancelled()
                 # Check again: other tasks may have run during the checkpoint.
                 if handler is not None and box.waiter is not None:  # pyright: ignore[reportUnnecessaryComparison]
-                    cell = box.cell
+                    cell.inline_expires_at = expires_at
                     cell.current = item = (msg, INLINE, None)
                     try:
                         value: Any = cell.vars.run(handler, cell.target, msg)
@@ -143,9 +162,9 @@ class Ref(Generic[M_contra]):
                             return value  # type: ignore[no-any-return]  # a cast is a call, and this is the hot path
                         del value  # holding the `Later` here would prevent its collection
                     return cast("R", await self._ask_deferred())
-        return cast("R", await self._ask_queued(msg))
+        return cast("R", await self._ask_queued(msg, expires_at))
 
-    async def _ask_queued(self, msg: Any) -> Any:
+    async def _ask_queued(self, msg: Any, expires_at: float) -> Any:
         box = self.box_
         cell = box.cell
         asker = current_cell()
@@ -154,7 +173,7 @@ class Ref(Generic[M_contra]):
             raise WrongThread(cell.path)
         if box.closed:
             raise ActorStopped(cell.path, cell.exit)
-        ask = Ask(msg, asker, cell)
+        ask = Ask(msg, asker, cell, expires_at)
         asks = asker.begin_ask(ask) if asker is not None else None
         tracer = cell.system.tracer
         try:

@@ -9,6 +9,7 @@ from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
 
 from actors._errors import AlreadyReplied
 
+from ._ask_timeouts import raise_timeout
 from ._deadline import deadline_of, record_deadline
 
 if TYPE_CHECKING:
@@ -25,17 +26,19 @@ class Ask:
     """An in-flight request. It reschedules the caller directly, which is cheaper than an event or a channel."""
 
     __slots__ = (
-        "abandoned", "cell", "deferred", "done", "error", "message", "parked", "sender", "serial", "task", "trace",
-        "value",
+        "abandoned", "cell", "deferred", "done", "error", "expires_at", "message", "parked", "sender", "serial", "task",
+        "trace", "value",
     )  # fmt: skip
 
     serial: int  # set only for remote asks
     trace: TracedMessage  # set only if the system has a tracer
 
-    def __init__(self, message: object, sender: Cell | None, cell: Cell) -> None:
+    def __init__(self, message: object, sender: Cell | None, cell: Cell, expires_at: float = inf) -> None:
         self.message: object = message
         self.sender: Cell | None = sender
         self.cell: Cell = cell
+        self.expires_at: float = expires_at
+        """The end of the caller's `timeout`, on Trio's clock. `deadline` also considers its cancel scopes."""
         self.task: trio.lowlevel.Task | None = None
         self.value: Any = None
         self.error: BaseException | None = None
@@ -74,7 +77,13 @@ class Ask:
 
     def deadline(self) -> float:
         """Return the caller's deadline on Trio's clock, or `inf`. Computed on demand to keep asks cheap."""
-        return inf if self.task is None else deadline_of(self.task)
+        return inf if self.task is None else min(self.expires_at, deadline_of(self.task))
+
+    def time_out(self) -> None:
+        """Abandon the request and wake the caller, unless it has already been woken."""
+        if self.task is not None:
+            reschedule(self.task)
+            self._abort(None)
 
     def _abort(self, _: object) -> Abort:
         self.task = None
@@ -83,12 +92,23 @@ class Ask:
         return Abort.SUCCEEDED
 
     async def wait(self) -> Any:
-        """Wait for the reply and return or raise it. Cancellation abandons the request."""
+        """Wait for the reply and return or raise it. A timeout or cancellation abandons the request."""
         if not self.done:
             self.task = current_task()
-            if not self.cell.system.can_read_deadlines_:
+            system = self.cell.system
+            if not system.can_read_deadlines_:
                 record_deadline(self.task)
-            await wait_task_rescheduled(self._abort)
+            if self.expires_at == inf:
+                await wait_task_rescheduled(self._abort)
+            else:
+                timeouts = system.timers.asks
+                timeouts.add(self)
+                try:
+                    await wait_task_rescheduled(self._abort)
+                finally:
+                    timeouts.remove(self)
+                if self.abandoned:
+                    await raise_timeout(self.cell.path, self.message)
         error = self.error
         if error is not None:
             self.error = None

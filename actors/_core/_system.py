@@ -67,6 +67,8 @@ class System(Spawner):
         self.slice: TimeSlice = TimeSlice(slices if simulated_environment() is None else "count")
         self.control_types: ControlTypes = ControlTypes()
         self.random: random.Random = new_random(seed)
+        self.clock_: Callable[[], float] = trio.lowlevel.current_clock().current_time
+        """`trio.current_time` without the lookup of the running event loop, for hot paths."""
         self.timers: Timers = Timers()
         self.dead_letters: DeadLetters = DeadLetters()
         """Counts, recent records and subscriptions for messages that were never processed."""

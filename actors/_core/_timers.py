@@ -1,4 +1,4 @@
-"""Actor timers. One task and one heap serve all timers of a system."""
+"""Actor timers. One task serves all timers and ask timeouts of a system."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
 from actors._errors import ActorStopped, TimerInvalid, TooManyTimers
 from actors._mailbox._queue import TimerEnvelope, timer_of
 
+from ._ask_timeouts import AskTimeouts
 from ._timer_queue import TimerQueue, check_delay, check_period, fixed_rate
 
 if TYPE_CHECKING:
@@ -137,6 +138,8 @@ class Timers:
         self._queue: TimerQueue[Callable[[], None]] = TimerQueue()
         self._sleeper: trio.lowlevel.Task | None = None
         self._until = inf
+        self._scope = trio.CancelScope()
+        self.asks: AskTimeouts = AskTimeouts(self._wake_at)
 
     def __len__(self) -> int:
         return len(self._queue)
@@ -188,17 +191,26 @@ class Timers:
         """Fire timers until cancelled."""
         while True:
             self._fire_due()
-            self._until = self._queue.next_due()
-            with trio.CancelScope(deadline=self._until):
+            self._until = min(self._queue.next_due(), self.asks.next_due)
+            with trio.CancelScope(deadline=self._until) as self._scope:
                 self._sleeper = current_task()
                 await wait_task_rescheduled(self._wake)
             self._sleeper = None
 
     def _fire_due(self) -> None:
         # A separate frame, so that the last entry is not retained while `run` sleeps.
-        for entry in self._queue.pop_due(trio.current_time()):
+        now = trio.current_time()
+        self.asks.expire(now)
+        for entry in self._queue.pop_due(now):
             entry.payload()
+
+    def _wake_at(self, due: float) -> None:
+        if due < self._until and self._sleeper is not None:
+            self._scope.deadline = self._until = due
 
     def _wake(self, _: object) -> Abort:
         self._sleeper = None
+        # Expire asks before any task runs, as Trio does with cancel scopes. Otherwise a handler that uses
+        # `trio.fail_at(context.deadline)` could crash with its own timeout just before it is cancelled.
+        self.asks.expire(trio.current_time())
         return Abort.SUCCEEDED

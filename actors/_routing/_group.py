@@ -2,8 +2,13 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
+from math import inf
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, final
 
+import trio
+
+from actors._core._ask_timeouts import check_timeout, raise_timeout
 from actors._core._current import current_cell
 from actors._errors import NoMembers
 
@@ -156,12 +161,16 @@ class Router(Generic[M]):
                 ref = await self.group.backpressure_.wait_for_member() or ref
         await ref.box_.send((msg, current_cell(), None))  # `Ref.send`, inlined to save a coroutine
 
-    async def ask(self, msg: Asked[M, R], /) -> R:
-        """See `Ref.ask`."""
+    async def ask(self, msg: Asked[M, R], /, *, timeout: float | timedelta | None = None) -> R:  # noqa: ASYNC109
+        """See `Ref.ask`. `timeout` includes the wait for an available member."""
         ref = self.pick(msg)
         if not ref.box_.is_available and self._should_wait(ref, msg):
-            ref = await self.group.backpressure_.wait_for_member() or ref
-        return await ref.ask(msg)
+            with trio.move_on_after(inf if timeout is None else check_timeout(timeout)) as scope:
+                ref = await self.group.backpressure_.wait_for_member() or ref
+            if scope.cancelled_caught:
+                await raise_timeout(f"group {self.group.name!r}", msg)
+            timeout = max(0.0, scope.deadline - trio.current_time())
+        return await ref.ask(msg, timeout=timeout)
 
     def _should_wait(self, picked: Ref[M], msg: object) -> bool:
         box = picked.box_

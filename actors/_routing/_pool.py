@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from typing import TYPE_CHECKING, Generic, TypeVar, final
 
 from ._group import Group
@@ -47,9 +48,9 @@ class Pool(Generic[M]):
         """See `Ref.send`."""
         await self.router.send(msg)
 
-    async def ask(self, msg: Asked[M, R], /) -> R:
+    async def ask(self, msg: Asked[M, R], /, *, timeout: float | timedelta | None = None) -> R:  # noqa: ASYNC109
         """See `Ref.ask`."""
-        return await self.router.ask(msg)
+        return await self.router.ask(msg, timeout=timeout)
 
     def broadcast(self, msg: M, /) -> int:
         """See `Group.broadcast`."""

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+from datetime import timedelta
+from math import inf
 from threading import get_ident
 from typing import TYPE_CHECKING, TypeVar
 
 from trio.lowlevel import in_trio_task
 
+from actors._core._ask_timeouts import check_timeout
 from actors._core._current import current_cell
 from actors._core._ref import Ref
 from actors._mailbox._queue import INLINE
@@ -21,27 +24,33 @@ M = TypeVar("M")
 R = TypeVar("R")
 
 
-async def ask(ref: Ref[M], msg: Asked[M, R], /) -> R:
+async def ask(ref: Ref[M], msg: Asked[M, R], /, *, timeout: float | timedelta | None = None) -> R:  # noqa: ASYNC109
     """Send a request from asyncio and return the reply, with the errors and cancellation of `call(ref.ask(msg))`.
+
+    `timeout` is that of `Ref.ask`: it raises `trio.TooSlowError`, and the handler sees it as `context.deadline`.
 
     This is faster than `call` for an idle actor with a `def` handler, which runs inline on the caller's stack. It is
     then outside any Trio task, so spawn the actor with `inline=False` if such a handler enters a cancel scope, calls
     `trio.lowlevel.current_task` or creates AnyIO objects. On Trio, this is `ref.ask(msg)`.
     """
     if in_trio_task():
-        return await ref.ask(msg)
+        return await ref.ask(msg, timeout=timeout)
     if type(ref) is not Ref or ref.box_.slice.thread != get_ident() or current_cell() is not None:
-        return await call(ref.ask(msg))
+        return await call(ref.ask(msg, timeout=timeout))
     box = ref.box_
+    cell = box.cell
+    seconds = inf if timeout is None else check_timeout(timeout)
+    expires_at = cell.system.clock_() + seconds
     box.slice.left -= 1
     if box.slice.left < 0:  # a loop of inline asks must not starve the event loop
         box.slice.renew()
         await asyncio.sleep(0)
+        seconds = max(0.0, expires_at - cell.system.clock_())
     handler = None if box.waiter is None else box.inline.get(type(msg))
-    if handler is None:
-        return await call(ref.ask(msg))
+    if handler is None or not seconds:
+        return await call(ref.ask(msg, timeout=seconds))
     # The rest mirrors `Ref.ask`, where a shared function would slow the hottest path of the actor model.
-    cell = box.cell
+    cell.inline_expires_at = expires_at
     cell.current = item = (msg, INLINE, None)
     try:
         value: R = cell.vars.run(handler, cell.target, msg)

@@ -274,7 +274,7 @@ class RemoteAsk(Ask):
 def ask_deadline(ask: Ask) -> float:
     """Return the caller's deadline. A caller that has not started waiting yet is the current task."""
     if ask.task is None and type(ask) is Ask and not ask.deferred:
-        return deadline_of(trio.lowlevel.current_task())
+        return min(ask.expires_at, deadline_of(trio.lowlevel.current_task()))
     return ask.deadline()
 
 

@@ -336,6 +336,28 @@ async def test_inline_handler_can_use_its_context():
 
 
 @on_any_loop
+async def test_ask_with_a_timeout():
+    await check_ask_timeout(inline=True)
+    await check_ask_timeout(inline=False)
+
+
+async def check_ask_timeout(inline):
+    pending = []
+    never_answered = Inline(lambda context, msg: pending.append(context.later(msg)))
+    async with aio.open_system() as system:
+        ref = await aio.call(system.spawn(Runner, inline=inline))
+        await aio.call(trio.testing.wait_all_tasks_blocked())
+        with pytest.raises(trio.TooSlowError):
+            await aio.ask(ref, never_answered, timeout=0)
+        assert not pending
+        with pytest.raises(trio.TooSlowError):
+            await aio.ask(ref, never_answered, timeout=0.01)
+        remaining = Inline(lambda context, _: context.deadline - trio.current_time())
+        assert 3000 < await aio.ask(ref, remaining, timeout=3600) < 3601
+        assert await aio.ask(ref, remaining) == math.inf
+
+
+@on_any_loop
 async def test_inline_ask_keeps_message_order_and_supervision():
     seen = []
     async with aio.open_system() as system:
