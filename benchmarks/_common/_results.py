@@ -18,7 +18,7 @@ Kind = Literal["rate", "cost", "bytes"]
 
 @attrs.frozen
 class Figure:
-    """A named result with a target.
+    """A named result, with a target unless it is only reported.
 
     Kind `rate` is the throughput ratio of `ours` to `theirs`, and `target` is a minimum. Kind `cost` is their time
     ratio and `bytes` is resident memory per item; for these, `target` is a maximum.
@@ -28,7 +28,7 @@ class Figure:
     description: str
     ours: str
     theirs: str
-    target: float
+    target: float | None
     kind: Kind = "rate"
     by: TimeSource = "cpu"
     """The clock that is compared with the target. Use wall time for disk-bound cases."""
@@ -50,12 +50,14 @@ class Figure:
 
     def met(self, value: float) -> bool:
         """Return whether `value` meets the target."""
+        if self.target is None:
+            return True
         return value >= self.target if self.kind == "rate" else value <= self.target
 
     @property
     def target_text(self) -> str:
         """The target, formatted for the table."""
-        return f"{'>=' if self.kind == 'rate' else '<='} {self.target:g}"
+        return "-" if self.target is None else f"{'>=' if self.kind == 'rate' else '<='} {self.target:g}"
 
 
 _RULE: Final = "-" * 118
@@ -109,6 +111,28 @@ FIGURES: Final = (
         "cost",
     ),
     Figure("ask_inline_vs_beam", "ask an idle actor / gen_server:call", "tenure.ask_inline", "beam.call", 1),
+    Figure(
+        "ask_timeout_vs_beam", "ask with a timeout, def handler / gen_server:call", "tenure.ask_timeout", "beam.call", 1
+    ),
+    Figure(
+        "ask_async_timeout_vs_beam",
+        "ask with a timeout, async def handler / gen_server:call",
+        "tenure.ask_async_timeout",
+        "beam.call",
+        0.1,
+    ),
+    Figure(
+        "ask_fail_after_vs_beam",
+        "ask under trio.fail_after, def handler / gen_server:call",
+        "tenure.ask_fail_after",
+        "beam.call",
+        None,
+    ),
+    Figure("tell_vs_beam", "tell / gen_server:cast", "tenure.tell", "beam.cast", None),
+    Figure("spawn_stop_vs_beam", "spawn and stop / a BEAM process", "tenure.spawn_stop", "beam.spawn_stop", None),
+    Figure(
+        "tell_vs_batched_channel", "tell / memory channel read in batches", "tenure.tell", "raw.channel_batched", None
+    ),
     Figure("aio_vs_plain_endpoint", "FastAPI endpoint that asks an actor / a plain one", "aio.ask", "aio.plain", 0.8),
 )
 
@@ -165,14 +189,14 @@ def table(
 
 
 def _figure_lines(results: Results, figures: Sequence[Figure]) -> list[str]:
-    lines = [f"{'figure':<24}{'value':>8}{'rounds':>14}{'by wall':>9}{'target':>9}         description", _RULE]
+    lines = [f"{'figure':<28}{'value':>8}{'rounds':>14}{'by wall':>9}{'target':>9}         description", _RULE]
     for figure in figures:
         value = figure.value(results)
         wall = figure.value(results, "wall") if figure.kind != "bytes" else None
         wall = value if figure.by == "wall" else wall
-        verdict = "" if value is None else "met" if figure.met(value) else "MISSED"
+        verdict = "" if value is None or figure.target is None else "met" if figure.met(value) else "MISSED"
         numbers = f"{_short(value):>8}{figure.spread(results):>14}{_short(wall):>9}{figure.target_text:>9}"
-        lines.append(f"{figure.name:<24}{numbers}  {verdict:<7}{figure.description}")
+        lines.append(f"{figure.name:<28}{numbers}  {verdict:<7}{figure.description}")
     return lines
 
 
@@ -187,10 +211,10 @@ def _peer_lines(results: Results, peers: Sequence[PeerBenchmark]) -> list[str]:
 
 
 def _rate_lines(results: Results) -> list[str]:
-    lines = [f"{'case':<24}{'per CPU-s':>14}{'per s':>14}", _RULE]
+    lines = [f"{'case':<28}{'per CPU-s':>14}{'per s':>14}", _RULE]
     for name in sorted(results.samples):
         cpu, wall = results.rate(name, "cpu"), results.rate(name, "wall")
-        lines.append(f"{name:<24}{_rate(cpu):>14}{_rate(wall):>14}")
+        lines.append(f"{name:<28}{_rate(cpu):>14}{_rate(wall):>14}")
     task = results.extra("raw.cancel_idle", "bytes_each")
     return lines + ([f"An idle bare task has {task:,.0f} bytes."] if task is not None else [])
 

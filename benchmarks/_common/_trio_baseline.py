@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+from functools import partial
+
 import trio
 import trio.testing
 
@@ -30,8 +33,11 @@ def bursts(n: int) -> int:
     return max(1, round(n / BURST))
 
 
-async def _channel_burst(watch: Stopwatch, n: int) -> int:
-    """Send bursts with `send_nowait`, waiting after each for the receiver to catch up."""
+async def _channel_burst(watch: Stopwatch, n: int, *, batched: bool = False) -> int:
+    """Send bursts with `send_nowait`, waiting after each for the receiver to catch up.
+
+    A `batched` receiver empties the channel with `receive_nowait` each time it wakes up, instead of yielding per item.
+    """
     sender, receiver = trio.open_memory_channel[int](1000)
     meter = Meter()
     batch = list(range(BURST))
@@ -42,8 +48,18 @@ async def _channel_burst(watch: Stopwatch, n: int) -> int:
             if meter.count == meter.goal:
                 meter.reached.set()
 
+    async def receive_batches() -> None:
+        receive_nowait = receiver.receive_nowait
+        async for _ in receiver:
+            with suppress(trio.WouldBlock):
+                while True:
+                    meter.count += 1
+                    if meter.count == meter.goal:
+                        meter.reached.set()
+                    receive_nowait()
+
     async with trio.open_nursery() as nursery, sender:
-        nursery.start_soon(receive)
+        nursery.start_soon(receive_batches if batched else receive)
         await trio.testing.wait_all_tasks_blocked()
         send = sender.send_nowait
         with watch:
@@ -124,6 +140,7 @@ def cases() -> list[Case]:
     """Return the baselines, each in the family of the cases that it is compared with."""
     return [
         trio_case("raw.channel_burst", "tell", 60_000, _channel_burst),
+        trio_case("raw.channel_batched", "tell", 400_000, partial(_channel_burst, batched=True)),
         trio_case("raw.channel_pingpong", "ask", 20_000, _channel_pingpong),
         trio_case("raw.wake_pingpong", "ask", 30_000, _wake_pingpong),
         trio_case("raw.task_with_scope", "spawn_stop", 8_000, _task_with_scope),

@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import attrs
+import trio
 
 from actors import Actor, Request, handles, open_system
 from benchmarks._common._harness import Case, Stopwatch, trio_case
 from benchmarks._common._trio_baseline import BURST, Meter, bursts
+
+#: The default timeout of `gen_server:call`, in seconds.
+TIMEOUT = 5
 
 
 @attrs.frozen
@@ -40,6 +44,18 @@ class CountingActor(Actor[Add | Take]):
 
     @handles(Take)
     def take(self, msg: Take) -> int:
+        self.total += msg.amount
+        return self.total
+
+
+class AsyncCountingActor(Actor[Take]):
+    """An actor that sums requests in an `async def` handler, which always runs in the actor's own task."""
+
+    def __init__(self) -> None:
+        self.total = 0
+
+    @handles(Take)
+    async def take(self, msg: Take) -> int:
         self.total += msg.amount
         return self.total
 
@@ -94,6 +110,37 @@ async def _ask_queued(watch: Stopwatch, n: int) -> None:
                 await ask(msg)
 
 
+async def _ask_timeout(watch: Stopwatch, n: int) -> None:
+    """Time `ask` with a timeout and a synchronous handler."""
+    async with open_system(name="bench") as system:
+        ask = (await system.spawn(CountingActor, Meter())).ask
+        msg = Take(1)
+        with watch:
+            for _ in range(n):
+                await ask(msg, timeout=TIMEOUT)
+
+
+async def _ask_async_timeout(watch: Stopwatch, n: int) -> None:
+    """Time `ask` with a timeout and an `async def` handler."""
+    async with open_system(name="bench") as system:
+        ask = (await system.spawn(AsyncCountingActor)).ask
+        msg = Take(1)
+        with watch:
+            for _ in range(n):
+                await ask(msg, timeout=TIMEOUT)
+
+
+async def _ask_fail_after(watch: Stopwatch, n: int) -> None:
+    """Time `ask` with a cancel scope for each call and a synchronous handler."""
+    async with open_system(name="bench") as system:
+        ask = (await system.spawn(CountingActor, Meter())).ask
+        msg = Take(1)
+        with watch:
+            for _ in range(n):
+                with trio.fail_after(TIMEOUT):
+                    await ask(msg)
+
+
 async def _spawn_stop(watch: Stopwatch, n: int) -> None:
     """Spawn and stop actors sequentially, waiting for each step to complete."""
     meter = Meter()
@@ -111,5 +158,8 @@ def cases() -> list[Case]:
         trio_case("tenure.tell_built", "tell", 200_000, _tell_built),
         trio_case("tenure.ask_inline", "ask", 300_000, _ask_inline),
         trio_case("tenure.ask_queued", "ask", 30_000, _ask_queued),
+        trio_case("tenure.ask_timeout", "ask", 300_000, _ask_timeout),
+        trio_case("tenure.ask_async_timeout", "ask", 30_000, _ask_async_timeout),
+        trio_case("tenure.ask_fail_after", "ask", 30_000, _ask_fail_after),
         trio_case("tenure.spawn_stop", "spawn_stop", 6_000, _spawn_stop),
     ]

@@ -19,6 +19,7 @@ from benchmarks.links._tables import cost_lines, costs
 from benchmarks.tubes._tables import ExtraRatio
 
 FIGURES: Final = (
+    Figure("ask_1_vs_tcp", "asks, one in flight / raw Trio TCP", "tenure.ask_1", "tcp.ask_1", 0.8),
     Figure("ask_256_vs_tcp", "asks, 256 in flight / raw Trio TCP", "tenure.ask_256", "tcp.ask_256", 0.7),
     Figure(
         "oneway_vs_plain_websocket",

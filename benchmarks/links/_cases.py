@@ -14,7 +14,7 @@ from benchmarks._common._processes import ROOT, Worker
 from benchmarks._environments import SCRIPTS, Peer, ensure_environment
 
 LOADS: Final[Mapping[str, int]] = {
-    "ask_1": 500,
+    "ask_1": 2_000,
     "ask_16": 3_200,
     "ask_256": 15_360,
     "oneway_100B": 10_000,

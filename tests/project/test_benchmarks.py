@@ -43,6 +43,12 @@ FIGURE_KEYS = {
     "bytes_per_idle_actor",
     "stop_10000_vs_tasks",
     "ask_inline_vs_beam",
+    "ask_timeout_vs_beam",
+    "ask_async_timeout_vs_beam",
+    "ask_fail_after_vs_beam",
+    "tell_vs_beam",
+    "spawn_stop_vs_beam",
+    "tell_vs_batched_channel",
     "aio_vs_plain_endpoint",
 }
 
@@ -261,7 +267,7 @@ def test_the_command_gives_every_key(figures: Callable[..., tuple[dict[str, obje
     found, output = figures("--only", "raw,tenure,aio")
     assert set(found) == FIGURE_KEYS | {"peers", "environment", "cpu", "wall"}
     assert {figure.name for figure in FIGURES} == FIGURE_KEYS
-    assert [key for key in FIGURE_KEYS if found[key] is None] == ["ask_inline_vs_beam"]
+    assert {key for key in FIGURE_KEYS if found[key] is None} == {key for key in FIGURE_KEYS if key.endswith("_beam")}
     assert found["peers"] == {}
     for name in FIGURE_KEYS:
         assert name in output
@@ -542,7 +548,7 @@ def test_unexpected_reply_fails_the_case() -> None:
         assert theirs.recv(1000).endswith(b"reserve\r\ndelete 7\r\n")
 
 
-LINK_KEYS = {"ask_256_vs_tcp", "oneway_vs_plain_websocket", "bulk_p99_ratio", "ask_vs_xoscar"}
+LINK_KEYS = {"ask_1_vs_tcp", "ask_256_vs_tcp", "oneway_vs_plain_websocket", "bulk_p99_ratio", "ask_vs_xoscar"}
 
 
 def test_the_command_for_links_gives_every_key(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
