@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sqlite3
 from contextlib import asynccontextmanager, closing
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, TypeVar, TypeVarTuple
 
 import trio
 
@@ -45,6 +45,7 @@ if TYPE_CHECKING:
     from ._transaction import Transaction
 
 T = TypeVar("T")
+Ts = TypeVarTuple("Ts")
 
 
 class SqliteStore(StoreBase):
@@ -90,6 +91,23 @@ class SqliteStore(StoreBase):
         It is usable while this store is open. Closing it does not close this store.
         """
         return SqlitePayloads(self, self._connected, max_value)
+
+    async def run_sql_(
+        self,
+        operation: str,
+        function: Callable[[sqlite3.Connection, *Ts], T],
+        /,
+        *args: *Ts,
+        write: bool = False,
+        size: int = 0,
+    ) -> T:
+        """Call `function(connection, *args)` in a transaction, for Tenure components with tables in this file.
+
+        `size` is the bytes that it writes. It may be called again after a rollback. It must not touch this store's own
+        tables, or raise a `LeasesError` after writing, because that does not roll back.
+        """
+        kind: Kind = "write" if write else "read"
+        return await self._connected().call(SqliteRequest(kind, operation, lambda tx: tx.run_sql(function, args), size))
 
     async def status(self) -> StoreStatus:
         """Return the store's id, its current revision and the SQLite version."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import secrets
 from math import inf
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
 
 from leases._errors import LeaseExists, LeaseNotFound, NewerFormat, NotAStore
 from leases._store._values import LeaseGrant, LeaseInfo
@@ -14,8 +14,10 @@ from ._keyspace import Keyspace
 from ._schema import FORMAT
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Callable, Sequence
     from sqlite3 import Connection
+
+T = TypeVar("T")
 
 _STATE = """SELECT format, cluster, revision, compacted, history_size, boot_id, uptime,
     (SELECT min(expires) FROM leases) FROM meta"""
@@ -77,6 +79,13 @@ class Transaction:
         if self.connection.total_changes != self._changes_before:
             self.connection.execute("UPDATE meta SET revision = ?, uptime = ?", (self.keys.revision, self._now))
         self.connection.execute("COMMIT")
+
+    def run_sql(self, function: Callable[..., T], args: Sequence[object]) -> T:
+        """Run another component's SQL. Its changes do not update the meta table, which saves a page per commit."""
+        before = self.connection.total_changes
+        result = function(self.connection, *args)
+        self._changes_before += self.connection.total_changes - before
+        return result
 
     def grant(self, ttl: int, lease_id: int) -> LeaseGrant:
         """Create a lease, with a random id if `lease_id` is 0."""

@@ -38,6 +38,22 @@ class StoreConnection(Protocol):
         ...
 
 
+class EntityStoreConnection(Protocol):
+    """The simulated network path between a process and an entity store."""
+
+    store: Any
+    """The `MemoryEntityStore`."""
+
+    @property
+    def available(self) -> bool:
+        """Whether the store is running."""
+        ...
+
+    async def round_trip(self, request: Callable[[], T]) -> Outcome[T] | None:
+        """Run `request` at the store. Return None on a timeout, after which it may still run."""
+        ...
+
+
 class Environment(Protocol):
     """What a simulated process uses in place of the operating system. Types from higher layers appear as `Any`."""
 
@@ -61,6 +77,10 @@ class Environment(Protocol):
 
     def connect_store(self, url: str, limits: Any, /, *, payloads: bool) -> AbstractContextManager[StoreConnection]:
         """Connect to the store that replaces the server or file at `url`."""
+        ...
+
+    def connect_entity_store(self, name: str, create: Callable[[], object], /, *, local: bool) -> EntityStoreConnection:
+        """Connect to an entity store, calling `create` on first use. A `local` store belongs to this host."""
         ...
 
 

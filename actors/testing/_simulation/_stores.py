@@ -26,6 +26,9 @@ T = TypeVar("T")
 REQUEST_TIMEOUT: Final = 5.0
 """Seconds until a request or watch fails after a lost packet."""
 
+LATE_REQUEST_SHARE: Final = 0.25
+"""The probability that an entity store runs a request only after its timeout, relative to that of a lost reply."""
+
 
 @final
 class Stores:
@@ -37,6 +40,7 @@ class Stores:
         self.reply_loss: float = 0.0
         self.available: bool = True
         self._stores: dict[tuple[str, str, bool], MemoryStore] = {}
+        self._entity_stores: dict[tuple[str, str], object] = {}
 
     def connect(self, host: str, url: str, limits: StoreLimits | None, payloads: bool) -> Connection:
         """Open a connection. A SQLite file belongs to `host`; server URLs with the same path share one store."""
@@ -55,6 +59,13 @@ class Stores:
             self.set_available(self.available)
         return Connection(self, self._stores[key].client(host), server)
 
+    def connect_entities(self, host: str, name: str, create: Callable[[], object], local: bool) -> EntityConnection:
+        """Open a connection to an entity store, which is on `host` if it is `local`."""
+        server = host if local else STORE
+        if (server, name) not in self._entity_stores:
+            self._entity_stores[server, name] = create()
+        return EntityConnection(self, self._entity_stores[server, name], host, server)
+
     def set_available(self, available: bool) -> None:
         self.available = available
         for (server, _, _), store in self._stores.items():
@@ -64,15 +75,13 @@ class Stores:
                 store.stop()
 
 
-@final
-class Connection:
-    """The `StoreConnection` between a host and a store on the host `server`."""
+class _NetworkPath:
+    """Carries requests from `host` to a store on the host `server`."""
 
-    def __init__(self, stores: Stores, client: MemoryClient, server: str) -> None:
-        self.client = client
+    def __init__(self, stores: Stores, host: str, server: str) -> None:
         self._stores = stores
         self._network = stores.network
-        self._host = client.name
+        self._host = host
         self._server = server
 
     async def round_trip(self, request: Callable[[], T]) -> outcome.Outcome[T] | None:
@@ -94,14 +103,48 @@ class Connection:
         await done.wait()
         return replies.pop() if replies else None
 
-    async def deliver_event(self) -> bool:
-        delay = self._reply_delay()
-        await self._network.clock.sleep(REQUEST_TIMEOUT if delay is None else delay)
-        return delay is not None
-
     def _reply_delay(self) -> float | None:
         """Draw the seconds that a reply takes, or None if it is lost."""
         lost = self._server == STORE and (
             not self._network.reaches(STORE, self._host) or self._stores.random.random() < self._stores.reply_loss
         )
         return None if lost else self._network.delay(self._server, self._host)
+
+
+@final
+class Connection(_NetworkPath):
+    """The `StoreConnection` to a coordination or payload store."""
+
+    def __init__(self, stores: Stores, client: MemoryClient, server: str) -> None:
+        super().__init__(stores, client.name, server)
+        self.client = client
+
+    async def deliver_event(self) -> bool:
+        delay = self._reply_delay()
+        await self._network.clock.sleep(REQUEST_TIMEOUT if delay is None else delay)
+        return delay is not None
+
+
+@final
+class EntityConnection(_NetworkPath):
+    """The `EntityStoreConnection` to an entity store."""
+
+    def __init__(self, stores: Stores, store: object, host: str, server: str) -> None:
+        super().__init__(stores, host, server)
+        self.store = store
+
+    @property
+    def available(self) -> bool:
+        return self._server != STORE or self._stores.available
+
+    async def round_trip(self, request: Callable[[], T]) -> outcome.Outcome[T] | None:
+        await trio.lowlevel.checkpoint_if_cancelled()
+        clock, random = self._network.clock, self._stores.random
+        reachable = self._server == STORE and self._network.reaches(self._host, STORE)
+        if not reachable or random.random() >= self._stores.reply_loss * LATE_REQUEST_SHARE:
+            return await super().round_trip(request)
+        # A database runs a stalled statement even after its client has timed out. The delay is log-uniform, so that
+        # the statement can arrive at any step of the client's recovery.
+        clock.call_at(clock.now + REQUEST_TIMEOUT * (1 + 10 ** random.uniform(-4, 0)), lambda: outcome.capture(request))
+        await clock.sleep(REQUEST_TIMEOUT)
+        return None

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
     from ._clock import VirtualClock
     from ._scheduler import Scheduler
-    from ._stores import Connection
+    from ._stores import Connection, EntityConnection
 
 T = TypeVar("T")
 
@@ -167,3 +167,6 @@ class Process:
             yield connection
         finally:
             self.store_clients.remove(connection.client)
+
+    def connect_entity_store(self, name: str, create: Callable[[], object], /, *, local: bool) -> EntityConnection:
+        return self._world.stores.connect_entities(self.host, name, create, local)

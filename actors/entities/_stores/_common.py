@@ -1,0 +1,29 @@
+"""Calculations that the backends share."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from actors.entities._partition_map import CHANNEL_PREFIX
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Sequence
+
+    from ._protocol import EntityId, WriteBatch
+
+MESSAGE_COLUMNS: Final = "id, partition, kind, key, message_type, data, due, reminder, every, attempts, error"
+"""The columns of `tenure_entity_messages` in the field order of `StoredMessage`."""
+
+OWNERS_SUFFIX: Final = "-owners"
+"""Appended to the path of a SQLite store to name its default coordination store."""
+
+
+def is_empty(batch: WriteBatch) -> bool:
+    """Return whether the batch has no writes."""
+    return not (batch.states or batch.replies or batch.added or batch.failed or batch.consumed)
+
+
+def without_skipped_channels(partitions: Sequence[str], skip: Collection[EntityId]) -> Sequence[str]:
+    """Omit the partitions of skipped channels, so that the backlog of an unavailable channel is never scanned."""
+    channels = {kind for kind, _ in skip if kind.startswith(CHANNEL_PREFIX)}
+    return [name for name in partitions if name.rpartition("/")[0] not in channels] if channels else partitions

@@ -1,0 +1,90 @@
+"""Open an entity store by URL."""
+
+from __future__ import annotations
+
+import re
+from contextlib import asynccontextmanager, closing
+from typing import TYPE_CHECKING, Final, Literal
+
+from actors._errors import InvalidSetting
+from leases import StoreUrlInvalid
+from lifecycle._util._environment import simulated_environment
+from lifecycle._util._parse import normalize_url
+
+from ._common import OWNERS_SUFFIX
+from ._memory import MemoryEntityClient, MemoryEntityStore
+from ._metadata import check_partitions
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator
+    from contextlib import AbstractAsyncContextManager
+
+    from lifecycle._util._environment import Environment
+
+    from ._protocol import EntityStore
+
+_EMBEDDED: Final = "embedded:"
+_EXPECTED: Final = "'sqlite:PATH', 'postgresql://HOST/DATABASE' or 'embedded:'"
+
+
+def open_entity_store(
+    where: str | MemoryEntityStore, partitions: int | None
+) -> AbstractAsyncContextManager[EntityStore]:
+    """Open an entity store for an `async with` block, and create its tables if they are missing.
+
+    Args:
+        where: A URL or a `MemoryEntityStore`.
+        partitions: The number of partitions per entity type. None means the stored count, or the default if the store
+            is new.
+
+    Raises:
+        StoreUrlInvalid: The URL is invalid.
+        InvalidSetting: The store has a different partition map. Nothing was written.
+        StoreError: The store cannot be opened.
+    """
+    check_partitions(partitions)
+    if isinstance(where, MemoryEntityStore):
+        return _open_memory(MemoryEntityClient(where, _EMBEDDED), partitions)
+    backend = backend_of(where)
+    if backend == "memory":
+        return open_entity_store(MemoryEntityStore(), partitions)
+    if (environment := simulated_environment()) is not None:
+        return _open_memory(_simulated_client(environment, where), partitions)
+    if backend == "sqlite":
+        from ._sqlite._store import open_sqlite
+
+        return open_sqlite(where, partitions)
+    from ._postgres._store import open_postgres
+
+    return open_postgres(where, partitions)
+
+
+def backend_of(url: object) -> Literal["memory", "sqlite", "postgres"]:
+    """Return the backend that a URL selects. Raises `StoreUrlInvalid`, or `InvalidSetting` if it is not a string."""
+    if not isinstance(url, str):
+        raise InvalidSetting(f"store must be a MemoryEntityStore or a URL: {_EXPECTED} (got {type(url).__name__})")
+    url = normalize_url(url)
+    if url.rstrip("/") == _EMBEDDED:
+        return "memory"
+    if url.startswith("sqlite:"):
+        return "sqlite"
+    if re.match(r"postgres(ql)?(\+\w+)?://", url):  # SQLAlchemy URLs name a driver after the plus sign.
+        return "postgres"
+    # Anything after the first word may be a password.
+    raise StoreUrlInvalid(re.sub(r"(?s)([:=@?]).+", r"\1...", url), f"expected {_EXPECTED}")
+
+
+def _simulated_client(environment: Environment, url: str) -> MemoryEntityClient:
+    """Connect to the memory store that replaces a file of this host, or the database with this name on any server."""
+    location = normalize_url(url).partition("?")[0]
+    local = location.startswith("sqlite:")
+    uid = location if local else f"postgresql:///{location.partition('//')[2].partition('/')[2].strip('/')}"
+    connection = environment.connect_entity_store(uid, MemoryEntityStore, local=local)
+    return MemoryEntityClient(connection.store, uid, connection, uid + OWNERS_SUFFIX if local else None)
+
+
+@asynccontextmanager
+async def _open_memory(client: MemoryEntityClient, partitions: int | None) -> AsyncGenerator[EntityStore]:
+    with closing(client):
+        await client.open(partitions)
+        yield client

@@ -1,0 +1,169 @@
+"""The SQL of each store operation. These functions block, and run inside a transaction on the worker thread."""
+
+from __future__ import annotations
+
+import sqlite3
+import time
+from functools import cache
+from itertools import chain
+from math import inf
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
+
+from msgspec import json
+
+from actors.entities._stores._common import MESSAGE_COLUMNS
+from actors.entities._stores._protocol import IMMEDIATELY, StoredEntity, StoredMessage, StoredReply, StoredState
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+    from sqlite3 import Connection
+
+    from actors.entities._stores._protocol import EntityId, RequestKey, WriteBatch
+
+Rows: TypeAlias = "Sequence[tuple[Any, ...]]"
+
+_MAX_ROWS: Final = 256 if sqlite3.sqlite_version_info >= (3, 32) else 64  # Older versions allow 999 parameters.
+
+# `{}` stands for a list of rows. CROSS JOIN makes that list the outer loop.
+_ACQUIRE: Final = "INSERT INTO tenure_entity_partitions VALUES {} ON CONFLICT (name) DO UPDATE SET epoch = epoch + 1"
+_EPOCHS: Final = "SELECT name, epoch FROM tenure_entity_partitions WHERE name IN (VALUES {})"
+_STALE: Final = """SELECT column1 FROM (VALUES {})
+    WHERE column2 IS NOT (SELECT epoch FROM tenure_entity_partitions WHERE name = column1)"""
+_LOAD_STATES: Final = """SELECT kind, key, version, data FROM (VALUES {})
+    CROSS JOIN tenure_entity_states ON kind = column1 AND key = column2"""
+_LOAD_REMINDERS: Final = """SELECT kind, key, reminder, id FROM (VALUES {})
+    CROSS JOIN tenure_entity_messages ON kind = column1 AND key = column2 WHERE reminder IS NOT NULL"""
+_LOAD_REPLIES: Final = """SELECT kind, key, request_id, message_type, data, expires FROM (VALUES {})
+    CROSS JOIN tenure_entity_replies ON kind = column1 AND key = column2 AND request_id = column3"""
+_PUT_STATES: Final = """INSERT INTO tenure_entity_states VALUES {}
+    ON CONFLICT (kind, key) DO UPDATE SET version = excluded.version, data = excluded.data"""
+_DELETE_STATES: Final = """DELETE FROM tenure_entity_states WHERE rowid IN (
+    SELECT s.rowid FROM (VALUES {}) CROSS JOIN tenure_entity_states s ON kind = column1 AND key = column2)"""
+_PUT_REPLIES: Final = "REPLACE INTO tenure_entity_replies VALUES {}"
+_ADD: Final = f"INSERT INTO tenure_entity_messages ({MESSAGE_COLUMNS}) VALUES {{}} ON CONFLICT (id) DO NOTHING"
+_FAIL: Final = """WITH failed AS (VALUES {}) UPDATE tenure_entity_messages
+    SET (due, attempts, error) = (SELECT column2, column3, column4 FROM failed WHERE column1 = id)
+    WHERE id IN (SELECT column1 FROM failed)"""
+_CONSUME: Final = "DELETE FROM tenure_entity_messages WHERE id IN (VALUES {})"
+
+_DUE_SUMMARY: Final = """SELECT
+    EXISTS (SELECT 1 FROM tenure_entity_messages WHERE due <= 0),
+    EXISTS (SELECT 1 FROM tenure_entity_messages WHERE due > 0 AND due <= :now),
+    (SELECT min(due) FROM tenure_entity_messages WHERE due > :now)"""
+# Searching by partition makes the cost independent of the backlog of other nodes.
+_DUE: Final = f"""SELECT {MESSAGE_COLUMNS} FROM tenure_entity_messages WHERE seq IN (
+    SELECT seq FROM tenure_entity_messages INDEXED BY tenure_entity_messages_by_partition
+    WHERE partition IN (SELECT value FROM json_each(:partitions)) AND due > :after AND due <= :until
+        AND (:skip = '[]' OR kind || '/' || hex(key) NOT IN (SELECT value FROM json_each(:skip)))
+    ORDER BY due, seq LIMIT :limit) ORDER BY due, seq"""
+_EXPIRED: Final = "SELECT rowid FROM tenure_entity_replies WHERE expires <= ? LIMIT ?"
+_BACKLOG: Final = """SELECT
+    (SELECT count(*) FROM (SELECT 1 FROM tenure_entity_messages WHERE due <= :now LIMIT :limit)),
+    (SELECT count(*) FROM (SELECT 1 FROM tenure_entity_messages WHERE due IS NULL LIMIT :limit))"""
+
+
+def acquire(connection: Connection, partitions: Sequence[str]) -> dict[str, int]:
+    _execute(connection, _ACQUIRE, [(name, 1) for name in partitions])
+    return dict(_execute(connection, _EPOCHS, [(name,) for name in partitions]))
+
+
+def load(
+    connection: Connection, entities: Sequence[EntityId], requests: Sequence[RequestKey]
+) -> tuple[dict[EntityId, StoredEntity], dict[RequestKey, StoredReply]]:
+    found = {
+        (kind, key): StoredEntity(StoredState(version, data), {})
+        for kind, key, version, data in _execute(connection, _LOAD_STATES, entities)
+    }
+    for kind, key, name, message_id in _execute(connection, _LOAD_REMINDERS, entities):
+        found.setdefault((kind, key), StoredEntity(None, {})).reminders[name] = message_id
+    now = time.time()
+    return found, {
+        (kind, key, request_id): StoredReply(message_type, data, expires - now)
+        for kind, key, request_id, message_type, data, expires in _execute(connection, _LOAD_REPLIES, requests)
+        if expires > now
+    }
+
+
+def plan_writes(batch: WriteBatch) -> tuple[list[tuple[str, Rows]], int]:
+    """Return the statements that a batch needs with their rows, and the bytes of its values. Does not block."""
+    writes: list[tuple[str, Rows]] = []
+    size = 0
+    if batch.states:
+        states = [(kind, key, s.version, s.data) for (kind, key), s in batch.states.items() if s is not None]
+        size += sum([len(row[3]) for row in states])
+        writes.append((_PUT_STATES, states))
+        if len(states) < len(batch.states):
+            writes.append((_DELETE_STATES, [entity for entity, state in batch.states.items() if state is None]))
+    if batch.replies:
+        now = time.time()
+        size += sum([len(reply.data) for reply in batch.replies.values()])
+        writes.append((_PUT_REPLIES, [(*key, r.message_type, now + r.ttl, r.data) for key, r in batch.replies.items()]))
+    if batch.consumed:
+        writes.append((_CONSUME, [(message_id,) for message_id in batch.consumed]))
+    if batch.failed:
+        writes.append((_FAIL, [(m.id, m.due, m.attempts, m.error) for m in batch.failed.values()]))
+    if batch.added:
+        size += sum([len(message.data) for message in batch.added.values()])
+        messages = [
+            (m.id, m.partition, m.kind, m.key, m.message_type, m.data, m.due, m.reminder, m.every, m.attempts, m.error)
+            for m in batch.added.values()
+        ]
+        writes.append((_ADD, messages))
+    return writes, size
+
+
+def commit(connection: Connection, epochs: Rows, writes: Sequence[tuple[str, Rows]]) -> list[str]:
+    if stale := _execute(connection, _STALE, epochs):
+        return [name for (name,) in stale]
+    for template, rows in writes:
+        _execute(connection, template, rows)
+    return []
+
+
+def due(
+    connection: Connection, partitions: Sequence[str], now: float, limit: int, skip: Sequence[EntityId]
+) -> tuple[list[StoredMessage], float]:
+    has_immediate, has_timed, next_due = connection.execute(_DUE_SUMMARY, {"now": max(now, IMMEDIATELY)}).fetchone()
+    messages: list[StoredMessage] = []
+    for exists, after, until in (has_immediate, -inf, IMMEDIATELY), (has_timed, IMMEDIATELY, now):
+        if exists:
+            parameters = {
+                "partitions": json.encode(partitions).decode(),
+                "skip": json.encode([f"{kind}/{key.hex().upper()}" for kind, key in skip]).decode(),
+                "after": after,
+                "until": until,
+                "limit": limit,
+            }
+            messages += [StoredMessage(*row) for row in connection.execute(_DUE, parameters)]
+    return messages, inf if next_due is None else next_due
+
+
+def purge_replies(connection: Connection, limit: int) -> int:
+    statement = f"DELETE FROM tenure_entity_replies WHERE rowid IN ({_EXPIRED})"
+    return connection.execute(statement, (time.time(), limit)).rowcount
+
+
+def backlog(connection: Connection, now: float, limit: int) -> tuple[int, int]:
+    pending, dead = connection.execute(_BACKLOG, {"now": now, "limit": limit}).fetchone()
+    return pending, dead
+
+
+def _execute(connection: Connection, template: str, rows: Rows) -> list[Any]:
+    """Run a statement for many rows at a time, and return all result rows.
+
+    `executemany` would release the GIL for each row, and a busy event loop takes 5 ms to yield it again. Row counts
+    are powers of two so that the prepared statements fit in the connection's cache.
+    """
+    results: list[Any] = []
+    start = 0
+    while remaining := len(rows) - start:
+        count = min(1 << remaining.bit_length() - 1, _MAX_ROWS)
+        parameters = rows[start] if count == 1 else [*chain.from_iterable(rows[start : start + count])]
+        results += connection.execute(_statement(template, count, len(rows[0])), parameters).fetchall()
+        start += count
+    return results
+
+
+@cache
+def _statement(template: str, rows: int, columns: int) -> str:
+    return template.format(",".join([f"({','.join('?' * columns)})"] * rows))

@@ -1,0 +1,72 @@
+"""The entity tables of a SQLite file."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from actors.entities._stores._metadata import SELECT_METADATA, new_metadata_row
+
+if TYPE_CHECKING:
+    from sqlite3 import Connection
+
+# Tables with values keep their rowid: a search of a WITHOUT ROWID table reads every large row that it passes.
+_SCHEMA: Final = (
+    """CREATE TABLE tenure_entity_meta (
+        format INTEGER NOT NULL,
+        id TEXT NOT NULL,
+        hash TEXT NOT NULL,
+        seed INTEGER NOT NULL,
+        partitions INTEGER NOT NULL
+    )""",
+    "CREATE TABLE tenure_entity_partitions (name TEXT PRIMARY KEY, epoch INTEGER NOT NULL) WITHOUT ROWID",
+    """CREATE TABLE tenure_entity_states (
+        kind TEXT NOT NULL,
+        key BLOB NOT NULL,
+        version INTEGER NOT NULL,
+        data BLOB NOT NULL,
+        PRIMARY KEY (kind, key)
+    )""",
+    """CREATE TABLE tenure_entity_replies (
+        kind TEXT NOT NULL,
+        key BLOB NOT NULL,
+        request_id BLOB NOT NULL,
+        message_type TEXT NOT NULL,
+        expires REAL NOT NULL,
+        data BLOB NOT NULL,
+        PRIMARY KEY (kind, key, request_id)
+    )""",
+    "CREATE INDEX tenure_entity_replies_by_expiry ON tenure_entity_replies (expires)",
+    """CREATE TABLE tenure_entity_messages (
+        seq INTEGER PRIMARY KEY,
+        id BLOB NOT NULL UNIQUE,
+        partition TEXT NOT NULL,
+        kind TEXT NOT NULL,
+        key BLOB NOT NULL,
+        message_type TEXT NOT NULL,
+        due REAL,
+        reminder BLOB,
+        every REAL,
+        attempts INTEGER NOT NULL,
+        error TEXT NOT NULL,
+        data BLOB NOT NULL
+    )""",
+    "CREATE INDEX tenure_entity_messages_by_partition ON tenure_entity_messages (partition, due)",
+    "CREATE INDEX tenure_entity_messages_by_due ON tenure_entity_messages (due)",
+    "CREATE INDEX tenure_entity_reminders ON tenure_entity_messages (kind, key) WHERE reminder IS NOT NULL",
+)
+
+
+def read_metadata(connection: Connection) -> list[Any] | None:
+    """Return the rows of `tenure_entity_meta`, or None if the file has no entity tables."""
+    if not connection.execute("SELECT 1 FROM sqlite_master WHERE name = 'tenure_entity_meta'").fetchall():
+        return None
+    return connection.execute(SELECT_METADATA).fetchall()
+
+
+def create_schema(connection: Connection, partitions: int | None) -> list[Any]:
+    """Create the tables unless another process already has, and return the rows of `tenure_entity_meta`."""
+    if read_metadata(connection) is None:
+        for statement in _SCHEMA:
+            connection.execute(statement)
+        connection.execute("INSERT INTO tenure_entity_meta VALUES (?, ?, ?, ?, ?)", new_metadata_row(partitions))
+    return connection.execute(SELECT_METADATA).fetchall()

@@ -1,0 +1,77 @@
+"""The `EntityStore` in a SQLite file."""
+
+from __future__ import annotations
+
+from contextlib import asynccontextmanager
+from typing import TYPE_CHECKING, final
+
+from actors.entities._stores._common import OWNERS_SUFFIX, without_skipped_channels
+from actors.entities._stores._metadata import check_metadata
+from leases import SqliteStore
+
+from . import _queries
+from ._owners_file import prepare_owners_file
+from ._schema import create_schema, read_metadata
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, Collection, Mapping, Sequence
+
+    from actors.entities._stores._metadata import StoreMetadata
+    from actors.entities._stores._protocol import (
+        EntityId,
+        EntityStore,
+        RequestKey,
+        StoredEntity,
+        StoredMessage,
+        StoredReply,
+        WriteBatch,
+    )
+
+
+@asynccontextmanager
+async def open_sqlite(url: str, partitions: int | None) -> AsyncGenerator[EntityStore]:
+    """Open the file, and create it or its entity tables if they are missing."""
+    async with SqliteStore(url) as file:
+        rows = await file.run_sql_("open", read_metadata)
+        if rows is None:
+            rows = await file.run_sql_("open", create_schema, partitions, write=True)
+        metadata = check_metadata(file.uid, rows, partitions)
+        await file.run_sql_("open", lambda _: prepare_owners_file(file.uid.removeprefix("sqlite:")))
+        yield SqliteEntityStore(file, metadata)
+
+
+@final
+class SqliteEntityStore:
+    """Passes each call to the worker thread. Arguments are copied because the thread may outlive a cancelled call."""
+
+    def __init__(self, file: SqliteStore, metadata: StoreMetadata) -> None:
+        self.uid: str = file.uid
+        self.id: str = metadata.id
+        self.partitions: int = metadata.partitions
+        self.coordination_url: str = file.uid + OWNERS_SUFFIX
+        self._file = file
+
+    async def acquire(self, partitions: Sequence[str]) -> dict[str, int]:
+        return await self._file.run_sql_("acquire", _queries.acquire, sorted(set(partitions)), write=True)
+
+    async def load(
+        self, entities: Sequence[EntityId], requests: Sequence[RequestKey]
+    ) -> tuple[dict[EntityId, StoredEntity], dict[RequestKey, StoredReply]]:
+        return await self._file.run_sql_("load", _queries.load, [*entities], [*requests])
+
+    async def commit(self, epochs: Mapping[str, int], batch: WriteBatch) -> Collection[str]:
+        writes, size = _queries.plan_writes(batch)
+        fences = [*epochs.items()]
+        return await self._file.run_sql_("commit", _queries.commit, fences, writes, write=bool(writes), size=size)
+
+    async def due(
+        self, partitions: Sequence[str], now: float, limit: int, skip: Collection[EntityId]
+    ) -> tuple[list[StoredMessage], float]:
+        names = [*without_skipped_channels(partitions, skip)]
+        return await self._file.run_sql_("due", _queries.due, names, now, limit, [*skip])
+
+    async def purge_replies(self, limit: int) -> int:
+        return await self._file.run_sql_("purge", _queries.purge_replies, limit, write=True)
+
+    async def backlog(self, now: float, limit: int) -> tuple[int, int]:
+        return await self._file.run_sql_("backlog", _queries.backlog, now, limit)

@@ -1,0 +1,215 @@
+"""The `EntityStore` contract, on every backend."""
+
+from __future__ import annotations
+
+from math import inf
+from random import Random
+
+import pytest
+import trio
+from msgspec.structs import replace
+
+from actors import InvalidSetting
+from actors.entities._partition_map import MAX_KEY_BYTES, MAX_NAME_BYTES, partitions_of
+from actors.entities._stores._memory import MemoryEntityStore
+from actors.entities._stores._open import open_entity_store
+from actors.entities._stores._protocol import StoredEntity, StoredReply, StoredState
+from leases import StoreClosed
+from tests.actors.entities.stores._data import ALICE, BOB, batch, message, put, read
+
+PARTITIONS = ["Cart/0", "Cart/1"]
+REQUEST = (*ALICE, b"request-1")
+
+
+@pytest.fixture(params=["memory", "sqlite"])
+def where(request, tmp_path):
+    if request.param == "postgres":
+        return request.getfixturevalue("postgres_url")
+    return MemoryEntityStore() if request.param == "memory" else f"sqlite:{tmp_path}/shop.db?timeout=60"
+
+
+@pytest.fixture
+async def store(where):
+    async with open_entity_store(where, 8) as store:
+        yield store
+
+
+@pytest.fixture
+async def epochs(store):
+    return await store.acquire(PARTITIONS)
+
+
+async def test_data_and_identity_survive_reopening(where):
+    async with open_entity_store(where, 8) as first:
+        assert not await first.commit(await first.acquire(PARTITIONS), put(b"tea"))
+    with pytest.raises(StoreClosed):
+        await read(first)
+    with pytest.raises(InvalidSetting, match=r"partitions must be 8.*got 16"):
+        async with open_entity_store(where, 16):
+            pass
+    async with open_entity_store(where, None) as second:
+        assert (second.id, second.partitions, await read(second)) == (first.id, 8, b"tea")
+        assert await second.acquire(["Cart/1", "Cart/2", "Cart/1"]) == {"Cart/1": 2, "Cart/2": 1}
+
+
+async def test_concurrent_first_opens_create_one_store(where):
+    seen = []
+
+    async def start():
+        async with open_entity_store(where, None) as store:
+            seen.append(((await store.acquire(PARTITIONS))["Cart/0"], store.id, store.partitions))
+
+    async with trio.open_nursery() as nursery:
+        for _ in range(6):
+            nursery.start_soon(start)
+    assert sorted(seen) == [(epoch, seen[0][1], 64) for epoch in range(1, 7)]
+
+
+async def test_states_are_inserted_replaced_and_deleted(store, epochs):
+    order = ("Order", b"alice")
+    await store.commit(epochs, batch(dict.fromkeys([ALICE, BOB, order], StoredState(1, b"old"))))
+    await store.commit(epochs, batch({ALICE: None, BOB: StoredState(20300101120000, b""), ("Cart", b"none"): None}))
+    assert (await store.load([ALICE, BOB, BOB, order], []))[0] == {
+        BOB: StoredEntity(StoredState(20300101120000, b""), {}),
+        order: StoredEntity(StoredState(1, b"old"), {}),
+    }
+
+
+async def test_one_stale_partition_rejects_the_whole_batch(where, store, epochs):
+    existing = [message(1), message(2)]
+    await store.commit(epochs, batch({BOB: StoredState(1, b"kept")}, added=existing))
+    async with open_entity_store(where, 8) as successor:
+        await successor.acquire(["Cart/1"])
+    writes = batch(
+        {ALICE: StoredState(1, b"stale"), BOB: None},
+        {REQUEST: StoredReply("AddItem", b"", 600)},
+        added=[message(3)],
+        failed=[message(1, due=None)],
+        consumed=[message(2)],
+    )
+    for attempt in writes, put(b"stale"), batch():
+        assert list(await store.commit(epochs, attempt)) == ["Cart/1"]
+        assert list(await store.commit({"Cart/1": 1}, attempt)) == ["Cart/1"]
+        assert list(await store.commit({"Cart/7": 1}, attempt)) == ["Cart/7"]
+    assert not await store.commit({"Cart/0": 1}, batch())
+    assert await store.load([ALICE, BOB], [REQUEST]) == ({BOB: StoredEntity(StoredState(1, b"kept"), {})}, {})
+    assert await store.due(PARTITIONS, 1, 10, ()) == (existing, inf)
+
+
+async def test_no_write_applies_after_a_concurrent_acquire(where, store):
+    names = partitions_of("Cart", 64)
+
+    async def write(epochs, task_status):
+        count = 0
+        while not await store.commit(epochs, put(b"%d" % count)):
+            if (count := count + 1) == 1:
+                task_status.started()
+
+    async with open_entity_store(where, 8) as successor:
+        for _ in range(15):
+            async with trio.open_nursery() as nursery:
+                await nursery.start(write, await store.acquire(names))
+                await successor.acquire(names[::-1])
+                loaded = await read(successor)
+            assert await read(successor) == loaded
+
+
+async def test_any_bytes_are_valid_keys_and_names(store):
+    kind = "Warenkorb \"'\\{ü},%s"
+    epochs = await store.acquire([f"{kind}/0"])
+    keys = [b"", b"\0", b"a", b"a\0", b"a\0b", b"A", b"\xed\xa0\x80", b"1", Random(0).randbytes(MAX_KEY_BYTES)]
+    states = {(kind, key): StoredState(1, key) for key in keys}
+    replies = {(kind, key, key[:MAX_NAME_BYTES]): StoredReply("Größe", key, 600) for key in keys}
+    added = [message(n, (kind, key), f"{kind}/0", due=1.0, reminder=key[:MAX_NAME_BYTES]) for n, key in enumerate(keys)]
+    assert not await store.commit(epochs, batch(states, replies, added))
+    entities, found = await store.load(list(states), list(replies))
+    assert entities == {(kind, m.key): StoredEntity(states[kind, m.key], {m.reminder: m.id}) for m in added}
+    assert {request: replace(reply, ttl=600) for request, reply in found.items()} == replies
+    assert (await store.due(list(epochs), 1, 99, list(states)[::2]))[0] == added[1::2]
+
+
+async def test_large_batches_and_values(store, epochs):
+    states = {("Cart", b"%d" % n): StoredState(n, b"%d" % n) for n in range(1023)}
+    states[ALICE] = StoredState(1, Random(0).randbytes(8 * 1024**2))
+    added = [message(n, partition=PARTITIONS[n % 2]) for n in range(1023, 0, -1)]
+    await store.commit(epochs, batch(states, added=added))
+    assert {key: found.state for key, found in (await store.load(list(states), []))[0].items()} == states
+    assert (await store.due(PARTITIONS, 1, 700, ()))[0] == added[:700]
+    failed = [replace(m, due=1.0, attempts=n) for n, m in enumerate(added[:300])]
+    await store.commit(epochs, batch(dict.fromkeys(states), failed=failed, consumed=added[300:]))
+    assert await store.load(list(states), []) == ({}, {})
+    assert (await store.due(PARTITIONS, 1, 700, ()))[0] == failed
+
+
+async def test_expired_replies_are_invisible_and_purged(store, epochs):
+    expired = {(*ALICE, b"request-%d" % n): StoredReply("AddItem", b"old", -60) for n in range(4)}
+    await store.commit(epochs, batch(replies=expired))
+    assert await store.load([ALICE], list(expired)) == ({}, {})
+    await store.commit(epochs, batch(replies={REQUEST: StoredReply("Clear", b"new", 3600)}))
+    assert [await store.purge_replies(2) for _ in range(3)] == [2, 1, 0]
+    _, replies = await store.load([], [*expired, (*BOB, b"request-1")])
+    assert replies == {REQUEST: StoredReply("Clear", b"new", pytest.approx(3600, abs=400))}
+
+
+async def test_due_limits_immediate_and_timed_messages_separately(store, epochs):
+    immediate = [message(9), message(8, BOB, "Cart/1"), message(7)]
+    timed = [message(1, due=30.0), message(2, BOB, "Cart/1", due=10.0), message(3, due=20.0, reminder=b"r", every=1.5)]
+    other = [message(4, partition="Cart/2"), message(5, due=50.0), message(6, due=None)]
+    await store.commit(epochs, batch(added=other + timed + immediate))
+    assert await store.due(PARTITIONS, 30, 2, ()) == (immediate[:2] + timed[1:], 50)
+    assert await store.due(PARTITIONS, 10, 9, ()) == ([*immediate, timed[1]], 20)
+    assert await store.due(PARTITIONS, 99, 1, {ALICE}) == ([immediate[1], timed[1]], inf)
+    assert await store.due(["Cart/2"], 0, 9, ()) == (other[:1], 10)
+    assert (await store.backlog(20, 99), await store.backlog(20, 2)) == ((6, 1), (2, 1))
+
+
+async def test_a_skipped_channel_does_not_hide_others(store, epochs):
+    added = [message(n, (kind, b""), f"{kind}/2") for n, kind in enumerate(["channel:a", "channel:a/b"])]
+    await store.commit(epochs, batch(added=added))
+    assert (await store.due([m.partition for m in added], 1, 9, {("channel:a", b"")}))[0] == added[1:]
+
+
+async def test_failed_messages_keep_their_content_and_position(store, epochs):
+    first, second = message(2, reminder=b"expire"), message(1)
+    await store.commit(epochs, batch(added=[first, second]))
+    dead = replace(first, due=None, attempts=3, error="ValueError: größe")
+    await store.commit(epochs, batch(failed=[replace(dead, data=b"ignored"), message(3)], consumed=[message(4)]))
+    assert await store.due(PARTITIONS, 1, 9, ()) == ([second], inf)
+    assert await store.load([ALICE], []) == ({ALICE: StoredEntity(None, {b"expire": first.id})}, {})
+    await store.commit(epochs, batch(added=[second], failed=[replace(dead, due=0.0)]))
+    assert await store.due(PARTITIONS, 1, 9, ()) == ([replace(dead, due=0.0), second], inf)
+
+
+async def test_a_reminder_is_replaced_in_one_commit(store, epochs):
+    old, new = message(1, due=5.0, reminder=b"expire"), message(2, due=9.0, reminder=b"expire")
+    await store.commit(epochs, batch(added=[old]))
+    await store.commit(epochs, batch(added=[new], consumed=[old]))
+    assert await store.load([ALICE], []) == ({ALICE: StoredEntity(None, {b"expire": new.id})}, {})
+    await store.commit(epochs, batch(consumed=[new]))
+    assert await store.load([ALICE], []) == ({}, {})
+
+
+async def test_empty_arguments(store):
+    assert await store.acquire([]) == {}
+    assert await store.load([], []) == ({}, {})
+    assert not await store.commit({}, batch())
+    assert await store.due([], 1, 9, ()) == ([], inf)
+
+
+async def test_a_call_in_a_cancelled_scope_has_no_effect(store, epochs):
+    with trio.CancelScope() as scope:
+        scope.cancel()
+        await store.commit(epochs, put(b"tea"))
+    assert scope.cancelled_caught
+    await store.acquire(PARTITIONS)
+    assert await read(store) is None
+
+
+async def test_concurrent_calls_read_their_own_writes(store, epochs):
+    async def write_and_read(key):
+        await store.commit(epochs, put(key, ("Cart", key)))
+        assert await read(store, ("Cart", key)) == key
+
+    async with trio.open_nursery() as nursery:
+        for n in range(40):
+            nursery.start_soon(write_and_read, b"%d" % n)
