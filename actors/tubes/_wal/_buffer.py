@@ -221,6 +221,11 @@ class WalBuffer:
         """Whether any records are waiting to be written."""
         return bool(self._chunks) or len(self._parts) > self._first
 
+    @property
+    def pending_bytes(self) -> int:
+        """The size of the records that are waiting to be written."""
+        return sum(map(len, self._parts)) + sum(chunk.log.used - chunk.start for chunk in self._chunks)
+
     def take(self) -> list[Chunk]:
         """Remove and return the pending records as one commit group."""
         chunks, self._chunks = self._chunks, []

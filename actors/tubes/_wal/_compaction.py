@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, final
 
+from ._records import JOB_SIZE
+
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
@@ -13,8 +15,11 @@ if TYPE_CHECKING:
     from ._files import LogFile
 
 MAX_STEP_JOBS: Final = 2000
-MAX_STEP_BYTES: Final = 256 * 1024
+MAX_STEP_BYTES: Final = 512 * 1024
 """Limits per compaction step, which blocks the event loop."""
+
+BASE_STEP_BYTES: Final = 32 * 1024
+"""Record bytes relocated per step when clients are idle. A reply can wait for two steps."""
 
 
 @final
@@ -41,20 +46,21 @@ class Compactor:
     def step(self) -> LogFile | None:
         """Relocate some jobs from the oldest segment, stopping early if space runs out.
 
+        The step grows with the pending commit group, so that compaction keeps up with the clients.
         Returns the segment once it has no live jobs. It may be deleted after all records so far are fsynced.
         """
         buffer, jobs = self._buffer, self._jobs
         self.is_stuck = True
         oldest = buffer.used[0]
         number, ids = oldest.number, oldest.ids
-        capacity = MAX_STEP_BYTES
+        capacity = min(MAX_STEP_BYTES, BASE_STEP_BYTES + buffer.pending_bytes)
         last = min(len(ids), self._next + MAX_STEP_JOBS)
         while self._next < last and capacity > 0:
             job = jobs.get(ids[self._next])
             if job is not None and job.file == number:
                 if not buffer.move(job):
                     return None
-                capacity -= len(job.body)
+                capacity -= JOB_SIZE + len(job.body)
             self._next += 1
         if self._next == len(ids) and not buffer.raise_floor(number + 1):
             return None
