@@ -20,7 +20,7 @@ NEGLIGIBLE_DELAY: Final = 0.05
 """Seconds that a reply may wait for the log without restarting the time to run."""
 
 SLACK: Final = 64
-"""Stale entries tolerated in a heap, beyond its live size, before it is rebuilt."""
+"""Stale entries tolerated in a client's deadline heap, beyond its live size, before it is rebuilt."""
 
 
 MIN_REBUILD_SIZE: Final = 64
@@ -93,20 +93,13 @@ class JobQueues:
     def first_ready(self, tube: Tube) -> Job | None:
         """Return the tube's next ready or offered job, or None."""
         ranks = [rank(self.jobs[number]) for number in tube.offers]
-        if self._prune_ready(tube):
-            ranks.append(tube.ready[0])
+        ranks += tube.ready.head[:1]
         return self.jobs[min(ranks) & ID_MASK] if ranks else None
 
     def first_delayed(self, tube: Tube) -> Job | None:
         """Return the delayed job that is due first, or None."""
-        delayed = tube.delayed
-        while delayed:
-            due, number = delayed[0]
-            job = self.jobs.get(number)
-            if job is not None and job.state == "delayed" and job.due == due:
-                return job
-            heappop(delayed)
-        return None
+        head = tube.delayed.head
+        return self.jobs[head[0][1]] if head else None
 
     def first_buried(self, tube: Tube) -> Job | None:
         """Return the longest-buried job, or None."""
@@ -120,23 +113,15 @@ class JobQueues:
             self._serve(next(iter(tube.waiting)), job)
             return
         job.state = "ready"
-        heappush(tube.ready, job.priority << ID_BITS | job.id)
+        tube.ready.add(job.priority << ID_BITS | job.id)
         if job.priority < URGENT:
             tube.urgent += 1
 
     def _delay(self, job: Job) -> None:
         tube = job.tube
         job.state = "delayed"
-        tube.delays += 1
-        heappush(tube.delayed, (job.due, job.id))
-        if len(tube.delayed) > 2 * tube.delays + SLACK:
-            tube.delayed = [entry for entry in set(tube.delayed) if self._is_delayed(entry)]
-            heapify(tube.delayed)
+        tube.delayed.add((job.due, job.id))
         self.timers.arm(tube, job.due)
-
-    def _is_delayed(self, entry: tuple[float, int]) -> bool:
-        job = self.jobs.get(entry[1])
-        return job is not None and job.state == "delayed" and job.due == entry[0]
 
     def _bury(self, job: Job) -> None:
         job.state = "buried"
@@ -149,15 +134,9 @@ class JobQueues:
         tube = job.tube
         match job.state:
             case "ready":
-                tube.stale += 1
-                if tube.stale > SLACK + len(tube.ready) // 2:
-                    tube.ready = [
-                        job_rank for job_rank in set(tube.ready) if self._is_ready(job_rank) and job_rank != rank(job)
-                    ]
-                    heapify(tube.ready)
-                    tube.stale = 0
+                tube.ready.remove(rank(job))
             case "delayed":
-                tube.delays -= 1
+                tube.delayed.remove((job.due, job.id))
             case "buried":
                 del tube.buried[job.id]
             case _:
@@ -173,34 +152,20 @@ class JobQueues:
             self.add_waiter(client, client.number)
 
     def _pop_ready(self, tube: Tube) -> Job:
-        """Pop the next ready job. The top of the heap must not be stale."""
-        job = self.jobs[heappop(tube.ready) & ID_MASK]
+        """Pop the next ready job, which must exist."""
+        job = self.jobs[tube.ready.pop() & ID_MASK]
         if job.priority < URGENT:
             tube.urgent -= 1
         return job
 
-    def _prune_ready(self, tube: Tube) -> bool:
-        """Drop stale entries from the top of the ready heap, and return whether a job remains."""
-        ready = tube.ready
-        while tube.stale and ready and not self._is_ready(ready[0]):
-            heappop(ready)
-            tube.stale -= 1
-        return bool(ready)
-
-    def _is_ready(self, job_rank: int) -> bool:
-        job = self.jobs.get(job_rank & ID_MASK)
-        return job is not None and job.state == "ready" and job.priority == job_rank >> ID_BITS
-
     def _best(self, client: ClientState) -> Tube | None:
-        """Return the watched, unpaused tube with the best job at the top of its heap, or None."""
+        """Return the watched, unpaused tube with the best ready job, or None."""
         best: Tube | None = None
         least = 0
         for tube in client.watched:
-            if not tube.ready or tube.is_paused or (tube.stale and not self._prune_ready(tube)):
-                continue
-            job_rank = tube.ready[0]
-            if best is None or job_rank < least:
-                best, least = tube, job_rank
+            head = tube.ready.head
+            if head and not tube.is_paused and (best is None or head[0] < least):
+                best, least = tube, head[0]
         return best
 
     # ---------------------------------------------------------------- reservations
@@ -288,7 +253,7 @@ class JobQueues:
 
     def _serve_waiting(self, tube: Tube) -> None:
         """Deliver ready jobs to waiting clients after a pause."""
-        while tube.waiting and self._prune_ready(tube):
+        while tube.waiting and tube.ready.size:
             self._serve(next(iter(tube.waiting)), self._pop_ready(tube))
 
     # ---------------------------------------------------------------- timers
@@ -316,8 +281,7 @@ class JobQueues:
         if tube.is_paused and tube.resumes <= self.now:
             self._resume(tube)
         while (job := self.first_delayed(tube)) is not None and job.due <= self.now:
-            heappop(tube.delayed)
-            tube.delays -= 1
+            tube.delayed.pop()
             self._make_ready(job)
         if job is not None:
             self.timers.arm(tube, job.due)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from operator import attrgetter
 from typing import TYPE_CHECKING, Literal
 
 from lifecycle._util._struct import Struct
@@ -57,4 +58,11 @@ def restored(kept: SavedJob, tube: Tube) -> Job:
 
 def in_order(jobs: Iterable[SavedJob]) -> list[SavedJob]:
     """Sort jobs for `TubeStore.restore`: by ID, with buried jobs last in burial order."""
-    return sorted(jobs, key=lambda job: (job.state == "buried", job.due if job.state == "buried" else job.id))
+    buried: list[SavedJob] = []
+    others: list[SavedJob] = []
+    for job in jobs:
+        (buried if job.state == "buried" else others).append(job)
+    # A compound sort key would allocate a tuple for every job.
+    others.sort(key=attrgetter("id"))
+    others += sorted(buried, key=attrgetter("due"))
+    return others

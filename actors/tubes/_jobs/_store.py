@@ -15,8 +15,6 @@ from ._saved_job import restored
 from ._tube import Tube
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
-
     from actors.tubes._datadir._ids import IdSequences
     from actors.tubes._limits import JobMemory
 
@@ -209,9 +207,12 @@ class TubeStore(JobQueues):
             self._drop_if_unused(tube)
         return True
 
-    def restore(self, saved: Iterable[SavedJob]) -> None:
-        """Load saved jobs without counting them as new. Buried jobs must be in burial order."""
-        for kept in saved:
+    def restore(self, saved: list[SavedJob]) -> None:
+        """Move the jobs out of `saved` without counting them as new. Buried jobs must be in burial order."""
+        # Each job reuses the memory of a freed snapshot. Freeing them all afterward would leave it resident.
+        saved.reverse()
+        while saved:
+            kept = saved.pop()
             tube = self.get_or_create(kept.tube)
             tube.jobs += 1
             job = self.jobs[kept.id] = restored(kept, tube)
@@ -277,7 +278,7 @@ class TubeStore(JobQueues):
         """
         tube = self._best(client)
         if tube is not None:
-            return tube.ready[0]
+            return tube.ready.head[0]
         if not nowait:
             return None
         tubes = (tube for tube in client.watched if tube.offers and not tube.is_paused)
@@ -293,7 +294,7 @@ class TubeStore(JobQueues):
                 self._dequeue_and_rewait(job)
         else:
             tube = self._best(client)
-            if tube is None or tube.ready[0] != job_rank:
+            if tube is None or tube.ready.head[0] != job_rank:
                 return None
             job = self._pop_ready(tube)
         client.number = 0

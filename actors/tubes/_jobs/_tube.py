@@ -6,6 +6,8 @@ from collections import OrderedDict
 from math import inf
 from typing import TYPE_CHECKING, Any, Final, final
 
+from ._sorted_queue import SortedQueue
+
 if TYPE_CHECKING:
     from ._job import Job
 
@@ -14,15 +16,11 @@ DEFAULT: Final = b"default"
 
 @final
 class Tube:
-    """The queues and counters of a tube, modified only by its store.
-
-    The heaps hold ranks and IDs instead of jobs, and use lazy deletion: a deleted or kicked job leaves a stale entry,
-    which is dropped when it reaches the top.
-    """
+    """The queues and counters of a tube, modified only by its store."""
 
     __slots__ = (
-        "armed", "buried", "delayed", "delays", "deletes", "is_paused", "is_permanent", "jobs", "name", "number",
-        "offers", "pause", "pauses", "ready", "reserved", "resumes", "stale", "total", "urgent", "users", "waiting",
+        "armed", "buried", "delayed", "deletes", "is_paused", "is_permanent", "jobs", "name", "number",
+        "offers", "pause", "pauses", "ready", "reserved", "resumes", "total", "urgent", "users", "waiting",
         "watchers",
     )  # fmt: skip
 
@@ -39,15 +37,11 @@ class Tube:
         """Clients blocked in a reserve, in FIFO order."""
         # Jobs.
         self.jobs: int = 0
-        self.ready: list[int] = []
-        """A heap of ranks."""
-        self.stale: int = 0
-        """The number of stale entries in `ready`."""
+        self.ready: SortedQueue[int] = SortedQueue()
+        """The ranks of the ready jobs."""
         self.offers: dict[int, ClientState] = {}
-        self.delayed: list[tuple[float, int]] = []
-        """A heap of (ready time, job ID)."""
-        self.delays: int = 0
-        """The number of delayed jobs."""
+        self.delayed: SortedQueue[tuple[float, int]] = SortedQueue()
+        """The ready time and ID of each delayed job."""
         self.buried: OrderedDict[int, None] = OrderedDict()
         self.reserved: int = 0
         self.urgent: int = 0
@@ -73,7 +67,12 @@ class Tube:
     @property
     def ready_jobs(self) -> int:
         """The number of ready jobs, including offered ones."""
-        return len(self.ready) - self.stale + len(self.offers)
+        return self.ready.size + len(self.offers)
+
+    @property
+    def delays(self) -> int:
+        """The number of delayed jobs."""
+        return self.delayed.size
 
 
 @final

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import TYPE_CHECKING, final
 
 import attrs
@@ -35,6 +36,12 @@ if TYPE_CHECKING:
 
     from ._files import LogDirectory
     from ._reader import Record
+
+
+@lru_cache(maxsize=1024)
+def _intern(number: int) -> int:
+    """Return a shared object for a recurring value, which saves 32 bytes per field and job."""
+    return number
 
 
 @final
@@ -88,8 +95,8 @@ class Replay:
                 return None
             known = self._names[name] = name
         return SavedJob(
-            job, known, priority, delay, ttr, data[at + length : stop - SUM_SIZE], created - self._offset,
-            STATES[state], due - self._offset if state == 1 else due,
+            job, known, _intern(priority), _intern(delay), _intern(ttr), data[at + length : stop - SUM_SIZE],
+            created - self._offset, STATES[state], due - self._offset if state == 1 else due if state == 2 else 0.0,
             reserves, timeouts, releases, buries, kicks, number,
         )  # fmt: skip
 
@@ -99,8 +106,8 @@ class Replay:
         job = self.jobs.get(number)
         if job is not None:  # otherwise it is deleted or rewritten in full later
             self.jobs[number] = SavedJob(
-                number, job.tube, priority, delay, job.ttr, job.body, job.created,
-                STATES[state], due - self._offset if state == 1 else due,
+                number, job.tube, _intern(priority), _intern(delay), job.ttr, job.body, job.created,
+                STATES[state], due - self._offset if state == 1 else due if state == 2 else 0.0,
                 reserves, timeouts, releases, buries, kicks, job.file,
             )  # fmt: skip
 

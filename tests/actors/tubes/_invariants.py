@@ -44,15 +44,11 @@ def _check_jobs(store: TubeStore, tube: Tube, jobs: Sequence[Job]) -> None:
         assert job.ttr > 0
     ready, offered, delayed, buried = (states[state] for state in ("ready", "offered", "delayed", "buried"))
 
-    assert {place for place in tube.ready if store._is_ready(place)} == {rank(job) for job in ready}
-    assert tube.stale == len(tube.ready) - len(ready), f"{tube!r} miscounts the entries that stand for nothing"
-    assert tube.stale <= 1 + SLACK + len(tube.ready) // 2
+    assert list(tube.ready) == sorted(rank(job) for job in ready)
     assert set(tube.offers) == {job.id for job in offered}
-    assert {(job.due, job.id) for job in delayed} <= set(tube.delayed)
+    assert list(tube.delayed) == sorted((job.due, job.id) for job in delayed)
     assert list(tube.buried) == [job.id for job in sorted(buried, key=lambda job: job.due)]
     assert all(job.due > store.now for job in delayed), "a delayed job should be ready"
-    for heap in (tube.ready, tube.delayed):
-        assert _is_heap(heap)
 
     counted = (tube.jobs, tube.ready_jobs, tube.reserved, tube.delays)
     assert counted == (len(jobs), len(ready) + len(offered), len(states["reserved"]), len(delayed))
@@ -126,5 +122,5 @@ def _check_timers(store: TubeStore, guests: Collection[ClientState]) -> None:
             assert timers.next <= when
 
 
-def _is_heap(heap: Sequence[int] | Sequence[tuple[float, int]]) -> bool:
+def _is_heap(heap: Sequence[tuple[float, int]]) -> bool:
     return all(heap[(at - 1) // 2] <= heap[at] for at in range(1, len(heap)))

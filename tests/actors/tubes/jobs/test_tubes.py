@@ -231,7 +231,7 @@ def test_stale_heap_entries_are_bounded(harness: StoreHarness) -> None:
             store.release(worker, job.id, 7, delay)
             store.delete(worker, job.id)
     harness.check()
-    assert max(map(len, (tube.ready, tube.delayed, worker.deadlines, store.timers._entries))) < 200
+    assert max(map(len, (list(tube.ready), list(tube.delayed), worker.deadlines, store.timers._entries))) < 200
 
 
 def test_batch_stops_at_a_blocking_reserve(harness: StoreHarness) -> None:
