@@ -32,7 +32,7 @@ ASYNCHRONOUS := $(shell grep -rlwsE --include='*.py' 'async|await|trio|BaseExcep
 
 help:
 	@echo "make demo         run the demonstration"
-	@echo "make test         run the tests, with real etcd, Redis and beanstalkd"
+	@echo "make test         run the tests, with real etcd, Redis, PostgreSQL and beanstalkd"
 	@echo "make test-system  run the browser, network namespace and long real-time tests"
 	@echo "make test-all     run both sets of tests"
 	@echo "make check        run the linters, the type checkers and the import rules"

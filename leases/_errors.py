@@ -330,8 +330,8 @@ class StoreFull(StoreError):
         self.operation = operation
 
     def __str__(self) -> str:
-        sqlite = self.store.startswith("sqlite:")
-        advice = "free disk space" if sqlite else "compact, defragment and disarm its alarm"
+        is_sql = self.store.startswith(("sqlite:", "postgresql:"))
+        advice = "free disk space" if is_sql else "compact, defragment and disarm its alarm"
         return f"{self.store} is out of space and rejected {self.operation}. To recover, {advice}."
 
 
@@ -373,10 +373,12 @@ class PermissionRefused(StoreError):
         self.operation = operation
 
     def __str__(self) -> str:
-        redis = self.store.startswith("redis")
-        advice = (
-            "Check the user's ACL (ACL LOG shows what was denied)" if redis else "Grant its role access to the prefix"
-        )
+        if self.store.startswith("redis"):
+            advice = "Check the user's ACL (ACL LOG shows what was denied)"
+        elif self.store.startswith("postgresql:"):
+            advice = "Grant its role the missing privilege"
+        else:
+            advice = "Grant its role access to the prefix"
         return f"Permission denied for user {self.user!r} on {self.store} ({self.operation}). {advice}."
 
 

@@ -21,7 +21,7 @@ PARTITIONS = ["Cart/0", "Cart/1"]
 REQUEST = (*ALICE, b"request-1")
 
 
-@pytest.fixture(params=["memory", "sqlite"])
+@pytest.fixture(params=["memory", "sqlite", "postgres"])
 def where(request, tmp_path):
     if request.param == "postgres":
         return request.getfixturevalue("postgres_url")

@@ -1,0 +1,12 @@
+"""The PostgreSQL entity store: libpq's non-blocking API, through `psycopg.pq`, on Trio."""
+
+from __future__ import annotations
+
+from actors._errors import InvalidSetting
+
+try:
+    import psycopg as psycopg
+except ImportError as error:
+    raise InvalidSetting(
+        "The PostgreSQL entity store requires the extra `postgres`. Run `pip install 'psycopg[binary]'`."
+    ) from error
