@@ -28,16 +28,6 @@ class TubeSettingsInvalid(TubesError, ValueError):
         return "Invalid tube settings: " + "; ".join(self.mistakes)
 
 
-@attrs.define(eq=False)
-class AnswerLost(TubesError):
-    """An owner process exited with a request in flight, so the outcome is unknown."""
-
-    slot: int
-
-    def __str__(self) -> str:
-        return f"The owner process of slot {self.slot} exited before replying; the command's outcome is unknown"
-
-
 # ---------------------------------------------------------------- the topology
 
 

@@ -18,9 +18,9 @@ from lifecycle._util._environment import simulated_environment
 
 from ._frontend._frontend import Connect, Frontend
 from ._frontend._server_state import ServerState
-from ._frontend._stats import collect_stats
 from ._limits import LOG_DESCRIPTORS, connection_limit
 from ._listen import close, listen, name_of
+from ._owner._channel import LocalChannel
 from ._owner._owner import Owner
 from ._owner._slots import open_slots
 from ._server_base import ServerBase
@@ -104,11 +104,12 @@ class TubeServer(ServerBase[Connect | GetAddresses | Drain]):
             strategy, *[Child(owner, slot, name=f"owner-{slot.number}") for slot in slots.all]
         )
         self._supervisors.append(family)
-        refs = tuple(family.child(f"owner-{slot.number}", owner) for slot in slots.all)
+        channels = tuple(LocalChannel(family.child(f"owner-{slot.number}", owner)) for slot in slots.all)
+        self._helpers += [context.start_soon(channel.run, name="owner_channel") for channel in channels]
         if self._given or self._own:
             reserved = 0 if settings.directory is None else settings.slots * LOG_DESCRIPTORS
             settings = attrs.evolve(settings, max_connections=connection_limit(settings.max_connections, reserved))
-        self._server = ServerState(settings, refs, slots.topology.slot_of, self._arrivals)
+        self._server = ServerState(settings, channels, slots.topology.slot_of, self._arrivals)
         self._frontend: Ref[Connect] = await family.start(
             Child(frontend, self._server, [*self._given, *self._own], name="frontend")
         )
@@ -163,7 +164,7 @@ class TubeServer(ServerBase[Connect | GetAddresses | Drain]):
         server, later = self._server, self.context.later(msg)
 
         async def drain() -> None:
-            await collect_stats(server)  # a barrier for puts that are in flight
+            await server.barrier()
             server.has_drained = True
             later.set(None)
 

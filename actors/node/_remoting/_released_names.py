@@ -31,7 +31,6 @@ RELEASED: Final = {
     "actors.tubes._owner_process": "FarOwner GetSlot OwnerProcess",
     "actors.tubes._processes": "TubeProcesses",
     "actors.tubes._server": "Drain GetAddresses TubeServer",
-    "actors.tubes._session": "Session",
 }
 """Class names, separated by spaces, by the module that defined them in version 0.1.0."""
 

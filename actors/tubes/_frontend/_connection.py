@@ -1,22 +1,23 @@
-"""Client connections: a fast path for raw sockets, and an adapter for any Trio stream."""
+"""Client connections: raw sockets in a `Poller`, and an adapter for any Trio stream."""
 
 from __future__ import annotations
 
-import select
 import socket
 import sys
 import time
-from collections import deque
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final, Protocol, final
 
 import trio
-from trio.lowlevel import notify_closing, wait_readable, wait_writable
+from trio.lowlevel import ParkingLot
+
+from ._poller import BROKEN, HANGUP, READABLE, WRITABLE
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
     from actors.tubes._datadir._fence import Fence
+
+    from ._poller import Poller
+    from ._session_task import SessionTask
 
 READ_SIZE: Final = 64 * 1024
 MAX_READ_SIZE: Final = 1024 * 1024
@@ -27,101 +28,87 @@ MAX_ESTIMATED_WAIT: Final = 1.0
 LAST_RECEIVED: Final = slice(52, 56)
 """The position of `tcpi_last_data_recv` in Linux's `struct tcp_info`."""
 
+_DISCONNECTS: Final = (OSError, trio.BrokenResourceError, trio.ClosedResourceError)
+
 
 class ClientConnection(Protocol):
-    """A byte stream to a client.
+    """A nonblocking byte stream to a client, which wakes its session. Methods raise OSError if it is broken."""
 
-    On a broken connection, async methods raise OSError, `trio.BrokenResourceError` or `trio.ClosedResourceError`.
-    """
-
-    @property
-    def peer(self) -> str:
-        """The client's address, for logs."""
-        ...
-
-    @property
-    def has_hung_up(self) -> bool:
-        """Whether the client has closed its sending side, even if unread data remains."""
-        ...
-
-    @property
-    def pump(self) -> Callable[[], Awaitable[None]] | None:
-        """A background task that must run while the connection is in use, or None."""
-        ...
-
-    def watch(self, on_hangup: Callable[[], None]) -> None:
-        """Register a callback for when the client closes its sending side."""
-        ...
+    peer: str
+    """The client's address, for logs."""
+    has_hung_up: bool
+    """Whether the client has closed its sending side, even if unread data remains."""
+    is_paused: bool
+    """Whether the session must call `resume_reading` before it waits for input."""
 
     def waited(self) -> float:
         """Return the seconds that the client's first bytes waited for the server to start, or 0."""
         ...
 
-    async def receive(self, wanted: int) -> bytes:
-        """Return the next bytes, or empty bytes at EOF. `wanted` is a size hint, 0 if unknown."""
+    def resume_reading(self, wanted: int) -> bytes | None:
+        """Return buffered input, empty at EOF, or None if the session must wait. `wanted` is a size hint, or 0."""
         ...
 
-    async def send(self, data: bytes) -> None:
-        """Send all of `data`. May skip the checkpoint if the write does not block."""
+    def send(self, data: bytes) -> bool:
+        """Start sending `data`. Return False if the session must wait for the write to complete."""
         ...
 
-    async def close(self) -> None:
-        """Close the connection, even if cancelled."""
+    def close(self) -> None:
+        """Close the connection, discarding an incomplete write."""
         ...
 
 
-def wrap_socket(connection: socket.socket, hangups: HangupMonitor | None, arrived_at: float | None) -> ClientConnection:
-    """Configure an accepted socket. Raises OSError if the client has already reset it.
-
-    Without `hangups` (no epoll, as on macOS), disconnects are detected by reading ahead.
-    """
-    connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-    peer = f"fd {connection.fileno()}"
-    if connection.family != socket.AF_UNIX:
-        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        with suppress(OSError):  # commands that arrived before a reset can still be read
-            peer = "{}:{}".format(*connection.getpeername())
-    if hangups is None:
-        return StreamConnection(trio.SocketStream(trio.socket.from_stdlib_socket(connection)), peer)
-    return SocketConnection(connection, hangups, arrived_at, peer)
+def _check_fence(fence: Fence | None) -> None:
+    """Refuse to send once the fence is closed, because another server may own the jobs."""
+    if fence is not None and not fence.is_open():
+        raise ConnectionAbortedError("The claim on the data directory was lost")
 
 
-def _has_data(connection: socket.socket) -> bool:
+def _peek(connection: socket.socket) -> bytes | None:
+    """Return the next byte without consuming it, empty bytes at EOF, or None if nothing has arrived."""
     try:
-        return bool(connection.recv(1, socket.MSG_PEEK))
+        return connection.recv(1, socket.MSG_PEEK)
     except BlockingIOError:
-        return False
+        return None
 
 
 @final
 class SocketConnection:
-    """A raw socket connection, with one system call per read or write and one checkpoint per read."""
+    """An accepted socket. The constructor raises OSError if the client has already reset it.
 
-    __slots__ = ("_arrived_at", "_hangups", "_is_watched", "_socket", "has_hung_up", "peer", "pump")
+    The socket stays registered for reading while its command is in flight, which saves two system calls per command.
+    Only if more input arrives meanwhile is reading paused, which applies backpressure to the client.
+    """
+
+    __slots__ = (
+        "_arrived_at", "_fence", "_poller", "_read_size", "_socket", "_task", "_unsent", "has_hung_up", "is_paused",
+        "peer",
+    )  # fmt: skip
 
     def __init__(
-        self, connection: socket.socket, hangups: HangupMonitor, arrived_at: float | None = None, peer: str = ""
+        self,
+        connection: socket.socket,
+        task: SessionTask,
+        poller: Poller,
+        fence: Fence | None,
+        arrived_at: float | None,
     ) -> None:
         connection.setblocking(False)
-        self.peer: str = peer
+        connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        self.peer: str = f"fd {connection.fileno()}"
+        if connection.family != socket.AF_UNIX:
+            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            with suppress(OSError):  # commands that arrived before a reset can still be read
+                self.peer = "{}:{}".format(*connection.getpeername())
         self._socket = connection
-        self._hangups = hangups
-        self._arrived_at = arrived_at if arrived_at is not None and _has_data(connection) else None
-        self._is_watched = False
+        self._task = task
+        self._poller = poller
+        self._fence = fence
+        self._arrived_at = arrived_at if arrived_at is not None and _peek(connection) else None
+        self._read_size = READ_SIZE
+        self._unsent: memoryview | None = None
         self.has_hung_up: bool = False
-        self.pump: None = None
-
-    def watch(self, on_hangup: Callable[[], None]) -> None:
-        """See `ClientConnection.watch`."""
-        if self._is_watched:
-            return
-        self._is_watched = True
-
-        def hung_up() -> None:
-            self.has_hung_up = True
-            on_hangup()
-
-        self._hangups.watch(self._socket.fileno(), hung_up)
+        self.is_paused: bool = True
 
     def waited(self) -> float:
         """See `ClientConnection.waited`. For TCP, Linux reports the time in milliseconds."""
@@ -132,174 +119,139 @@ class SocketConnection:
         known = self._socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, LAST_RECEIVED.stop)
         return int.from_bytes(known[LAST_RECEIVED], sys.byteorder) / 1000
 
-    async def receive(self, wanted: int) -> bytes:
-        """See `ClientConnection.receive`."""
-        connection = self._socket
-        while True:
-            await wait_readable(connection)
-            try:
-                return connection.recv(min(max(READ_SIZE, wanted), MAX_READ_SIZE))
-            except (BlockingIOError, InterruptedError):
-                pass
+    def resume_reading(self, wanted: int) -> None:
+        """See `ClientConnection.resume_reading`."""
+        self._read_size = READ_SIZE if wanted <= READ_SIZE else min(wanted, MAX_READ_SIZE)
+        if self.is_paused:
+            self.is_paused = False
+            self._update_events()
 
-    async def send(self, data: bytes) -> None:
+    def send(self, data: bytes | memoryview) -> bool:
         """See `ClientConnection.send`."""
-        connection = self._socket
+        if self._fence is not None:
+            _check_fence(self._fence)
         try:
-            sent = connection.send(data)
-        except (BlockingIOError, InterruptedError):
+            sent = self._socket.send(data)
+        except BlockingIOError:
             sent = 0
         if sent == len(data):
-            return
-        rest = memoryview(data)[sent:]
-        while rest:
-            await wait_writable(connection)
-            try:
-                rest = rest[connection.send(rest) :]
-            except (BlockingIOError, InterruptedError):
-                pass
+            return True
+        self._unsent = memoryview(data)[sent:]
+        self._update_events()
+        return False
 
-    async def close(self) -> None:
-        """See `ClientConnection.close`. No checkpoint."""
-        if self._socket.fileno() < 0:
-            return
-        if self._is_watched:
-            self._hangups.forget(self._socket.fileno())
-        notify_closing(self._socket)
-        self._socket.close()
+    def close(self) -> None:
+        """See `ClientConnection.close`."""
+        with suppress(OSError), self._socket:
+            self._poller.watch(self._socket.fileno(), 0, self._on_ready)
 
-
-@final
-class HangupMonitor:
-    """An epoll watcher that detects disconnects even when unread data is pending, which Trio's I/O waits cannot."""
-
-    __slots__ = ("_epoll", "_watched")
-
-    def __init__(self) -> None:
-        self._epoll = select.epoll()
-        self._watched: dict[int, Callable[[], None]] = {}
-
-    def watch(self, descriptor: int, on_hangup: Callable[[], None]) -> None:
-        """Register a one-shot callback for when the peer closes its sending side."""
-        self._watched[descriptor] = on_hangup
-        if not self._epoll.closed:
-            self._epoll.register(descriptor, select.EPOLLRDHUP | select.EPOLLONESHOT)
-
-    def forget(self, descriptor: int) -> None:
-        """Stop watching a socket. Call this before closing it."""
-        del self._watched[descriptor]
-        if not self._epoll.closed:
-            self._epoll.unregister(descriptor)
-
-    async def run(self) -> None:
-        """Dispatch hangup events until cancelled."""
+    def _on_ready(self, events: int) -> None:
+        task = self._task
         try:
-            while True:
-                await wait_readable(self._epoll.fileno())
-                for descriptor, _ in self._epoll.poll(0):
-                    self._watched[descriptor]()
-        finally:
-            notify_closing(self._epoll.fileno())
-            self._epoll.close()
+            if task.waits_for == "input":
+                data = self._socket.recv(self._read_size)
+                self._read_size = READ_SIZE
+                task.resume(data)
+            else:
+                self._on_ready_while_busy(events)
+        except BlockingIOError:
+            pass
+        except OSError:
+            task.close()
+        except Exception as error:
+            task.close(error)
+
+    def _on_ready_while_busy(self, events: int) -> None:
+        if events != WRITABLE:
+            self.is_paused = True
+            if events & (HANGUP | BROKEN) or _peek(self._socket) == b"":
+                self.has_hung_up = True
+        if self._unsent is not None and self.send(self._unsent):
+            self._unsent = None
+            self._task.wake("output")
+        self._update_events()
+        if self.has_hung_up and self._task.waits_for == "event":
+            self._task.resume(None)  # at once, so that a later put in this round does not go to this client
+
+    def _update_events(self) -> None:
+        events = 0 if self._unsent is None else WRITABLE
+        if not self.is_paused:
+            events |= READABLE
+        if not self.has_hung_up:
+            events |= HANGUP
+        self._poller.watch(self._socket.fileno(), events, self._on_ready)
 
 
 @final
 class StreamConnection:
     """A connection over any Trio stream. It reads up to two chunks ahead to detect a disconnect."""
 
-    __slots__ = ("_chunks", "_data_ready", "_on_hangup", "_space_ready", "_stream", "has_hung_up", "peer")
-
-    def __init__(self, stream: trio.abc.Stream, peer: str = "(stream)") -> None:
-        self.peer: str = peer
+    def __init__(self, stream: trio.abc.Stream, task: SessionTask, fence: Fence | None) -> None:
         self._stream = stream
-        self._chunks: deque[bytes] = deque()
-        self._data_ready = trio.Event()
-        self._space_ready = trio.Event()
-        self._on_hangup: Callable[[], None] | None = None
+        self._task = task
+        self._fence = fence
+        self._chunks: list[bytes] = []
+        self._unsent = b""
+        self._reader = ParkingLot()
+        self._writer = ParkingLot()
+        self._scope = trio.CancelScope()
+        self.peer: str = "(stream)"
         self.has_hung_up: bool = False
+        self.is_paused: bool = True
 
-    async def pump(self) -> None:
-        """Read ahead until EOF."""
+    async def run(self) -> None:
+        """Transfer data until closed or cancelled, then close the stream. An error closes only this session."""
         try:
-            while data := bytes(await self._stream.receive_some(READ_SIZE)):
-                self._chunks.append(data)
-                self._data_ready.set()
-                if len(self._chunks) > 1:
-                    self._space_ready = trio.Event()
-                    await self._space_ready.wait()
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+            try:
+                with self._scope:
+                    async with trio.open_nursery() as nursery:
+                        nursery.start_soon(self._read)
+                        await self._write()
+            finally:
+                self._task.close()
+                await trio.aclose_forcefully(self._stream)
+        except* _DISCONNECTS:
             pass
-        self.has_hung_up = True
-        self._data_ready.set()
-        if self._on_hangup is not None:
-            self._on_hangup()
+        except* Exception as errors:
+            self._task.close(errors)
 
-    def watch(self, on_hangup: Callable[[], None]) -> None:
-        """See `ClientConnection.watch`."""
-        self._on_hangup = on_hangup
+    async def _read(self) -> None:
+        with suppress(*_DISCONNECTS):
+            while data := bytes(await self._stream.receive_some(READ_SIZE)):
+                if not self._task.wake("input", data):
+                    self._chunks.append(data)
+                if len(self._chunks) > 1:
+                    await self._reader.park()
+        self.has_hung_up = True
+        self._task.wake("input", b"")
+        self._task.wake("event")
+
+    async def _write(self) -> None:
+        while True:
+            if not self._unsent:
+                await self._writer.park()
+            _check_fence(self._fence)
+            await self._stream.send_all(self._unsent)
+            self._unsent = b""
+            self._task.wake("output")
 
     def waited(self) -> float:
         """See `ClientConnection.waited`."""
         return 0.0
 
-    async def receive(self, wanted: int) -> bytes:
-        """See `ClientConnection.receive`."""
-        while not self._chunks:
-            if self.has_hung_up:
-                return b""
-            self._data_ready = trio.Event()
-            await self._data_ready.wait()
-        self._space_ready.set()
-        return self._chunks.popleft()
+    def resume_reading(self, wanted: int) -> bytes | None:
+        """See `ClientConnection.resume_reading`."""
+        if not self._chunks:
+            return b"" if self.has_hung_up else None
+        self._reader.unpark()
+        return self._chunks.pop(0)
 
-    async def send(self, data: bytes) -> None:
+    def send(self, data: bytes) -> bool:
         """See `ClientConnection.send`."""
-        await self._stream.send_all(data)
+        self._unsent = data
+        self._writer.unpark()
+        return False
 
-    async def close(self) -> None:
+    def close(self) -> None:
         """See `ClientConnection.close`."""
-        await trio.aclose_forcefully(self._stream)
-
-
-@final
-class FencedConnection:
-    """A connection wrapper that stops sending once the fence is closed, because another server may own the jobs."""
-
-    __slots__ = ("_fence", "_wire", "peer")
-
-    def __init__(self, wire: ClientConnection, fence: Fence) -> None:
-        self.peer: str = wire.peer
-        self._wire = wire
-        self._fence = fence
-
-    @property
-    def has_hung_up(self) -> bool:
-        """See `ClientConnection.has_hung_up`."""
-        return self._wire.has_hung_up
-
-    @property
-    def pump(self) -> Callable[[], Awaitable[None]] | None:
-        """See `ClientConnection.pump`."""
-        return self._wire.pump
-
-    def watch(self, on_hangup: Callable[[], None]) -> None:
-        """See `ClientConnection.watch`."""
-        self._wire.watch(on_hangup)
-
-    def waited(self) -> float:
-        """See `ClientConnection.waited`."""
-        return self._wire.waited()
-
-    async def receive(self, wanted: int) -> bytes:
-        """See `ClientConnection.receive`."""
-        return await self._wire.receive(wanted)
-
-    async def send(self, data: bytes) -> None:
-        """See `ClientConnection.send`."""
-        if not self._fence.is_open():
-            raise trio.ClosedResourceError("The claim on the data directory was lost")
-        await self._wire.send(data)
-
-    async def close(self) -> None:
-        """See `ClientConnection.close`."""
-        await self._wire.close()
+        self._scope.cancel()

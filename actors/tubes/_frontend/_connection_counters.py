@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, final
+from typing import TYPE_CHECKING, Final, final, get_args
 
 from transport.beanstalk import (
     Bury,
+    Command,
     Delete,
     Ignore,
     Kick,
@@ -51,7 +52,7 @@ class ConnectionCounters:
     __slots__ = ("commands", "connections", "producers", "total_connections", "waiting", "workers")
 
     def __init__(self) -> None:
-        self.commands: dict[type[object], int] = {}
+        self.commands: dict[type[object], int] = dict.fromkeys((*get_args(Command), RefusedPut), 0)
         self.connections: int = 0
         self.producers: int = 0
         self.workers: int = 0
@@ -62,11 +63,10 @@ class ConnectionCounters:
         """Increment the counter of each command."""
         counts = self.commands
         for command in commands:
-            kind = command.__class__
-            counts[kind] = counts.get(kind, 0) + 1
+            counts[type(command)] += 1
 
     def stats(self) -> list[tuple[str, object]]:
         """Return the command counters with their `stats` names."""
         counts = dict(self.commands)
-        counts[Put] = counts.get(Put, 0) + counts.get(RefusedPut, 0)
-        return [(name, counts.get(kind, 0)) for name, kind in COUNTED.items()]
+        counts[Put] += counts[RefusedPut]
+        return [(name, counts[kind]) for name, kind in COUNTED.items()]

@@ -1,10 +1,10 @@
-"""The frontend actor, which accepts connections."""
+"""The frontend actor, which accepts and serves connections."""
 
 from __future__ import annotations
 
 import logging
-import select
-from contextlib import ExitStack
+from contextlib import ExitStack, closing, suppress
+from functools import partial
 from math import inf
 from typing import TYPE_CHECKING, ClassVar, Final
 
@@ -15,22 +15,26 @@ from trio.lowlevel import wait_readable
 from actors._core._actor import Actor
 from actors._core._handlers import handles
 from actors._core._message import Request
-from actors._errors import StartFailed
 from actors.tubes._listen import name_of
 from lifecycle._util._accept import AcceptPolicy
 
-from ._connection import FencedConnection, HangupMonitor, StreamConnection, wrap_socket
+from ._connection import SocketConnection, StreamConnection
+from ._dispatcher import Dispatcher
 from ._session import Session
+from ._session_task import SessionTask
 
 if TYPE_CHECKING:
     import socket
     from collections.abc import Sequence
 
-    from ._connection import ClientConnection
+    from ._poller import Poller
     from ._server_state import ServerState
 
 RETRY_INTERVAL: Final = 1.0
 """Seconds between attempts on a listener that keeps failing."""
+
+MAX_ACCEPTS: Final = 32
+"""Clients accepted per wake-up. One per time slice would let the backlog of a busy server overflow."""
 
 WARNING_INTERVAL: Final = 60.0
 """Minimum seconds between two warnings of the same kind."""
@@ -52,37 +56,62 @@ class Connect(Request[None]):
 
 
 class Frontend(Actor[Connect]):
-    """The actor that accepts connections, up to the limit, and spawns a session for each.
+    """The actor that accepts connections, up to the limit, and runs a session for each.
 
     A crash closes its sessions. The restarted frontend reuses the listeners, so clients in the backlog are unaffected.
     """
 
     interrupt_on_stop_: ClassVar[bool] = True
 
+    owns_thread: ClassVar[bool] = False
+    """Whether the server has the event loop to itself, and so may block it briefly for the next command."""
+
     def __init__(
-        self, server: ServerState, listeners: Sequence[socket.socket], session: type[Session] = Session
+        self, server: ServerState, listeners: Sequence[socket.socket], task: type[SessionTask] = SessionTask
     ) -> None:
         self._server = server
         self._listeners = listeners
-        self._session = session
-        self._hangups = HangupMonitor() if listeners and hasattr(select, "epoll") else None
+        self._task = task
         self._warned_at: dict[str, float] = {}
 
     async def started(self) -> None:
-        if self._hangups is not None:
-            self.context.start_soon(self._hangups.run)
+        context, cell = self.context, self.context.cell_
+        report_crash = partial(context.system.count_crash, cell, event="closed a connection after an error")
+        self._dispatcher = Dispatcher(self._server.owners, cell.box.slice.clock, report_crash)
         for listener in self._listeners:
             listener.setblocking(False)
-            self.context.start_soon(self._accept, listener)
+        is_serving = trio.Event()
+        context.start_soon(self._serve, is_serving)
+        await is_serving.wait()
+
+    async def _serve(self, is_serving: trio.Event) -> None:
+        with closing(self._dispatcher) as dispatcher:
+            async with trio.open_nursery() as nursery:
+                if self._listeners:
+                    poller = dispatcher.open_poller(self._listeners, owns_thread=self.owns_thread)
+                    for listener in self._listeners:
+                        nursery.start_soon(self._accept, listener, poller)
+                self._nursery = nursery
+                is_serving.set()
+                await dispatcher.run()
 
     @handles(Connect)
     async def connect(self, msg: Connect) -> None:
         """See `Connect`."""
         await self._server.connection_permits.acquire()
-        await self._start_session(StreamConnection(msg.stream))
+        with ExitStack() as undo:
+            undo.callback(self._server.connection_permits.release)
+            task = self._task(self._dispatcher)
+            wire = StreamConnection(msg.stream, task, self._server.settings.fence)
+            # `context.start_soon` skips a task that is cancelled before it starts, which would leave the stream open.
+            self._nursery.start_soon(wire.run)
+            undo.pop_all()
+        task.start(Session(task, self._server, wire).run())
 
-    async def _accept(self, listener: socket.socket) -> None:
+    async def _accept(self, listener: socket.socket, poller: Poller) -> None:
         """Accept clients until the listener is closed. Never gives up: a crash would disconnect every client."""
+        if listener.fileno() < 0:  # closed by a shutdown right after the start
+            return
         policy, connection_permits, address = AcceptPolicy(), self._server.connection_permits, name_of(listener)
         while listener.fileno() >= 0:
             if not connection_permits.value:
@@ -92,30 +121,43 @@ class Frontend(Actor[Connect]):
                     self._server.settings.max_connections,
                 )
             try:
-                await self._start_session(await self._next_connection(listener))
-            except BlockingIOError:
-                continue  # another frontend process took the client, or the listener was closed
-            except (OSError, StartFailed) as error:
+                await self._accept_waiting(listener, poller)
+            except OSError as error:
                 self._warn("Cannot accept a connection on %s: %s. Retrying.", address, error)
-                delay = policy.failed(error.errno if isinstance(error, OSError) else None)
+                delay = policy.failed(error.errno)
             else:
                 policy.accepted()
                 continue
             await trio.sleep(RETRY_INTERVAL if delay is None else delay)
 
-    async def _next_connection(self, listener: socket.socket) -> ClientConnection:
-        """Take a connection permit and accept a client. Returns the permit on failure."""
-        connection_permits, arrivals = self._server.connection_permits, self._server.arrivals
-        await connection_permits.acquire()
+    async def _accept_waiting(self, listener: socket.socket, poller: Poller) -> None:
+        """Wait for a client and a connection permit, then accept as many clients as are waiting and permitted."""
+        connection_permits = self._server.connection_permits
+        await wait_readable(listener)
+        # Frontend processes take turns, so that a burst of clients is spread over them.
+        limit = 1 if self._server.is_multiprocess else MAX_ACCEPTS
+        if connection_permits.value:
+            connection_permits.acquire_nowait()
+        else:
+            await connection_permits.acquire()
+        with suppress(BlockingIOError, trio.WouldBlock):
+            self._start_session(listener, poller)
+            for _ in range(limit - 1):
+                connection_permits.acquire_nowait()
+                self._start_session(listener, poller)
+
+    def _start_session(self, listener: socket.socket, poller: Poller) -> None:
+        """Accept a client and pass the caller's connection permit to its session. Releases the permit on failure."""
+        server, task = self._server, self._task(self._dispatcher)
         with ExitStack() as undo:
-            undo.callback(connection_permits.release)
-            if listener.fileno() < 0:  # closed during the wait for a permit
-                raise BlockingIOError
-            await wait_readable(listener)
+            undo.callback(server.connection_permits.release)
+            if listener.fileno() < 0:  # closed during the wait
+                return
             connection = undo.enter_context(listener.accept()[0])
-            wire = wrap_socket(connection, self._hangups, arrivals.popleft() if arrivals else None)
+            arrived_at = server.arrivals.popleft() if server.arrivals else None
+            wire = SocketConnection(connection, task, poller, server.settings.fence, arrived_at)
             undo.pop_all()
-        return wire
+        task.start(Session(task, server, wire).run())
 
     def _warn(self, message: str, *arguments: object) -> None:
         now = trio.current_time()
@@ -123,14 +165,8 @@ class Frontend(Actor[Connect]):
             self._warned_at[message] = now
             _log.warning(message, *arguments)
 
-    async def _start_session(self, wire: ClientConnection) -> None:
-        """Spawn a session, which releases the connection permit when it exits."""
-        fence = self._server.settings.fence
-        if fence is not None:
-            wire = FencedConnection(wire, fence)
-        try:
-            await self.context.spawn(self._session, self._server, wire)
-        except StartFailed:
-            self._server.connection_permits.release()
-            await wire.close()  # noqa: ASYNC120 (no checkpoint)
-            raise
+
+class StandaloneFrontend(Frontend):
+    """The frontend of a server that shares its process with no application."""
+
+    owns_thread: ClassVar[bool] = True

@@ -2,83 +2,104 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Concatenate, ParamSpec, final
+from typing import TYPE_CHECKING, final
 
-from actors.tubes._owner._messages import Execute
+from actors.tubes._owner._messages import Execute, GetStats
+
+from ._session_task import CloseConnection
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Sequence
+    from collections.abc import Sequence
 
-    from actors._core._ref import Ref
-    from actors.tubes._owner._messages import OwnerReply, SessionEvent, SessionMessage
+    from actors.tubes._owner._messages import OwnerReply, OwnerRequest, OwnerStats, SessionRef
     from transport.beanstalk import Command
 
     from ._router import CommandRouter
     from ._server_state import ServerState
+    from ._session_task import Steps
 
-P = ParamSpec("P")
 
-
-class CloseConnection(Exception):
-    """A signal to close the connection without reporting a server error."""
+class OutcomeUnknown(CloseConnection):
+    """An owner crashed while a request was in flight."""
 
 
 @final
 class OwnerClient:
     """One session's client for all owners.
 
-    It registers the session with an owner on first use and after each owner restart. Methods raise the errors of
-    `Ref.ask`, and `CloseConnection` if the session's reservations were lost.
+    It registers the session with an owner on first use and after each owner restart. Methods raise `OutcomeUnknown`,
+    and `CloseConnection` if the session's reservations were lost.
     """
 
-    __slots__ = ("_is_multiprocess", "_known", "_owners", "_router", "_session")
+    __slots__ = ("_channels", "_is_multiprocess", "_router", "_session", "generations")
 
-    def __init__(self, session: Ref[SessionEvent], server: ServerState, router: CommandRouter) -> None:
+    def __init__(self, session: SessionRef, server: ServerState, router: CommandRouter) -> None:
         self._session = session
-        self._owners = owners = server.owners
+        self._channels = server.owners
         self._is_multiprocess = server.is_multiprocess
         self._router = router
-        self._known = [0] * len(owners)
+        self.generations: dict[int, int] = {}
+        """For each slot that the session has contacted, the owner incarnation that it is registered with, or 0."""
 
     def __len__(self) -> int:
-        return len(self._owners)
+        return len(self._channels)
 
-    def execute(self, slot: int, commands: Sequence[Command], late: float = 0.0) -> Awaitable[OwnerReply]:
+    def execute(self, slot: int, commands: Sequence[Command], late: float = 0.0) -> Steps[OwnerReply]:
         """Execute `commands` on the owner of `slot`."""
-        return self.ask(slot, Execute, commands, late)
+        return self.ask(slot, Execute(commands, late))
 
-    async def ask(
-        self, slot: int, message: Callable[Concatenate[Ref[SessionEvent], int, P], SessionMessage],
-        *args: P.args, **kwargs: P.kwargs,
-    ) -> OwnerReply:  # fmt: skip
-        """Ask an owner. `message` is a request class, whose session and generation arguments are filled in here."""
+    def ask(self, slot: int, request: OwnerRequest) -> Steps[OwnerReply]:
+        """Send a request to the owner of `slot` and return its reply."""
         while True:
-            known = self._known[slot] or await self._register(slot)
-            answer: OwnerReply = await self._owners[slot].ask(message(self._session, known, *args, **kwargs))
-            if answer.kind == "done":
-                if self._is_multiprocess:
-                    (self._router.holding.add if answer.holds else self._router.holding.discard)(slot)
+            generation = self.generations.get(slot) or (yield from self.register(slot))
+            self._channels[slot].requests.append((self._session, generation, request))
+            answer: OwnerReply = yield "reply"
+            if self.was_executed(slot, answer):
                 return answer
-            if answer.kind == "dismissed" or (self._is_multiprocess and slot in self._router.holding):
-                raise CloseConnection  # the session's reservations were lost with the previous owner
-            self._known[slot] = 0
 
-    async def register(self, slot: int) -> None:
-        """Register the session, and its used and watched tubes, with the owner of `slot`."""
-        await self.execute(slot, ())
+    def was_executed(self, slot: int, answer: OwnerReply) -> bool:
+        """Check a reply. Return False if the owner has restarted and the request must be sent again."""
+        if answer.kind == "done":
+            if self._is_multiprocess:
+                (self._router.holding.add if answer.holds else self._router.holding.discard)(slot)
+            return True
+        if answer.kind == "lost":
+            raise OutcomeUnknown(f"the owner of slot {slot} crashed before it replied")
+        if answer.kind == "dismissed":
+            raise CloseConnection
+        self.generations[slot] = 0
+        return False
+
+    def register(self, slot: int) -> Steps[int]:
+        """Register the session, and its used and watched tubes, with the owner of `slot`. Return its generation."""
+        if self._is_multiprocess and slot in self._router.holding:
+            raise CloseConnection  # the session's reservations were lost with the previous owner
+        self.generations[slot] = 0
+        self._channels[slot].requests.append((self._session, 0, Execute(self._router.registration_commands(slot))))
+        answer: OwnerReply = yield "reply"
+        if not self.was_executed(slot, answer):
+            raise CloseConnection
+        self.generations[slot] = answer.generation
+        return answer.generation
 
     def forget(self, slot: int, generation: int) -> None:
         """Discard the registration with an owner incarnation that has crashed."""
-        if self._known[slot] == generation:
-            self._known[slot] = 0
+        if self.generations.get(slot) == generation:
+            self.generations[slot] = 0
 
-    async def _register(self, slot: int) -> int:
-        if self._is_multiprocess and slot in self._router.holding:
-            raise CloseConnection
-        answer: OwnerReply = await self._owners[slot].ask(
-            Execute(self._session, 0, self._router.registration_commands(slot))
-        )
-        if answer.kind != "done":
-            raise CloseConnection
-        self._known[slot] = answer.generation
-        return answer.generation
+    def collect_stats(self) -> Steps[list[OwnerStats]]:
+        """Return the statistics of every owner, retrying after an owner crash."""
+        gathered: list[OwnerStats] = []
+        while len(gathered) < len(self._channels):
+            self._channels[len(gathered)].requests.append((self._session, 0, GetStats()))
+            answer: OwnerReply = yield "reply"
+            if answer.stats is not None:
+                gathered.append(answer.stats)
+            elif answer.kind == "dismissed":
+                raise CloseConnection
+        return gathered
+
+    def close(self) -> None:
+        """Have the owners release the session's jobs and tubes."""
+        for slot in self.generations:
+            self._channels[slot].closed_sessions.append(self._session)

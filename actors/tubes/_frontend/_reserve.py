@@ -17,7 +17,6 @@ from actors.tubes._owner._messages import (
     AddWaiter,
     ClaimJob,
     FindBest,
-    HungUp,
     Offered,
     OwnerLost,
     RemoveWaiter,
@@ -25,17 +24,15 @@ from actors.tubes._owner._messages import (
 )
 from transport.beanstalk import ReserveWithTimeout
 
-from ._owner_client import CloseConnection
-
 if TYPE_CHECKING:
-    from actors._mailbox._inbox import Inbox
-    from actors.tubes._owner._messages import SessionEvent
+    from actors.tubes._owner._messages import JobRank, SessionEvent
     from transport.beanstalk import Command
 
     from ._connection import ClientConnection
     from ._connection_counters import ConnectionCounters
     from ._owner_client import OwnerClient
     from ._router import CommandRouter
+    from ._session_task import SessionTask, Steps
 
 
 def deadline_of(command: Command) -> float:
@@ -47,56 +44,54 @@ def deadline_of(command: Command) -> float:
 class ReserveCoordinator:
     """The reserve logic of one session. A client hangup is treated as a timeout."""
 
-    __slots__ = ("_inbox", "_number", "_owners", "_router", "_wire")
+    __slots__ = ("_number", "_owners", "_router", "_task", "_wire")
 
-    def __init__(
-        self, inbox: Inbox[SessionEvent], owners: OwnerClient, router: CommandRouter, wire: ClientConnection
-    ) -> None:
-        self._inbox = inbox
+    def __init__(self, task: SessionTask, owners: OwnerClient, router: CommandRouter, wire: ClientConnection) -> None:
+        self._task = task
         self._owners = owners
         self._router = router
         self._wire = wire
         self._number = 0
 
-    async def wait_on_owner(self, slot: int, generation: int, command: Command, deadline: float) -> bytes:
+    def wait_on_owner(self, slot: int, generation: int, command: Command, deadline: float) -> Steps[bytes]:
         """Return the reply to a reserve that is already waiting on incarnation `generation` of a single owner."""
         while True:
-            event = await self._event(deadline)
+            event = yield from self._event(deadline)
             if event is None:
-                if (await self._owners.ask(slot, RemoveWaiter)).is_waiting:
+                if (yield from self._owners.ask(slot, RemoveWaiter())).is_waiting:
                     return protocol.TIMED_OUT
-                event = await self._next()  # a job or an owner crash raced with the timeout
+                event = yield from self._task.next_event()  # a job or an owner crash raced with the timeout
             if isinstance(event, Served):
                 return event.reply
-            if isinstance(event, OwnerLost) and (event.slot, event.generation) == (slot, generation):
+            if isinstance(event, OwnerLost) and event.slot == slot and event.generation >= generation:
                 self._owners.forget(slot, generation)
-                answer = await self._owners.execute(slot, [command])
+                answer = yield from self._owners.execute(slot, [command])
                 if not answer.is_waiting:
                     return answer.replies[0]
                 generation = answer.generation
 
-    async def reserve_across_owners(self, deadline: float, counters: ConnectionCounters) -> bytes:
+    def reserve_across_owners(self, deadline: float, counters: ConnectionCounters) -> Steps[bytes]:
         """Return the reply to a reserve whose watched tubes or held jobs span several owners.
 
         The session counts as waiting only once it is registered with all of them.
         """
         while True:
             is_last = self._wire.has_hung_up or trio.current_time() >= deadline
-            reply = await self._take_best(nowait=is_last)
+            reply = yield from self._take_best(nowait=is_last)
             if reply is None:
-                reply = protocol.TIMED_OUT if is_last else await self._wait_for_offer(deadline, counters)
+                reply = protocol.TIMED_OUT if is_last else (yield from self._wait_for_offer(deadline, counters))
             if reply is not None:
                 return reply
             if not is_last and self._wire.has_hung_up:
                 return protocol.TIMED_OUT  # do not retry: a disconnected client must not reserve a new job
 
-    async def _take_best(self, *, nowait: bool) -> bytes | None:
+    def _take_best(self, *, nowait: bool) -> Steps[bytes | None]:
         """Reserve the best ready job of all owners, retrying after a lost race. Return None if the caller must wait."""
         while True:
-            best: tuple[int, int] | None = None
+            best: tuple[JobRank, int] | None = None
             is_deadline_soon = False
             for slot in sorted(self._router.reserve_slots()):
-                answer = await self._owners.ask(slot, FindBest, nowait)
+                answer = yield from self._owners.ask(slot, FindBest(nowait))
                 is_deadline_soon = is_deadline_soon or answer.is_deadline_soon
                 if not answer.holds:
                     self._router.holding.discard(slot)
@@ -104,56 +99,39 @@ class ReserveCoordinator:
                     best = answer.job_rank, slot
             if best is None:
                 return protocol.DEADLINE_SOON if is_deadline_soon else None
-            reply = await self._claim(best[1], best[0])
+            reply = yield from self._claim(best[1], best[0])
             if reply is not None:
                 return reply
 
-    async def _claim(self, slot: int, job_rank: int) -> bytes | None:
-        answer = await self._owners.ask(slot, ClaimJob, job_rank)
+    def _claim(self, slot: int, job_rank: JobRank) -> Steps[bytes | None]:
+        answer = yield from self._owners.ask(slot, ClaimJob(job_rank))
         if not answer.replies:
             return None
         self._router.found(slot, holds=True)
         return answer.replies[0]
 
-    async def _wait_for_offer(self, deadline: float, counters: ConnectionCounters) -> bytes | None:
+    def _wait_for_offer(self, deadline: float, counters: ConnectionCounters) -> Steps[bytes | None]:
         """Wait on all relevant owners and claim the first offer. Return None if the caller must search again."""
         self._number += 1
         reserve_slots = sorted(self._router.reserve_slots())
         for slot in reserve_slots:
-            await self._owners.ask(slot, AddWaiter, self._number)
+            yield from self._owners.ask(slot, AddWaiter(self._number))
         counters.waiting += 1
         try:
-            event = await self._event(deadline)
+            event = yield from self._event(deadline)
             while isinstance(event, Offered) and event.number != self._number:
-                event = await self._event(deadline)
+                event = yield from self._event(deadline)
         finally:
             counters.waiting -= 1
         reply = None
         if isinstance(event, OwnerLost):
             self._owners.forget(event.slot, event.generation)
         elif isinstance(event, Offered) and event.job_rank is not None:
-            reply = await self._claim(event.slot, event.job_rank)
+            reply = yield from self._claim(event.slot, event.job_rank)
         for slot in reserve_slots:
-            await self._owners.ask(slot, RemoveWaiter)
+            yield from self._owners.ask(slot, RemoveWaiter())
         return reply
 
-    async def _event(self, deadline: float) -> SessionEvent | None:
+    def _event(self, deadline: float) -> Steps[SessionEvent | None]:
         """Return the next event, or None on timeout or hangup."""
-        self._wire.watch(self._hung_up)
-        with trio.CancelScope(deadline=deadline):
-            while not self._wire.has_hung_up:
-                event = await self._next()
-                if not isinstance(event, HungUp):
-                    return event
-        return None
-
-    async def _next(self) -> SessionEvent:
-        try:
-            event = await self._inbox.__anext__()
-        except StopAsyncIteration:
-            raise CloseConnection from None
-        self._inbox.done()  # an idle client must not look like a slow handler
-        return event
-
-    def _hung_up(self) -> None:
-        self._inbox.context.ref.tell_quietly_(HungUp())
+        return None if self._wire.has_hung_up else (yield from self._task.next_event(deadline))

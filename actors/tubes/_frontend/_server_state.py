@@ -15,8 +15,8 @@ from ._connection_counters import ConnectionCounters
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from actors._core._ref import Ref
-    from actors.tubes._owner._messages import OwnerRef, SessionEvent
+    from actors.tubes._owner._channel import OwnerChannel
+    from actors.tubes._owner._messages import SessionRef
     from actors.tubes._settings import TubeSettings
 
     from ._router import CommandRouter
@@ -31,14 +31,14 @@ class ServerState:
     def __init__(
         self,
         settings: TubeSettings,
-        owners: tuple[OwnerRef, ...],
+        owners: tuple[OwnerChannel, ...],
         slot_of: Callable[[bytes], int],
         arrivals: deque[float] | None = None,
     ) -> None:
         self.arrivals: deque[float] = deque() if arrivals is None else arrivals
         """Connection times of the clients that arrived during startup."""
         self.settings: TubeSettings = settings
-        self.owners: tuple[OwnerRef, ...] = owners
+        self.owners: tuple[OwnerChannel, ...] = owners
         self.slot_of: Callable[[bytes], int] = slot_of
         """Maps a tube name to its slot."""
         self.counters: ConnectionCounters = ConnectionCounters()
@@ -57,11 +57,16 @@ class ServerState:
         """Return the counters summed over all frontends."""
         return self.counters
 
-    def join(self, session: Ref[SessionEvent], router: CommandRouter) -> None:
+    async def barrier(self) -> None:
+        """Wait until every owner has handled the requests that are in flight."""
+        for channel in self.owners:
+            await channel.barrier()
+
+    def join(self, session: SessionRef, router: CommandRouter) -> None:
         """Register a new session. Only the multiprocess server needs this."""
 
-    def leave(self, session: Ref[SessionEvent]) -> None:
-        """Unregister a session. In-process owners watch their sessions instead."""
+    def leave(self, session: SessionRef) -> None:
+        """Unregister a session."""
 
     def __repr__(self) -> str:
         return f"<ServerState, {self.counters.connections} connections, {len(self.owners)} owners>"

@@ -1,17 +1,15 @@
-"""A session: the actor that serves one connection."""
+"""A session: the protocol logic of one connection."""
 
 from __future__ import annotations
 
 import logging
-from typing import TYPE_CHECKING, ClassVar, Final
+from functools import cache
+from typing import TYPE_CHECKING, Final, final
 
 import trio
 
-from actors._core._actor import Actor
-from actors._errors import ActorCrashed, ActorStopped
-from actors._mailbox._settings import Mailbox
 from actors.tubes import _replies as protocol
-from actors.tubes._owner._messages import SessionEvent, StopUsing
+from actors.tubes._owner._messages import Execute, StopUsing
 from transport.beanstalk import (
     CommandParser,
     Ignore,
@@ -27,21 +25,21 @@ from transport.beanstalk import (
     Watch,
 )
 
-from ._owner_client import CloseConnection, OwnerClient
+from ._owner_client import OutcomeUnknown, OwnerClient
 from ._reserve import ReserveCoordinator, deadline_of
 from ._router import BLOCKING_RESERVES, JOB_COMMANDS, OWNER_COMMANDS, CommandRouter
+from ._session_task import CloseConnection
 from ._stats import list_tubes, server_stats
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from actors._core._time_slice import TimeSlice
-    from actors._mailbox._inbox import Inbox
     from actors.tubes._owner._messages import OwnerReply
     from transport.beanstalk import Command
 
     from ._connection import ClientConnection
     from ._server_state import ServerState
+    from ._session_task import SessionTask, Steps
 
 MAX_BATCH_SIZE: Final = 256
 """Maximum commands per request to an owner."""
@@ -57,141 +55,157 @@ _INCOMPLETE_PUT: Final = Put(0, 0, 0, b"")
 _log = logging.getLogger("tenure.tubes")
 
 
-class Session(Actor[SessionEvent]):
-    """The actor for one connection: it parses commands, sends them to the owners and writes the replies.
+@cache
+def _forwarded_commands(is_producer: bool, is_worker: bool) -> frozenset[type[object]]:
+    """Return the owner commands that cannot give a client with these roles a new role in `stats`."""
+    kinds = OWNER_COMMANDS if is_producer else OWNER_COMMANDS - {Put, RefusedPut}
+    return kinds if is_worker else kinds - ALL_RESERVES
 
-    Any exit closes the connection. Owners watch their sessions, and then release the client's jobs and tubes.
-    """
 
-    interrupt_on_stop_: ClassVar[bool] = True
-    mailbox: ClassVar[Mailbox] = Mailbox(limit=100_000)
+@final
+class Session:
+    """The state of one connection. `run` parses its commands, sends them to the owners and writes the replies."""
 
-    def __init__(self, server: ServerState, wire: ClientConnection) -> None:
+    __slots__ = (
+        "_forwarded", "_is_producer", "_is_worker", "_late", "_out", "_owners", "_parser", "_reserves", "_router",
+        "_server", "_task", "_wire",
+    )  # fmt: skip
+
+    def __init__(self, task: SessionTask, server: ServerState, wire: ClientConnection) -> None:
+        self._task = task
         self._server = server
         self._wire = wire
         self._parser = CommandParser(server.settings.max_job_size)
         self._router = CommandRouter(
             server.slot_of, is_single_owner=len(server.owners) == 1 and not server.is_multiprocess
         )
+        self._owners = OwnerClient(task, server, self._router)
+        self._reserves = ReserveCoordinator(task, self._owners, self._router, wire)
         self._out: list[bytes] = []
         self._late = 0.0
         """Seconds that the current commands waited for the server to start."""
         self._is_producer = False
         self._is_worker = False
+        self._forwarded = _forwarded_commands(False, False)
 
-    async def __call__(self, inbox: Inbox[SessionEvent]) -> None:
-        counters, wire, context = self._server.counters, self._wire, inbox.context
-        self._owners = OwnerClient(context.ref, self._server, self._router)
-        self._reserves = ReserveCoordinator(inbox, self._owners, self._router, wire)
+    def run(self) -> Steps[None]:
+        """Serve the client. Any exit closes the connection and releases its permit, jobs and tubes."""
+        server, wire, counters = self._server, self._wire, self._server.counters
         counters.connections += 1
         counters.total_connections += 1
-        self._server.join(context.ref, self._router)
-        if self._server.settings.verbosity:
+        server.join(self._task, self._router)
+        if server.settings.verbosity:
             _log.info("Client %s connected.", wire.peer)
-        inbox.ready()
         try:
-            if wire.pump is not None:
-                context.start_soon(wire.pump)
-            await self._owners.register(self._router.used[1])
-            await self._serve(context.cell_.box.slice)
-        except (CloseConnection, ActorStopped, OSError, trio.BrokenResourceError, trio.ClosedResourceError):
-            pass
-        except ActorCrashed as error:
-            _log.warning("Closing client %s because the outcome of its command is unknown: %s", wire.peer, error)
-        except Exception as error:  # raising would crash the frontend and disconnect every other client
-            context.system.count_crash(context.cell_, error)
+            yield from self._owners.register(self._router.used[1])
+            data = yield from self._receive()
+            self._late = wire.waited()
+            yield from self._execute(self._parser.receive(data))
+            data, self._late = b"", 0.0
+            yield from self._serve()
+        except OutcomeUnknown as error:
+            _log.warning("Closing client %s because the outcome of its command is unknown: %s.", wire.peer, error)
         finally:
             if self._parser.missing:
                 counters.count((_INCOMPLETE_PUT,))
             counters.connections -= 1
             counters.producers -= self._is_producer
             counters.workers -= self._is_worker
-            self._server.connection_permits.release()
-            self._server.leave(context.ref)
-            if self._server.settings.verbosity:
+            server.connection_permits.release()
+            server.leave(self._task)
+            self._owners.close()
+            if server.settings.verbosity:
                 _log.info("Client %s disconnected.", wire.peer)
-            await wire.close()  # noqa: ASYNC102 (it closes even when cancelled)
+            wire.close()
 
-    async def _serve(self, slice_: TimeSlice) -> None:
-        parser, wire = self._parser, self._wire
-        is_first = True
-        logs_commands = self._server.settings.verbosity > 1
+    def _serve(self) -> Steps[None]:
+        """Execute commands until EOF.
+
+        Stock clients send one command at a time. With a single owner, such a command needs no routing, so this loop
+        forwards it without the nested generators of `_execute`.
+        """
+        server, task, parser, wire = self._server, self._task, self._parser, self._wire
+        if not self._router.is_single_owner or server.settings.verbosity > 1:
+            while True:
+                yield from self._execute(parser.receive((yield from self._receive())))
+        requests, generations, counts = server.owners[0].requests, self._owners.generations, server.counters.commands
         while True:
-            if parser.missing:
-                data = await self._receive_rest()
-            else:
-                data = await wire.receive(0)
+            data = (yield from self._receive()) if parser.missing or wire.is_paused else (yield "input")
             if not data:
                 return
-            slice_.renew()  # other tasks ran while this one waited for the client
-            if is_first:
-                self._late = wire.waited()
             commands = parser.receive(data)
-            if logs_commands:
-                for command in commands:
-                    shown = f"Put({len(command.body)} bytes)" if isinstance(command, Put) else command
-                    _log.info("Client %s sent %s.", wire.peer, shown)
-            if commands:
-                await self._execute(commands)
-            is_first, self._late = False, 0.0
-            if parser.is_reading_job:
-                self._mark_producer()
+            if len(commands) == 1 and (kind := type(commands[0])) in self._forwarded and not server.is_draining:
+                requests.append((task, generations[0], Execute(commands)))
+                answer: OwnerReply = yield "reply"
+                if answer.replies:
+                    counts[kind] += 1
+                    if not wire.send(answer.replies.pop()):
+                        yield "output"
+                elif self._owners.was_executed(0, answer):
+                    yield from self._handle_reply(0, commands, {kind}, answer)
+                    yield from self._flush()
+                else:
+                    yield from self._execute(commands)
+            else:
+                yield from self._execute(commands)
+            del data, commands  # an idle connection must not retain job bodies
 
-    async def _receive_rest(self) -> bytes:
-        """Receive more of a job body, or close the connection after `stall_timeout`."""
-        with trio.move_on_after(self._server.settings.stall_timeout):
-            return await self._wire.receive(self._parser.missing)
-        raise CloseConnection
+    def _receive(self) -> Steps[bytes]:
+        """Return the client's next bytes. Closes the connection at EOF, or if a job body stalls."""
+        parser = self._parser
+        if parser.is_reading_job:
+            self._mark_producer()
+        data = self._wire.resume_reading(parser.missing)
+        if data is None and parser.missing:
+            data = yield from self._task.wait("input", trio.current_time() + self._server.settings.stall_timeout)
+        elif data is None:
+            data = yield "input"
+        if not data:
+            raise CloseConnection
+        return data
 
     # ---------------------------------------------------------------- commands
 
-    async def _execute(self, commands: Sequence[Command]) -> None:
+    def _execute(self, commands: Sequence[Command]) -> Steps[None]:
         """Execute commands in order, batching consecutive ones for the same owner."""
+        if self._server.settings.verbosity > 1:
+            for command in commands:
+                shown = f"Put({len(command.body)} bytes)" if isinstance(command, Put) else command
+                _log.info("Client %s sent %s.", self._wire.peer, shown)
         kinds: set[type[object]] = set(map(type, commands))
         if Put in kinds or (RefusedPut in kinds and RefusedPut(protocol.EXPECTED_CRLF) in commands):
             self._mark_producer()
         if not self._is_worker and not kinds.isdisjoint(BLOCKING_RESERVES):
             self._mark_worker()
         at, end = 0, len(commands)
-        if (
-            self._router.is_single_owner
-            and kinds <= OWNER_COMMANDS
-            and end <= MAX_BATCH_SIZE
-            and not self._server.is_draining
-        ):
-            answer = await self._owners.execute(0, commands, self._late)
-            if len(answer.replies) == end and ReserveJob not in kinds:  # fast path: the whole batch completed
-                self._server.counters.count(commands)
-                await self._wire.send(b"".join(answer.replies))
-                return
-            at = await self._handle_reply(0, commands, kinds, answer)
         while at < end:
             slot, until = self._router.next_batch(commands, at, kinds)
             if until == at:
-                await self._execute_locally(commands[at])
+                yield from self._execute_locally(commands[at])
                 at += 1
                 if len(self._out[-1]) > LARGE_REPLY:
-                    await self._flush()
+                    yield from self._flush()
             elif until - at == end <= MAX_BATCH_SIZE:
-                at = await self._execute_on_owner(slot, commands, kinds)
+                at = yield from self._execute_on_owner(slot, commands, kinds)
             else:
-                at += await self._execute_on_owner(slot, commands[at : min(until, at + MAX_BATCH_SIZE)], kinds)
-        await self._flush()
+                at += yield from self._execute_on_owner(slot, commands[at : min(until, at + MAX_BATCH_SIZE)], kinds)
+        yield from self._flush()
 
-    async def _execute_on_owner(self, slot: int, commands: Sequence[Command], kinds: set[type[object]]) -> int:
+    def _execute_on_owner(self, slot: int, commands: Sequence[Command], kinds: set[type[object]]) -> Steps[int]:
         """Execute a batch on one owner and return the number of completed commands."""
         if self._server.is_draining:
             commands = [RefusedPut(protocol.DRAINING) if type(command) is Put else command for command in commands]
-        return await self._handle_reply(slot, commands, kinds, await self._owners.execute(slot, commands, self._late))
+        answer = yield from self._owners.execute(slot, commands, self._late)
+        return (yield from self._handle_reply(slot, commands, kinds, answer))
 
-    async def _handle_reply(
+    def _handle_reply(
         self, slot: int, commands: Sequence[Command], kinds: set[type[object]], answer: OwnerReply
-    ) -> int:
+    ) -> Steps[int]:
         """Buffer an owner's replies, wait for a blocked reserve, and return the number of completed commands."""
         replies = answer.replies
         done = len(replies)
         if not self._router.is_single_owner and (protocol.NOT_FOUND in replies or not kinds.isdisjoint(ALL_RESERVES)):
-            await self._search_other_owners(slot, commands, replies)
+            yield from self._search_other_owners(slot, commands, replies)
         if ReserveJob in kinds and any(reply.startswith(b"RESERVED") for reply in replies):
             self._mark_worker()
         self._out += replies
@@ -200,21 +214,21 @@ class Session(Actor[SessionEvent]):
             counters.count(commands)
             return done
         counters.count(commands[:done])
-        await self._flush()
+        yield from self._flush()
         if answer.is_waiting:
             command = commands[done]
             counters.count((command,))
             counters.waiting += 1
             try:
                 deadline = deadline_of(command) - self._late
-                self._out.append(await self._reserves.wait_on_owner(slot, answer.generation, command, deadline))
+                self._out.append((yield from self._reserves.wait_on_owner(slot, answer.generation, command, deadline)))
             finally:
                 counters.waiting -= 1
             self._router.found(slot, holds=True)
             done += 1
         return done
 
-    async def _search_other_owners(self, slot: int, commands: Sequence[Command], replies: list[bytes]) -> None:
+    def _search_other_owners(self, slot: int, commands: Sequence[Command], replies: list[bytes]) -> Steps[None]:
         """Retry job commands that got `NOT_FOUND` on the other owners, updating `replies` in place."""
         router = self._router
         for number, reply in enumerate(replies):
@@ -223,7 +237,7 @@ class Session(Actor[SessionEvent]):
             if reply == protocol.NOT_FOUND and kind in JOB_COMMANDS:
                 for other in range(len(self._owners)):
                     if other != slot:
-                        (reply,) = (await self._owners.execute(other, [command])).replies
+                        (reply,) = (yield from self._owners.execute(other, [command])).replies
                         if reply != protocol.NOT_FOUND:
                             replies[number] = reply
                             router.found(other, holds=kind is ReserveJob)
@@ -231,68 +245,68 @@ class Session(Actor[SessionEvent]):
             elif kind is ReserveJob or kind in BLOCKING_RESERVES:
                 router.found(slot, holds=True)
 
-    async def _execute_locally(self, command: Command) -> None:
+    def _execute_locally(self, command: Command) -> Steps[None]:
         """Execute a command that changes session state or involves several owners."""
         server, out = self._server, self._out
         server.counters.count((command,))
         match command:
             case Quit():
-                await self._flush()
+                yield from self._flush()
                 raise CloseConnection
             case Use(name):
-                out.append(await self._use(name))
+                out.append((yield from self._use(name)))
             case Watch(name):
-                out.append(await self._watch(name))
+                out.append((yield from self._watch(name)))
             case Ignore(name):
-                out.append(await self._ignore(name))
+                out.append((yield from self._ignore(name)))
             case ListTubeUsed():
                 out.append(protocol.USING % self._router.used[0])
             case ListTubesWatched():
                 out.append(protocol.listing(self._router.watched))
             case ListTubes():
-                out.append(await list_tubes(server))
+                out.append((yield from list_tubes(self._owners)))
             case Stats():
-                out.append(await server_stats(server))
+                out.append((yield from server_stats(server, self._owners)))
             case _:  # a reserve across several owners
-                await self._flush()
-                out.append(
-                    await self._reserves.reserve_across_owners(deadline_of(command) - self._late, server.counters)
-                )
+                yield from self._flush()
+                deadline = deadline_of(command) - self._late
+                out.append((yield from self._reserves.reserve_across_owners(deadline, server.counters)))
 
-    async def _flush(self) -> None:
+    def _flush(self) -> Steps[None]:
         out = self._out
         if out:
             data = out[0] if len(out) == 1 else b"".join(out)
             out.clear()
-            await self._wire.send(data)
+            if not self._wire.send(data):
+                yield "output"
 
     # ---------------------------------------------------------------- used and watched tubes
 
-    async def _use(self, name: bytes) -> bytes:
+    def _use(self, name: bytes) -> Steps[bytes]:
         """Register with the new tube before releasing the old one and replying."""
         router = self._router
         slot = router.slot_of(name)
-        (reply,) = (await self._owners.execute(slot, [Use(name)])).replies
+        (reply,) = (yield from self._owners.execute(slot, [Use(name)])).replies
         old, router.used = router.used[1], (name, slot)
         if old != slot:
-            await self._owners.ask(old, StopUsing)
+            yield from self._owners.ask(old, StopUsing())
         return reply
 
-    async def _watch(self, name: bytes) -> bytes:
+    def _watch(self, name: bytes) -> Steps[bytes]:
         router = self._router
         if name not in router.watched:
             slot = router.slot_of(name)
-            await self._owners.execute(slot, [Watch(name)])
+            yield from self._owners.execute(slot, [Watch(name)])
             router.watched[name] = slot
         return protocol.WATCHING % len(router.watched)
 
-    async def _ignore(self, name: bytes) -> bytes:
+    def _ignore(self, name: bytes) -> Steps[bytes]:
         watched = self._router.watched
         if name in watched:
             if len(watched) == 1:
                 return protocol.NOT_IGNORED
             slot = watched.pop(name)
-            await self._owners.execute(slot, [Ignore(name)])
+            yield from self._owners.execute(slot, [Ignore(name)])
         return protocol.WATCHING % len(watched)
 
     # ---------------------------------------------------------------- client roles for stats
@@ -300,9 +314,11 @@ class Session(Actor[SessionEvent]):
     def _mark_producer(self) -> None:
         if not self._is_producer:
             self._is_producer = True
+            self._forwarded = _forwarded_commands(self._is_producer, self._is_worker)
             self._server.counters.producers += 1
 
     def _mark_worker(self) -> None:
         if not self._is_worker:
             self._is_worker = True
+            self._forwarded = _forwarded_commands(self._is_producer, self._is_worker)
             self._server.counters.workers += 1

@@ -8,41 +8,28 @@ from typing import TYPE_CHECKING, Final
 
 import trio
 
-from actors._errors import ActorCrashed
 from actors.tubes import _replies as protocol
-from actors.tubes._owner._messages import GetStats
 
 if TYPE_CHECKING:
-    from actors.tubes._owner._messages import OwnerStats
-
+    from ._owner_client import OwnerClient
     from ._server_state import ServerState
+    from ._session_task import Steps
 
 VERSION: Final = b"1.13"
 """The beanstalkd version whose protocol is implemented. Clients use it for feature detection."""
 
 
-async def collect_stats(server: ServerState) -> list[OwnerStats]:
-    """Return the statistics of every owner, retrying after an owner crash."""
-    gathered: list[OwnerStats] = []
-    for owner in server.owners:
-        while True:
-            try:
-                gathered.append(await owner.ask(GetStats()))
-                break
-            except ActorCrashed:
-                continue
-    return gathered
-
-
-async def list_tubes(server: ServerState) -> bytes:
+def list_tubes(client: OwnerClient) -> Steps[bytes]:
     """Build the reply to `list-tubes`, in creation order."""
-    tubes = sorted(tube for stats in await collect_stats(server) for tube in stats.names)
+    owners = yield from client.collect_stats()
+    tubes = sorted(tube for stats in owners for tube in stats.names)
     return protocol.listing(name for _, name in tubes)
 
 
-async def server_stats(server: ServerState) -> bytes:
+def server_stats(server: ServerState, client: OwnerClient) -> Steps[bytes]:
     """Build the reply to `stats`."""
-    owners = await collect_stats(server)
+    has_drained = server.has_drained  # read first, so that the reply cannot overtake that of the last accepted put
+    owners = yield from client.collect_stats()
     counters, settings = server.total_counters(), server.settings
     usage = resource.getrusage(resource.RUSAGE_SELF)
     system = os.uname()
@@ -73,7 +60,7 @@ async def server_stats(server: ServerState) -> bytes:
             ("binlog-records-migrated", sum(owner.migrated for owner in owners)),
             ("binlog-records-written", sum(owner.written for owner in owners)),
             ("binlog-max-size", settings.file_size),
-            ("draining", server.has_drained),
+            ("draining", has_drained),
             ("id", server.id),
             ("hostname", system.nodename.encode()),
             ("os", system.version.encode()),

@@ -18,7 +18,6 @@ from actors._supervision._child import Child
 from actors._supervision._policy import one_for_one
 from actors.tubes._frontend._frontend import Frontend
 from actors.tubes._frontend._server_state import ServerState
-from actors.tubes._frontend._stats import collect_stats
 
 from ._owner_proxy import OwnerProxy
 from ._shared_memory import DRAINED, DRAINING, SharedConnectionCounters, SharedCounters
@@ -45,7 +44,6 @@ class MultiprocessServerState(ServerState):
         self, config: WorkerConfig, shared: SharedCounters, number: int, proxies: tuple[OwnerProxy, ...]
     ) -> None:
         self._shared = shared
-        self._proxies = proxies
         super().__init__(config.settings(shared.fence(config.token)), proxies, config.read_topology().slot_of)
         counters = SharedConnectionCounters(shared.frontend(number))
         counters.begin()
@@ -65,8 +63,6 @@ class MultiprocessServerState(ServerState):
 
     def leave(self, session: SessionRef) -> None:
         self._routers.pop(session, None)
-        for proxy in self._proxies:
-            proxy.leave(session)
 
     @property
     def is_draining(self) -> bool:  # pyright: ignore[reportIncompatibleVariableOverride]  # shared flag
@@ -110,14 +106,14 @@ class FrontendProcess(Actor[Settle]):
         self._server = MultiprocessServerState(
             config, SharedCounters(config.place, config.frontends), self._number, proxies
         )
-        await collect_stats(self._server)
+        await self._server.barrier()
         strategy = one_for_one(max_restarts=10, within=10, backoff=Backoff(0.05, max=1))
         await context.supervise(strategy, Child(Frontend, self._server, _fetch_listeners(config), name="frontend"))
 
     @handles(Settle)
     async def settle(self, msg: Settle) -> None:
         """See `Settle`."""
-        await collect_stats(self._server)
+        await self._server.barrier()
 
 
 def _fetch_listeners(config: WorkerConfig) -> list[socket.socket]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import signal
 import socket
-from collections.abc import Callable
+from collections import deque
 from itertools import takewhile
 from typing import TYPE_CHECKING, Any, Final, cast, final
 
@@ -22,27 +22,24 @@ from actors.tubes._datadir._fence import local_files
 from actors.tubes._jobs._pauses import PauseFiles
 from actors.tubes._jobs._tube import DEFAULT
 from actors.tubes._limits import JobMemory
-from actors.tubes._owner._messages import OwnerLost, OwnerReply, OwnerStats
+from actors.tubes._owner._messages import Batch, Execute, GetStats, OwnerLost, OwnerReply
 from actors.tubes._owner._owner import Owner
 from actors.tubes._owner._slot import LogLocation, Slot
 from actors.tubes._wal._settings import LogSettings
 from lifecycle._util._released_name import released_as
 from transport.beanstalk import Put
 
-from ._ipc_codec import HEAD, pack_event, pack_reply, unpack_message
+from ._ipc_codec import pack, unpack_requests
 from ._ipc_connection import IpcConnection
 from ._shared_memory import GENERATION, SharedCounters, SharedIdSequences
 from ._worker_config import WorkerConfig, owner_name
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
     from pathlib import Path
 
-    from actors._core._reply import Later
     from actors.tubes._datadir._ids import IdSequences
     from actors.tubes._datadir._topology import Topology
-    from actors.tubes._jobs._tube import ClientState
-    from actors.tubes._owner._messages import SessionEvent, SessionRef
+    from actors.tubes._owner._messages import SessionEvent
     from lifecycle import DirectoryLock, FileLayer
     from transport.beanstalk import Command
 
@@ -70,7 +67,7 @@ class SlotDirectory:
 
 @final
 class SessionProxy:
-    """A substitute for the ref of a session in a frontend process."""
+    """The `SessionRef` of a session in a frontend process."""
 
     __slots__ = ("_ipc", "_number", "alive")
 
@@ -79,11 +76,15 @@ class SessionProxy:
         self._number = number
         self.alive: bool = True
 
-    def tell_quietly_(self, event: SessionEvent) -> bool:
-        """See `Ref.tell_quietly_`. `OwnerLost` is not sent: the frontend infers it from the disconnect."""
+    def reply(self, answer: OwnerReply) -> None:
+        """See `SessionRef.reply`. A crash is not reported: the frontend infers it from the disconnect."""
+        if answer.kind != "lost":
+            self._ipc.post(pack((self._number, answer)))
+
+    def notify(self, event: SessionEvent) -> None:
+        """See `SessionRef.notify` and `reply`."""
         if self.alive and not isinstance(event, OwnerLost):
-            self._ipc.post(HEAD.pack(0, self._number), pack_event(event))
-        return self.alive
+            self._ipc.post(pack((self._number, event)))
 
 
 @released_as("FarOwner")
@@ -103,8 +104,6 @@ class IpcOwner(Owner):
         self._numbers = numbers
         self._ipc_listener = ipc_listener
         self._fingerprint = fingerprint
-        self._reply: Callable[[OwnerReply | OwnerStats], None] | None = None
-        """Sends the reply to the current request."""
 
     async def started(self) -> None:
         await super().started()
@@ -141,56 +140,33 @@ class IpcOwner(Owner):
                 ipc.hang_up()
 
         await ipc.run(take)
-        for session in sessions.values():
-            self._remove_session(session)
+        self._remove_sessions(list(sessions.values()))
 
-    def _on_frame(self, ipc: IpcConnection, sessions: dict[int, SessionProxy], frame: bytes) -> None:
-        serial, number = HEAD.unpack_from(frame)
-        if not serial:
-            self._remove_session(sessions.pop(number))
-            return
-        session = sessions.get(number)
-        if session is None:
-            session = SessionProxy(ipc, number)
-            if number:
-                sessions[number] = session
-        asked = unpack_message(frame[HEAD.size :], session)
-
-        def reply(answer: OwnerReply | OwnerStats) -> None:
-            client = self._clients.get(session)
-            ipc.post(HEAD.pack(serial, 0), pack_reply(answer, holds=client is not None and bool(client.reserved)))
-
-        self._reply = reply
-        answer: OwnerReply | OwnerStats | Later[Any] = self.handlers_.sync_handlers[type(asked)](self, asked)
+    def _on_frame(self, ipc: IpcConnection, sessions: dict[int, SessionProxy], data: bytes) -> None:
+        frame = unpack_requests(data)
+        if frame.closed_sessions:
+            self._remove_sessions([sessions.pop(number) for number in frame.closed_sessions])
+        batch, puts = Batch(deque(), []), 0
+        for number, generation, request in frame.requests:
+            session = sessions.get(number)
+            if session is None:
+                session = SessionProxy(ipc, number)
+                if not isinstance(request, GetStats):
+                    sessions[number] = session
+            batch.requests.append((session, generation, request))
+            if isinstance(request, Execute) and generation == self._generation:
+                puts += len(list(takewhile(_is_put, request.commands)))
+        self._numbers.has(puts)  # takes the IDs of the whole batch under one lock
+        while batch.requests:
+            self.handle_batch(batch)
         if self._numbers.kept:
             self._numbers.return_unused()
-        if isinstance(answer, (OwnerReply, OwnerStats)):
-            reply(answer)
 
-    def _execute(self, client: ClientState, commands: Iterable[Command], late: float) -> OwnerReply:
-        if isinstance(commands, list):  # the whole batch was admitted, so take its IDs under one lock
-            self._numbers.has(len(list(takewhile(_is_put, commands))))
-        return super()._execute(client, commands, late)
-
-    def _remove_session(self, session: SessionProxy) -> None:
-        session.alive = False
-        self._remove_client(session)
-
-    def watch(self, session: SessionRef) -> None:
-        """Do nothing: the IPC connection reports when a session ends."""
-
-    def defer(self, msg: Request[Any]) -> Any:
-        """See `Owner.defer`."""
-        assert self._reply is not None
-        return _IpcLater(self._reply)
-
-
-@final
-@attrs.frozen
-class _IpcLater:
-    """The IPC equivalent of `Later`: a deferred reply."""
-
-    set: Callable[[OwnerReply | OwnerStats], None]
+    def _remove_sessions(self, sessions: list[SessionProxy]) -> None:
+        for session in sessions:
+            session.alive = False
+        self._advance()
+        self._remove_clients(sessions)
 
 
 def _is_put(command: Command) -> bool:

@@ -2,29 +2,31 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, ClassVar, Literal, Protocol, TypeAlias
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, ClassVar, Literal, Protocol, TypeAlias
 
 import attrs
 
 from actors._core._message import Request
-from actors.tubes._jobs._job import rank_of
-from lifecycle._util._released_name import released_as
 from lifecycle._util._struct import Struct
+from transport.beanstalk import Command, RefusedPut
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Sequence
+    from collections import deque
 
-    from transport.beanstalk import Command
+JobRank: TypeAlias = tuple[int, int]
+"""A job's priority and ID. The lowest rank is delivered first."""
 
-ReplyKind = Literal["done", "stranger", "dismissed"]
+ReplyKind = Literal["done", "stranger", "dismissed", "lost"]
 """The outcome of a request.
 
 *stranger*: nothing was executed, and the session must register first. *dismissed*: the session lost its reservations in
-an owner crash and must close.
+an owner crash, or the owner has stopped, and the session must close. *lost*: the owner crashed before it replied, so
+the request may or may not have taken effect.
 """
 
 
-class OwnerReply(Struct, frozen=True, gc=False):
+class OwnerReply(Struct, frozen=True, gc=False, array_like=True, tag=True):
     """An owner's reply to a session."""
 
     generation: int
@@ -33,68 +35,54 @@ class OwnerReply(Struct, frozen=True, gc=False):
     """The protocol replies of the executed commands."""
     is_waiting: bool = False
     """Whether the session is waiting for a job or, for `RemoveWaiter`, was still waiting."""
-    job_rank: int | None = None
+    holds: bool = False
+    """Whether the session has reserved any job of this owner."""
+    job_rank: JobRank | None = None
     """The rank of the best available job."""
     is_deadline_soon: bool = False
     """Whether one of the session's reservations is about to expire."""
-    holds: bool = False
-    """Whether the session has reserved any job of this owner."""
+    stats: OwnerStats | None = None
     kind: ReplyKind = "done"
 
 
-@attrs.frozen(eq=False)
-class SessionRequest(Request[OwnerReply]):
-    """The base class of session requests. They are handled even if the session stops waiting for the reply."""
-
-    shield: ClassVar[bool] = True
-
-    session: SessionRef
-    generation: int
-    """The owner incarnation that the session is registered with, or 0 to register."""
-
-
-@released_as("Work")
-@attrs.frozen(eq=False)
-class Execute(SessionRequest):
+class Execute(Struct, frozen=True, gc=False, array_like=True, tag=True):
     """A request to execute commands in order until one blocks."""
 
-    commands: Sequence[Command]
+    commands: Sequence[Command | RefusedPut]
     late: float = 0.0
     """Seconds that the commands waited for the server to start. Counts toward the delay of a put."""
 
 
-@attrs.frozen(eq=False)
-class StopUsing(SessionRequest):
+class Restore(Struct, frozen=True, gc=False, array_like=True, tag=True):
+    """A request to register an idle session with a restarted owner process. It is the only one without a reply."""
+
+    commands: Sequence[Command]
+
+
+class StopUsing(Struct, frozen=True, gc=False, array_like=True, tag=True):
     """A request to release the used tube, because the session now uses one in another slot."""
 
 
-@attrs.frozen(eq=False)
-class FindBest(SessionRequest):
+class FindBest(Struct, frozen=True, gc=False, array_like=True, tag=True):
     """A request for the rank of the best job available to the session."""
 
     nowait: bool
     """Whether the session will not wait, and may therefore take a job that is offered to another."""
 
 
-@released_as("Claim")
-@attrs.frozen(eq=False)
-class ClaimJob(SessionRequest):
+class ClaimJob(Struct, frozen=True, gc=False, array_like=True, tag=True):
     """A request to reserve the job with a given rank. `OwnerReply.replies` is empty if it is no longer available."""
 
-    job_rank: int
+    job_rank: JobRank
 
 
-@released_as("Stand")
-@attrs.frozen(eq=False)
-class AddWaiter(SessionRequest):
+class AddWaiter(Struct, frozen=True, gc=False, array_like=True, tag=True):
     """A request to register a wait that spans several owners. Resulting offers carry `number`."""
 
     number: int
 
 
-@released_as("Withdraw")
-@attrs.frozen(eq=False)
-class RemoveWaiter(SessionRequest):
+class RemoveWaiter(Struct, frozen=True, gc=False, array_like=True, tag=True):
     """A request to cancel a wait. If `OwnerReply.is_waiting` is false, the session has already been served."""
 
 
@@ -117,73 +105,66 @@ class OwnerStats:
     written: int = 0
 
 
-@released_as("GetFigures")
-class GetStats(Request[OwnerStats]):
-    """A request for an owner's statistics."""
+class GetStats(Struct, frozen=True, gc=False, array_like=True, tag=True):
+    """A request for `OwnerReply.stats`. It needs no registration."""
+
+
+OwnerRequest: TypeAlias = Execute | Restore | StopUsing | FindBest | ClaimJob | AddWaiter | RemoveWaiter | GetStats
+
+Envelope: TypeAlias = "tuple[SessionRef, int, OwnerRequest]"
+"""A session, the owner incarnation that it is registered with (0 to register), and its request."""
+
+
+@attrs.frozen(eq=False, repr=False)
+class Batch(Request[bool]):
+    """The message that has an owner take requests from its channel. The reply is whether none of them is deferred.
+
+    The owner removes each request as it starts on it, so a crash leaves the others queued for its successor.
+    """
 
     shield: ClassVar[bool] = True
 
-
-SessionMessage: TypeAlias = Execute | StopUsing | FindBest | ClaimJob | AddWaiter | RemoveWaiter
-
-OwnerMessage: TypeAlias = SessionMessage | GetStats
+    requests: deque[Envelope]
+    closed_sessions: list[SessionRef]
 
 
-@attrs.frozen(eq=False)
-class Served:
+class Served(Struct, frozen=True, gc=False, array_like=True, tag=True):
     """The reply to a reserve that waited on a single owner."""
 
     reply: bytes
 
 
-@attrs.frozen(eq=False)
-class Offered:
+class Offered(Struct, frozen=True, gc=False, array_like=True, tag=True):
     """An event for a wait across several owners: a job is available, or a reservation is about to expire."""
 
     slot: int
     number: int
-    priority: int | None = None
-    """The offered job's priority, or None if a reservation is about to expire."""
-    id: int = 0
-
-    @property
-    def job_rank(self) -> int | None:
-        """The rank of the job."""
-        return None if self.priority is None else rank_of(self.priority, self.id)
+    job_rank: JobRank | None = None
+    """The offered job, or None if a reservation is about to expire."""
 
 
-@attrs.frozen(eq=False)
-class OwnerLost:
+class OwnerLost(Struct, frozen=True, gc=False):
     """An event reporting that an owner crashed, which cancels the session's registration and wait."""
 
     slot: int
     generation: int
 
 
-@attrs.frozen(eq=False)
-class HungUp:
-    """An event reporting that the client closed its sending side."""
-
-
-SessionEvent: TypeAlias = Served | Offered | OwnerLost | HungUp
+SessionEvent: TypeAlias = Served | Offered | OwnerLost
 
 
 class SessionRef(Protocol):
-    """An owner's handle to a session: a `Ref`, or a `SessionProxy` across processes."""
+    """An owner's handle to a session: a `SessionTask`, or a `SessionProxy` across processes."""
 
     @property
     def alive(self) -> bool:
         """Whether the session is still running."""
         ...
 
-    def tell_quietly_(self, event: SessionEvent, /) -> bool:
-        """See `Ref.tell_quietly_`."""
+    def reply(self, answer: OwnerReply, /) -> None:
+        """Queue the reply to the session's request. Does not run the session."""
         ...
 
-
-class OwnerRef(Protocol):
-    """A session's handle to an owner: a `Ref`, or an `OwnerProxy` across processes."""
-
-    def ask(self, message: Any, /) -> Awaitable[Any]:
-        """Send an `OwnerMessage` and return its reply. See `Ref.ask`."""
+    def notify(self, event: SessionEvent, /) -> None:
+        """Queue an event. Does not run the session."""
         ...

@@ -5,17 +5,16 @@ from __future__ import annotations
 import logging
 from collections import deque
 from functools import partial
-from typing import TYPE_CHECKING, Any, ClassVar, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 import trio
+from trio.lowlevel import checkpoint_if_cancelled
 
 from actors._core._actor import Actor
 from actors._core._handlers import handles
-from actors._core._message import Terminated
-from actors._core._ref import Ref
-from actors._mailbox._settings import Mailbox
 from actors.tubes import _replies as protocol
 from actors.tubes._jobs._executor import CommandExecutor, reserved
+from actors.tubes._jobs._job import ID_BITS, ID_MASK, rank_of
 from actors.tubes._jobs._store import TubeStore
 from actors.tubes._jobs._tube import ClientState
 from lifecycle._lanes._draining import DrainingLane
@@ -23,49 +22,48 @@ from lifecycle._lanes._draining import DrainingLane
 from ._admission import WriteAdmission
 from ._messages import (
     AddWaiter,
+    Batch,
     ClaimJob,
     Execute,
     FindBest,
     GetStats,
     Offered,
     OwnerLost,
-    OwnerMessage,
     OwnerReply,
     OwnerStats,
     RemoveWaiter,
+    Restore,
     Served,
     StopUsing,
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Iterable
 
-    from actors._core._message import Exit, Request
-    from actors._core._reply import Later
+    from actors._core._message import Exit
     from actors.tubes._jobs._tube import Tube
     from actors.tubes._wal._log import SlotLog
     from transport.beanstalk import Command
 
-    from ._messages import SessionEvent, SessionRef, SessionRequest
+    from ._messages import OwnerRequest, SessionEvent, SessionRef
     from ._slot import Slot
-
-R = TypeVar("R")
 
 _log = logging.getLogger("tenure.tubes")
 
 SHUTDOWN_CALLS: Final = 1024
 """Blocking calls that the log may still make during shutdown."""
 
+MAX_REQUESTS: Final = 128
+"""Requests handled per `Batch`, which limits how long the owner blocks the event loop."""
 
-class Owner(Actor[OwnerMessage | Terminated]):
+
+class Owner(Actor[Batch]):
     """The actor that holds the tubes of one slot and serializes all operations on them.
 
     With a log, each reply is held until all earlier changes are as durable as the fsync policy requires. A crash of the
     actor loses no jobs: its successor recovers them from the log or, without one, from the `Slot`. As after a server
     restart, reserved jobs become ready, and the sessions that held them are closed.
     """
-
-    mailbox: ClassVar[Mailbox] = Mailbox(limit=100_000)
 
     def __init__(self, slot: Slot) -> None:
         self._slot = slot
@@ -76,10 +74,10 @@ class Owner(Actor[OwnerMessage | Terminated]):
         self._clients: dict[SessionRef, ClientState] = {}
         self._generation = 0
         self._timer_scope = trio.CancelScope()
-        self._waiting_for_space: set[Later[OwnerReply]] = set()
-        """Kept alive here so that a crash fails them with its cause. A dropped `Later` would raise `NoReply`."""
-        self._held: deque[tuple[int, Callable[[], object], ClientState | None, float]] = deque()
-        """Replies that wait for the log: its position, the send function, the job holder, and since when."""
+        self._deferred: dict[SessionRef, None] = {}
+        """Sessions whose request is being handled by a background task."""
+        self._held: deque[tuple[int, SessionRef, OwnerReply | SessionEvent, ClientState | None, float]] = deque()
+        """Messages that wait for the log: its position, the recipient, the message, the job holder, and since when."""
 
     @property
     def tubes(self) -> Iterable[Tube]:
@@ -113,7 +111,6 @@ class Owner(Actor[OwnerMessage | Terminated]):
         clients, self._slot.clients = self._slot.clients, []
         for session, used, watched in clients:
             if session.alive:
-                self.watch(session)
                 client = self._clients[session] = ClientState(session)
                 self._store.use(client, used)
                 for name in watched:
@@ -126,110 +123,130 @@ class Owner(Actor[OwnerMessage | Terminated]):
 
     async def restarting(self, cause: BaseException) -> None:
         self._slot.save_after_crash(self._store, self._clients)
+        self._fail_unanswered()
         lost = OwnerLost(self._slot.number, self._generation)
         for session in self._clients:
-            session.tell_quietly_(lost)
+            session.notify(lost)
         if self._log is not None:
             await self._log.abort()
 
     async def _run_timers(self) -> None:
-        while True:
-            with trio.CancelScope(deadline=self._store.timers.next) as self._timer_scope:
-                await trio.sleep_forever()
-            self._store.advance(trio.current_time())
-            self._notify_clients()
+        try:
+            while True:
+                with trio.CancelScope(deadline=self._store.timers.next) as self._timer_scope:
+                    await trio.sleep_forever()
+                self._advance()
+        finally:
+            self._fail_unanswered()  # here, because a killed actor runs no hook
 
-    # ---------------------------------------------------------------- request handlers
-
-    @handles(Execute)
-    def execute(self, msg: Execute) -> OwnerReply | Later[OwnerReply]:
-        """See `Execute`."""
-        client = self._client_of(msg)
-        if client is None:
-            return self._refusal(msg)
-        admission, commands = self._admission, msg.commands
-        if admission is None or admission.fits_batch(commands):
-            return self._reply_when_durable(msg, self._execute(client, commands, msg.late), client)
-        if not commands or admission.fits(client, commands[0]):
-            return self._reply_when_durable(
-                msg, self._execute(client, admission.admitted_prefix(client, commands), msg.late), client
-            )
-        later = self.defer(msg)
-        self._waiting_for_space.add(later)
-        self.context.start_soon(self._execute_when_admitted, admission, client, msg, later)
-        return later
-
-    def _execute(self, client: ClientState, commands: Iterable[Command], late: float) -> OwnerReply:
-        store = self._store
-        store.late = late
-        now = trio.current_time()
+    def _advance(self) -> None:
+        """Advance the store's clock and deliver what has become due."""
+        store, now = self._store, trio.current_time()
         if now < store.timers.next:
             store.now = now
         else:
             store.advance(now)
+            self._notify_clients()
+
+    # ---------------------------------------------------------------- requests
+
+    @handles(Batch)
+    def handle_batch(self, msg: Batch) -> bool:
+        """See `Batch`."""
+        self._advance()
+        if msg.closed_sessions:
+            self._remove_clients(msg.closed_sessions)
+            msg.closed_sessions.clear()
+        requests, store, clients, log = msg.requests, self._store, self._clients, self._log
+        for _ in range(min(len(requests), MAX_REQUESTS)):
+            session, generation, request = requests.popleft()
+            try:
+                client = clients.get(session)
+                if type(request) is Execute and client is not None and generation == self._generation:
+                    answer = self._execute(client, request)
+                else:
+                    answer = self._handle(session, generation, request)
+                if store.served or store.offered:
+                    self._notify_clients()
+            except Exception:
+                session.reply(OwnerReply(self._generation, [], kind="lost"))
+                raise
+            if answer is None:
+                continue
+            if log is None:
+                session.reply(answer)
+            else:
+                self._send_when_durable(session, answer, client if type(request) in (Execute, ClaimJob) else None)
+        self._notify_clients()
+        return not (self._held or self._deferred)
+
+    def _handle(self, session: SessionRef, generation: int, request: OwnerRequest) -> OwnerReply | None:
+        """Return the reply to a request, or None if it has none yet."""
+        if isinstance(request, GetStats):
+            return OwnerReply(self._generation, [], stats=self._stats())
+        client, store = self._client_of(session, generation), self._store
+        if client is None:
+            return self._refusal(session)
+        replies: list[bytes] = []
+        was_waiting = False
+        match request:
+            case FindBest():
+                best = store.best(client, nowait=request.nowait)
+                return OwnerReply(
+                    self._generation,
+                    replies,
+                    holds=bool(client.reserved),
+                    job_rank=None if best is None else (best >> ID_BITS, best & ID_MASK),
+                    is_deadline_soon=store.is_deadline_soon(client),
+                )
+            case ClaimJob():
+                if (job := store.claim(client, rank_of(*request.job_rank))) is not None:
+                    replies.append(reserved(job))
+            case AddWaiter():
+                store.add_waiter(client, request.number)
+            case RemoveWaiter():
+                was_waiting = store.remove_waiter(client)
+            case StopUsing():
+                store.use(client, None)
+            case Execute():
+                return self._execute(client, request)
+            case Restore():
+                self._executor.execute(client, request.commands)
+                return None
+        return OwnerReply(self._generation, replies, was_waiting, bool(client.reserved))
+
+    def _execute(self, client: ClientState, request: Execute, may_defer: bool = True) -> OwnerReply | None:
+        """Execute the commands that fit in the log. Return None if the first one must wait for space."""
+        admission = self._admission
+        commands: Iterable[Command] = request.commands
+        if admission is not None and not admission.fits_batch(request.commands):
+            if may_defer and request.commands and not admission.fits(client, request.commands[0]):
+                self.context.start_soon(self._execute_when_admitted, admission, client.key, client, request)
+                self._deferred[client.key] = None
+                return None
+            commands = admission.admitted_prefix(client, request.commands)
+        self._store.late = request.late
         replies = self._executor.execute(client, commands)
-        return OwnerReply(self._generation, replies, client.is_waiting)
+        return OwnerReply(self._generation, replies, client.is_waiting, bool(client.reserved))
 
-    @handles(StopUsing)
-    def stop_using(self, msg: StopUsing) -> OwnerReply | Later[OwnerReply]:
-        """See `StopUsing`."""
-        client = self._advance_and_get_client(msg)
-        if client is None:
-            return self._refusal(msg)
-        self._store.use(client, None)
-        return self._reply_when_durable(msg, OwnerReply(self._generation, []))
+    async def _execute_when_admitted(
+        self, admission: WriteAdmission, session: SessionRef, client: ClientState, request: Execute
+    ) -> None:
+        """Wait for log space, then execute the commands. If the disk is full, the first one is refused."""
+        await admission.wait_until_fits(client, request.commands[0])
+        await checkpoint_if_cancelled()  # a crash has already failed the request
+        self._advance()
+        answer = self._execute(client, request, may_defer=False) if session in self._clients else self._refusal(session)
+        assert answer is not None
+        self._notify_clients()
+        del self._deferred[session]
+        self._send_when_durable(session, answer, client)
 
-    @handles(FindBest)
-    def find_best(self, msg: FindBest) -> OwnerReply | Later[OwnerReply]:
-        """See `FindBest`."""
-        client = self._advance_and_get_client(msg)
-        if client is None:
-            return self._refusal(msg)
-        store = self._store
-        job_rank, is_deadline_soon = store.best(client, nowait=msg.nowait), store.is_deadline_soon(client)
-        return self._reply_when_durable(
-            msg,
-            OwnerReply(
-                self._generation, [], job_rank=job_rank, is_deadline_soon=is_deadline_soon, holds=bool(client.reserved)
-            ),
-        )
-
-    @handles(ClaimJob)
-    def claim(self, msg: ClaimJob) -> OwnerReply | Later[OwnerReply]:
-        """See `ClaimJob`."""
-        client = self._advance_and_get_client(msg)
-        if client is None:
-            return self._refusal(msg)
-        job = self._store.claim(client, msg.job_rank)
-        replies = [] if job is None else [reserved(job)]
-        return self._reply_when_durable(msg, OwnerReply(self._generation, replies), client)
-
-    @handles(AddWaiter)
-    def add_waiter(self, msg: AddWaiter) -> OwnerReply | Later[OwnerReply]:
-        """See `AddWaiter`."""
-        client = self._advance_and_get_client(msg)
-        if client is None:
-            return self._refusal(msg)
-        self._store.add_waiter(client, msg.number)
-        return self._reply_when_durable(msg, OwnerReply(self._generation, []))
-
-    @handles(RemoveWaiter)
-    def remove_waiter(self, msg: RemoveWaiter) -> OwnerReply | Later[OwnerReply]:
-        """See `RemoveWaiter`."""
-        client = self._advance_and_get_client(msg)
-        if client is None:
-            return self._refusal(msg)
-        was_waiting = self._store.remove_waiter(client)
-        return self._reply_when_durable(msg, OwnerReply(self._generation, [], was_waiting))
-
-    @handles(GetStats)
-    def get_stats(self, msg: GetStats) -> OwnerStats | Later[OwnerStats]:
-        """See `GetStats`."""
+    def _stats(self) -> OwnerStats:
         store, log = self._store, self._log
-        store.advance(trio.current_time())
         tubes = store.tubes.values()
         files = None if log is None else log.stats
-        stats = OwnerStats(
+        return OwnerStats(
             names=tuple((tube.number, tube.name) for tube in tubes),
             urgent=sum(tube.urgent for tube in tubes),
             ready=sum(tube.ready_jobs for tube in tubes),
@@ -243,68 +260,38 @@ class Owner(Actor[OwnerMessage | Terminated]):
             migrated=0 if files is None else files.moved,
             written=0 if files is None else files.written,
         )
-        return self._reply_when_durable(msg, stats)
-
-    @handles(Terminated)
-    def session_ended(self, msg: Terminated) -> None:
-        """Release the jobs and tubes of a session that has exited."""
-        session: Ref[Any] = msg.ref
-        self._remove_client(session)
-
-    def _remove_client(self, session: SessionRef) -> None:
-        client = self._clients.pop(session, None)
-        if client is not None:
-            self._store.advance(trio.current_time())
-            self._store.leave(client)
-            self._notify_clients()
-            client.key = None  # a stale timer entry may still refer to the client, and must not retain the session
 
     # ---------------------------------------------------------------- sessions
 
-    def _client_of(self, msg: SessionRequest) -> ClientState | None:
-        """Return the sender's state, registering it if its generation is 0.
+    def _client_of(self, session: SessionRef, generation: int) -> ClientState | None:
+        """Return a session's state, registering it if `generation` is 0.
 
-        Return None if the session is unregistered, stopped or dismissed.
+        Return None if the session is unregistered, closed or dismissed.
         """
-        client = self._clients.get(msg.session)
-        if client is not None and msg.generation == self._generation:
+        client = self._clients.get(session)
+        if client is not None and generation == self._generation:
             return client
-        if msg.generation or not msg.session.alive or self._slot.is_dismissed(msg.session):
+        if generation or not session.alive or self._slot.is_dismissed(session):
             return None
         if client is None:
-            self.watch(msg.session)
-            client = self._clients[msg.session] = ClientState(msg.session)
+            client = self._clients[session] = ClientState(session)
         return client
 
-    def watch(self, session: SessionRef) -> None:
-        """Subscribe to the session's exit."""
-        assert isinstance(session, Ref), "only IpcOwner has proxies"
-        self.context.watch(session)  # pyright: ignore[reportUnknownArgumentType]  # isinstance erases the message type
+    def _remove_clients(self, sessions: Iterable[SessionRef]) -> None:
+        """Release the jobs and tubes of closed sessions."""
+        clients = [self._clients.pop(session) for session in sessions if session in self._clients]
+        for client in clients:  # first, so that none of them is given the jobs of another
+            self._store.remove_waiter(client)
+        for client in clients:
+            self._store.leave(client)
+        self._notify_clients()
+        for client in clients:
+            client.key = None  # a stale timer entry may still refer to the client, and must not retain the session
 
-    def _advance_and_get_client(self, msg: SessionRequest) -> ClientState | None:
-        """Advance the store's clock, then return the sender's state."""
-        self._store.advance(trio.current_time())
-        return self._client_of(msg)
-
-    def _refusal(self, msg: SessionRequest) -> OwnerReply:
-        is_dismissed = self._slot.is_dismissed(msg.session)
-        return OwnerReply(self._generation, [], kind="dismissed" if is_dismissed else "stranger")
+    def _refusal(self, session: SessionRef) -> OwnerReply:
+        return OwnerReply(self._generation, [], kind="dismissed" if self._slot.is_dismissed(session) else "stranger")
 
     # ---------------------------------------------------------------- replies
-
-    def defer(self, msg: Request[R]) -> Later[R]:
-        """Defer the reply to the current request."""
-        return self.context.later(msg)
-
-    def _reply_when_durable(self, msg: Request[R], answer: R, client: ClientState | None = None) -> R | Later[R]:
-        """Return `answer`, or defer it until the log has committed all changes so far."""
-        self._notify_clients()
-        log = self._log
-        if log is None or log.durable >= log.position:
-            return answer
-        later = self.defer(msg)
-        self._when_durable(partial(later.set, answer), client)
-        return later
 
     def _notify_clients(self) -> None:
         """Notify waiting clients, log buried poison jobs and update the timer."""
@@ -321,7 +308,7 @@ class Owner(Actor[OwnerMessage | Terminated]):
             for client in store.offered:
                 if client.offer is not None:
                     self._tell(
-                        client, Offered(self._slot.number, client.number, client.offer.priority, client.offer.id)
+                        client, Offered(self._slot.number, client.number, (client.offer.priority, client.offer.id))
                     )
             store.offered.clear()
         if store.poisoned:
@@ -337,41 +324,44 @@ class Owner(Actor[OwnerMessage | Terminated]):
             self._timer_scope.deadline = store.timers.next
 
     def _tell(self, client: ClientState, event: SessionEvent) -> None:
-        self._when_durable(partial(client.key.tell_quietly_, event), client)
+        self._send_when_durable(client.key, event, client)
 
-    def _when_durable(self, tell: Callable[[], object], client: ClientState | None) -> None:
-        """Call `tell` once the log has committed all changes so far."""
+    def _send_when_durable(
+        self, session: SessionRef, message: OwnerReply | SessionEvent, client: ClientState | None
+    ) -> None:
+        """Send a message once the log has committed all changes so far. Pass `client` if it may contain a job."""
         log = self._log
         if log is None or log.durable >= log.position:
-            tell()
+            _send(session, message)
         elif client is not None and client.reserved:
             client.unsent += 1  # a slow disk must not use up the time to run of a job that is not delivered yet
-            self._held.append((log.position, tell, client, self._store.now))
+            self._held.append((log.position, session, message, client, self._store.now))
         else:
-            self._held.append((log.position, tell, None, 0.0))
+            self._held.append((log.position, session, message, None, 0.0))
 
     def _send_committed(self) -> None:
-        """Send the held replies that the log has now committed, in order."""
+        """Send the held messages that the log has now committed, in order."""
         log, held = self._log, self._held
         assert log is not None
         self._store.now = trio.current_time()
         while held and held[0][0] <= log.durable:
-            _, tell, client, prepared_at = held.popleft()
+            _, session, message, client, prepared_at = held.popleft()
+            _send(session, message)
             if client is not None:
                 self._store.reply_sent(client, prepared_at)
-            tell()
         self._notify_clients()
 
-    async def _execute_when_admitted(
-        self, admission: WriteAdmission, client: ClientState, msg: Execute, later: Later[OwnerReply]
-    ) -> None:
-        """Wait for log space, then execute the batch. If the disk is full, its first command is refused."""
-        await admission.wait_until_fits(client, msg.commands[0])
-        known = self._client_of(msg)
-        if known is None:
-            answer = self._refusal(msg)
-        else:
-            answer = self._execute(known, admission.admitted_prefix(known, msg.commands), msg.late)
-        self._notify_clients()
-        self._when_durable(partial(later.set, answer), known)
-        self._waiting_for_space.remove(later)
+    def _fail_unanswered(self) -> None:
+        """Fail the requests that this incarnation has taken and will never answer."""
+        held = (session for _, session, message, _, _ in self._held if isinstance(message, OwnerReply))
+        for session in (*held, *self._deferred):
+            session.reply(OwnerReply(self._generation, [], kind="lost"))
+        self._held.clear()
+        self._deferred.clear()
+
+
+def _send(session: SessionRef, message: OwnerReply | SessionEvent) -> None:
+    if isinstance(message, OwnerReply):
+        session.reply(message)
+    else:
+        session.notify(message)

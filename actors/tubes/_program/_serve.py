@@ -13,6 +13,7 @@ import trio
 from actors import StartFailed, open_system
 from actors._command_errors import fail
 from actors.tubes._errors import TubesError
+from actors.tubes._frontend._frontend import StandaloneFrontend
 from actors.tubes._listen import BACKLOG, close, name_of
 from actors.tubes._server import Drain, TubeServer
 from lifecycle import leaves
@@ -54,7 +55,7 @@ def serve(
             from actors.tubes._multiprocess._server import TubeProcesses
 
             return TubeProcesses(settings, listeners, frontends=frontends)
-        return TubeServer(settings, listeners=listeners, arrivals=arrivals.times)
+        return TubeServer(settings, listeners=listeners, arrivals=arrivals.times, frontend=StandaloneFrontend)
 
     try:
         status = trio.run(_main, settings, make, listeners, claim)

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 from contextlib import asynccontextmanager
+from math import inf
 from typing import TYPE_CHECKING, Any, final
 
 import trio
 from trio.testing import memory_stream_pair, wait_all_tasks_blocked
 
+from actors.testing import InjectedCrash, eventually
 from actors.tubes import Connect, Drain, TubeClient, TubeServer, TubeSettings
 from actors.tubes._frontend._frontend import Frontend
-from actors.tubes._frontend._session import Session
+from actors.tubes._frontend._session_task import SessionTask
 from actors.tubes._owner._owner import Owner
 from tests.actors.tubes._invariants import check
 
@@ -113,6 +115,22 @@ class Served:
         assert set(self.jobs().values()) <= {"ready", "delayed", "buried"}
 
 
+def with_faults(plan: FaultPlan) -> type[SessionTask]:
+    """Return a class of sessions that crash or pause when they get an event from an owner."""
+
+    class FaultyTask(SessionTask):
+        def next_event(self, deadline=inf):
+            event = yield from super().next_event(deadline)
+            fault = None if event is None else plan.decide("session", event)
+            if fault is not None:
+                if fault.kind == "crash":
+                    raise InjectedCrash(fault.path, event, fault.number)
+                yield from self.wait("output", trio.current_time() + fault.seconds)  # no write is in flight
+            return event
+
+    return FaultyTask
+
+
 @asynccontextmanager
 async def serving(
     system: System,
@@ -141,7 +159,7 @@ async def serving(
             served.owners.pop(self._slot.number, None)
             await super().restarting(cause)
 
-    session = Session if sessions is None else sessions.wrap(Session)
+    session = SessionTask if sessions is None else with_faults(sessions)
 
     class SeenFrontend(Frontend):
         def __init__(self, state: ServerState, listeners: Any) -> None:
@@ -160,6 +178,26 @@ async def serving(
     )
     yield served
     await served.ref.stop()
+
+
+class FakeSession:
+    """A session that records the replies of an owner."""
+
+    def __init__(self) -> None:
+        self.alive = True
+        self.replies: list[Any] = []
+
+    def reply(self, answer) -> None:
+        self.replies.append(answer)
+
+    def notify(self, event) -> None:
+        pass
+
+    async def ask(self, channel, generation, request):
+        channel.requests.append((self, generation, request))
+        channel.flush()
+        await eventually(lambda: self.replies, within=60)
+        return self.replies.pop()
 
 
 async def outcome(call: Awaitable[Any]) -> Any:

@@ -11,9 +11,8 @@ import pytest
 import trio
 from trio.testing import lockstep_stream_pair, memory_stream_pair, wait_all_tasks_blocked
 
-from actors.testing import eventually, simulated
+from actors.testing import simulated
 from actors.tubes import Connect, GetAddresses, TubeClient, TubeDisconnected, TubeJob, TubeJobTooBig, TubeNotFound
-from actors.tubes._frontend._connection import HangupMonitor, SocketConnection
 
 from ._servers import outcome, serving, waiting
 
@@ -211,7 +210,7 @@ async def test_slow_reader_does_not_block_other_clients(served: Served) -> None:
         await other.put(body, ttr=10)
     await slow.exchange(b"reserve-job 1\r\n" + 2000 * b"peek 2\r\n", 0)
     await wait_all_tasks_blocked()
-    assert served.state.counters.commands != {}
+    assert any(served.state.counters.commands.values())
     counted = sum(served.state.counters.commands.values())
     for _ in range(20):
         assert (await other.reserve()).id == 2
@@ -276,24 +275,6 @@ async def test_protocol_errors_do_not_affect_other_clients(served: Served) -> No
 
 
 # ---------------------------------------------------------------- sockets
-
-
-async def test_connection_can_close_after_the_hangup_monitor_stops() -> None:
-    """During shutdown, the server's tasks stop in any order."""
-    ours, theirs = socket.socketpair()
-    hangups = HangupMonitor()
-    wire = SocketConnection(theirs, hangups)
-    told: list[bool] = []
-    with ours:
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(hangups.run)
-            wire.watch(lambda: told.append(True))
-            ours.shutdown(socket.SHUT_WR)
-            await eventually(lambda: told)
-            nursery.cancel_scope.cancel()
-        await wire.close()
-        assert ours.recv(1) == b""
-    assert wire.has_hung_up
 
 
 class ExhaustedListener(socket.socket):

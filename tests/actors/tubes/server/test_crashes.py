@@ -14,12 +14,12 @@ from actors.tubes import Connect, TubeDisconnected, TubeJob, TubeNotFound, TubeT
 from actors.tubes._owner._messages import AddWaiter, ClaimJob, Execute, FindBest, RemoveWaiter, StopUsing
 from transport.beanstalk import Put, Use, Watch
 
-from ._servers import outcome, serving, waiting
+from ._servers import FakeSession, outcome, serving, waiting
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from actors import Ref, System
+    from actors import System
     from actors.tubes import TubeClient
 
     from ._servers import Served
@@ -260,30 +260,20 @@ async def test_request_from_a_dead_session_creates_no_state(served: Served) -> N
     """Requests are in flight when the session exits, both before and after its registration."""
     tube = served.apart(1)[0]
     name, slot = tube.encode(), home_of(served, tube)
-    producer, client = await served.connect(), await served.connect()
+    producer = await served.connect()
     await producer.use(tube)
     await producer.put(b"")
-    await client.watch(tube)
-    store = served.owners[slot]._store
-    (known,) = (guest.key for guest in store.tubes[name].watchers)
-    generation = served.owners[slot]._generation
-    await client.aclose()
-    await wait_all_tasks_blocked()
     before = served.references(), served.jobs()
+    session, channel = FakeSession(), served.state.owners[slot]
+    registered = await session.ask(channel, 0, Execute([Watch(name)]))
+    session.alive = False
+    channel.closed_sessions.append(session)
 
-    owner: Ref[Any] = served.state.owners[slot]
-    wish = [Use(name), Watch(b"new"), Put(0, 0, 9, b"")]
-    late = [
-        message
-        for life in (0, generation)
-        for message in (
-            Execute(known, life, wish), StopUsing(known, life), FindBest(known, life, True), ClaimJob(known, life, 1),
-            AddWaiter(known, life, 1), RemoveWaiter(known, life),
-        )
-    ]  # fmt: skip
-    for message in late:
-        answer = await owner.ask(message)
-        assert (answer.kind, answer.replies, answer.is_waiting) == ("stranger", [], False)
+    commands = [Use(name), Watch(b"new"), Put(0, 0, 9, b"")]
+    for generation in (registered.generation, 0):
+        for request in (Execute(commands), StopUsing(), FindBest(True), ClaimJob((0, 1)), AddWaiter(1), RemoveWaiter()):
+            answer = await session.ask(channel, generation, request)
+            assert (answer.kind, answer.replies, answer.is_waiting) == ("stranger", [], False)
     assert (served.references(), served.jobs()) == before
     served.check()
 
@@ -291,17 +281,12 @@ async def test_request_from_a_dead_session_creates_no_state(served: Served) -> N
 @pytest.mark.row("tubes:H10")
 async def test_session_registration_is_idempotent(served: Served) -> None:
     tube = served.apart(1)[0]
-    client = await served.connect()
-    await client.use(tube)
-    await client.watch(tube)
-    slot = home_of(served, tube)
-    owner = served.owners[slot]
-    session = next(iter(owner._clients))
+    session, channel = FakeSession(), served.state.owners[home_of(served, tube)]
     for _ in range(3):
-        await served.state.owners[slot].ask(Execute(session, 0, [Watch(tube.encode()), Use(tube.encode())]))  # type: ignore[arg-type]
+        await session.ask(channel, 0, Execute([Watch(tube.encode()), Use(tube.encode())]))
     assert served.references()[tube] == (1, 1)
-    await client.aclose()
-    await wait_all_tasks_blocked()
+    channel.closed_sessions.append(session)
+    await channel.barrier()
     assert served.references() == {"default": (0, 0)}
 
 

@@ -12,24 +12,13 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-import attrs
 import pytest
 import trio
 
-from actors import ActorCrashed
 from actors.testing import eventually
 from actors.tubes._datadir._topology import new_topology
 from actors.tubes._errors import JobIdsExhausted
-from actors.tubes._multiprocess._ipc_codec import (
-    HEAD,
-    pack_event,
-    pack_message,
-    pack_reply,
-    unpack_event,
-    unpack_message,
-    unpack_reply,
-    unpack_stats,
-)
+from actors.tubes._multiprocess._ipc_codec import RequestFrame, pack, unpack_requests, unpack_response
 from actors.tubes._multiprocess._ipc_connection import IpcConnection
 from actors.tubes._multiprocess._owner_proxy import OwnerProxy
 from actors.tubes._multiprocess._shared_memory import (
@@ -58,49 +47,38 @@ from actors.tubes._owner._messages import (
 from tools.conformance import ROOT
 from transport.beanstalk import Delete, Peek, Put, RefusedPut, Reserve, ReserveWithTimeout, StatsTube, Use
 
-SESSION: Any = object()
-FAR = (2**32 - 1) << 64 | (2**64 - 1)
+from ._servers import FakeSession
+
+FAR = (2**32 - 1, 2**64 - 1)
 """The largest possible job rank."""
 
 
 @pytest.mark.parametrize(
     "message",
     [
-        Execute(SESSION, 3, [Put(1, 2, 3, b"\0\xff"), Use(b"a"), Reserve(), ReserveWithTimeout(5),
-                             RefusedPut(b"x")], 0.5),
-        Execute(SESSION, 0, (), 0.0), StopUsing(SESSION, 1), FindBest(SESSION, 1, True), FindBest(SESSION, 1, False),
-        ClaimJob(SESSION, 2**62, FAR), ClaimJob(SESSION, 1, 0), AddWaiter(SESSION, 1, 7), RemoveWaiter(SESSION, 1),
-        GetStats(),
+        Execute([Put(1, 2, 3, b"\0\xff"), Use(b"a"), Reserve(), ReserveWithTimeout(5), RefusedPut(b"x")], 0.5),
+        Execute([]), StopUsing(), FindBest(True), FindBest(False), ClaimJob(FAR), ClaimJob((0, 0)), AddWaiter(7),
+        RemoveWaiter(), GetStats(),
     ],
 )  # fmt: skip
 def test_ipc_request_round_trip(message: Any) -> None:
-    found: Any = unpack_message(pack_message(message), SESSION)
-    assert type(found) is type(message)
-    if attrs.has(type(message)):
-        for field in attrs.fields(type(message)):
-            one, other = getattr(message, field.name), getattr(found, field.name)
-            assert (
-                (list(one), [type(each) for each in one]) == (other, [type(each) for each in other])
-                if (field.name == "commands")
-                else one == other
-            )
+    frame = RequestFrame([(1, 2**62, message)], [7])
+    assert unpack_requests(pack(frame)) == frame
 
 
 @pytest.mark.parametrize(
-    "answer",
+    "message",
     [
         OwnerReply(1, [b"FOUND 1\r\n", b""]),
-        OwnerReply(2**60, [], True, FAR, True, True, "dismissed"),
-        OwnerReply(1, [], job_rank=0),
+        OwnerReply(2**60, [], True, True, FAR, True, kind="dismissed"),
+        OwnerReply(1, [], stats=OwnerStats(((1, b"default"), (2, b"a")), ready=5, written=2**40)),
+        Served(b"DEADLINE_SOON\r\n"),
+        Offered(1, 2),
+        Offered(1, 2, FAR),
     ],
 )
-def test_ipc_reply_round_trip(answer: OwnerReply) -> None:
-    assert unpack_reply(pack_reply(answer, holds=answer.holds)) == answer
-
-
-def test_ipc_stats_round_trip() -> None:
-    figures = OwnerStats(((1, b"default"), (2, b"a")), ready=5, written=2**40)
-    assert unpack_stats(pack_reply(figures, holds=False)) == figures
+def test_ipc_response_round_trip(message: Any) -> None:
+    assert unpack_response(pack((3, message))) == (3, message)
 
 
 @pytest.fixture
@@ -174,12 +152,6 @@ def test_counters_are_summed_and_survive_frontend_restarts(board: SharedCounters
     assert (total.connections, total.total_connections) == (2, 3)
 
 
-@pytest.mark.parametrize("event", [Served(b"TIMED_OUT\r\n"), Offered(4095, 7, 2**32 - 1, 2**63), Offered(0, 1)])
-def test_ipc_event_round_trip(event: Any) -> None:
-    found: Any = unpack_event(pack_event(event))
-    assert (type(found), attrs.asdict(found)) == (type(event), attrs.asdict(event))
-
-
 async def test_frames_of_any_size_arrive_in_order() -> None:
     """Both sides write more than the socket buffers hold."""
     here, there = map(IpcConnection, socket.socketpair())
@@ -233,7 +205,7 @@ async def owner_port(place: Path) -> AsyncGenerator[tuple[OwnerProxy, Callable[[
             nursery.cancel_scope.cancel()
 
 
-async def owner(connection: socket.socket, answer: bytes | None) -> None:
+async def owner(connection: socket.socket, answer: OwnerReply | None) -> None:
     """Complete the handshake and send a fixed reply to each request or, without one, disconnect at the first."""
     line = IpcConnection(connection)
 
@@ -243,8 +215,8 @@ async def owner(connection: socket.socket, answer: bytes | None) -> None:
         elif answer is None:
             line.hang_up()
         else:
-            serial, _ = HEAD.unpack_from(letter)
-            line.post(HEAD.pack(serial, 0), answer)
+            for number, _, _ in unpack_requests(letter).requests:
+                line.post(pack((number, answer)))
 
     await line.run(take)
 
@@ -256,34 +228,24 @@ async def test_proxy_waits_for_a_completed_handshake(tmp_path: Path) -> None:
         found: list[Any] = []
 
         async def ask() -> None:
-            found.append(await port.ask(GetStats()))
+            found.append((await FakeSession().ask(port, 0, GetStats())).stats)
 
         nursery.start_soon(ask)
         (await accept()).close()
-        nursery.start_soon(owner, await accept(), pack_reply(figures, holds=False))
+        nursery.start_soon(owner, await accept(), OwnerReply(1, [], stats=figures))
         await eventually(lambda: found == [figures])
         nursery.cancel_scope.cancel()
-
-
-class Session:
-    """A fake session that receives owner events."""
-
-    def tell_quietly_(self, event: object) -> bool:
-        return True
-
-
-HERE: Any = Session()
 
 
 @pytest.mark.parametrize(
     ("question", "is_repeated"),
     [
-        (Execute(HERE, 1, [Peek(1), StatsTube(b"default")]), True),
-        (Execute(HERE, 1, [Peek(1), Delete(1)]), False),
-        (Execute(HERE, 1, [Put(0, 0, 1, b"")]), False),
-        (StopUsing(HERE, 1), True),
-        (ClaimJob(HERE, 1, 5), False),
-        (RemoveWaiter(HERE, 1), False),  # the dead owner may have served the session
+        (Execute([Peek(1), StatsTube(b"default")]), True),
+        (Execute([Peek(1), Delete(1)]), False),
+        (Execute([Put(0, 0, 1, b"")]), False),
+        (StopUsing(), True),
+        (ClaimJob((0, 5)), False),
+        (RemoveWaiter(), False),  # the dead owner may have served the session
     ],
 )
 async def test_only_idempotent_requests_are_retried(tmp_path: Path, question: Any, is_repeated: bool) -> None:
@@ -293,12 +255,9 @@ async def test_only_idempotent_requests_are_retried(tmp_path: Path, question: An
 
         async def owners() -> None:
             await owner(await accept(), None)
-            await owner(await accept(), pack_reply(answer, holds=False))
+            await owner(await accept(), answer)
 
         nursery.start_soon(owners)
-        if is_repeated:
-            assert (await port.ask(question)).replies == answer.replies
-        else:
-            with pytest.raises(ActorCrashed):
-                await port.ask(question)
+        found = await FakeSession().ask(port, 1, question)
+        assert (found.kind, found.replies) == (("done", answer.replies) if is_repeated else ("lost", []))
         nursery.cancel_scope.cancel()

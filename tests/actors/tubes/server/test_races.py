@@ -143,7 +143,7 @@ def test_reserve_never_both_succeeds_and_times_out(slots: int, count: int, seed:
             worker, producer = await worker_of(served, *tubes), await producer_of(served, tubes[0])
             for _ in range(150):
                 async with waiting(worker.reserve(1)) as wait:
-                    await trio.sleep(draw.uniform(0, 2))
+                    await trio.sleep(draw.uniform(0, 2 * count))
                     job = await producer.put(b"", ttr=3600)
                 figures = await producer.stats_job(job)
                 told[wait.result is TubeTimedOut] += 1
