@@ -8,6 +8,7 @@ from math import inf
 from typing import TYPE_CHECKING, Final, final
 
 from ._job import ID_BITS, ID_MASK, URGENT, rank
+from ._job_table import JobTable
 from ._tube import ClientState, Tube
 
 if TYPE_CHECKING:
@@ -70,7 +71,7 @@ class JobQueues:
 
     def __init__(self, now: float) -> None:
         self.now: float = now
-        self.jobs: dict[int, Job] = {}
+        self.jobs: JobTable = JobTable()
         self.timers: TimerHeap = TimerHeap()
         self.served: list[tuple[ClientState, Job | None]] = []
         """Waiting clients to notify, each with its reserved job, or None for `DEADLINE_SOON`."""

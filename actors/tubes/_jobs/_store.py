@@ -170,7 +170,7 @@ class TubeStore(JobQueues):
             self._memory.add(body)
         number = self._numbers.job()
         job = Job(number, tube, priority, delay, ttr or 1, body, self.now)
-        self.jobs[number] = job
+        self.jobs.add(job)
         self.total_jobs += 1
         tube.total += 1
         tube.jobs += 1
@@ -195,7 +195,7 @@ class TubeStore(JobQueues):
             if job is None or job.state == "reserved":
                 return False
             self._dequeue_and_rewait(job)
-        del self.jobs[number]
+        self.jobs.remove(number)
         if self._memory is not None:
             self._memory.remove(job.body)
         if self._journal is not None:
@@ -215,7 +215,8 @@ class TubeStore(JobQueues):
             kept = saved.pop()
             tube = self.get_or_create(kept.tube)
             tube.jobs += 1
-            job = self.jobs[kept.id] = restored(kept, tube)
+            job = restored(kept, tube)
+            self.jobs.add(job)
             if kept.state == "buried":
                 self._burials = max(self._burials, int(kept.due) - 1)  # keep the journal's burial number
                 self._bury(job)

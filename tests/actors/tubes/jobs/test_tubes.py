@@ -6,6 +6,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from actors.tubes._jobs._job_table import RUN, SHARDS
+
 from ._harness import StoreHarness
 from .test_jobs import figure, put, reserved
 
@@ -214,6 +216,20 @@ def test_exact_stats_tube_reply(harness: StoreHarness) -> None:
     ]  # fmt: skip
     body = "\n".join(lines).encode()
     assert harness.say("other", b"stats-tube t") == b"OK %d\r\n%b\r\n" % (len(body), body)
+
+
+def test_jobs_are_found_in_every_shard(harness: StoreHarness) -> None:
+    store = harness.store
+    worker, tube = harness.guests["worker"], store.tubes[b"default"]
+    numbers = []
+    for _ in range(4 * SHARDS):
+        harness.numbers.jobs += RUN // 2
+        numbers.append(store.put(tube, 0, 0, 9, b"").id)
+    assert (len(store.jobs), sorted(store.jobs)) == (len(numbers), numbers)
+    assert all(store.delete(worker, number) for number in numbers[::2])
+    assert not any(store.delete(worker, number) for number in numbers[::2])
+    assert [job.id for job in iter(lambda: store.reserve(worker), None)] == numbers[1::2]
+    harness.check()
 
 
 def test_stale_heap_entries_are_bounded(harness: StoreHarness) -> None:
