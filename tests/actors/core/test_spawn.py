@@ -199,10 +199,8 @@ async def test_a_start_is_not_interrupted_by_a_stop() -> None:
             nursery.start_soon(spawn)
             await settled()
             getattr(system, mode)()
-            await trio.sleep(1)
-            await settled()
-            (ref,) = refs
-            assert cell_of(ref).exit.kind == {"stop": "stopped", "drain": "drained"}[mode]
+        (ref,) = refs
+        assert cell_of(ref).exit.kind == {"stop": "stopped", "drain": "drained"}[mode]
 
 
 @virtual

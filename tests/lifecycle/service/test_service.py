@@ -193,6 +193,7 @@ async def test_first_shutdown_request_fixes_the_reason_and_deadline(
         service.mark_ready()
         assert service.shutdown_request is None
         await trio.sleep(2)
+        context.group.spawn_service(trio.sleep, 2)  # the end of the shutdown would cancel this block
         first = service.request_shutdown("pre_stop", within=5)
         assert first == ShutdownRequest("pre_stop", at=2.0, end=7.0)
         assert first.remaining(3.0) == 4.0

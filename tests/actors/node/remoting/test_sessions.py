@@ -149,8 +149,9 @@ async def test_discarded_session_ends_on_both_sides(autojump_clock: trio.abc.Clo
 async def test_a_node_that_leaves_is_lost_at_once(
     autojump_clock: trio.abc.Clock, caplog: pytest.LogCaptureFixture
 ) -> None:
-    async with open_pair() as pair:
+    async with open_pair(there_shutdown_within=30) as pair:
         ref = await exported(pair, [])
+        pair.there.service.group.spawn_service(trio.sleep, 20)  # the end of the shutdown would cancel this block
         started = trio.current_time()
         pair.there.stop()
         exit_ = await ref.wait_stopped()
