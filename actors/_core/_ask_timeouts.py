@@ -22,8 +22,6 @@ if TYPE_CHECKING:
 
 def check_timeout(timeout: float | timedelta) -> float:
     """Return `timeout` in seconds. Raise `ValueError` unless it is a duration of at least 0."""
-    if (type(timeout) is int or type(timeout) is float) and timeout >= 0:  # the common case, without further calls
-        return timeout
     seconds = to_seconds(timeout)
     if not is_number(seconds, 0, allow_inf=True):
         raise ValueError(f"Ask timeout must be a number of seconds or a timedelta, at least 0 (got {timeout!r})")

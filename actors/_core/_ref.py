@@ -16,9 +16,11 @@ from ._ask_timeouts import check_timeout, raise_timeout
 from ._current import current_cell
 from ._deadlock import TrackedWait, stop_edges
 from ._reply import Ask
+from ._resume import RESUME
 
 if TYPE_CHECKING:
     from actors._mailbox._queue import MessageQueue
+    from actors._telemetry._tracing import Tracer
 
     from ._cell import Cell
     from ._message import Asked, Exit
@@ -78,7 +80,7 @@ class Ref(Generic[M_contra]):
         if len(data) < box.fast_path_limit and type(msg) in box.data_types and box.slice.thread == get_ident():
             waiter = box.waiter
             if waiter is not None:
-                reschedule(waiter)
+                reschedule(waiter, RESUME)
                 box.waiter = None
             data.append((msg, current_cell(), None))
         elif not box.offer((msg, current_cell(), None)):
@@ -128,6 +130,8 @@ class Ref(Generic[M_contra]):
         cell = box.cell
         if timeout is None:
             expires_at = inf
+        elif (type(timeout) is int or type(timeout) is float) and timeout > 0:  # the common case, without a call
+            expires_at = cell.system.clock_() + timeout
         elif seconds := check_timeout(timeout):
             expires_at = cell.system.clock_() + seconds
         else:
@@ -162,29 +166,33 @@ class Ref(Generic[M_contra]):
                             return value  # type: ignore[no-any-return]  # a cast is a call, and this is the hot path
                         del value  # holding the `Later` here would prevent its collection
                     return cast("R", await self._ask_deferred())
-        return cast("R", await self._ask_queued(msg, expires_at))
-
-    async def _ask_queued(self, msg: Any, expires_at: float) -> Any:
-        box = self.box_
-        cell = box.cell
-        asker = current_cell()
         await checkpoint_if_cancelled()
         if box.slice.thread != get_ident():
             raise WrongThread(cell.path)
         if box.closed:
             raise ActorStopped(cell.path, cell.exit)
+        asker = current_cell()
         ask = Ask(msg, asker, cell, expires_at)
         asks = asker.begin_ask(ask) if asker is not None else None
         tracer = cell.system.tracer
         try:
             if tracer is not None:
-                from actors._telemetry._trace_hooks import ask_traced
-
-                return await ask_traced(tracer, ask, self._deliver(ask))
-            return await self._deliver(ask)
+                return cast("R", await self._ask_traced(tracer, ask))
+            self._enqueue(ask)
+            reply: R = await ask.wait()
+            return reply
         finally:
             if asks is not None:
                 asks.remove(ask)
+
+    async def _ask_traced(self, tracer: Tracer, ask: Ask) -> Any:
+        from actors._telemetry._trace_hooks import ask_traced
+
+        async def deliver() -> Any:
+            self._enqueue(ask)
+            return await ask.wait()
+
+        return await ask_traced(tracer, ask, deliver())
 
     async def _ask_deferred(self) -> Any:
         """Wait for the reply to a message that an inline handler stashed or deferred."""
@@ -196,18 +204,17 @@ class Ref(Generic[M_contra]):
             if asks is not None:
                 asks.remove(ask)
 
-    async def _deliver(self, ask: Ask) -> Any:
+    def _enqueue(self, ask: Ask) -> None:
         item = (ask.message, ask.sender, ask)
         box = self.box_
         if len(box.data) < box.fast_path_limit and type(ask.message) in box.data_types:
             waiter = box.waiter
             if waiter is not None:
-                reschedule(waiter)
+                reschedule(waiter, RESUME)
                 box.waiter = None
             box.data.append(item)
         elif not box.offer(item):
             box.add_blocked_send(item)
-        return await ask.wait()
 
     async def stop(self) -> Exit:
         """Stop the actor after its current message, wait for it, and return its `Exit`.

@@ -11,6 +11,7 @@ from actors._errors import AlreadyReplied
 
 from ._ask_timeouts import raise_timeout
 from ._deadline import deadline_of, record_deadline
+from ._resume import RESUME
 
 if TYPE_CHECKING:
     import trio
@@ -53,7 +54,7 @@ class Ask:
             raise AlreadyReplied(self.cell.path, self.message)
         task = self.task
         if task is not None:
-            reschedule(task)  # first, so that nothing changes if this raises outside Trio
+            reschedule(task, RESUME)  # first, so that nothing changes if this raises outside Trio
             self.task = None
         else:
             self.count_if_late()
