@@ -12,6 +12,7 @@ from ..wire import BundleRefused
 from ._errors import AlreadyLinked, HandshakeFailed, HandshakeTimedOut, PeerGarbled, TlsFailed, Why
 from ._handshake import refusal_error
 from ._heartbeat import FailureDetector
+from ._socket import DirectSocket
 from ._state import REFUSED
 from ._websocket import Websocket
 
@@ -38,8 +39,9 @@ MAX_DISCARD_BYTES: Final = 1 << 20
 class MeteredStream(trio.abc.Stream):
     """A stream wrapper that counts received bytes, records when they arrive, and enforces a read limit."""
 
-    def __init__(self, stream: trio.abc.Stream, allowance: int) -> None:
+    def __init__(self, stream: trio.abc.Stream, socket: DirectSocket | None, allowance: int) -> None:
         self.stream = stream
+        self._receive = (socket or stream).receive_some
         self.allowance: int | None = allowance
         """The remaining read limit in bytes, or None for no limit."""
         self.heard = trio.current_time()
@@ -48,25 +50,33 @@ class MeteredStream(trio.abc.Stream):
         """Whether input is discarded."""
         self.problem: Exception | None = None
         """The error that ended reading."""
+        self.intercept: Callable[[bytes], bool] = lambda _: False
+        """Called with the data of each read. If it returns True, the data is consumed and reading continues."""
 
     async def receive_some(self, max_bytes: int | None = None) -> bytes | bytearray:
-        if self.allowance is not None:
-            max_bytes = min(max_bytes or self.allowance, self.allowance)
-            if not max_bytes:
-                raise trio.ClosedResourceError("read limit exceeded")
-        try:
-            data = await self.stream.receive_some(max_bytes)
-            while self.discarding and data and self.received < MAX_DISCARD_BYTES:
-                self.received += len(data)
-                data = await self.stream.receive_some(max_bytes)
-        except (trio.BrokenResourceError, trio.ClosedResourceError) as exc:
-            self.problem = exc
-            raise
-        self.heard = trio.current_time()
-        self.received += len(data)
-        if self.allowance is not None:
-            self.allowance -= len(data)
-        return b"" if self.discarding else data
+        while True:
+            limit = max_bytes
+            if self.allowance is not None:
+                limit = min(max_bytes or self.allowance, self.allowance)
+                if not limit:
+                    raise trio.ClosedResourceError("read limit exceeded")
+            try:
+                data = await self._receive(limit)
+                while self.discarding and data and self.received < MAX_DISCARD_BYTES:
+                    self.received += len(data)
+                    data = await self._receive(limit)
+            except (trio.BrokenResourceError, trio.ClosedResourceError) as exc:
+                self.problem = exc
+                raise
+            self.heard = trio.current_time()
+            self.received += len(data)
+            if self.allowance is not None:
+                self.allowance -= len(data)
+            if self.discarding:
+                return b""
+            data = bytes(data)
+            if not self.intercept(data):
+                return data
 
     async def send_all(self, data: bytes | bytearray | memoryview) -> None:
         await self.stream.send_all(data)
@@ -82,8 +92,8 @@ class MeteredStream(trio.abc.Stream):
 class LinkDriver:
     """The I/O driver of one WebSocket, which implements `WebsocketCallbacks`.
 
-    Only the writer task writes to the stream, and the reader waits only for input. Two peers with full send buffers
-    therefore cannot deadlock. `state` determines when the link closes.
+    Only the writer task waits to write, and the reader waits only for input. Two peers with full send buffers therefore
+    cannot deadlock. `state` determines when the link closes.
     """
 
     def __init__(
@@ -113,8 +123,10 @@ class LinkDriver:
         self._up = up
         self._expired = expired
         self._notify_capacity = roomy
-        self._meter = MeteredStream(stream, settings.handshake_bytes)
+        self._socket = DirectSocket.of(stream)
+        self._meter = MeteredStream(stream, self._socket, settings.handshake_bytes)
         self._websocket = Websocket(self._meter, self, dials=dials, mask=mask, host="node")
+        self._meter.intercept = self._websocket.deliver_single
         self._input_closed = trio.Event()
         """Set when no more input will arrive."""
         self._output_closed = False
@@ -131,6 +143,8 @@ class LinkDriver:
         """The number of bytes written."""
         self._posted = 0
         """The control lane's frame count at the writer's last check."""
+        self._is_sequential = False
+        """Whether a single frame has just arrived. The next one out is then unlikely to start a batch."""
 
     @property
     def received(self) -> int:
@@ -162,6 +176,21 @@ class LinkDriver:
         if parked is not None:
             self.parked = None
             parked.set()
+
+    def on_posted(self) -> None:
+        """Write a newly posted frame now, or wake the writer to batch it. The writer must be idle."""
+        if self._is_sequential:
+            self._send_or_wake()
+        else:
+            self.wake()
+
+    def _send_or_wake(self) -> None:
+        """Write in place of the idle writer, and wake it only if there is more to do."""
+        self._is_sequential = False
+        if self._send_nowait() and not (self._outbox.needs_callback or self._link_state.closing.is_set()):
+            self._posted = self._outbox.control.posted
+        else:
+            self.wake()
 
     def cut(self, why: Why, detail: str = "") -> None:
         """Abort the link without a closing handshake."""
@@ -224,7 +253,7 @@ class LinkDriver:
                 if self._outbox.control.posted > self._posted + 1:
                     await self._wait_for_batch()
                 self._posted = self._outbox.control.posted
-                data = self._next()
+                data = b"" if self._send_nowait() else self._next()
                 self.parked = parked = None if data else trio.Event()
                 if self._outbox.overdue:
                     self._run_callback(self._report_expired)  # The callback may post, so `parked` is set first.
@@ -249,6 +278,22 @@ class LinkDriver:
             self._posted = box.control.posted
             await trio.lowlevel.checkpoint()
             still = 0 if box.control.posted > self._posted else still + 1
+
+    def _send_nowait(self) -> bool:
+        """Try to write the queued control frames without yielding. Return True if nothing is left to write.
+
+        No other write may be in progress.
+        """
+        outbox, unsent = self._outbox, self._websocket.unsent
+        if self._socket is None or unsent or outbox.bulk.frames or not outbox.control.frames:
+            return False
+        data = self._next()
+        count = self._socket.send_nowait(data) if data else 0
+        self.sent += count
+        if count < len(data):
+            unsent.append(data[count:])
+            return False
+        return outbox.empty
 
     def _next(self) -> bytes:
         """Return the next bytes to write."""
@@ -305,14 +350,28 @@ class LinkDriver:
             if not self._link_state.is_up:
                 self._advance_handshake(data)
                 return
-            granted = self._inbound.take(data, trio.current_time())
-            self._outbox.credit += granted
-            if granted or self._inbound.window.due:
-                self.wake()
+            self._dispatch(data)
         except BundleRefused as exc:
             self.violated(1002, exc.problem)
         except Exception as exc:
             self._failed(exc)
+
+    def _dispatch(self, bundle: bytes) -> None:
+        """Deliver a bundle's frames. Replies that are posted meanwhile are written without waking an idle writer."""
+        outbox, inbound = self._outbox, self._inbound
+        frames = inbound.frames
+        parked, self.parked = self.parked, None  # This suppresses `wake`.
+        try:
+            outbox.credit += inbound.take(bundle, trio.current_time())
+        finally:
+            self.parked = parked
+        self._is_sequential = inbound.frames == frames + 1
+        if parked is None:
+            return
+        if not outbox.empty:
+            self._send_or_wake()
+        elif inbound.window.due:
+            self.wake()
 
     def refused(self, status: int) -> None:
         """Fail the handshake after the server rejected the upgrade."""

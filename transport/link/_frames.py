@@ -81,6 +81,19 @@ class Frames(WSConnection):
         key = os.urandom(4) if self._mask else NO_KEY
         return b"".join((head, key, masked(data, key)))
 
+    def decode_single(self, data: bytes) -> bytes | None:
+        """Return the message if `data` is exactly one binary message. Otherwise it must go to `receive_data`."""
+        if not self._fast_path or self._received or len(data) < 4 or data[0] != BINARY:
+            return None
+        size, start = data[1] & 0x7F, 2
+        if size == 127 or bool(data[1] & 0x80) is self.client:
+            return None
+        if size == 126:
+            size, start = data[2] << 8 | data[3], 4
+        if size > self._max_bytes or len(data) != start + size + (0 if self.client else 4):
+            return None
+        return data[start:] if self.client else masked(data[start + 4 :], data[start : start + 4])
+
     def receive_data(self, data: bytes | bytearray | None) -> None:
         """Buffer received bytes. None means EOF."""
         if self._fast_path and data:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, final
+from typing import TYPE_CHECKING, Final, final
 
 from transport._framing._bundle import BEAT, CREDIT, LAST, PIECE, item
 
@@ -12,6 +12,8 @@ from ._outbox import Lane
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+
+_CONTROL: Final = Lane.CONTROL  # Enum member lookup is too slow for the hot path.
 
 
 @final
@@ -92,9 +94,9 @@ class Inbound:
         self.messages += 1
         trip = self.trip.seconds
         self.left = now if trip is None else now - trip / 2
-        receive, control = self._receive, Lane.CONTROL
+        receive = self._receive
         for frame in frames:
-            receive(frame, control)
+            receive(frame, _CONTROL)
         self.frames += len(frames)
         granted = 0
         for kind, content in others:

@@ -196,7 +196,7 @@ class Link:
         """Queue a frame without blocking, and return its number for `has_left`.
 
         A `Frame` whose deadline (in Trio time) passes in the queue is dropped and passed to `expired`. Bytes are sent
-        unchanged. Frames posted early wait for the handshake.
+        unchanged. Frames posted early wait for the handshake. An idle link may write the frame before this returns.
 
         Raises `OutboxFull`, `FrameTooLarge`, `LinkLost` or `FrameUnfit` without queuing the frame.
         """
@@ -207,7 +207,7 @@ class Link:
             raise OutboxFull(self._name, queue.size)
         driver = self._link_driver
         if driver is not None and driver.parked is not None:
-            driver.wake()
+            driver.on_posted()
         return number
 
     def post_with_preamble_(self, preamble: Frame, frame: Frame, lane: Lane) -> int:

@@ -184,6 +184,11 @@ class Outbox:
         """Whether the queued control frames fill a bundle."""
         return self.control.size >= self._message
 
+    @property
+    def needs_callback(self) -> bool:
+        """Whether there are expired frames to report, or a rejected sender waits for capacity."""
+        return bool(self.overdue) or self.control.refused or self.bulk.refused
+
     def is_through(self, number: int) -> bool:
         """Return whether bulk frame `number` was fully written."""
         return number < self.bulk.left or (number == self.bulk.left and not self._offset)

@@ -100,6 +100,14 @@ class Websocket(WebSocketConnection):
         """Read until the connection ends."""
         await self._reader_task()
 
+    def deliver_single(self, data: bytes) -> bool:
+        """Deliver a read that is exactly one message, bypassing the library's events. Return False for any other."""
+        message = None if self._ended else self._frames.decode_single(data)
+        if message is None:
+            return False
+        self._listener.message(message)
+        return True
+
     @property
     def is_open(self) -> bool:
         """Whether messages can be sent. This may become false before `read` returns."""

@@ -68,10 +68,27 @@ def test_fast_path_decodes_like_wsproto(kind: ConnectionType, events: list[Event
         piece = data[at : at + max(least, cuts[index % len(cuts)])]
         at, index = at + len(piece), index + 1
         for end, into in zip((quick, slow), found, strict=True):
+            if end is quick and (message := quick.decode_single(piece)) is not None:
+                into.append(BytesMessage(data=message))
+                continue
             end.receive_data(piece)
             into.extend(end.events())
     assert shape(found[0]) == shape(found[1])
     assert quick.state is slow.state
+
+
+@pytest.mark.parametrize("kind", ConnectionType)
+@pytest.mark.parametrize("size", [2, 125, 126, 65535])
+def test_only_one_whole_message_is_decoded_directly(kind: ConnectionType, size: int) -> None:
+    ours, message = Frames(kind, mask=True, largest=66000), b"x" * size
+    data = bytes(pair(kind, ours).send(BytesMessage(data=message)))
+    assert ours.decode_single(data) == message
+    wrongly_masked = ours.message(message)
+    for other in (b"", data[:-1], data + data, wrongly_masked):
+        assert ours.decode_single(other) is None
+    ours.receive_data(data[:1])
+    assert list(ours.events()) == []
+    assert ours.decode_single(data) is None  # it continues the buffered frame
 
 
 @pytest.mark.parametrize("kind", ConnectionType)
