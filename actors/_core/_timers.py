@@ -8,7 +8,7 @@ from math import inf
 from typing import TYPE_CHECKING, Any, Literal, final
 
 import trio
-from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
+from trio.lowlevel import Abort, wait_task_rescheduled
 
 from actors._errors import ActorStopped, TimerInvalid, TooManyTimers
 from actors._mailbox._queue import TimerEnvelope, timer_of
@@ -136,7 +136,6 @@ class Timers:
 
     def __init__(self) -> None:
         self._queue: TimerQueue[Callable[[], None]] = TimerQueue()
-        self._sleeper: trio.lowlevel.Task | None = None
         self._until = inf
         self._scope = trio.CancelScope()
         self.asks: AskTimeouts = AskTimeouts(self._wake_at)
@@ -147,9 +146,7 @@ class Timers:
     def add(self, due: float, call: Callable[[], None]) -> TimerEntry[Callable[[], None]]:
         """Schedule `call()` for the time `due` on Trio's clock."""
         entry = self._queue.add(due, call)
-        if due < self._until and self._sleeper is not None:
-            reschedule(self._sleeper)
-            self._sleeper = None
+        self._wake_at(due)
         return entry
 
     def call_after(self, delay: float, call: Callable[[], None]) -> TimerEntry[Callable[[], None]]:
@@ -191,25 +188,21 @@ class Timers:
         """Fire timers until cancelled."""
         while True:
             self._fire_due()
-            self._until = min(self._queue.next_due(), self.asks.next_due)
-            with trio.CancelScope(deadline=self._until) as self._scope:
-                self._sleeper = current_task()
+            with trio.CancelScope() as self._scope:
+                # Set after entering, so that even a past deadline wakes this task only when Trio checks all deadlines.
+                self._scope.deadline = self._until = min(self._queue.next_due(), self.asks.next_due)
                 await wait_task_rescheduled(self._wake)
-            self._sleeper = None
 
     def _fire_due(self) -> None:
         # A separate frame, so that the last entry is not retained while `run` sleeps.
-        now = trio.current_time()
-        self.asks.expire(now)
-        for entry in self._queue.pop_due(now):
+        for entry in self._queue.pop_due(trio.current_time()):
             entry.payload()
 
     def _wake_at(self, due: float) -> None:
-        if due < self._until and self._sleeper is not None:
+        if due < self._until:
             self._scope.deadline = self._until = due
 
     def _wake(self, _: object) -> Abort:
-        self._sleeper = None
         # Expire asks before any task runs, as Trio does with cancel scopes. Otherwise a handler that uses
         # `trio.fail_at(context.deadline)` could crash with its own timeout just before it is cancelled.
         self.asks.expire(trio.current_time())

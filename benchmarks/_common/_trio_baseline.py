@@ -91,7 +91,7 @@ async def _channel_pingpong(watch: Stopwatch, n: int) -> None:
 
 
 async def _wake_pingpong(watch: Stopwatch, n: int) -> None:
-    """Time two tasks that reschedule each other, the lower bound for any round trip between tasks."""
+    """Time two tasks that reschedule each other, the simplest round trip between tasks."""
     parked: list[trio.lowlevel.Task | None] = [None, None]
 
     def abort(_: object) -> trio.lowlevel.Abort:

@@ -107,6 +107,21 @@ async def test_handler_that_propagates_its_deadline_does_not_crash():
 
 
 @virtual
+async def test_timeout_precedes_the_handlers_own_while_timers_change():
+    async def handler(actor):
+        actor.context.send_after(0.5, calls(lambda _: None))
+        with trio.fail_at(actor.context.deadline):
+            trio.lowlevel.current_clock().jump(1)
+            await trio.sleep_forever()
+
+    async with small_system() as system:
+        ref = await system.spawn(Doer)
+        for _ in range(20):
+            assert await seconds_until_timeout(ref, Do(handler), 1) == 1
+    assert system.crashes == 0
+
+
+@virtual
 async def test_zero_or_invalid_timeout_sends_nothing():
     log = []
     async with small_system() as system:
