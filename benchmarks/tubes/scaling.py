@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from actors.tubes._datadir._ids import IdSequences
 from actors.tubes._jobs._executor import CommandExecutor
+from actors.tubes._jobs._large_kick import LargeKick
 from actors.tubes._jobs._store import TubeStore
 from actors.tubes._jobs._tube import ClientState
 from transport import beanstalk as commands
@@ -27,6 +28,11 @@ def steps(jobs: int) -> Iterator[str]:
     def run(*batch: commands.Command) -> None:
         assert executor.execute(client, batch)[-1] not in (b"NOT_FOUND\r\n", b"KICKED 0\r\n")
 
+    def kick_all() -> None:
+        kick = LargeKick(store, store.tubes[b"t"], jobs)
+        while kick.remaining:
+            kick.step()
+
     def each(name: str, batch: Callable[[int], list[commands.Command]]) -> str:
         for job in range(1, jobs + 1):
             run(*batch(job))
@@ -34,7 +40,7 @@ def steps(jobs: int) -> Iterator[str]:
 
     run(commands.Use(b"t"), commands.Watch(b"t"))
     yield each("put", lambda _: [commands.Put(0, 10, 60, b"x")])
-    run(commands.Kick(jobs))
+    kick_all()
     yield "kick (delayed)"
     yield each(
         "peek, stats-job, stats-tube", lambda n: [commands.Peek(n), commands.StatsJob(n), commands.StatsTube(b"t")]
@@ -42,7 +48,7 @@ def steps(jobs: int) -> Iterator[str]:
     yield each("pause-tube", lambda n: [commands.PauseTube(b"t", (jobs - n) % 2)])
     yield each("peek-ready, reserve", lambda _: [commands.PeekReady(), commands.Reserve()])
     yield each("touch, bury", lambda n: [commands.Touch(n), commands.Bury(n, 0)])
-    run(commands.Kick(jobs))
+    kick_all()
     yield "kick (buried)"
     yield each("reserve, release", lambda n: [commands.Reserve(), commands.Release(n, 0, 10)])
     yield each("peek-delayed, kick-job", lambda n: [commands.PeekDelayed(), commands.KickJob(n)])

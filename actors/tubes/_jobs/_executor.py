@@ -30,6 +30,8 @@ from transport.beanstalk import (
     Watch,
 )
 
+from ._large_kick import KICK_STEP
+
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
@@ -113,7 +115,7 @@ class CommandExecutor:
         """Execute commands in order and return their replies.
 
         Stops early when a reserve blocks (`client.is_waiting`) or the replies exceed `MAX_REPLY_BYTES`. The session
-        resubmits the remaining commands.
+        resubmits the remaining commands. Also stops before a kick that the caller must run as a `LargeKick`.
         """
         replies: list[bytes] = []
         table = self._table
@@ -170,8 +172,10 @@ class CommandExecutor:
     def _touch(self, client: ClientState, command: Touch) -> bytes:
         return _done(self._store.touch(client, command.id), protocol.TOUCHED)
 
-    def _kick(self, client: ClientState, command: Kick) -> bytes:
+    def _kick(self, client: ClientState, command: Kick) -> bytes | None:
         assert client.used is not None, "the command must be routed to the slot of the used tube"
+        if min(command.bound, client.used.kickable) > KICK_STEP:
+            return None
         kicked = self._store.kick(client.used, command.bound)
         return protocol.OUT_OF_MEMORY if kicked is None else protocol.KICKED_SOME % kicked
 

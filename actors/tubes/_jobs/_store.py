@@ -371,13 +371,13 @@ class TubeStore(JobQueues):
 
     # ---------------------------------------------------------------- kicking
 
-    def kick(self, tube: Tube, bound: int) -> int | None:
-        """Kick up to `bound` buried jobs, or delayed jobs if none are buried.
+    def kick(self, tube: Tube, bound: int, *, buried: bool | None = None) -> int | None:
+        """Kick up to `bound` buried jobs, or delayed jobs if none are buried. `buried` overrides that choice.
 
         Return the count, or None if the log has no space for even one.
         """
         kicked = 0
-        is_buried = bool(tube.buried)
+        is_buried = bool(tube.buried) if buried is None else buried
         while kicked < bound:
             job = self.first_buried(tube) if is_buried else self.first_delayed(tube)
             if job is None:

@@ -74,6 +74,11 @@ class Tube:
         """The number of delayed jobs."""
         return self.delayed.size
 
+    @property
+    def kickable(self) -> int:
+        """The number of jobs that a kick applies to: the buried ones or, if there are none, the delayed ones."""
+        return len(self.buried) or self.delayed.size
+
 
 @final
 class ClientState:

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final, final
 
 import trio
 
+from actors.tubes._jobs._large_kick import KICK_STEP
 from actors.tubes._wal._records import CHANGE_SIZE
 from transport.beanstalk import Bury, Kick, KickJob, Put, Release, ReserveJob
 
@@ -46,7 +47,7 @@ class WriteAdmission:
         return self._log.fits_batch(size) and self._numbers.has(jobs)
 
     def fits(self, client: ClientState, command: Command) -> bool:
-        """Return whether all records of `command` fit. Deletions always do."""
+        """Return whether all records of `command`, or of one step of a kick, fit. Deletions always do."""
         if not isinstance(command, WRITE_COMMANDS):
             return True
         jobs, size = _needs(client, command)
@@ -79,6 +80,6 @@ def _needs(client: ClientState, command: Command) -> tuple[int, int]:
     if isinstance(command, Put):
         return 1, len(command.body) + OVERHEAD
     if isinstance(command, Kick) and client.used is not None:
-        number = min(command.bound, len(client.used.buried) or client.used.delays)
+        number = min(command.bound, client.used.kickable, KICK_STEP)
         return 0, number * CHANGE_SIZE if number > 1 else 0
     return 0, 0

@@ -8,16 +8,18 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 import trio
-from trio.lowlevel import checkpoint_if_cancelled
+from trio.lowlevel import checkpoint, checkpoint_if_cancelled
 
 from actors._core._actor import Actor
 from actors._core._handlers import handles
 from actors.tubes import _replies as protocol
 from actors.tubes._jobs._executor import CommandExecutor, reserved
 from actors.tubes._jobs._job import ID_BITS, ID_MASK, rank_of
+from actors.tubes._jobs._large_kick import LargeKick
 from actors.tubes._jobs._store import TubeStore
 from actors.tubes._jobs._tube import ClientState
 from lifecycle._lanes._draining import DrainingLane
+from transport.beanstalk import Kick
 
 from ._admission import WriteAdmission
 from ._messages import (
@@ -73,6 +75,7 @@ class Owner(Actor[Batch]):
         self._admission: WriteAdmission | None = None
         self._clients: dict[SessionRef, ClientState] = {}
         self._generation = 0
+        self._is_stopping = False
         self._timer_scope = trio.CancelScope()
         self._deferred: dict[SessionRef, None] = {}
         """Sessions whose request is being handled by a background task."""
@@ -118,6 +121,7 @@ class Owner(Actor[Batch]):
         self._store.drop_unused_pauses()
 
     async def stopping(self, reason: Exit) -> None:
+        self._is_stopping = True
         if self._log is not None:
             await (self._log.abort() if self._slot.is_lost else self._log.close())
 
@@ -216,7 +220,7 @@ class Owner(Actor[Batch]):
         return OwnerReply(self._generation, replies, was_waiting, bool(client.reserved))
 
     def _execute(self, client: ClientState, request: Execute, may_defer: bool = True) -> OwnerReply | None:
-        """Execute the commands that fit in the log. Return None if the first one must wait for space."""
+        """Execute the commands that fit in the log. Return None if the first must wait for space or run in steps."""
         admission = self._admission
         commands: Iterable[Command] = request.commands
         if admission is not None and not admission.fits_batch(request.commands):
@@ -227,6 +231,12 @@ class Owner(Actor[Batch]):
             commands = admission.admitted_prefix(client, request.commands)
         self._store.late = request.late
         replies = self._executor.execute(client, commands)
+        if not replies and request.commands and isinstance(first := request.commands[0], Kick):
+            assert client.used is not None
+            kick = LargeKick(self._store, client.used, first.bound)
+            self.context.start_soon(self._kick_in_steps, client.key, client, kick)
+            self._deferred[client.key] = None
+            return None
         return OwnerReply(self._generation, replies, client.is_waiting, bool(client.reserved))
 
     async def _execute_when_admitted(
@@ -237,7 +247,24 @@ class Owner(Actor[Batch]):
         await checkpoint_if_cancelled()  # a crash has already failed the request
         self._advance()
         answer = self._execute(client, request, may_defer=False) if session in self._clients else self._refusal(session)
-        assert answer is not None
+        if answer is not None:
+            self._send_deferred(session, answer, client)
+
+    async def _kick_in_steps(self, session: SessionRef, client: ClientState, kick: LargeKick) -> None:
+        """Run a kick to its end, even if the client disconnects, and reply."""
+        while kick.remaining:
+            await checkpoint()
+            if self._admission is not None:
+                await self._admission.wait_until_fits(client, Kick(kick.remaining))
+            await checkpoint_if_cancelled()  # a crash has already failed the request
+            if self._is_stopping:  # the log takes no more records
+                break
+            self._advance()
+            kick.step()
+            self._notify_clients()
+        self._send_deferred(session, OwnerReply(self._generation, [kick.reply()], holds=bool(client.reserved)), None)
+
+    def _send_deferred(self, session: SessionRef, answer: OwnerReply, client: ClientState | None) -> None:
         self._notify_clients()
         del self._deferred[session]
         self._send_when_durable(session, answer, client)
