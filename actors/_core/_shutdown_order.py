@@ -18,7 +18,7 @@ SHUTDOWN_POLL_INTERVAL = 0.02
 
 
 async def wait_for_other_actors(
-    system: System, is_used: Callable[[], bool], until: Callable[[], float], *, rank: int = 2
+    system: System, is_used: Callable[[], bool], until: Callable[[], float], *, rank: float = 2
 ) -> None:
     """Wait while `is_used()` is true and other actors are stopping. Return shortly before the time `until()`.
 
@@ -38,12 +38,12 @@ async def wait_for_other_actors(
         await trio.sleep(SHUTDOWN_POLL_INTERVAL)
 
 
-def _first_stopping_actor(system: System, rank: int) -> Cell | None:
+def _first_stopping_actor(system: System, rank: float) -> Cell | None:
     tasks = (task for group in system.group.walk() for task in group.scan_tasks())
     return next((task for task in tasks if isinstance(task, Cell) and _is_stopping(task, rank)), None)
 
 
-def _is_stopping(actor: Cell, rank: int) -> bool:
+def _is_stopping(actor: Cell, rank: float) -> bool:
     """Return whether `actor` ranks below `rank`, is stopping, and still has work of its own."""
     return (
         actor.ending is not None

@@ -61,10 +61,17 @@ class Supervision:
         Raises `StartFailed`, or `ActorStopped` if the supervisor is stopping or restarting. This is a checkpoint.
         """
         await trio.lowlevel.checkpoint_if_cancelled()
+        return await self._running_supervisor().start_child(child)
+
+    def start_soon_(self, child: Child[M], /) -> Cell:
+        """Like `start`, but return immediately. Only for a child whose start cannot fail."""
+        return self._running_supervisor().add_child_(child)
+
+    def _running_supervisor(self) -> Supervisor:
         supervisor = self._supervisor
         if supervisor is None or not self._cell.has_instance:
             raise ActorStopped(self._cell.path, self._cell.exit)
-        return await supervisor.start_child(child)
+        return supervisor
 
     async def stop(self) -> Exit:
         """Stop the children in reverse start order, then the supervisor. See `Ref.stop`."""

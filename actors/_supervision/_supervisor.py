@@ -114,6 +114,12 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
 
     async def start_child(self, spec: AnyChild) -> Ref[Any]:
         """Add a child at the end of the start order, and return its ref when it is ready. Raises `StartFailed`."""
+        cell = self.add_child_(spec)
+        await await_ready(cell)
+        return cell.ref
+
+    def add_child_(self, spec: AnyChild) -> Cell:
+        """Add and start a child without waiting until it is ready."""
         node = self.context.cell_.extras.child_namespace()
         cell = start_cell(
             node, spec.body, spec.args, spec.name, mailbox_of(spec.body, spec.mailbox), spec.inline, supervisor=self,
@@ -121,8 +127,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         )  # fmt: skip
         self._children[cell] = spec
         self._policy.add(_key(cell), spec.restart)
-        await await_ready(cell)
-        return cell.ref
+        return cell
 
     # -- callbacks that run in the children's tasks
 

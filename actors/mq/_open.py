@@ -19,11 +19,11 @@ from lifecycle._metrics._discovery import observed
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._environment import new_random, simulated_environment
 from lifecycle._util._event_loop import require_trio
+from lifecycle._util._wall_clock import WallClock
 
 from .._errors import NameTaken
 from ..keepalive import LeaseKeepalive, WatchFollower
 from ._channel._client_context import ClientContext
-from ._channel._clock import WallClock
 from ._channel._limits import TransactionLimits
 from ._client import KvClient
 

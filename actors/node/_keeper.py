@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from typing import TYPE_CHECKING, Any, ClassVar, final
 
 import trio
@@ -54,7 +55,7 @@ class NodeKeeper(Actor[GetNode]):
 
     async def _run(self, ready: trio.Event) -> None:
         try:
-            with observed("node", self.node):
+            with nullcontext() if self.node.is_internal_ else observed("node", self.node):
                 await self._links(ready)
         except ExceptionGroup as group:
             causes = leaves(group)

@@ -69,6 +69,8 @@ class Node:
         self._acceptors: list[Acceptor] = []
         self.starts: int = 0
         """The number of times the node has started."""
+        self.is_internal_ = False
+        """Whether Tenure created the node for itself. It then does not name the system or appear in metrics."""
         self._nursery: trio.Nursery | None = None
         self.addresses: tuple[Address, ...] = ()
         """The listening addresses, with the ports that were actually bound."""
@@ -254,6 +256,8 @@ class Node:
         """Attach the node to `system`. Called by `NodeKeeper`."""
         self._check_not_running()
         self._local.bind(system)
+        if not self.is_internal_:
+            system.node_id = self.name
 
     def _check_not_running(self) -> None:
         if self.is_running:

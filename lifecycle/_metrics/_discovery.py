@@ -8,7 +8,7 @@ from typing import Any, Final, Literal, TypeAlias
 
 import trio
 
-ComponentKind: TypeAlias = Literal["channels", "leases", "metadata", "node", "schedule", "tubes"]
+ComponentKind: TypeAlias = Literal["channels", "entities", "leases", "metadata", "node", "schedule", "tubes"]
 
 Observer: TypeAlias = Callable[[ComponentKind, Any], AbstractContextManager[None]]
 

@@ -17,8 +17,7 @@ from ._limits import TransactionLimits
 if TYPE_CHECKING:
     from actors.mq._producer._group_commit import GroupCommitter
     from leases import CoordinationStore, LeaseManager, PayloadStore, WatchHub
-
-    from ._clock import WallClock
+    from lifecycle._util._wall_clock import WallClock
 
 
 @attrs.frozen

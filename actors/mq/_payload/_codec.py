@@ -143,6 +143,21 @@ def unpack(head: bytes | memoryview, buffers: Sequence[bytes | memoryview] = ())
         raise PayloadDamaged(str(error)) from error
 
 
+def pack_contiguous(payload: Payload) -> bytes:
+    """Serialize a payload as a MessagePack array of its head and its buffers. Raises PayloadRefused."""
+    packed = pack(payload)
+    return _encode((packed.head, packed.buffers))
+
+
+def unpack_contiguous(data: bytes) -> Content:
+    """Reverse `pack_contiguous`. Raises PayloadDamaged."""
+    try:
+        head, buffers = msgspec.msgpack.decode(data, type=tuple[bytes, list[bytes]])
+    except _UNREADABLE as error:
+        raise PayloadDamaged(str(error)) from error
+    return unpack(head, buffers).payload
+
+
 def _unpack_extended(head: bytes | memoryview, buffers: Sequence[bytes | memoryview]) -> Unpacked:
     try:
         known = _decode_extended(head)

@@ -10,6 +10,7 @@ import trio
 
 from actors.mq._channel._endpoint import ChannelEndpoint
 from actors.mq._errors import PayloadRefused
+from actors.mq._payload._codec import pack_contiguous, unpack_contiguous
 
 from ._engine import Outgoing
 
@@ -99,6 +100,14 @@ class Producer(ChannelEndpoint):
             raise PayloadRefused(None, "put_many() takes an iterable of messages; use put() for a single one")
         await self._publisher.put(outgoing)
         self._publisher.traffic.handled += len(outgoing)
+
+    def serialize_(self, payload: Payload) -> bytes:
+        """Serialize a payload for an outbox. Raises PayloadRefused."""
+        return pack_contiguous(payload)
+
+    def deserialize_(self, data: bytes, headers: Headers) -> Outgoing:
+        """Turn the result of `serialize_` into a message for `put_many`. Raises PayloadDamaged."""
+        return Outgoing(unpack_contiguous(data), headers)
 
     async def _prepare_close(self) -> None:
         """Give the messages that `ref` has accepted some time to reach the channel."""

@@ -5,12 +5,12 @@ from __future__ import annotations
 from contextlib import AsyncExitStack
 from typing import TYPE_CHECKING, Final
 
-from actors.mq._channel._clock import WallClock
 from actors.mq._channel._keys import BITMAP_SEPARATOR, DEAD, ChannelKeys, name_key, producer_of
 from actors.mq._channel._records import AckBitmap, MemberRecord, Meta, Offsets, SubChannelRecord, Total
 from actors.mq._channel._settings import ChannelSettings, settings_of
 from actors.mq._errors import ChannelNotFound, SettingRefused
 from leases import Compacted, LeaseNotFound, open_payloads, open_store
+from lifecycle._util._wall_clock import WallClock
 
 from ._log_range import read_log
 from ._revision_reader import LAST, RevisionReader

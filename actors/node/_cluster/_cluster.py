@@ -81,7 +81,7 @@ class Cluster:
         self.leases = leases
         self._address = address
         self._info = MemberInfo(node.name, address or NO_ADDRESS, frozenset(capabilities), metadata or {})
-        self._ttl = ttl
+        self.ttl_ = ttl
         self._membership: Membership | None = None
         self._members = ClusterPeers(node)
         self._successor: Member | None = None
@@ -201,7 +201,7 @@ class Cluster:
         self._is_open = True
         self._reconcile(seen)
         try:
-            async with self.leases.join(record, cluster=self.name, ttl=self._ttl) as membership:
+            async with self.leases.join(record, cluster=self.name, ttl=self.ttl_) as membership:
                 unsubscribe = membership.lease.on_lost(partial(self.fence, "the local node lost its lease"))
                 try:
                     self._membership = membership

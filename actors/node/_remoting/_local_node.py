@@ -81,7 +81,6 @@ class LocalNode:
     def bind(self, system: System) -> None:
         """Attach the node to `system`."""
         self._system = system
-        system.node_id = self.node
 
     def open(self, nursery: trio.Nursery) -> None:
         """Set the nursery in which spawn requests run."""

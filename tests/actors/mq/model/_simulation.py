@@ -15,9 +15,9 @@ import attrs
 import trio
 
 from actors.mq import ChannelBroken
-from actors.mq._channel._clock import WallClock
 from actors.testing import run_virtual
 from leases import Compacted, LeaseNotFound, MemoryPayloads, MemoryStore, StoreUnavailable
+from lifecycle._util._wall_clock import WallClock
 
 from ._faults import CONTROL_ERRORS, PAYLOAD_ERRORS, Fault
 from ._oracle import MAX_DELIVERIES, Oracle

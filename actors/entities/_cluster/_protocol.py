@@ -1,0 +1,108 @@
+"""The messages between entity hosts. Their names and fields are part of the wire format."""
+
+from __future__ import annotations
+
+import traceback
+from typing import TYPE_CHECKING, Final
+
+import attrs
+import trio
+
+from actors._core._message import Request
+from actors._errors import MailboxFull, MessageRefused, describe_error
+from actors.entities._errors import InvalidState, TooManyRequests, TurnFailed, path_of
+from actors.node import DeliveryUnknown, NotDelivered, RemoteFailure
+
+if TYPE_CHECKING:
+    from actors.entities._runtime._call import Call, Result
+    from transport.wire import Messages
+
+MAX_TEXT_LENGTH: Final = 2000
+
+
+@attrs.frozen
+class Response:
+    """The outcome of an `Invoke`: a reply in `data`, or an error code with details."""
+
+    data: bytes = b""
+    code: str = "ok"
+    details: tuple[str, ...] = ()
+    may_be_applied: bool = False
+
+
+@attrs.frozen
+class Invoke(Request[Response]):
+    """A forwarded `Call`. `timeout` is the remaining seconds, and `revision` is that of the sender's placement."""
+
+    data: bytes
+    kind: str
+    key: bytes
+    message_type: str
+    request_id: bytes
+    has_generated_id: bool
+    may_be_applied: bool
+    callers: tuple[tuple[str, bytes], ...]
+    timeout: float
+    revision: float
+
+
+@attrs.frozen
+class MessagesDue:
+    """A hint that the receiver's partitions have new outbox messages. Losing it only delays them."""
+
+
+def register_messages(messages: Messages) -> None:
+    if Invoke not in messages:
+        messages.add(Invoke, name="tenure.entities.Invoke", answer=Response)
+        messages.add(MessagesDue, name="tenure.entities.MessagesDue")
+
+
+def encode_result(call: Call, result: Result) -> Response:
+    if isinstance(result, bytes):
+        return Response(result)
+    code, *details = _encode_error(result)
+    texts = tuple(text[:MAX_TEXT_LENGTH].encode(errors="backslashreplace").decode() for text in details)
+    return Response(b"", code, texts, call.may_be_applied or isinstance(result, DeliveryUnknown | trio.TooSlowError))
+
+
+def _encode_error(error: Exception) -> tuple[str, ...]:
+    match error:
+        case TurnFailed(cause=cause):
+            kind, _, text = describe_error(cause).partition(": ")
+            return "failed", kind, text, "".join(traceback.format_tb(cause.__traceback__, limit=-4))
+        case InvalidState():
+            return "invalid_state", error.problem
+        case MessageRefused():
+            return ("refused",)
+        case MailboxFull():
+            return "full", str(error.limit)
+        case NotDelivered():
+            return "rejected", error.why
+        case ValueError():
+            return "invalid_request", str(error)
+        case _:
+            return "retry", str(error) or "the partition is moving"
+
+
+def decode_result(call: Call, response: Response) -> Result | str:
+    """Return the result of a forwarded call, or the reason to retry it."""
+    if response.code == "ok":
+        return response.data
+    path = path_of(call.entity)
+    match response.code, response.details:
+        case "retry", (reason, *_):
+            return reason
+        case "failed", (kind, text, trace, *_):
+            return TurnFailed(path, call.message, RemoteFailure(kind, text, trace))
+        case "invalid_state", (problem, *_):
+            return InvalidState(path, problem)
+        case "refused", _:
+            return MessageRefused(path, type(call.message))
+        case "full", (limit, *_) if limit.isdecimal():
+            return TooManyRequests(path, int(limit), int(limit))
+        case "rejected", (reason, *_):
+            return NotDelivered(path, reason)
+        case "invalid_request", (problem, *_):
+            return ValueError(problem)
+        case _:
+            return DeliveryUnknown(path, f"the owner replied with the unknown code {response.code!r}")

@@ -1,0 +1,176 @@
+"""The application's handles: `Entities` and `EntityRef`."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+from threading import get_ident
+from typing import TYPE_CHECKING, Any, Generic, TypeVar, final
+
+import trio
+
+from actors._core._ask_timeouts import check_timeout
+from actors._core._current import current_cell
+from actors._errors import ActorStopped, AskCycle, WrongThread
+from actors._telemetry._tracing import TracedMessage
+from actors.node import DeliveryUnknown
+
+from ._errors import path_of
+from ._partition_map import MAX_KEY_BYTES, MAX_NAME_BYTES, decode_text, encode_text, partition_of
+from ._runtime._activation import EntityActor
+from ._runtime._call import Call
+
+if TYPE_CHECKING:
+    from actors._core._message import Asked
+
+    from ._entity import Entity
+    from ._entity_type import EntityType
+    from ._runtime._context import EntityContext
+    from ._runtime._router import Router
+    from ._snapshot import EntitiesSnapshot
+
+M = TypeVar("M")
+M_contra = TypeVar("M_contra", contravariant=True)
+R = TypeVar("R")
+
+
+@final
+class Entities:
+    """The entities of one store, as returned by `open_entities`."""
+
+    def __init__(self, context: EntityContext, router: Router, /) -> None:
+        self._context = context
+        self._router = router
+
+    def __repr__(self) -> str:
+        return f"<Entities {', '.join(self._context.types)} in {self._context.store.uid}>"
+
+    def ref(self, entity_type: type[Entity[M, Any]], key: str, /) -> EntityRef[M]:
+        """Return a ref to the entity with `key`, which may be any text of up to 1024 bytes in UTF-8. Does no I/O.
+
+        Raises `TypeError` or `ValueError` for an invalid key, and `InvalidSetting` for a type that was not passed to
+        `open_entities`.
+        """
+        encoded = encode_text("An entity key", key, MAX_KEY_BYTES)
+        return EntityRef(self._context, self._router, self._context.type_of(entity_type), encoded)
+
+    def snapshot(self) -> EntitiesSnapshot:
+        """Return this process's statistics. Does no I/O."""
+        return self._context.snapshot(self._router.in_flight)
+
+
+@final
+class EntityRef(Generic[M_contra]):
+    """A reference to an entity, valid wherever the entity runs. Refs to the same entity compare equal."""
+
+    __slots__ = ("_context", "_entity", "_partition", "_router", "_type")
+
+    def __init__(self, context: EntityContext, router: Router, entity_type: EntityType, key: bytes, /) -> None:
+        self._context = context
+        self._router = router
+        self._type = entity_type
+        self._entity = (entity_type.name, key)
+        self._partition = partition_of(entity_type.name, key, context.settings.partitions)
+
+    def __repr__(self) -> str:
+        return f"<EntityRef {path_of(self._entity)}>"
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, EntityRef) and (self._context, self._entity) == (other._context, other._entity)
+
+    def __hash__(self) -> int:
+        return hash(self._entity)
+
+    @property
+    def key(self) -> str:
+        """The entity's key."""
+        return decode_text(self._entity[1])
+
+    async def ask(
+        self,
+        msg: Asked[M_contra, R],
+        /,
+        *,
+        request_id: str | None = None,
+        timeout: float | timedelta | None = None,  # noqa: ASYNC109
+    ) -> R:
+        """Send a request, and return the reply once its turn has committed. Waits out failovers and store outages.
+
+        This is a checkpoint. Cancellation skips a queued request and rolls back a running handler (see
+        `Request.shield`), but the turn may already have committed.
+
+        Args:
+            request_id: An idempotency key of 1 to 256 bytes, scoped to this entity. Repeating it within
+                `EntitySettings.request_window` returns the stored reply. Failed turns are not remembered.
+            timeout: Seconds to wait, capped at `request_window`. Defaults to `EntitySettings.timeout`.
+
+        Raises:
+            trio.TooSlowError: The timeout expired. The outcome is unknown; retry with the same `request_id`.
+            DeliveryUnknown: The outcome is unknown for another reason. After all other errors, nothing was applied.
+            ActorCrashed: The handler raised the exception in `cause`, which is a `RemoteFailure` across processes.
+            InvalidState: The state cannot be loaded or saved.
+            NotDelivered: The store rejected the request, for example because the disk is full.
+            MailboxFull: `EntitySettings.max_queued` was reached.
+            MessageRefused: The entity has no handler for `msg`.
+            NotPortable: `msg` is not serializable, or exceeds 1 MB.
+            AskCycle: The entity is waiting for the caller.
+            ActorStopped: The entities are shutting down.
+            ValueError: `timeout` or `request_id` is invalid, or the ID was used for another message class.
+        """
+        reply: R = await self._request(msg, request_id, timeout)
+        return reply
+
+    async def send(
+        self,
+        msg: M_contra,
+        /,
+        *,
+        request_id: str | None = None,
+        timeout: float | timedelta | None = None,  # noqa: ASYNC109
+    ) -> None:
+        """Send any message, and wait until its turn has committed. Otherwise like `ask`."""
+        await self._request(msg, request_id, timeout)
+
+    async def _request(self, msg: object, request_id: str | None, timeout: float | timedelta | None) -> Any:  # noqa: ASYNC109
+        system, entity = self._context.system, self._entity
+        if system.slice.thread != get_ident():
+            raise WrongThread(path_of(entity))
+        await trio.lowlevel.checkpoint_if_cancelled()
+        message_type, data = self._type.encode_message(entity[1], msg)
+        call = Call(entity, self._partition, message_type.name, data, self._router, self._deadline(timeout), msg)
+        if request_id is not None:
+            call.request_id = encode_text("request_id", request_id, MAX_NAME_BYTES)
+            if not request_id:  # A missing header must not turn different requests into duplicates.
+                raise ValueError("request_id must not be empty; pass None for a request without one")
+        asker = current_cell()
+        if asker is not None and isinstance(asker.target, EntityActor):
+            await self._prepare_nested(call, asker.target)
+        elif self._router.is_draining:
+            raise ActorStopped(path_of(entity))
+        if system.tracer is None:
+            reply = await self._router.request(call)
+        else:
+            call.trace = TracedMessage(None if asker is None else asker.path, entity[0], msg)
+            request = self._router.request(call)
+            try:
+                reply = await system.tracer.traced(call.trace, request)
+            finally:
+                request.close()  # A tracer that raises may never have awaited it.
+        try:
+            return message_type.reply_codec.decode(reply)
+        except ValueError as error:
+            raise DeliveryUnknown(path_of(entity), f"it was applied, but its reply is unreadable: {error}") from error
+
+    def _deadline(self, timeout: float | timedelta | None) -> float:
+        settings = self._context.settings
+        seconds = settings.timeout if timeout is None else check_timeout(timeout)
+        # An automatic retry after the window could apply the request twice.
+        return trio.current_time() + min(seconds, settings.request_window)
+
+    async def _prepare_nested(self, call: Call, asker: EntityActor) -> None:
+        """Check an ask from a handler for deadlock, and hold it until the state that it may reveal is committed."""
+        call.callers = asker.activation.call_chain()
+        if call.entity in call.callers:
+            cycle = (call.callers[-1], *call.callers[call.callers.index(call.entity) :])
+            raise AskCycle(tuple(map(path_of, cycle)))
+        with trio.fail_at(call.deadline):
+            await asker.activation.wait_committed()

@@ -1,0 +1,104 @@
+"""The base class of entities."""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta
+from types import MappingProxyType
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, TypeVar
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+    from actors.mq import Payload
+
+    from ._entities import Entities
+    from ._runtime._effects import TurnEffects
+
+M = TypeVar("M")
+M_contra = TypeVar("M_contra", contravariant=True)
+S = TypeVar("S")
+
+
+class Entity(Generic[M_contra, S]):
+    """Base class for durable entities. Subclass `Entity[A | B, State]` and write a `@handles` method per message class.
+
+    Handling one message is a *turn*. Its changes to `state` and its calls of the methods below commit together, before
+    the reply is sent. If the handler raises or is cancelled, none of them takes effect and the instance is replaced.
+    A turn that did not commit may run again, so make external side effects idempotent.
+
+    The state type must be constructible without arguments. It, the messages and the replies must be serializable; see
+    `transport.wire.Messages`. Other attributes are not stored. The methods raise `RuntimeError` outside a turn.
+    """
+
+    stored_name: ClassVar[str]
+    """The type's name in the store. Defaults to the class name, and is not inherited. Also works on messages."""
+
+    version: ClassVar[int] = 1
+    """The version of the state's schema. State with a higher version raises `InvalidState`."""
+
+    upgrades: ClassVar[Mapping[int, Callable[[Any], Any]]] = MappingProxyType({})
+    """Functions by version. Each takes the state of that version as plain data, and returns it for the next version."""
+
+    key: str
+    """The entity's key. Like `state` and `entities`, it is not available in `__init__`."""
+
+    state: S
+    """The durable state. Mutate or replace it. Nothing is stored until it first differs from the default."""
+
+    entities: Entities
+    """For asking other entities. An ask is not part of this turn's transaction; use `tell` to change them."""
+
+    effects_: TurnEffects | None = None
+
+    def remind(
+        self,
+        name: str,
+        msg: M_contra,
+        /,
+        *,
+        after: float | timedelta | None = None,
+        at: datetime | None = None,
+        every: float | timedelta | None = None,
+    ) -> None:
+        """Schedule `msg` for this entity, replacing any reminder called `name`. It fires even after downtime.
+
+        Args:
+            after: The delay in seconds. Defaults to `every`.
+            at: A time with a time zone, instead of `after`.
+            every: The period in seconds of a repeating reminder. Missed ticks are coalesced into one.
+
+        Raises `TimerInvalid` for an invalid time, `ValueError` above 1,000 reminders per entity or 256 bytes per name,
+        and the message errors of `tell`.
+        """
+        self._turn().remind(name, msg, after, at, every)
+
+    def cancel_reminder(self, name: str, /) -> bool:
+        """Remove the reminder `name`, even if it is already due. Return whether it existed."""
+        return self._turn().cancel_reminder(name)
+
+    def tell(self, entity_type: type[Entity[M, Any]], key: str, msg: M, /) -> None:
+        """Send `msg` to an entity through the transactional outbox. It takes effect once, after this turn commits.
+
+        Messages from one entity to another arrive in order, except that one whose handler raises is retried later.
+
+        Raises the errors of `Entities.ref`, `MessageRefused` if the type has no handler for `msg`, `NotPortable` if it
+        is not serializable, and `ValueError` above 10,000 messages or 16 MB per turn.
+        """
+        self._turn().tell(entity_type, key, msg)
+
+    def publish(self, channel: str, payload: Payload, /) -> None:
+        """Put `payload` into one of the `channels` of `open_entities` at least once, after this turn commits.
+
+        All copies have the same `message_id` header. Raises `InvalidSetting` for an unknown channel, `PayloadRefused`,
+        and `ValueError` above 1 MB or the per-turn limits of `tell`.
+        """
+        self._turn().publish(channel, payload)
+
+    def delete(self) -> None:
+        """Delete the stored state and all reminders, and reset `state` to its default. Request IDs are kept."""
+        self.state = self._turn().delete()
+
+    def _turn(self) -> TurnEffects:
+        if self.effects_ is None:
+            raise RuntimeError(f"This method of {type(self).__name__} can be called only while it handles a message")
+        return self.effects_

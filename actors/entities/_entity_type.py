@@ -1,0 +1,189 @@
+"""Validate an entity class, and derive its stored names, codecs and dispatch table."""
+
+from __future__ import annotations
+
+import sys
+from functools import partial
+from typing import TYPE_CHECKING, Any, TypeVar, final, get_args, get_origin, get_type_hints
+
+import attrs
+import msgspec
+
+from actors._core._handlers import check_complete, compile_handlers, message_classes
+from actors._core._message import Request
+from actors._errors import InvalidSetting, MessageRefused, describe_error
+from actors.node import NotPortable
+from lifecycle._util._validation import is_integer
+
+from ._codec import ValueCodec, dropped_fields
+from ._entity import Entity
+from ._errors import InvalidState, path_of
+from ._partition_map import MAX_NAME_BYTES
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from ._stores._protocol import EntityId, StoredState
+
+
+@attrs.frozen
+class MessageType:
+    """A message class of one entity type."""
+
+    name: str
+    handler: Callable[[Any, Any], Any]
+    is_async: bool
+    codec: ValueCodec
+    reply_codec: ValueCodec
+
+
+@final
+class EntityType:
+    """A registered entity class. The constructor raises `InvalidSetting`, `HandlerMissing` or `HandlerDoubled`."""
+
+    def __init__(self, factory: Callable[[], Entity[Any, Any]], max_state_bytes: int) -> None:
+        cls: Any = factory.func if isinstance(factory, partial) else factory
+        if Entity not in getattr(cls, "__mro__", ()):
+            raise InvalidSetting(f"An entity type must be a subclass of Entity, or a partial of one (got {cls!r})")
+        arguments = _type_arguments(cls, Entity)
+        if not arguments:
+            raise InvalidSetting(f"{cls.__name__} must declare its types: class {cls.__name__}(Entity[Message, State])")
+        protocol, state_type = arguments
+        self.cls: type[Entity[Any, Any]] = cls
+        self.factory = factory
+        self.name = _stored_name(cls)
+        self.version = self.cls.version
+        if not is_integer(cls.version, 1, 10**9):
+            raise InvalidSetting(f"{cls.__name__}.version must be a positive integer (got {cls.version!r})")
+        if not all(is_integer(old, 1, self.version - 1) for old in self.cls.upgrades):
+            raise InvalidSetting(f"The keys of {cls.__name__}.upgrades must be versions below {self.version}")
+        self._max_state_bytes = max_state_bytes
+        self._state_codec = _codec(f"the state of {cls.__name__}", state_type)
+        self.new_state: Callable[[], Any] = state_type
+        try:
+            self._state_codec.encode(self.new_state())
+        except (TypeError, ValueError) as error:
+            raise InvalidSetting(
+                f"The state of {cls.__name__} needs a valid default for every field: {error}"
+            ) from None
+        self._by_class = _message_types(cls, protocol)
+        self.messages = {message.name: message for message in self._by_class.values()}
+        if len(self.messages) < len(self._by_class):
+            raise InvalidSetting(f"Two message classes of {cls.__name__} have the same name. Set stored_name on one.")
+
+    def encode_message(self, key: bytes, message: object) -> tuple[MessageType, bytes]:
+        """Serialize a message for the entity `key`. Raises `MessageRefused` or `NotPortable`."""
+        message_type = self._by_class.get(type(message))
+        if message_type is None:
+            raise MessageRefused(path_of((self.name, key)), type(message))
+        try:
+            return message_type, message_type.codec.encode(message)
+        except ValueError as error:
+            raise NotPortable(path_of((self.name, key)), type(message), str(error)) from None
+
+    def encode_state(self, entity: EntityId, state: object) -> bytes:
+        """Serialize a state. Raises `InvalidState`."""
+        try:
+            data = self._state_codec.encode(state)
+        except ValueError as error:
+            raise InvalidState(path_of(entity), f"it cannot be serialized ({error})") from error
+        if len(data) > self._max_state_bytes:
+            problem = f"its size of {len(data)} bytes exceeds max_state_bytes={self._max_state_bytes}"
+            raise InvalidState(path_of(entity), problem)
+        return data
+
+    def restore_state(self, entity: EntityId, stored: StoredState | None) -> tuple[Any, bytes]:
+        """Return the upgraded or default state, and its serialization by this version. Raises `InvalidState`."""
+        if stored is None:
+            state = self.new_state()
+            return state, self.encode_state(entity, state)
+        data = stored.data if stored.version == self.version else self._upgrade(entity, stored)
+        try:
+            state = self._state_codec.decode(data)
+        except ValueError as error:
+            raise InvalidState(path_of(entity), f"it cannot be deserialized ({error})") from error
+        rewritten = self.encode_state(entity, state)
+        if rewritten != data and (dropped := dropped_fields(data, rewritten)):
+            problem = f"saving it would erase the unknown fields {dropped[:10]}; remove them in an upgrade function"
+            raise InvalidState(path_of(entity), problem)
+        return state, rewritten
+
+    def _upgrade(self, entity: EntityId, stored: StoredState) -> bytes:
+        path = path_of(entity)
+        if stored.version > self.version:
+            raise InvalidState(path, f"it has version {stored.version}, but this process has version {self.version}")
+        data = stored.data
+        for version in range(stored.version, self.version):
+            upgrade = self.cls.upgrades.get(version)
+            if upgrade is None:
+                raise InvalidState(path, f"{self.cls.__name__}.upgrades has no function for version {version}")
+            try:
+                data = msgspec.msgpack.encode(upgrade(msgspec.msgpack.decode(data)))
+            except Exception as error:
+                raise InvalidState(path, f"the upgrade of version {version} raised {describe_error(error)}") from error
+        return data
+
+
+def _message_types(cls: type[object], protocol: object) -> dict[type[object], MessageType]:
+    table = compile_handlers(cls)
+    check_complete(cls, protocol, table)
+    declared = message_classes(protocol)
+    # A handler for a common base class needs no codec of its own.
+    bases = {base for message in declared for base in message.__mro__}
+    undeclared = [message for message in (*table.sync_handlers, *table.async_handlers) if message not in bases]
+    found: dict[type[object], MessageType] = {}
+    for message in (*declared, *undeclared):
+        table.adopt(message)
+        is_async = message in table.async_handlers
+        (reply,) = _type_arguments(message, Request) or (None,)
+        found[message] = MessageType(
+            _stored_name(message),
+            (table.async_handlers if is_async else table.sync_handlers)[message],
+            is_async,
+            _codec(f"the message {message.__name__}", message),
+            _codec(f"the reply to {message.__name__}", reply),
+        )
+    return found
+
+
+def _codec(what: str, annotation: object) -> ValueCodec:
+    try:
+        return ValueCodec(annotation)
+    except ValueError as error:
+        raise InvalidSetting(f"Cannot serialize {what}: {error}") from None
+
+
+def _stored_name(cls: type[object]) -> str:
+    name: object = vars(cls).get("stored_name", cls.__name__)
+    if not (isinstance(name, str) and name.isprintable() and 0 < len(name.encode()) <= MAX_NAME_BYTES) or ":" in name:
+        raise InvalidSetting(
+            f"{cls.__name__}.stored_name must be a class variable with 1 to {MAX_NAME_BYTES} bytes of printable text "
+            f"and no colon (got {name!r})"
+        )
+    return name
+
+
+def _type_arguments(cls: type[object], generic: object) -> tuple[Any, ...]:
+    """Return the arguments with which `cls` inherits from `generic`, or an empty tuple."""
+    for base in vars(cls).get("__orig_bases__", cls.__bases__):
+        origin = get_origin(base) or base
+        if generic not in getattr(origin, "__mro__", ()):
+            continue
+        given = tuple(_evaluate(argument, cls) for argument in get_args(base))
+        if origin is generic:
+            return given
+        bound = dict(zip(origin.__parameters__, given, strict=False))
+        return tuple(
+            bound.get(one, one) if isinstance(one, TypeVar) else one for one in _type_arguments(origin, generic)
+        )
+    return ()
+
+
+def _evaluate(annotation: object, cls: type[object]) -> Any:
+    """Resolve forward references and `type` aliases."""
+    holder = type("Holder", (), {"__annotations__": {"value": annotation}})
+    try:
+        value = get_type_hints(holder, getattr(sys.modules.get(cls.__module__), "__dict__", {}))["value"]
+    except NameError as error:
+        raise InvalidSetting(f"Cannot evaluate the type arguments of {cls.__name__}: {error}") from None
+    return value if get_origin(value) else getattr(value, "__value__", value)

@@ -1,0 +1,59 @@
+"""Errors that are specific to entities. Delivery errors are those of `actors` and `actors.node`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import attrs
+
+from actors._errors import ActorCrashed, ActorError, MailboxFull, describe_error
+from actors.node import NotDelivered
+
+from ._partition_map import decode_text
+
+if TYPE_CHECKING:
+    from ._stores._protocol import EntityId
+
+
+def path_of(entity: EntityId) -> str:
+    """Format an entity for errors and logs, as in `Cart['alice']`."""
+    kind, key = entity
+    return f"{kind}[{decode_text(key)!r}]"
+
+
+@attrs.define(eq=False)
+class InvalidState(ActorError):
+    """An entity's state is unreadable, newer than the code, too large or not serializable.
+
+    The stored state is unchanged, and other keys are not affected. `path` names the entity.
+    """
+
+    path: str
+    problem: str
+
+    def __str__(self) -> str:
+        return f"Invalid state of entity {self.path}: {self.problem}. The stored state is unchanged."
+
+
+class TurnFailed(ActorCrashed):
+    """`ActorCrashed`, with a message that reflects the rollback."""
+
+    def __str__(self) -> str:
+        return f"Entity {self.path} raised {describe_error(self.cause)}. The turn was rolled back."
+
+
+class TooManyRequests(MailboxFull):
+    """`MailboxFull`, with a message that names the entity setting."""
+
+    def __str__(self) -> str:
+        return (
+            f"Cannot accept a request for entity {self.name}: {self.depth} requests are in flight. Retry later, or "
+            "raise EntitySettings.max_queued."
+        )
+
+
+def rejected_by_store(entity: EntityId, cause: Exception) -> NotDelivered:
+    """Return the error for a request that failed because of a store error that retrying will not fix."""
+    error = NotDelivered(path_of(entity), str(cause))
+    error.__cause__ = cause
+    return error

@@ -1,0 +1,119 @@
+"""Open an entity store and start the actors that serve it."""
+
+from __future__ import annotations
+
+from contextlib import AsyncExitStack, asynccontextmanager
+from itertools import count
+from typing import TYPE_CHECKING, Any, Final
+
+import trio
+
+from actors._errors import InvalidSetting, StartFailed
+from actors._supervision._backoff import Backoff
+from actors._supervision._child import Child
+from actors._supervision._policy import one_for_one
+from lifecycle import leaves
+from lifecycle._metrics._discovery import observed
+from lifecycle._util._event_loop import require_trio
+
+from ._cluster._local import open_local_cluster
+from ._entities import Entities
+from ._entity_type import EntityType
+from ._host import EntityHost
+from ._partition_map import MAX_NAME_BYTES
+from ._runtime._context import EntityContext
+from ._runtime._router import Router
+from ._settings import EntitySettings
+from ._stores._open import open_entity_store
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
+
+    from actors._core._system import System
+    from actors._supervision._handle import Supervision
+    from actors.mq import Producer
+    from actors.node import Cluster
+
+    from ._entity import Entity
+    from ._stores._memory import MemoryEntityStore
+
+_STRATEGY: Final = one_for_one(max_restarts=5, within=60.0, backoff=Backoff(0.05, max=2.0))
+"""For the infrastructure only. An exception in an entity's handler never reaches this supervisor."""
+
+
+@asynccontextmanager
+async def open_entities(
+    system: System,
+    /,
+    *types: Callable[[], Entity[Any, Any]],
+    store: str | MemoryEntityStore = "sqlite:entities.db",
+    cluster: Cluster | None = None,
+    channels: Mapping[str, Producer] | None = None,
+    settings: EntitySettings | None = None,
+) -> AsyncGenerator[Entities, None]:
+    """Serve the entity `types` in `system` for the duration of an `async with` block.
+
+    Leaving the block finishes the requests in flight and hands the partitions over to the remaining processes. This is
+    shielded from cancellation until the shutdown deadline. If the system shuts down first, the entities stay available
+    while its other actors drain.
+
+    Args:
+        types: `Entity` subclasses. Use `functools.partial` to pass arguments to a constructor.
+        store: `sqlite:PATH`, `postgresql://...`, `embedded:` (in memory) or a `MemoryEntityStore`.
+        cluster: A running cluster whose nodes share the store. The processes that share a SQLite file need none.
+        channels: Producers for `Entity.publish`, by name. They must stay open for the whole block.
+        settings: Limits and timeouts.
+
+    Raises:
+        InvalidSetting: A type is invalid, the store has another partition map, or another node of the cluster keeps
+            these types in a different store.
+        HandlerMissing: A declared message class has no handler.
+        StoreUrlInvalid: The URL is invalid.
+        StoreError: The store cannot be opened.
+    """
+    require_trio("open_entities")
+    settings, channels = settings or EntitySettings(), dict(channels or {})
+    registered = [EntityType(factory, settings.max_state_bytes) for factory in types]
+    _check(registered, channels, cluster)
+    async with AsyncExitStack() as stack:
+        opened = await stack.enter_async_context(open_entity_store(store, settings.partitions))
+        children: Sequence[Child[Any]] = ()
+        if cluster is None and opened.coordination_url is not None:
+            cluster = await stack.enter_async_context(open_local_cluster(opened.coordination_url, opened.id))
+            children = cluster.children()
+        context = EntityContext(system, opened, registered, channels, settings)
+        router = Router(context)
+        context.entities = Entities(context, router)
+        host = Child[Any](EntityHost, context, router, cluster, name="host", shutdown=system.within_)
+        supervision = await _supervise(system, (*children, host))
+        try:
+            with observed("entities", context.entities):
+                yield context.entities
+        finally:
+            router.is_draining = True
+            # The actors must not outlive the store. The supervisor bounds the wait.
+            with trio.CancelScope(shield=True):
+                await supervision.stop()
+
+
+def _check(types: Sequence[EntityType], channels: Mapping[str, Producer], cluster: Cluster | None) -> None:
+    names = [each.name for each in types]
+    if not names or len(set(names)) < len(names):
+        raise InvalidSetting(f"open_entities needs one or more entity types with distinct stored names (got {names})")
+    for name in channels:
+        if not (name.isprintable() and 0 < len(name.encode()) <= MAX_NAME_BYTES // 2):
+            raise InvalidSetting(f"A channel name must be 1 to {MAX_NAME_BYTES // 2} printable bytes (got {name!r})")
+    if cluster is not None and not cluster.node.starts:
+        raise InvalidSetting("The cluster is not running. Supervise cluster.children() before open_entities().")
+
+
+async def _supervise(system: System, children: Sequence[Child[Any]]) -> Supervision:
+    names = ("entities" if number == 1 else f"entities-{number}" for number in count(1))
+    name = next(name for name in names if system.root.find(name) is None)
+    try:
+        return await system.supervise(_STRATEGY, *children, name=name)
+    except StartFailed as error:
+        for cause in leaves(error.cause):
+            if isinstance(cause, InvalidSetting):
+                raise cause from None
+        raise

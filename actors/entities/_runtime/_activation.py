@@ -1,0 +1,271 @@
+"""An entity in memory, and the actor that runs its turns."""
+
+from __future__ import annotations
+
+from contextlib import AbstractContextManager, nullcontext
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, final
+
+import attrs
+import trio
+
+from actors._core._actor import Actor
+from actors._core._handlers import handles
+from actors._core._message import is_shielded
+from actors._errors import MessageRefused
+from actors.entities._errors import InvalidState, TurnFailed, path_of, rejected_by_store
+from actors.entities._partition_map import decode_text
+from actors.entities._stores._protocol import StoredReply, StoredState
+
+from ._call import Call
+from ._effects import TurnEffects
+from ._turn import Turn
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from actors._core._cell import Cell
+    from actors.entities._entity import Entity
+    from actors.entities._entity_type import MessageType
+    from actors.entities._stores._protocol import EntityId
+
+    from ._activations import ActivationTable
+    from ._loader import Lookup
+    from ._partitions import Partition
+
+GENERATED_ID_MARGIN: Final = 60.0
+"""Seconds to keep the reply for a generated request ID after the request's deadline, when retries have stopped."""
+
+
+class EntityActor(Actor[Call]):
+    """The supervised actor of one activation. Its mailbox orders the turns."""
+
+    def __init__(self, activation: Activation) -> None:
+        self.activation = activation
+
+    @handles(Call)
+    async def run_turn(self, call: Call) -> None:
+        await self.activation.run_turn(call)
+
+
+class _Rejected(Exception):
+    """Ends a turn with `error`, which is not a crash of the handler."""
+
+    def __init__(self, error: Exception) -> None:
+        self.error = error
+
+
+@final
+class Activation:
+    """One entity's state and unfinished calls, valid for one epoch of its partition.
+
+    The state here is that of the last successful turn, which may be ahead of the store.
+    """
+
+    __slots__ = (
+        "_baseline", "_current", "_instance", "_is_loaded", "_reminders", "_replies", "_state", "_table", "_type",
+        "_uncommitted", "cell", "entity", "partition", "queued",
+    )  # fmt: skip
+
+    def __init__(self, table: ActivationTable, partition: Partition, entity: EntityId) -> None:
+        self._table = table
+        self._type = table.context.types[entity[0]]
+        self.partition = partition
+        self.entity = entity
+        self.cell: Cell | None = None
+        """None while the activation waits for the table to have space."""
+        self.queued: dict[Call, None] = {}
+        """The calls that have not reached the committer, in order."""
+        self._uncommitted = 0
+        self._current: Call | None = None
+        self._replies: dict[bytes, Lookup] = {}
+        """By request ID. An entry lives until its last call has committed, so a new lookup never misses a write."""
+        self._is_loaded = False
+        self._state: StoredState | None = None
+        self._reminders: Mapping[bytes, bytes] = {}
+        self._instance: Entity[Any, Any] | None = None
+        self._baseline = b""
+        """The instance's serialized state before the turn, to detect changes."""
+
+    # -- calls
+
+    def submit(self, call: Call) -> None:
+        self.partition.calls += 1
+        self.queued[call] = None
+        request_id = call.request_id
+        if request_id is not None:  # Start the read now, so that a hot key's lookups are batched.
+            if request_id not in self._replies:
+                self._replies[request_id] = self._table.loader.start(self.partition, self.entity, request_id)
+            self._replies[request_id].users += 1
+        if self.cell is not None:
+            self.cell.box.post(call)  # The call's source enforces the limit.
+
+    def give_back(self, call: Call) -> None:
+        """Return a queued call to its source."""
+        del self.queued[call]
+        self._call_ended(call)
+        call.source.retry(call, "the partition is moving")
+
+    def _turn_ended(self, call: Call) -> None:
+        self._uncommitted -= 1
+        self._call_ended(call)
+
+    def _call_ended(self, call: Call) -> None:
+        if call.request_id is not None:
+            lookup = self._replies[call.request_id]
+            lookup.users -= 1
+            if not lookup.users:
+                del self._replies[call.request_id]
+        if not self.queued and not self._uncommitted:
+            self._table.became_idle(self)
+        self._table.partitions.call_ended(self.partition)
+
+    def call_chain(self) -> tuple[EntityId, ...]:
+        """Return the entities that wait for the running turn, followed by this one."""
+        return () if self._current is None else (*self._current.callers, self.entity)
+
+    async def wait_committed(self) -> None:
+        """Wait until all earlier turns are durable. If one is discarded, the actor is killed instead."""
+        while self._uncommitted:
+            await self._table.committer.wait_for_commit()
+        await trio.lowlevel.checkpoint_if_cancelled()
+
+    # -- turns
+
+    async def run_turn(self, call: Call) -> None:
+        """Handle `call` and pass the outcome to the committer. If cancelled, the call stays in `queued`."""
+        context, committer = self._table.context, self._table.committer
+        turn = Turn(call, self.partition, self._turn_ended)
+        try:
+            if not call.is_abandoned and (not self._is_loaded or call.request_id is not None):
+                await self._load(call)
+            while committer.is_full:
+                await committer.wait_for_commit()
+            if call.is_abandoned or self.partition.state != "serving":
+                self.give_back(call)
+                return
+            if not self._is_handled(turn):
+                await self._handle(turn)
+        except _Rejected as rejected:
+            self._instance = None
+            turn.fail(rejected.error, context.clock.now(), context.settings.max_attempts)
+        except Exception as error:
+            assert self.cell is not None
+            self._instance = None  # The next turn restores it from `_state`, which undoes changes made in place.
+            context.system.count_crash(self.cell, error)
+            path = path_of(self.entity)
+            is_own_state = isinstance(error, InvalidState) and error.path == path
+            failure = error if is_own_state else TurnFailed(path, call.message, error)
+            turn.fail(failure, context.clock.now(), context.settings.max_attempts)
+        del self.queued[call]
+        self._uncommitted += 1
+        committer.submit(turn)
+
+    async def _load(self, call: Call) -> None:
+        if not self._is_loaded:
+            stored = (await self._wait(self._table.loader.start(self.partition, self.entity))).stored
+            if stored is not None:
+                self._state, self._reminders = stored.state, stored.reminders
+            self._is_loaded = True
+        if call.request_id is not None:
+            await self._wait(self._replies[call.request_id])
+
+    async def _wait(self, lookup: Lookup) -> Lookup:
+        if not lookup.done.is_set():
+            await lookup.done.wait()
+        if lookup.error is not None:
+            raise _Rejected(rejected_by_store(self.entity, lookup.error))
+        return lookup
+
+    def _is_handled(self, turn: Turn) -> bool:
+        """Complete `turn` without the handler if it is a repeated request or a cancelled reminder."""
+        call = turn.call
+        if call.request_id is not None and (reply := self._replies[call.request_id].reply) is not None:
+            if reply.message_type != call.message_type:
+                request_id = decode_text(call.request_id)
+                raise _Rejected(ValueError(f"request_id {request_id!r} was already used for {reply.message_type}"))
+            turn.result, turn.is_duplicate = reply.data, True
+            return True
+        stored = call.stored
+        if stored is not None and stored.reminder is not None and self._reminders.get(stored.reminder) != stored.id:
+            turn.consumed = (stored.id,)
+            return True
+        return False
+
+    async def _handle(self, turn: Turn) -> None:
+        call, context = turn.call, self._table.context
+        message_type = self._type.messages.get(call.message_type)
+        if message_type is None:  # It comes from another version of the application.
+            raise _Rejected(MessageRefused(path_of(self.entity), type(call.message_type, (), {})))
+        message = message_type.codec.decode(call.data)
+        instance = self._restore() if self._instance is None else self._instance
+        instance.effects_ = effects = TurnEffects(context, self._type, self.entity[1], self._reminders, [], [])
+        try:
+            if call.stored is not None:
+                effects.consume(call.stored)
+            if message_type.is_async or call.trace is not None:
+                reply = await self._call_handler(call, message_type, instance, message)
+            else:
+                reply = message_type.handler(instance, message)
+        finally:
+            instance.effects_ = None
+        try:
+            # Even a local reply is serialized, because it may refer to state that the next turn changes.
+            result = message_type.reply_codec.encode(reply)
+        except ValueError as error:
+            raise ValueError(f"Invalid reply to {message_type.name}: {error}") from None
+        self._accept(turn, effects, self._type.encode_state(self.entity, instance.state), result)
+
+    async def _call_handler(self, call: Call, message_type: MessageType, instance: object, message: object) -> object:
+        """Call a handler with a timeout, cancellation and tracing."""
+        context = self._table.context
+        scope, tracer = trio.CancelScope(), context.system.tracer
+        if call.stored is not None:
+            scope.deadline = trio.current_time() + context.settings.timeout
+        elif is_shielded(message):
+            scope.deadline = max(call.deadline, trio.current_time() + context.settings.timeout)
+        else:
+            scope.deadline, call.interrupt = call.deadline, partial(context.system.interrupts.cancel, scope)
+        span: AbstractContextManager[object] = nullcontext()
+        if tracer is not None and call.trace is not None:
+            span = tracer.handling(attrs.evolve(call.trace, target=self._type.name, message=message))
+        self._current = call
+        with scope, span:
+            try:
+                reply = message_type.handler(instance, message)
+                return await reply if message_type.is_async else reply
+            except (trio.Cancelled, BaseExceptionGroup) as raised:
+                assert self.cell is not None
+                context.system.count_interrupted_(self.cell, raised)
+                raise
+            finally:
+                self._current = call.interrupt = None
+        raise _Rejected(trio.TooSlowError(f"Entity {path_of(self.entity)} timed out handling {message_type.name}"))
+
+    def _restore(self) -> Entity[Any, Any]:
+        state, self._baseline = self._type.restore_state(self.entity, self._state)
+        self._instance = instance = self._type.factory()
+        instance.key, instance.state = decode_text(self.entity[1]), state
+        instance.entities = self._table.context.entities
+        return instance
+
+    def _accept(self, turn: Turn, effects: TurnEffects, state: bytes, result: bytes) -> None:
+        """Make a successful turn the basis for the next one. Nothing here can fail."""
+        turn.result, turn.added, turn.consumed = result, effects.added, effects.consumed
+        turn.size = effects.size + len(result)
+        self._reminders = effects.reminders
+        if state != self._baseline or effects.default_state is not None:
+            self._baseline = state
+            self._state = None if state == effects.default_state else StoredState(self._type.version, state)
+            turn.writes_state, turn.state = True, self._state
+            turn.size += len(state)
+        call = turn.call
+        if call.request_id is None:
+            return
+        if not call.has_generated_id:
+            ttl = self._table.context.settings.request_window
+        elif turn.has_effects or call.may_be_applied:  # In the second case, an earlier attempt may still arrive.
+            ttl = max(0.0, call.deadline - trio.current_time()) + GENERATED_ID_MARGIN
+        else:
+            return
+        turn.reply = self._replies[call.request_id].reply = StoredReply(call.message_type, result, ttl)

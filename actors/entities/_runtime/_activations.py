@@ -1,0 +1,143 @@
+"""Activate entities on demand, and passivate them when they are idle or over the limit."""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from contextvars import copy_context
+from functools import partial
+from itertools import count
+from typing import TYPE_CHECKING, Any, Final, final
+from urllib.parse import quote
+
+import trio
+
+from actors._errors import ActorStopped, SystemStopped
+from actors._supervision._child import Child
+from actors.entities._errors import rejected_by_store
+
+from ._activation import Activation, EntityActor
+
+if TYPE_CHECKING:
+    from actors._core._cell import Cell
+    from actors._supervision._handle import Supervision
+    from actors.entities._stores._protocol import EntityId
+
+    from ._call import Call
+    from ._committer import GroupCommitter
+    from ._context import EntityContext
+    from ._loader import Loader
+    from ._partitions import PartitionTable
+
+PASSIVATIONS_PER_STEP: Final = 100
+
+
+@final
+class ActivationTable:
+    """The destination for calls to local partitions.
+
+    An entity is passivated only when all its turns have committed, so its next activation can start at any time.
+    """
+
+    is_local = True
+
+    def __init__(
+        self,
+        context: EntityContext,
+        partitions: PartitionTable,
+        loader: Loader,
+        committer: GroupCommitter,
+        supervision: Supervision,
+    ) -> None:
+        self.context = context
+        self.partitions = partitions
+        self.loader = loader
+        self.committer = committer
+        self._supervision = supervision
+        # An entity must not inherit the context variables of the request that activates it.
+        self._variables = copy_context()
+        # The class name appears in metrics and on the dashboard.
+        self._actor_classes = {kind: type(kind, (EntityActor,), {}) for kind in context.types}
+        self._serials = count(1)
+        self._activations: dict[EntityId, Activation] = {}
+        self._waiting: OrderedDict[Activation, None] = OrderedDict()
+        """Activations that have no actor yet, because `max_active` entities are busy."""
+        self._idle: OrderedDict[Activation, float] = OrderedDict()
+        """The time at which each became idle, oldest first."""
+        partitions.on_closed.append(self._start_waiting)
+
+    def submit(self, call: Call, /) -> str | Exception | None:
+        partition = self.partitions.open.get(call.partition)
+        if partition is None or partition.state != "serving":
+            error = self.partitions.error
+            return "its partition is not acquired yet" if error is None else rejected_by_store(call.entity, error)
+        activation = self._activations.get(call.entity)
+        if activation is None:
+            activation = self._activations[call.entity] = Activation(self, partition, call.entity)
+            partition.on_close[activation] = partial(self._remove, activation)
+            self._waiting[activation] = None
+            self._start_waiting()
+        else:
+            self._idle.pop(activation, None)
+        activation.submit(call)
+        return None
+
+    def became_idle(self, activation: Activation) -> None:
+        if activation.partition.state != "closed":
+            self._idle[activation] = trio.current_time()
+            if self._waiting:
+                self._start_waiting()
+
+    async def run(self) -> None:
+        """Passivate idle entities."""
+        timeout = self.context.settings.idle_timeout
+        while True:
+            await trio.sleep_until(next(iter(self._idle.values()), trio.current_time()) + timeout)
+            for _ in range(min(PASSIVATIONS_PER_STEP, len(self._idle))):
+                activation, since = next(iter(self._idle.items()))
+                if since + timeout > trio.current_time():
+                    break
+                self._remove(activation)
+
+    def _start_waiting(self) -> None:
+        while self._waiting:
+            if len(self._activations) - len(self._waiting) >= self.context.settings.max_active:
+                if not self._idle:
+                    return
+                self._remove(next(iter(self._idle)))
+            try:
+                self._start(next(iter(self._waiting)))
+            except (ActorStopped, SystemStopped):
+                return  # The host is about to close all partitions, which returns the calls.
+            self._waiting.popitem(last=False)
+
+    def _start(self, activation: Activation) -> None:
+        kind, key = activation.entity
+        name = f"{quote(kind, safe='')[:60]}:{quote(key, safe='')[:100]}#{next(self._serials)}"
+        child = Child[Any](self._actor_classes[kind], activation, name=name, restart="temporary")
+        activation.cell = cell = self._variables.run(self._supervision.start_soon_, child)
+        cell.extras.exit_callbacks.append(partial(self._actor_ended, activation))
+        for call in activation.queued:
+            cell.box.post(call)
+        counters = self.context.type_counters[kind]
+        counters.active += 1
+        counters.activations += 1
+
+    def _remove(self, activation: Activation) -> None:
+        """Remove an activation that is idle, or whose partition has closed."""
+        del self._activations[activation.entity], activation.partition.on_close[activation]
+        self._idle.pop(activation, None)
+        if activation.cell is None:
+            del self._waiting[activation]
+            self._give_back(activation)
+        else:
+            self.context.type_counters[activation.entity[0]].active -= 1
+            activation.cell.end("kill" if activation.queued else "stop")
+
+    def _actor_ended(self, activation: Activation, _cell: Cell) -> None:
+        if self._activations.get(activation.entity) is activation:  # Someone else stopped the actor.
+            self.partitions.reset([activation.partition])
+        self._give_back(activation)
+
+    def _give_back(self, activation: Activation) -> None:
+        for call in list(activation.queued):
+            activation.give_back(call)

@@ -1,0 +1,67 @@
+"""A message on its way to an entity, and the two ends of that way."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Protocol, TypeAlias
+
+from lifecycle._util._struct import Struct
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from actors._telemetry._tracing import TracedMessage
+    from actors.entities._stores._protocol import EntityId, StoredMessage
+
+Result: TypeAlias = bytes | Exception
+"""A serialized reply, or the error for the caller."""
+
+
+class Call(Struct, eq=False):
+    """One serialized message for an entity. It may be attempted several times."""
+
+    entity: EntityId
+    partition: str
+    message_type: str
+    data: bytes
+    source: CallSource
+    deadline: float
+    message: object = None
+    """The original object, for errors. Known only to the process that made the request."""
+    request_id: bytes | None = None
+    has_generated_id: bool = False
+    """Whether the ID was generated to make retries across a link safe. Its reply is then stored only briefly."""
+    may_be_applied: bool = False
+    """Whether an earlier attempt had an unknown outcome."""
+    callers: tuple[EntityId, ...] = ()
+    """The entities whose turns wait for this call, outermost first."""
+    trace: TracedMessage | None = None
+    stored: StoredMessage | None = None
+    """The reminder or outbox message that this call delivers."""
+    is_abandoned: bool = False
+    interrupt: Callable[[], None] | None = None
+    """Cancels the current attempt, if it can be cancelled."""
+
+
+class CallSource(Protocol):
+    """The origin of calls. Each accepted attempt ends with exactly one of these methods."""
+
+    def finish(self, call: Call, result: Result, /) -> None:
+        """Take the final result."""
+        ...
+
+    def retry(self, call: Call, reason: str, /) -> None:
+        """Take the call back. It had no effect, unless `may_be_applied` is set."""
+        ...
+
+
+class Destination(Protocol):
+    """The local entities, or those of another process."""
+
+    is_local: bool
+
+    def submit(self, call: Call, /) -> str | Exception | None:
+        """Accept a call and return None. Otherwise return the reason to wait, or the error to fail it with.
+
+        This never calls the source.
+        """
+        ...

@@ -1,0 +1,112 @@
+"""The configuration and counters of one `open_entities` block. They survive a restart of its actors."""
+
+from __future__ import annotations
+
+from itertools import count
+from typing import TYPE_CHECKING, Final, final
+
+import attrs
+
+from actors._errors import InvalidSetting
+from actors.entities._partition_map import CHANNEL_PREFIX, partitions_of
+from actors.entities._snapshot import EntitiesSnapshot, EntityTypeSnapshot
+from leases import OutcomeUnknown, StoreBusy, StoreUnavailable
+from lifecycle._util._environment import id_random
+from lifecycle._util._rate_limited_log import RateLimitedLog
+from lifecycle._util._wall_clock import WallClock
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from actors._core._system import System
+    from actors.entities._entities import Entities
+    from actors.entities._entity_type import EntityType
+    from actors.entities._settings import EntitySettings
+    from actors.entities._stores._protocol import EntityStore
+    from actors.mq import Producer
+    from leases import StoreError
+
+LOGGER: Final = "tenure.actors.entities"
+
+TRANSIENT_ERRORS: Final = (StoreUnavailable, StoreBusy, OutcomeUnknown)
+"""Store errors that requests wait out. Others need an operator, so they are reported immediately."""
+
+
+@attrs.define
+class TypeCounters:
+    """See `EntityTypeSnapshot`."""
+
+    partitions: int = 0
+    active: int = 0
+    activations: int = 0
+    turns: int = 0
+    failures: int = 0
+    duplicates: int = 0
+
+
+@attrs.define
+class StoreCounters:
+    """See `EntitiesSnapshot`."""
+
+    commits: int = 0
+    commit_seconds: float = 0.0
+    store_errors: int = 0
+    fenced: int = 0
+    due: int = 0
+    dead_letters: int = 0
+
+
+@final
+class EntityContext:
+    """What all parts of the runtime share."""
+
+    entities: Entities
+
+    def __init__(
+        self,
+        system: System,
+        store: EntityStore,
+        types: Sequence[EntityType],
+        channels: Mapping[str, Producer],
+        settings: EntitySettings,
+    ) -> None:
+        self.system = system
+        self.store = store
+        self.settings = settings
+        self.types = {each.name: each for each in types}
+        self._by_class: dict[object, EntityType] = {each.cls: each for each in types}
+        self.channels = {CHANNEL_PREFIX + name: producer for name, producer in channels.items()}
+        self.kinds = (*self.types, *self.channels)
+        self.partition_names = {name: kind for kind in self.kinds for name in partitions_of(kind, settings.partitions)}
+        """The kind of each partition that this process can serve."""
+        self.clock = WallClock.of_run()
+        self.log = RateLimitedLog(LOGGER, store=store.uid)
+        self.counters = StoreCounters()
+        self.type_counters = {kind: TypeCounters() for kind in self.kinds}
+        self.store_problem = ""
+        """The last error of the entity store since it last worked, to explain timeouts."""
+        self._id_prefix = id_random().randbytes(10)
+        self._serials = count()
+        self.host_id = f"entities-{self._id_prefix.hex()}"
+
+    def new_id(self) -> bytes:
+        """Return a unique 16-byte ID. Those of one process ascend, which keeps index inserts cheap."""
+        return self._id_prefix + next(self._serials).to_bytes(6)
+
+    def type_of(self, cls: object) -> EntityType:
+        """Return the registration of an entity class. Raises `InvalidSetting`."""
+        try:
+            return self._by_class[cls]
+        except KeyError:
+            raise InvalidSetting(f"Unknown entity type {cls!r}. Pass it to open_entities().") from None
+
+    def store_failed(self, action: str, error: StoreError) -> None:
+        """Count and log an error of the entity store."""
+        self.counters.store_errors += 1
+        self.store_problem = str(error)
+        cause = f"{action}: {type(error).__name__}"
+        self.log.warning(cause, "Cannot %s: %s", action, error)
+
+    def snapshot(self, in_flight: int) -> EntitiesSnapshot:
+        types = tuple(EntityTypeSnapshot(name=name, **attrs.asdict(self.type_counters[name])) for name in self.types)
+        return EntitiesSnapshot(store=self.store.uid, types=types, in_flight=in_flight, **attrs.asdict(self.counters))

@@ -1,0 +1,128 @@
+"""Collect the reminders and outgoing messages of a running turn. Nothing here is visible until the turn succeeds."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import TYPE_CHECKING, Any, Final
+
+from actors._core._timer_queue import check_delay, check_period
+from actors._errors import InvalidSetting, TimerInvalid
+from actors.entities._codec import MAX_VALUE_BYTES
+from actors.entities._partition_map import CHANNEL_PREFIX, MAX_KEY_BYTES, MAX_NAME_BYTES, encode_text, partition_of
+from actors.entities._stores._protocol import IMMEDIATELY, StoredMessage
+from lifecycle._util._durations import to_optional_seconds
+from lifecycle._util._struct import Struct, replace
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+    from datetime import timedelta
+
+    from actors.entities._entity_type import EntityType
+    from actors.mq import Payload
+
+    from ._context import EntityContext
+
+MAX_REMINDERS: Final = 1000
+MAX_TURN_MESSAGES: Final = 10_000
+MAX_TURN_BYTES: Final = 16_000_000
+ROW_BYTES: Final = 200
+"""The size that a stored message counts as, in addition to its data."""
+
+
+class TurnEffects(Struct):
+    """The implementation of the methods of `Entity`, for one turn."""
+
+    context: EntityContext
+    entity_type: EntityType
+    key: bytes
+    reminders: Mapping[bytes, bytes]
+    """The message ID of each reminder, by name. Copied on write, so that a failed turn leaves the original intact."""
+    added: list[StoredMessage]
+    consumed: list[bytes]
+    size: int = 0
+    default_state: bytes | None = None
+    """The serialized state right after `delete`, or None if it was not called."""
+
+    def consume(self, message: StoredMessage) -> None:
+        """Delete the stored message that this turn handles, and schedule its next tick."""
+        if message.reminder is None:
+            self.consumed.append(message.id)
+        elif message.every is None or message.due is None:
+            self._remove_reminder(message.reminder)
+        else:
+            now = max(self.context.clock.now(), message.due)
+            due = now + message.every - (now - message.due) % message.every
+            following = replace(message, id=self.context.new_id(), due=due, attempts=0, error="")
+            self._set_reminder(message.reminder, following)
+
+    def remind(
+        self, name: str, msg: object, after: float | timedelta | None, at: object, every: float | timedelta | None
+    ) -> None:
+        encoded = encode_text("A reminder name", name, MAX_NAME_BYTES)
+        period = to_optional_seconds(every)
+        if period is not None:
+            check_period(period)
+        due = self._due(period if after is None and at is None else after, at)
+        if len(self.reminders) >= MAX_REMINDERS and encoded not in self.reminders:
+            raise ValueError(f"An entity can have at most {MAX_REMINDERS} reminders")
+        message_type, data = self.entity_type.encode_message(self.key, msg)
+        message = self._message(self.entity_type.name, self.key, message_type.name, data)
+        self._set_reminder(encoded, replace(message, due=due, reminder=encoded, every=period))
+
+    def _due(self, after: float | timedelta | None, at: object) -> float:
+        if (after is None) == (at is None):
+            raise TimerInvalid("A reminder needs either after= or at=, or only every=")
+        if after is not None:
+            return self.context.clock.now() + check_delay(after)
+        if not isinstance(at, datetime) or at.utcoffset() is None:
+            raise TimerInvalid(f"at= must be a datetime with a time zone (got {at!r})")
+        return max(at.timestamp(), IMMEDIATELY)
+
+    def cancel_reminder(self, name: str) -> bool:
+        return self._remove_reminder(encode_text("A reminder name", name, MAX_NAME_BYTES))
+
+    def tell(self, cls: object, key: str, msg: object) -> None:
+        recipient, encoded = self.context.type_of(cls), encode_text("An entity key", key, MAX_KEY_BYTES)
+        message_type, data = recipient.encode_message(encoded, msg)
+        self._add(self._message(recipient.name, encoded, message_type.name, data))
+
+    def publish(self, channel: str, payload: Payload) -> None:
+        kind = f"{CHANNEL_PREFIX}{channel}"
+        producer = self.context.channels.get(kind)
+        if producer is None:
+            raise InvalidSetting(f"Unknown channel {channel!r}. Pass its producer in open_entities(channels=...).")
+        data = producer.serialize_(payload)
+        if len(data) > MAX_VALUE_BYTES:
+            raise ValueError(f"A published payload must be at most {MAX_VALUE_BYTES} bytes (got {len(data)})")
+        self._add(self._message(kind, b"", type(payload).__name__, data))
+
+    def delete(self) -> Any:
+        """Delete the entity, and return its new default state."""
+        state, self.default_state = self.entity_type.restore_state((self.entity_type.name, self.key), None)
+        self.consumed += self.reminders.values()
+        self.reminders = {}
+        return state
+
+    def _message(self, kind: str, key: bytes, message_type: str, data: bytes) -> StoredMessage:
+        partition = partition_of(kind, key, self.context.settings.partitions)
+        return StoredMessage(self.context.new_id(), partition, kind, key, message_type, data)
+
+    def _add(self, message: StoredMessage) -> None:
+        size = self.size + len(message.data) + ROW_BYTES
+        if len(self.added) >= MAX_TURN_MESSAGES or size > MAX_TURN_BYTES:
+            raise ValueError(f"One turn can send at most {MAX_TURN_MESSAGES} messages and {MAX_TURN_BYTES} bytes")
+        self.added.append(message)
+        self.size = size
+
+    def _set_reminder(self, name: bytes, message: StoredMessage) -> None:
+        self._add(message)
+        if name in self.reminders:
+            self.consumed.append(self.reminders[name])
+        self.reminders = {**self.reminders, name: message.id}
+
+    def _remove_reminder(self, name: bytes) -> bool:
+        if name not in self.reminders:
+            return False
+        self.reminders = remaining = dict(self.reminders)
+        self.consumed.append(remaining.pop(name))
+        return True

@@ -1,0 +1,89 @@
+"""Batch the reads of entity states and stored replies."""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import TYPE_CHECKING, Final, final
+
+import attrs
+import trio
+
+from leases import StoreError
+
+from ._context import TRANSIENT_ERRORS
+from ._wakeup import Wakeup
+
+if TYPE_CHECKING:
+    from actors.entities._stores._protocol import EntityId, StoredEntity, StoredReply
+
+    from ._context import EntityContext
+    from ._partitions import Partition, PartitionTable
+
+MAX_BATCH: Final = 512
+
+
+@attrs.define(eq=False)
+class Lookup:
+    """A read of an entity or, with `request_id`, of one of its replies. It never ends if its partition closes."""
+
+    partition: Partition
+    entity: EntityId
+    request_id: bytes | None
+    done: trio.Event = attrs.Factory(trio.Event)
+    stored: StoredEntity | None = None
+    reply: StoredReply | None = None
+    error: StoreError | None = None
+    users: int = 0
+    """The calls that share this lookup."""
+
+
+@final
+class Loader:
+    """Runs one read at a time, so that a burst of activations cannot overload the store."""
+
+    def __init__(self, context: EntityContext, partitions: PartitionTable) -> None:
+        self._context = context
+        self._partitions = partitions
+        self._queue: deque[Lookup] = deque()
+        self._wakeup = Wakeup()
+
+    def start(self, partition: Partition, entity: EntityId, request_id: bytes | None = None) -> Lookup:
+        lookup = Lookup(partition, entity, request_id)
+        self._queue.append(lookup)
+        self._wakeup.set()
+        return lookup
+
+    async def run(self) -> None:
+        while True:
+            await self._wakeup.wait()
+            while self._queue:
+                await self._load([self._queue.popleft() for _ in range(min(MAX_BATCH, len(self._queue)))])
+
+    async def _load(self, lookups: list[Lookup]) -> None:
+        lookups = [each for each in lookups if each.partition.state != "closed"]
+        if not lookups:
+            return
+        try:
+            entities, replies = await self._context.store.load(
+                [each.entity for each in lookups if each.request_id is None],
+                [(*each.entity, each.request_id) for each in lookups if each.request_id is not None],
+            )
+        except StoreError as error:
+            failure = error
+        else:
+            for lookup in lookups:
+                if lookup.request_id is None:
+                    lookup.stored = entities.get(lookup.entity)
+                else:
+                    lookup.reply = replies.get((*lookup.entity, lookup.request_id))
+                lookup.done.set()
+            return
+        self._context.store_failed("load entities", failure)
+        if isinstance(failure, TRANSIENT_ERRORS):
+            self._partitions.reset(each.partition for each in lookups)
+        elif len(lookups) == 1:
+            lookups[0].error = failure
+            lookups[0].done.set()
+        else:  # Isolate a corrupt row, so that it fails only its own key.
+            await self._load(lookups[::2])
+            await self._load(lookups[1::2])

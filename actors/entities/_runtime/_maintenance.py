@@ -1,0 +1,30 @@
+"""Periodically delete expired replies and sample the store's backlog."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+import trio
+
+from leases import StoreError
+
+if TYPE_CHECKING:
+    from ._context import EntityContext
+
+INTERVAL: Final = 10.0
+PURGE_BATCH: Final = 5000
+"""Larger than a group commit, so that purging keeps up while the two alternate."""
+MAX_BACKLOG_COUNT: Final = 100_000
+
+
+async def maintain(context: EntityContext) -> None:
+    """Run until cancelled. Every process may do this, because it changes nothing that a turn can see."""
+    store, counters = context.store, context.counters
+    while True:
+        purged = 0
+        try:
+            counters.due, counters.dead_letters = await store.backlog(context.clock.now(), MAX_BACKLOG_COUNT)
+            purged = await store.purge_replies(PURGE_BATCH)
+        except StoreError as error:
+            context.store_failed("maintain the entity store", error)
+        await trio.sleep(INTERVAL if purged < PURGE_BATCH else 0)

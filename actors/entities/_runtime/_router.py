@@ -1,0 +1,282 @@
+"""Send requests to the owners of their partitions, and hold them in order while there is none."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from itertools import count
+from math import inf
+from typing import TYPE_CHECKING, Final, TypeAlias, final
+
+import trio
+from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
+
+from actors._core._timer_queue import TimerEntry
+from actors._errors import ActorStopped, MailboxFull
+from actors.entities._errors import TooManyRequests, path_of
+from actors.node import DeliveryUnknown, NotDelivered
+from lifecycle._util._backoff import backoff_delay
+from lifecycle._util._struct import Struct
+
+from ._wakeup import Wakeup
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from actors.entities._stores._protocol import EntityId
+
+    from ._call import Call, Destination, Result
+    from ._context import EntityContext
+
+_Timer: TypeAlias = TimerEntry[Callable[[], None]]
+
+FIRST_RETRY_DELAY: Final = 0.005
+MAX_RETRY_DELAY: Final = 0.5
+TOTAL_LIMIT_FACTOR: Final = 10
+"""How many keys must reach `max_queued` before requests for other keys are rejected."""
+
+
+class NotOwner(Exception):
+    """A forwarded request must be routed again by its sender. Applications never see this."""
+
+
+class _Request(Struct):
+    """A call whose caller is still waiting."""
+
+    sequence: int
+    deliver: Callable[[Result], None]
+    timer: _Timer
+    sender_revision: float | None
+    """For a forwarded request, the revision of the placement that its sender used."""
+
+
+class _Route(Struct):
+    """The unfinished calls of one key. To keep their order, all that are in flight have the same destination."""
+
+    entity: EntityId
+    waiting: dict[Call, None]
+    in_flight: int = 0
+    destination: Destination | None = None
+    reason: str = ""
+    """Why calls are waiting."""
+    retries: int = 0
+    timer: _Timer | None = None
+
+
+@final
+class Router:
+    """The source of all requests, from local callers and from other nodes."""
+
+    def __init__(self, context: EntityContext) -> None:
+        self._context = context
+        self._timers = context.system.timers
+        self._limit = context.settings.max_queued
+        self._placement: Mapping[str, Destination] = {}
+        self.revision: float = inf
+        """The coordination store's revision of the placement."""
+        self._routes: dict[EntityId, _Route] = {}
+        self._requests: dict[Call, _Request] = {}
+        self._dispatched = 0
+        """Includes abandoned calls, which use memory until their entity skips them."""
+        self._sequence = count()
+        self._local_callers = 0
+        self._callers_done = Wakeup()
+        self.is_draining = False
+        """Whether new requests are accepted only from entities and other nodes."""
+        self._is_closed = False
+
+    @property
+    def in_flight(self) -> int:
+        return len(self._requests)
+
+    # -- callers
+
+    async def request(self, call: Call) -> bytes:
+        """Route a local caller's request and return the reply. Cancellation abandons it."""
+        task = current_task()
+        results: list[Result] = []
+
+        def deliver(result: Result) -> None:
+            results.append(result)
+            reschedule(task)
+
+        def abort(_: object) -> Abort:
+            self.abandon(call)
+            return Abort.SUCCEEDED
+
+        self.submit(call, deliver)
+        self._local_callers += 1
+        try:
+            await wait_task_rescheduled(abort)
+        finally:
+            self._local_callers -= 1
+            if not self._local_callers:
+                self._callers_done.set()
+        result = results.pop()
+        if isinstance(result, bytes):
+            return result
+        try:
+            raise result
+        finally:
+            del result  # Avoid a reference cycle between the frame and the exception.
+
+    def submit(self, call: Call, deliver: Callable[[Result], None], sender_revision: float | None = None) -> None:
+        """Accept a call, and pass its result to `deliver` later. Raises `ActorStopped` or `MailboxFull`."""
+        if self._is_closed:
+            raise ActorStopped(path_of(call.entity))
+        total = max(len(self._requests), self._dispatched)
+        if total >= self._limit * TOTAL_LIMIT_FACTOR:
+            raise TooManyRequests(path_of(call.entity), total, total)
+        route = self._routes.get(call.entity)
+        if route is None:
+            route = self._routes[call.entity] = _Route(call.entity, {})
+        elif route.in_flight + len(route.waiting) >= self._limit:
+            raise TooManyRequests(path_of(call.entity), self._limit, self._limit)
+        timer = self._timers.add(call.deadline, partial(self._expire, call))
+        self._requests[call] = _Request(next(self._sequence), deliver, timer, sender_revision)
+        if route.waiting or self._dispatch(route, call, sender_revision) is not None:
+            route.waiting[call] = None  # An error is delivered by the first retry.
+            self._advance(route)
+
+    def abandon(self, call: Call) -> None:
+        """Drop a call whose caller has left, and cancel its current attempt. Idempotent."""
+        request = self._requests.pop(call, None)
+        if request is None:
+            return
+        self._timers.cancel(request.timer)
+        call.is_abandoned = True
+        route = self._routes[call.entity]
+        if call in route.waiting:
+            del route.waiting[call]
+            self._advance(route)
+        elif call.interrupt is not None:
+            call.interrupt()
+
+    def _expire(self, call: Call) -> None:
+        if call in self._requests:
+            reason = self._context.store_problem or self._routes[call.entity].reason or "no reply yet"
+            text = f"Request to entity {path_of(call.entity)} timed out ({reason}). It may have been applied."
+            self._give_up(call, trio.TooSlowError(text))
+
+    def _give_up(self, call: Call, error: Exception) -> None:
+        deliver = self._requests[call].deliver
+        self.abandon(call)
+        deliver(error)
+
+    # -- destinations
+
+    def finish(self, call: Call, result: Result, /) -> None:
+        route = self._routes[call.entity]
+        route.in_flight -= 1
+        route.retries = 0
+        self._dispatched -= 1
+        self._deliver(call, result)
+        self._advance(route)
+
+    def retry(self, call: Call, reason: str, /) -> None:
+        if call.is_abandoned or (call.may_be_applied and call.request_id is None):
+            self.finish(call, DeliveryUnknown(path_of(call.entity), reason))
+            return
+        route = self._routes[call.entity]
+        route.in_flight -= 1
+        self._dispatched -= 1
+        route.waiting[call] = None
+        route.reason = reason
+        self._advance(route)
+
+    def _deliver(self, call: Call, result: Result) -> None:
+        request = self._requests.pop(call, None)
+        if request is not None:
+            self._timers.cancel(request.timer)
+            if call.may_be_applied and isinstance(result, NotDelivered | MailboxFull):
+                reason = result.why if isinstance(result, NotDelivered) else "the entity is overloaded"
+                result = DeliveryUnknown(path_of(call.entity), reason)
+            request.deliver(result)
+
+    # -- routing
+
+    def place(self, placement: Mapping[str, Destination], revision: float = inf) -> None:
+        """Replace the destinations of all partitions."""
+        self._placement, self.revision = placement, revision
+        self.flush()
+
+    def flush(self) -> None:
+        """Retry all waiting calls now."""
+        for route in [route for route in self._routes.values() if route.waiting]:
+            self._flush(route)
+
+    def _flush(self, route: _Route) -> None:
+        if route.timer is not None:
+            self._timers.cancel(route.timer)
+            route.timer = None
+        if route.in_flight or not route.waiting:  # Calls in flight may still come back, and would be overtaken.
+            return
+        for call in sorted(route.waiting, key=lambda call: self._requests[call].sequence):
+            refusal = self._dispatch(route, call, self._requests[call].sender_revision)
+            if isinstance(refusal, str):
+                route.reason = refusal
+                if not route.in_flight and self._requests[call].sender_revision is None:
+                    self._return_forwarded(route)
+                break
+            del route.waiting[call]
+            if refusal is not None:
+                self._deliver(call, refusal)
+        else:
+            route.reason = ""
+        self._advance(route)
+
+    def _return_forwarded(self, route: _Route) -> None:
+        """Do not let misrouted calls wait behind a local one: their senders may be able to reach the owner."""
+        for call in list(route.waiting):
+            if self._is_misrouted(call, self._requests[call].sender_revision):
+                del route.waiting[call]
+                self._deliver(call, NotOwner())
+
+    def _is_misrouted(self, call: Call, sender_revision: float | None) -> bool:
+        if sender_revision is None or self.revision < sender_revision:
+            return False
+        destination = self._placement.get(call.partition)
+        return destination is None or not destination.is_local
+
+    def _dispatch(self, route: _Route, call: Call, sender_revision: float | None) -> str | Exception | None:
+        """Try to send a call. The result is that of `Destination.submit`."""
+        destination = self._placement.get(call.partition)
+        if sender_revision is not None and (destination is None or not destination.is_local):
+            # A sender with a newer placement is probably right, so wait for this node to catch up.
+            return NotOwner() if self._is_misrouted(call, sender_revision) else "the partition is moving"
+        if destination is None:
+            return "its partition has no owner; check the coordination store"
+        if route.in_flight and destination is not route.destination:
+            return "the partition is moving"
+        refusal = destination.submit(call)
+        if refusal is None:
+            route.destination = destination
+            route.in_flight += 1
+            self._dispatched += 1
+        return refusal
+
+    def _advance(self, route: _Route) -> None:
+        """Once nothing is in flight, schedule the waiting calls or forget the route."""
+        if route.in_flight:
+            return
+        if not route.waiting:
+            del self._routes[route.entity]
+        elif route.timer is None:
+            route.retries += 1
+            delay = backoff_delay(route.retries, FIRST_RETRY_DELAY, MAX_RETRY_DELAY)
+            route.timer = self._timers.call_after(delay, partial(self._flush, route))
+
+    # -- shutdown
+
+    async def wait_for_local_callers(self) -> None:
+        while self._local_callers:
+            await self._callers_done.wait()
+
+    def close(self) -> None:
+        """Fail all current and future requests."""
+        self._is_closed = self.is_draining = True
+        for call in list(self._requests):
+            if call in self._requests:  # Failing one call may abandon those of its handler.
+                is_unsent = call in self._routes[call.entity].waiting and not call.may_be_applied
+                error = NotDelivered if is_unsent else DeliveryUnknown
+                self._give_up(call, error(path_of(call.entity), "the entities were shut down"))

@@ -1,0 +1,52 @@
+"""Limits and timeouts of entities."""
+
+from __future__ import annotations
+
+import attrs
+
+from actors._errors import InvalidSetting
+from lifecycle._util._durations import to_seconds
+from lifecycle._util._validation import describe_number, is_integer, is_number
+
+from ._codec import MAX_VALUE_BYTES
+from ._partition_map import DEFAULT_PARTITIONS, MAX_PARTITIONS
+
+
+@attrs.frozen(kw_only=True)
+class EntitySettings:
+    """Settings for `open_entities`. Durations are seconds or `timedelta`. Raises `InvalidSetting`."""
+
+    partitions: int = DEFAULT_PARTITIONS
+    """The number of partitions per entity type, up to 1024. It is fixed when the store is created."""
+
+    max_active: int = 10_000
+    """Maximum entities in this process's memory. The least recently used idle one is passivated to make space."""
+
+    idle_timeout: float = attrs.field(default=300.0, converter=to_seconds)
+    """The time without a message after which an entity is passivated."""
+
+    max_queued: int = 10_000
+    """Maximum requests in flight for one key. The limit for all keys together is ten times as high."""
+
+    timeout: float = attrs.field(default=30.0, converter=to_seconds)
+    """The default timeout of a request, including retries. It also limits turns that have no waiting caller."""
+
+    request_window: float = attrs.field(default=86_400.0, converter=to_seconds)
+    """How long a request ID and its reply are remembered."""
+
+    max_attempts: int = 20
+    """Deliveries of a reminder or outbox message before it becomes a dead letter. The default takes about 8 hours."""
+
+    max_state_bytes: int = MAX_VALUE_BYTES
+    """The maximum size of one entity's serialized state. The default is the highest value."""
+
+    def __attrs_post_init__(self) -> None:
+        maxima = {"partitions": MAX_PARTITIONS, "max_state_bytes": MAX_VALUE_BYTES}
+        for name in ("partitions", "max_active", "max_queued", "max_attempts", "max_state_bytes"):
+            value, maximum = getattr(self, name), maxima.get(name, 10**9)
+            if not is_integer(value, 1, maximum):
+                raise InvalidSetting(f"{name} must be an integer from 1 to {maximum} (got {describe_number(value)})")
+        for name in ("idle_timeout", "timeout", "request_window"):
+            value = getattr(self, name)
+            if not is_number(value, 0.001, 10**9):
+                raise InvalidSetting(f"{name} must be from 0.001 to 1e9 seconds (got {describe_number(value)})")

@@ -1,0 +1,208 @@
+"""Atomic turns, group commit, request IDs and store failures."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+
+import pytest
+import trio
+
+from actors import ActorCrashed, AskCycle, MessageRefused
+from actors.node import DeliveryUnknown, NotDelivered, NotPortable
+from leases import OutcomeUnknown, PermissionRefused, StoreUnavailable
+
+from ._journal import Journal, Read, Script, Shielded, Write, in_order, read
+
+UNKNOWN = OutcomeUnknown("db", "commit", "connection reset")
+DOWN = StoreUnavailable("db", "connect", "connection refused")
+EVERYTHING = {"write": "x", "tell": (("b", "told"),), "remind": "new", "after": 1, "cancel": "old"}
+
+
+async def test_state_survives_restart(autojump_clock, serve):
+    async with serve() as entities:
+        assert await entities.ref(Journal, "a").ask(Write("one")) == 1
+        assert await entities.ref(Journal, "a").send(Write("two")) is None
+    async with serve() as entities:
+        assert await read(entities, "a") == ["one", "two"]
+        assert await read(entities, "b") == []
+
+
+async def test_no_reply_error_or_message_leaves_before_the_commit(autojump_clock, serve, faults):
+    faults.delay = 5
+    async with serve() as entities:
+        ref = entities.ref(Journal, "a")
+        messages = [Script(write="x", tell=(("b", "told"),)), Read(), Script(fail=True), Script(ask=("c",))]
+        results = await in_order(*(ref.ask(message, timeout=4) for message in messages))
+        assert [type(result) for result in results] == [trio.TooSlowError] * 4
+        assert entities.snapshot().types[0].activations == 1
+
+
+async def test_hot_key_runs_ahead_of_its_commits(autojump_clock, serve, faults):
+    faults.delay = 1
+    async with serve() as entities:
+        ref = entities.ref(Journal, "a")
+        results = await in_order(*(ref.ask(Write("x"), request_id=str(n)) for n in range(200)))
+        assert results == list(range(1, 201))
+        assert entities.snapshot().commits <= 2
+
+
+async def test_commits_are_grouped_across_keys(autojump_clock, serve, faults):
+    faults.delay = 1
+    async with serve() as entities:
+        assert await in_order(*(entities.ref(Journal, str(n)).ask(Write("x")) for n in range(200))) == [1] * 200
+        assert entities.snapshot().commits <= 2
+
+
+async def test_reply_does_not_alias_state(autojump_clock, serve, faults):
+    faults.delay = 1
+    async with serve() as entities:
+        ref = entities.ref(Journal, "a")
+        assert await in_order(ref.ask(Read()), ref.ask(Write("x"))) == [[], 1]
+
+
+async def test_reading_stores_nothing(autojump_clock, serve, faults):
+    async with serve() as entities:
+        await read(entities, "a")
+    assert [batch.states for (_, batch), _ in faults.calls["commit"]] == [{}]
+
+
+@pytest.mark.parametrize("delete", [False, True])
+@pytest.mark.parametrize("ending", ["raises", "times out", "is cancelled"])
+async def test_unfinished_turn_leaves_nothing(autojump_clock, serve, ending, delete):
+    async with serve() as entities:
+        ref = entities.ref(Journal, "a")
+        await ref.ask(Script(write="kept", remind="old", after=20))
+        message = Script(**EVERYTHING, delete=delete, sleep=2, fail=ending == "raises")
+        with (
+            pytest.raises(ActorCrashed if ending == "raises" else trio.TooSlowError),
+            trio.fail_after(1 if ending == "is cancelled" else 9),
+        ):
+            await ref.ask(message, request_id="id", timeout=1 if ending == "times out" else 9)
+        await trio.sleep(30)
+        assert await ref.ask(Script(write="retried"), request_id="id") == ["kept", "old", "retried"]
+        assert await read(entities, "b") == []
+
+
+async def test_rollback_keeps_earlier_uncommitted_turns(autojump_clock, serve, faults, caplog):
+    faults.delay = 1
+    async with serve() as entities:
+        ref = entities.ref(Journal, "a")
+        _, error, lines = await in_order(ref.ask(Write("x")), ref.ask(Script(write="y", fail=True)), ref.ask(Read()))
+        assert (type(error.cause), lines, serve.system.crashes) == (LookupError, ["x"], 1)
+        assert "Journal['a'] raised LookupError" in str(error)
+        assert "Journal:a" in caplog.text
+
+
+async def test_abandoned_request_is_skipped_unless_running_and_shielded(autojump_clock, serve):
+    async with serve() as entities:
+        ref = entities.ref(Journal, "a")
+        await in_order(ref.ask(Shielded(write="running", sleep=5), timeout=1), ref.ask(Write("queued"), timeout=1))
+        assert await read(entities, "a") == ["running"]
+
+
+async def test_repeated_request_id_returns_the_stored_reply_within_the_window(autojump_clock, serve):
+    async with serve(request_window=timedelta(minutes=1)) as entities:
+        ref = entities.ref(Journal, "a")
+        assert await in_order(*(ref.ask(Write("x"), request_id="id") for _ in range(3))) == [1, 1, 1]
+        assert await entities.ref(Journal, "b").ask(Read(), request_id="id") == []
+        assert entities.snapshot().types[0].duplicates == 2
+    await trio.sleep(59)
+    async with serve() as entities:
+        ref = entities.ref(Journal, "a")
+        assert await ref.ask(Write("x"), request_id="id") == 1
+        with pytest.raises(ValueError, match="already used for Write"):
+            await ref.ask(Read(), request_id="id")
+        await trio.sleep(2)
+        assert await ref.ask(Write("x"), request_id="id") == 2
+
+
+@pytest.mark.parametrize("applied", [False, True])
+async def test_unknown_outcome_is_resolved_by_request_id(autojump_clock, serve, faults, applied):
+    faults.errors["commit"], faults.applies_failed_calls = [UNKNOWN], applied
+    async with serve() as entities:
+        assert await entities.ref(Journal, "a").ask(Script(write="x", tell=(("b", "y"),)), request_id="id") == ["x"]
+        await trio.sleep(2)
+        assert (await read(entities, "a"), await read(entities, "b")) == (["x"], ["y"])
+
+
+@pytest.mark.parametrize("applied", [False, True])
+async def test_unknown_outcome_without_id_is_reported_and_fenced(autojump_clock, serve, faults, applied):
+    faults.errors["commit"], faults.applies_failed_calls, faults.delay = [UNKNOWN], applied, 1
+    async with serve() as entities:
+        ref = entities.ref(Journal, "a")
+        error, lines = await in_order(ref.ask(Write("x")), ref.ask(Read()))
+        assert isinstance(error, DeliveryUnknown)
+        assert lines == ["x"] * applied
+        assert await faults.failed[0](), "the delayed write must be refused"
+
+
+@pytest.mark.parametrize("step", ["acquire", "load", "commit"])
+async def test_requests_wait_out_an_outage_in_order(autojump_clock, serve, faults, step, caplog):
+    faults.errors[step], faults.delay = [DOWN] * 8, 0.1
+    async with serve() as entities:
+        ref = entities.ref(Journal, "a")
+        assert await in_order(*(ref.ask(Write("x")) for _ in range(50))) == list(range(1, 51))
+        assert entities.snapshot().store_errors == 8
+    assert caplog.text.count("connection refused") == 1
+
+
+async def test_timeout_names_the_store_error(autojump_clock, serve, faults):
+    faults.errors["acquire"] = [DOWN] * 1000
+    async with serve() as entities:
+        with pytest.raises(trio.TooSlowError, match="connection refused"):
+            await read(entities, "a")
+        assert entities.snapshot().in_flight == 0
+
+
+@pytest.mark.parametrize("step", ["acquire", "load", "commit"])
+async def test_permanent_store_error_is_reported_and_heals(autojump_clock, serve, faults, step):
+    denied = PermissionRefused("db", step, "alice")
+    faults.errors[step] = [denied] * 100
+    async with serve() as entities:
+        with pytest.raises(NotDelivered) as caught:
+            await entities.ref(Journal, "a").ask(Write("x"), timeout=1)
+        assert caught.value.__cause__ is denied
+        faults.errors[step].clear()
+        await trio.sleep(2)
+        assert await read(entities, "a") == []
+
+
+async def test_replaced_owner_neither_reads_nor_writes_stale_state(autojump_clock, serve):
+    async with serve() as old:
+        await old.ref(Journal, "a").ask(Write("1"))
+        async with serve() as new:
+            assert await new.ref(Journal, "a").ask(Write("2")) == 2
+            assert await read(old, "a") == ["1", "2"]
+            assert await old.ref(Journal, "a").ask(Write("3")) == 3
+            assert await new.ref(Journal, "a").ask(Write("4")) == 4
+            assert old.snapshot().fenced == new.snapshot().fenced == 1
+
+
+async def test_handler_can_ask_other_entities_but_not_in_a_cycle(autojump_clock, serve):
+    async with serve() as entities:
+        await entities.ref(Journal, "c").ask(Write("x"))
+        assert await entities.ref(Journal, "a").ask(Script(ask=("b", "c"))) == ["x"]
+        with pytest.raises(ActorCrashed) as caught:
+            await entities.ref(Journal, "a").ask(Script(ask=("b", "a")))
+        cycle = caught.value.cause.cause
+        assert isinstance(cycle, AskCycle)
+        assert cycle.path == ("Journal['b']", "Journal['a']", "Journal['b']")
+
+
+@pytest.mark.parametrize(
+    ("message", "options", "error", "text"),
+    [
+        ("text", {}, MessageRefused, "does not accept str"),
+        (Write(5), {}, NotPortable, "line"),
+        (Write("x" * 1_000_000), {}, NotPortable, "1000000 bytes"),
+        (Read(), {"request_id": ""}, ValueError, "empty"),
+        (Read(), {"request_id": "x" * 257}, ValueError, "256 bytes"),
+        (Read(), {"request_id": 5}, TypeError, "string"),
+        (Read(), {"timeout": -1}, ValueError, "timeout"),
+    ],
+)
+async def test_invalid_request_is_rejected_before_activation(autojump_clock, serve, message, options, error, text):
+    async with serve() as entities:
+        with pytest.raises(error, match=text):
+            await entities.ref(Journal, "a").ask(message, **options)
+        assert entities.snapshot().types[0].activations == 0
