@@ -63,7 +63,7 @@ class Connection:
 
     async def execute(self, name: bytes, parameters: Sequence[bytes | None] = ()) -> PGresult:
         """Run a prepared statement. Parameters and results are in binary format."""
-        send = partial(self.pgconn.send_query_prepared, name, parameters, [_BINARY] * len(parameters), _BINARY)
+        send = partial(self.pgconn.send_query_prepared, name, [*parameters], [_BINARY] * len(parameters), _BINARY)
         return await self._round_trip(send, sum(map(len, filter(None, parameters))))
 
     async def execute_script(self, sql: str) -> PGresult:

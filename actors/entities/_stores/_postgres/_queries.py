@@ -6,11 +6,11 @@ from typing import TYPE_CHECKING, Final
 
 from actors.entities._stores._common import MESSAGE_COLUMNS
 
-from ._binary import bigint_array, bytea_array, double_array, text_array
+from ._binary import bigint, bigint_array, bytea_array, double, double_array, text_array
 from ._schema import NOW
 
 if TYPE_CHECKING:
-    from collections.abc import Collection
+    from collections.abc import Collection, Mapping
 
     from actors.entities._stores._protocol import EntityId, RequestKey, WriteBatch
 
@@ -29,6 +29,16 @@ ACQUIRE: Final = "CALL tenure_entity_acquire(NULL, $1)"
 COMMIT: Final = f"CALL tenure_entity_commit(NULL, {', '.join(f'${number}' for number in range(1, 31))})"
 CHECK_EPOCHS: Final = """SELECT json_agg(f.name) FROM (SELECT unnest($1::text[]), unnest($2::bigint[])) f (name, epoch)
     WHERE f.epoch IS DISTINCT FROM (SELECT epoch FROM tenure_entity_partitions WHERE name = f.name)"""
+
+_FENCED: Final = "FROM tenure_entity_partitions WHERE name = $1 AND epoch = $2 FOR SHARE"
+_PUT_STATE: Final = f"""INSERT INTO tenure_entity_states SELECT $3::text, $4::bytea, $5::bigint, $6::bytea {_FENCED}
+    ON CONFLICT (kind, key) DO UPDATE SET version = excluded.version, data = excluded.data"""
+_PUT_STATE_AND_REPLY: Final = f"""WITH written AS ({_PUT_STATE} RETURNING 1)
+    INSERT INTO tenure_entity_replies
+    SELECT $7::text, $8::bytea, $9::bytea, $10::text, {NOW} + $11::float8, $12::bytea FROM written
+    ON CONFLICT (kind, key, request_id)
+    DO UPDATE SET message_type = excluded.message_type, expires = excluded.expires, data = excluded.data"""
+_ONE_PACKET_BYTES: Final = 1000
 
 # One statement, so that states, reminders and replies come from one snapshot in one round trip.
 LOAD: Final = f"""
@@ -67,6 +77,26 @@ PURGE: Final = f"""DELETE FROM tenure_entity_replies WHERE ctid = ANY (ARRAY(
 BACKLOG: Final = """SELECT
     (SELECT count(*) FROM (SELECT FROM tenure_entity_messages WHERE due <= $1 ORDER BY due LIMIT $2) pending),
     (SELECT count(*) FROM (SELECT FROM tenure_entity_messages WHERE due IS NULL ORDER BY due LIMIT $2) dead)"""
+
+
+def small_commit(epochs: Mapping[str, int], batch: WriteBatch) -> tuple[str, list[bytes]] | None:
+    """Return a statement and its parameters if the batch is one small turn. It writes no row if the epoch is stale.
+
+    This takes about a quarter less CPU than the procedure. Its lock lasts until the Sync message, so it is limited to
+    requests that libpq sends with one system call and in one packet, which no pause or network fault can split.
+    """
+    has_messages = batch.added or batch.failed or batch.consumed
+    if len(epochs) != 1 or len(batch.states) != 1 or len(batch.replies) > 1 or has_messages:
+        return None
+    [(partition, epoch)], [((kind, key), state)] = epochs.items(), batch.states.items()
+    if state is None:
+        return None
+    parameters = [partition.encode(), bigint(epoch), kind.encode(), key, bigint(state.version), state.data]
+    for (kind, key, request_id), reply in batch.replies.items():
+        parameters += kind.encode(), key, request_id, reply.message_type.encode(), double(reply.ttl), reply.data
+    if sum(map(len, parameters)) > _ONE_PACKET_BYTES:
+        return None
+    return _PUT_STATE_AND_REPLY if batch.replies else _PUT_STATE, parameters
 
 
 def entity_arrays(entities: Collection[EntityId | RequestKey]) -> tuple[bytes, bytes]:

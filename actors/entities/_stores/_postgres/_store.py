@@ -94,6 +94,8 @@ class PostgresEntityStore:
 
     async def commit(self, epochs: Mapping[str, int], batch: WriteBatch) -> Collection[str]:
         names = sorted(epochs)
+        if small := _queries.small_commit(epochs, batch):
+            return [] if (await self._pool.run("commit", *small, write=True)).command_tuples else names
         fence = text_array(names), bigint_array([epochs[name] for name in names])
         if is_empty(batch):
             result = await self._pool.run("commit", _queries.CHECK_EPOCHS, fence)

@@ -96,8 +96,19 @@ async def test_one_stale_partition_rejects_the_whole_batch(where, store, epochs)
     assert await store.due(PARTITIONS, 1, 10, ()) == (existing, inf)
 
 
-async def test_no_write_applies_after_a_concurrent_acquire(where, store):
-    names = partitions_of("Cart", 64)
+async def test_a_single_turn_commits_its_state_and_reply_together(store, epochs):
+    for epoch, data, stored in (1, b"first", b"first"), (1, b"", b""), (2, b"stale", b""):
+        turn = batch({ALICE: StoredState(1, data)}, {REQUEST: StoredReply("AddItem", data, 3600)})
+        assert bool(await store.commit({"Cart/0": epoch}, turn)) == (epoch == 2)
+        assert await store.load([ALICE], [REQUEST]) == (
+            {ALICE: StoredEntity(StoredState(1, stored), {})},
+            {REQUEST: StoredReply("AddItem", stored, pytest.approx(3600, abs=400))},
+        )
+
+
+@pytest.mark.parametrize("partitions", [1, 64])
+async def test_no_write_applies_after_a_concurrent_acquire(where, store, partitions):
+    names = partitions_of("Cart", partitions)
 
     async def write(epochs, task_status):
         count = 0
