@@ -41,9 +41,10 @@ class MemoryEntityStore:
         self._clock: trio.abc.Clock | None = None
         self._offset = self._last_reading = 0.0
 
-    def _initialize(self, partitions: int | None) -> Sequence[object]:
+    def _initialize(self, row: Sequence[object]) -> Sequence[object]:
+        self._now()  # Time in a new run counts from here.
         if self._metadata_row is None:
-            self._metadata_row = new_metadata_row(partitions)
+            self._metadata_row = row
         return self._metadata_row
 
     def _now(self) -> float:
@@ -79,7 +80,8 @@ class MemoryEntityClient:
         self._closed = False
 
     async def open(self, partitions: int | None) -> None:
-        row = await self._call("open", lambda: self._store._initialize(partitions))
+        proposed = new_metadata_row(partitions)  # Only this task has the simulated host's random generator.
+        row = await self._call("open", lambda: self._store._initialize(proposed))
         metadata = check_metadata(self.uid, [row], partitions)
         self.id, self.partitions = metadata.id, metadata.partitions
 
