@@ -13,7 +13,10 @@ Exit status: 0 success; 1 failure; 2 invalid arguments; 70 shutdown timeout; 130
 
 
 class Command(NamedTuple):
-    """A command. Its module, `_commands._NAME`, defines `parser()` and `run(arguments)`."""
+    """A command. Its module, `_commands._NAME`, defines `parser()` and `run(arguments)`.
+
+    If it has subcommands, the module also defines `subcommand_parser(name)`.
+    """
 
     summary: str
 
@@ -25,6 +28,7 @@ COMMANDS = {
     "report": Command("Show a saved shutdown report."),
     "nodes": Command("Show the members of a cluster."),
     "channels": Command("Show the channels in a store."),
+    "entities": Command("Inspect, repair, export and import the entities in a store."),
     "tubes": Command("Run a work-queue server for beanstalkd clients."),
     "bench": Command("Measure actor message throughput on this machine."),
     "demo": Command("Process a directory with actors that crash and restart."),

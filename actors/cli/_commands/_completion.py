@@ -83,12 +83,12 @@ def completion_spec() -> App:
 
     app = App(name="tenure", help_format="plaintext", version_flags=())
     for name, command in COMMANDS.items():
-        parser: Parser = import_module(f"{__package__}._{name}").parser()
+        module = import_module(f"{__package__}._{name}")
+        parser: Parser = module.parser()
         part = App(name=name, help=command.summary, version_flags=())
         part.default(_as_function(parser))
         for each in parser.commands:
-            offline = import_module(f"{__package__}._{name}_offline")
-            part.command(_as_function(offline.parser(each)), name=each)
+            part.command(_as_function(module.subcommand_parser(each)), name=each)
         app.command(part)
     return app
 

@@ -39,6 +39,13 @@ def run(arguments: list[str]) -> int:
     return run_command_("serve", options)
 
 
+def subcommand_parser(name: str) -> Parser:
+    """Build the argument parser for a subcommand."""
+    from . import _tubes_offline
+
+    return _tubes_offline.parser(name)
+
+
 def parser() -> Parser:
     """Build the argument parser."""
     parser = Parser("tubes", DESCRIPTION, EPILOG, OFFLINE)

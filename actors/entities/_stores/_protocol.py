@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, Protocol, TypeAlias
 
 from lifecycle._util._struct import Struct
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping, Sequence
+    from collections.abc import Collection, Iterator, Mapping, Sequence
 
 EntityId: TypeAlias = tuple[str, bytes]
 """An entity's type name and key."""
@@ -142,4 +142,29 @@ class EntityStore(Protocol):
 
     async def backlog(self, now: float, limit: int) -> tuple[int, int]:
         """Count the due messages and the dead letters of all partitions, each up to `limit`."""
+        ...
+
+
+class AdminTransaction(Protocol):
+    """A blocking transaction of `tenure entities`. The SQL backends have the same tables, and `?` marks a parameter."""
+
+    @property
+    def uid(self) -> str:
+        """The store's location, without secrets."""
+        ...
+
+    def execute(self, sql: str, parameters: Sequence[object] = ()) -> int:
+        """Run a statement and return the number of rows that it changed."""
+        ...
+
+    def rows(self, sql: str, parameters: Sequence[object] = ()) -> Iterator[tuple[Any, ...]]:
+        """Stream the rows of a query."""
+        ...
+
+    def insert(self, table: str, columns: str, rows: Sequence[Sequence[object]]) -> bool:
+        """Insert rows in order. Return False for a duplicate key, after which the transaction must be rolled back."""
+        ...
+
+    def block_writers(self) -> None:
+        """Make every `acquire` and `commit` wait until this transaction ends."""
         ...

@@ -104,7 +104,7 @@ class Simulation:
         self.log(f"latency {minimum:g} to {maximum:g} s")
 
     def stop_store(self) -> None:
-        """Begin an outage of etcd and Redis: requests fail, watches end, and leases do not expire. No data is lost."""
+        """Begin an outage of etcd, Redis and PostgreSQL. Requests fail and watches end; leases and data are kept."""
         self._world.stores.set_available(False)
         self._world.record("stopped", STORE)
 
@@ -114,7 +114,10 @@ class Simulation:
         self._world.record("started", STORE)
 
     def lose_store_replies(self, probability: float) -> None:
-        """Lose each reply from etcd and Redis with `probability`. The request takes effect, but times out."""
+        """Lose each reply from etcd, Redis and PostgreSQL with `probability`. The request takes effect, but times out.
+
+        With a quarter of that probability, a PostgreSQL request instead takes effect up to 5 seconds after its timeout.
+        """
         if not 0 <= probability <= 1:
             raise InvalidSetting(f"probability must be from 0 to 1 (got {probability!r})")
         self._world.stores.reply_loss = probability

@@ -72,7 +72,7 @@ def _parse_parameters(url: str) -> dict[str, str]:
     location, _, query = url.partition("?")
     authority, _, database = location.removeprefix("postgresql://").partition("/")
     # libpq would take part of the password for a host or database name, and repeat it in its errors.
-    if authority.count("@") > 1 or "@" in database + query or "\0" in unquote(url):
+    if authority.count("@") > 1 or "@" in database + query or "%00" in url or not url.isprintable():
         raise ValueError(_ESCAPE_HINT)
     try:
         parsed = conninfo_to_dict(f"postgresql://{authority}/{database.rstrip('/')}")
@@ -91,7 +91,7 @@ def _parse_parameters(url: str) -> dict[str, str]:
             parameters.setdefault("sslmode", "verify-full")
     if "service" in parameters or "PGSERVICE" in os.environ:  # A service file takes precedence over the environment.
         return parameters
-    return {name: value for name, variable in _ENVIRONMENT.items() if (value := os.environ.get(variable))} | parameters
+    return {name: os.environ[key] for name, key in _ENVIRONMENT.items() if os.environ.get(key)} | parameters
 
 
 def _split_servers(parameters: dict[str, str]) -> tuple[dict[str, str], ...]:

@@ -2,7 +2,14 @@
 
 from __future__ import annotations
 
-from actors.entities._stores._protocol import StoredMessage, StoredState, WriteBatch
+from math import inf
+
+from msgspec import msgpack
+from msgspec.structs import replace
+
+from actors.entities._partition_map import partition_of, partitions_of
+from actors.entities._stores._open import open_entity_store
+from actors.entities._stores._protocol import StoredMessage, StoredReply, StoredState, WriteBatch
 
 ALICE = ("Cart", b"alice")
 BOB = ("Cart", b"bob")
@@ -25,3 +32,53 @@ def put(data, entity=ALICE):
 async def read(store, entity=ALICE):
     found, _ = await store.load([entity], [])
     return found[entity].state.data if found else None
+
+
+def sample(partitions):
+    """Return the batch that tests/formats/entities-1 holds. It must never change."""
+
+    def to(number, entity, **fields):
+        return message(number, entity, partition_of(*entity, partitions), msgpack.encode({"n": number}), **fields)
+
+    odd = ("Cart", "größe\0\ud83d\ude00".encode(errors="surrogatepass"))
+    states = {
+        ALICE: StoredState(2, msgpack.encode({"items": ["tea"]})),
+        odd: StoredState(1, b"\x80"),
+        ("Order", "größe".encode()): StoredState(1, b"\xc0"),
+    }
+    replies = {
+        (*ALICE, b"request-1"): StoredReply("AddItem", b"\x01", 1e10),
+        (*odd, b""): StoredReply("Get", b"\x02", inf),
+    }
+    added = [
+        to(9, BOB),
+        to(8, ("channel:orders", b"")),
+        to(7, ALICE),
+        to(6, ALICE, due=1893456000.123456, reminder=b"expire", every=86400.0),
+        to(5, odd, due=inf, reminder=odd[1]),
+        to(4, ALICE, due=None, attempts=10, error="ValueError: out of stock"),
+        to(3, BOB, due=None, reminder=b"", attempts=10, error="KeyError: 'ü'"),
+    ]
+    return batch(states, replies, added)
+
+
+async def write(url, writes, partitions=8):
+    """Commit a batch, and return the epochs of all `Cart` partitions."""
+    async with open_entity_store(url, partitions) as store:
+        epochs = await store.acquire(partitions_of("Cart", partitions))
+        assert not await store.commit(epochs, writes)
+        return epochs
+
+
+async def assert_holds_sample(url, partitions=8):
+    expected = sample(partitions)
+    messages = list(expected.added.values())
+    async with open_entity_store(url, partitions) as store:
+        entities, replies = await store.load([*expected.states, BOB], list(expected.replies))
+        assert {key: entity.state for key, entity in entities.items()} == expected.states | {BOB: None}
+        assert entities[BOB].reminders == {b"": messages[-1].id}
+        assert {
+            key: replace(reply, ttl=expected.replies[key].ttl) for key, reply in replies.items()
+        } == expected.replies
+        assert await store.due([m.partition for m in messages], inf, 99, ()) == (messages[:5], inf)
+        assert await store.backlog(0, 99) == (3, 2)

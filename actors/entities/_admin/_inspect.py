@@ -1,0 +1,116 @@
+"""List entities and describe one, as values that can be printed as JSON."""
+
+from __future__ import annotations
+
+import base64
+import json
+from datetime import UTC, datetime
+from math import isfinite
+from typing import TYPE_CHECKING, Any, Final
+
+import msgspec
+
+from actors.entities._partition_map import CHANNEL_PREFIX, decode_text
+from actors.entities._stores._common import MESSAGE_COLUMNS
+from actors.entities._stores._protocol import IMMEDIATELY, StoredMessage
+
+from ._session import AdminError, open_transaction
+
+if TYPE_CHECKING:
+    from collections.abc import Generator
+
+    from ._session import Selection
+
+NOT_FOUND: Final = "no such entity; `tenure entities list` shows the stored types and keys"
+
+_GROUPS: Final = {
+    "reminders": "due IS NOT NULL AND reminder IS NOT NULL",
+    "pending": "due IS NOT NULL AND reminder IS NULL",
+    "dead_letters": "due IS NULL",
+}
+
+
+def list_entities(url: str, selection: Selection, *, dead_letters: bool) -> Generator[dict[str, Any]]:
+    """Yield a summary of each entity that has state or messages, ordered by type and key."""
+    flags = ", ".join(f"CAST({condition} AS integer)" for condition in _GROUPS.values())
+    query = f"""
+        SELECT kind, key, max(version), max(size), sum(reminders), sum(pending), sum(dead) FROM (
+            SELECT kind, key, version, length(data) AS size, 0 AS reminders, 0 AS pending, 0 AS dead
+            FROM tenure_entity_states WHERE {selection.where}
+            UNION ALL
+            SELECT kind, key, NULL, NULL, {flags} FROM tenure_entity_messages WHERE {selection.where}
+        ) records GROUP BY kind, key HAVING sum(dead) >= {dead_letters:d} ORDER BY kind, key"""
+    fields = "type", "key", "version", "state_bytes", *_GROUPS
+    with open_transaction(url, "list") as (transaction, _):
+        for kind, key, *numbers in transaction.rows(query, selection.parameters * 2):
+            yield dict(zip(fields, (kind, decode_text(key), *numbers), strict=True))
+
+
+def show_entity(url: str, entity: Selection, limit: int) -> dict[str, Any]:
+    """Describe one entity, with up to `limit` each of its reminders, pending messages and dead letters."""
+    with open_transaction(url, "show") as (transaction, partitions):
+        where, parameters, partition = entity.where, entity.parameters, entity.partition(partitions)
+        states = [*transaction.rows(f"SELECT version, data FROM tenure_entity_states WHERE {where}", parameters)]
+        [(replies,)] = transaction.rows(f"SELECT count(*) FROM tenure_entity_replies WHERE {where}", parameters)
+        counts = {"replies": replies}
+        details: dict[str, Any] = {
+            "type": entity.kind,
+            "key": decode_text(entity.key or b""),
+            "partition": partition,
+            "version": states[0][0] if states else None,
+            "state": _decode(states[0][1]) if states else None,
+            "counts": counts,
+        }
+        for group, condition in _GROUPS.items():
+            source = f"FROM tenure_entity_messages WHERE {where} AND partition = ? AND {condition}"
+            [(counts[group],)] = transaction.rows(f"SELECT count(*) {source}", [*parameters, partition])
+            query = f"SELECT {MESSAGE_COLUMNS} {source} ORDER BY due, seq LIMIT {limit:d}"
+            details[group] = [
+                _describe(StoredMessage(*row)) for row in transaction.rows(query, [*parameters, partition])
+            ]
+    if not states and not any(counts.values()):
+        raise AdminError(NOT_FOUND)
+    return details
+
+
+def _describe(message: StoredMessage) -> dict[str, object]:
+    return {
+        "id": message.id.hex(),
+        "reminder": None if message.reminder is None else decode_text(message.reminder),
+        "message_type": message.message_type,
+        "message": _to_json(message.data) if message.kind.startswith(CHANNEL_PREFIX) else _decode(message.data),
+        "due": None if message.due is None else _format_due(message.due),
+        "every": _to_json(message.every),
+        "attempts": message.attempts,
+        "error": message.error,
+    }
+
+
+def _format_due(due: float) -> str:
+    try:
+        return "now" if due <= IMMEDIATELY else datetime.fromtimestamp(due, UTC).isoformat(timespec="seconds")
+    except (OverflowError, OSError, ValueError):  # after the year 9999
+        return "never"
+
+
+def _decode(data: bytes) -> object:
+    try:
+        return _to_json(msgspec.msgpack.decode(data))
+    except (msgspec.DecodeError, ValueError, TypeError, RecursionError) as error:
+        return {"invalid_messagepack": str(error), "base64": base64.b64encode(data).decode()}
+
+
+def _to_json(value: Any) -> object:
+    """Replace the MessagePack values that JSON lacks."""
+    cls = value.__class__
+    if cls is dict:
+        return {key if isinstance(key, str) else json.dumps(_to_json(key)): _to_json(v) for key, v in value.items()}
+    if cls in (list, tuple):
+        return [_to_json(item) for item in value]
+    if cls is bytes:
+        return {"base64": base64.b64encode(value).decode()}
+    if cls is msgspec.msgpack.Ext:
+        return {"extension": value.code, "base64": base64.b64encode(value.data).decode()}
+    if cls is datetime:
+        return value.isoformat()
+    return str(value) if cls is float and not isfinite(value) else value

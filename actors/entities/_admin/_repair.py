@@ -1,0 +1,46 @@
+"""Delete an entity and redrive dead letters. Both are safe while the application runs."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from lifecycle._util._environment import wall_time
+
+from ._inspect import NOT_FOUND
+from ._session import AdminError, open_transaction
+
+if TYPE_CHECKING:
+    from ._session import Selection
+
+_FENCE: Final = """INSERT INTO tenure_entity_partitions AS p VALUES (?, 1)
+    ON CONFLICT (name) DO UPDATE SET epoch = p.epoch + 1"""
+
+
+def delete_entity(url: str, entity: Selection, *, dead_letters: bool) -> dict[str, int]:
+    """Delete all records of an entity, or only its dead letters. Return the number deleted from each table."""
+    with open_transaction(url, "delete", write=True) as (transaction, partitions):
+        where, parameters, partition = entity.where, entity.parameters, entity.partition(partitions)
+        # The owner's next commit fails, so it reloads the entity instead of writing its cached state back.
+        transaction.execute(_FENCE, [partition])
+        messages = f"DELETE FROM tenure_entity_messages WHERE {where} AND partition = ?"
+        if dead_letters:
+            deleted = {"dead_letters": transaction.execute(f"{messages} AND due IS NULL", [*parameters, partition])}
+        else:
+            deleted = {
+                "states": transaction.execute(f"DELETE FROM tenure_entity_states WHERE {where}", parameters),
+                "replies": transaction.execute(f"DELETE FROM tenure_entity_replies WHERE {where}", parameters),
+                "messages": transaction.execute(messages, [*parameters, partition]),
+            }
+        if not any(deleted.values()):
+            raise AdminError("this entity has no dead letters" if dead_letters else NOT_FOUND)
+        return deleted
+
+
+def redrive(url: str, selection: Selection) -> dict[str, int]:
+    """Make dead letters due again, and return their number. No fence is needed, because owners do not cache them."""
+    # A repeating reminder counts its period from its due time.
+    statement = f"""UPDATE tenure_entity_messages
+        SET due = CASE WHEN reminder IS NULL THEN 0 ELSE ? END, attempts = 0, error = ''
+        WHERE due IS NULL AND {selection.where}"""
+    with open_transaction(url, "redrive", write=True) as (transaction, _):
+        return {"dead_letters": transaction.execute(statement, [wall_time(), *selection.parameters])}

@@ -1,0 +1,121 @@
+"""Export a store to a file, and import one."""
+
+from __future__ import annotations
+
+import os
+import tempfile
+from contextlib import suppress
+from itertools import groupby
+from operator import itemgetter
+from typing import IO, TYPE_CHECKING, Final
+
+import trio
+from msgspec import msgpack
+
+from actors.entities._stores._open import open_entity_store
+
+from ._export_format import EXPORT_FORMAT, RECORD_TYPES, ExportReader, Footer, Header, encode_line
+from ._session import AdminError, StoreMissing, open_transaction
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+    from io import BufferedReader
+    from pathlib import Path
+
+    from actors.entities._stores._protocol import AdminTransaction
+
+    from ._export_format import Record
+
+_PAGE_BYTES: Final = 1024**2
+_DUPLICATE_REMINDER: Final = """SELECT 1 FROM tenure_entity_messages WHERE reminder IS NOT NULL
+    GROUP BY kind, key, reminder HAVING count(*) > 1 LIMIT 1"""
+
+
+def export_store(url: str, output: IO[bytes]) -> dict[str, int]:
+    """Write one snapshot of a store, and return the number of records from each table."""
+    counts = {cls.table: 0 for cls in RECORD_TYPES}
+    with open_transaction(url, "export") as (transaction, partitions):
+        output.write(encode_line(Header(EXPORT_FORMAT, partitions)))
+        for cls in RECORD_TYPES:
+            for row in transaction.rows(f"SELECT {cls.columns} FROM tenure_entity_{cls.table} ORDER BY {cls.order}"):
+                output.write(encode_line(cls.from_row(row)))
+                counts[cls.table] += 1
+    output.write(encode_line(Footer(sum(counts.values()))))
+    output.flush()
+    return counts
+
+
+def export_to_file(url: str, path: Path) -> dict[str, int]:
+    """Export durably to a new file that only its owner can read. A failed export removes it. Raises `OSError`."""
+    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+    try:
+        with open(descriptor, "wb") as output:
+            counts = export_store(url, output)
+            os.fsync(descriptor)
+    except BaseException:
+        path.unlink(missing_ok=True)
+        raise
+    directory = os.open(path.parent, os.O_RDONLY)
+    try:
+        os.fsync(directory)
+    finally:
+        os.close(directory)
+    return counts
+
+
+def import_store(url: str, file: BufferedReader, partitions: int | None, *, replace: bool) -> dict[str, int]:
+    """Import an export in one transaction, and return the number of records for each table. Raises `OSError`.
+
+    `partitions` defaults to the count of the store, or to that of the export if the store is new.
+    """
+    with suppress(StoreMissing), open_transaction(url, "import") as (transaction, stored):
+        partitions = partitions or stored
+        if not replace:
+            _check_empty(transaction)
+    reader = ExportReader(file)
+    partitions = partitions or reader.header.partitions
+    counts = {cls.table: 0 for cls in RECORD_TYPES}
+    # Validate all input first, so that a truncated file creates no store and a slow pipe blocks no writer.
+    with tempfile.TemporaryFile() as spool:
+        for cls, rows in _pages(reader, partitions):
+            page = msgpack.encode((cls.table, cls.columns, rows))
+            spool.write(len(page).to_bytes(4) + page)
+            counts[cls.table] += len(rows)
+        spool.seek(0)
+        trio.run(_create_store, url, partitions)
+        with open_transaction(url, "import", write=True) as (transaction, _):
+            transaction.block_writers()
+            transaction.execute("UPDATE tenure_entity_partitions SET epoch = epoch + 1")
+            for table in counts if replace else ():
+                transaction.execute(f"DELETE FROM tenure_entity_{table}")
+            _check_empty(transaction)
+            while size := int.from_bytes(spool.read(4)):
+                table, columns, rows = msgpack.decode(spool.read(size))
+                if not transaction.insert(f"tenure_entity_{table}", columns, rows):
+                    raise AdminError(f"the file has duplicate {table}")
+            if [*transaction.rows(_DUPLICATE_REMINDER)]:
+                raise AdminError("the file has duplicate reminder names for one entity")
+    return counts
+
+
+def _pages(reader: ExportReader, partitions: int) -> Iterator[tuple[type[Record], list[Sequence[object]]]]:
+    for cls, records in groupby(reader.rows(partitions), itemgetter(0)):
+        page: list[Sequence[object]] = []
+        page_size = 0
+        for _, row, size in records:
+            if page_size >= _PAGE_BYTES:
+                yield cls, page
+                page, page_size = [], 0
+            page.append(row)
+            page_size += size
+        yield cls, page
+
+
+def _check_empty(transaction: AdminTransaction) -> None:
+    if any([*transaction.rows(f"SELECT 1 FROM tenure_entity_{cls.table} LIMIT 1")] for cls in RECORD_TYPES):
+        raise AdminError(f"{transaction.uid} already has entities; use an empty store, or --replace to delete them all")
+
+
+async def _create_store(url: str, partitions: int) -> None:
+    async with open_entity_store(url, partitions):
+        pass

@@ -1,0 +1,231 @@
+"""`tenure entities` on both SQL stores."""
+
+from __future__ import annotations
+
+import io
+import json
+import subprocess
+import sys
+from datetime import UTC, datetime
+from math import nan
+
+import pytest
+import trio
+from msgspec import msgpack
+
+from actors.cli import main
+from actors.entities._admin._transfer import export_store
+from actors.entities._partition_map import partition_of
+from actors.entities._stores._open import open_entity_store
+from actors.entities._stores._protocol import StoredState
+from tests.actors.entities.stores._data import ALICE, assert_holds_sample, batch, message, put, sample, write
+from tools.conformance import ROOT
+
+EXPORT = ROOT / "tests/formats/entities-1/export.jsonl"
+TEXT = EXPORT.read_text()
+LINES = TEXT.splitlines(keepends=True)
+
+
+@pytest.fixture
+def sqlite_url(tmp_path):
+    return f"sqlite:{tmp_path}/shop.db?timeout=60"
+
+
+@pytest.fixture(params=["sqlite", "postgres"])
+def url(request):
+    return request.getfixturevalue(f"{request.param}_url")
+
+
+@pytest.fixture
+def cli(capsys):
+    def run(*arguments, status=0):
+        found = main(["entities", *map(str, arguments)])
+        output, errors = capsys.readouterr()
+        assert found == status, errors
+        return errors if status else json.loads(output) if "--json" in arguments else output
+
+    return run
+
+
+async def stale(url, epochs):
+    async with open_entity_store(url, None) as store:
+        return set(await store.commit(epochs, batch()))
+
+
+def test_list(cli, url):
+    trio.run(write, url, sample(8))
+    assert [line.split() for line in cli("list", url, "--limit", 2).splitlines()] == [
+        ["TYPE", "VERSION", "STATE", "REMINDERS", "PENDING", "DEAD", "KEY"],
+        ["Cart", "2", "12", "B", "1", "1", "1", "alice"],
+        ["Cart", "-", "-", "0", "1", "1", "bob"],
+    ]
+    assert [each["type"] for each in cli("list", url, "--json")] == ["Cart"] * 3 + ["Order", "channel:orders"]
+    assert [each["key"] for each in cli("list", url, "Order", "--json")] == ["größe"]
+    assert [each["key"] for each in cli("list", url, "--dead-letters", "--json")] == ["alice", "bob"]
+    assert (cli("list", url, "None"), cli("list", url, "None", "--json")) == ("No entities found.\n", [])
+
+
+def test_show(cli, url):
+    trio.run(write, url, sample(8))
+    assert cli("show", url, "Cart", "alice", "--json")["state"] == {"items": ["tea"]}
+    assert cli("show", url, "Cart", "alice").splitlines()[-8:] == [
+        "Stored replies: 1",
+        "Reminders: 1",
+        '  expire: AddItem {"n": 6}, due 2030-01-01T00:00:00+00:00, every 86400.0 s',
+        "Pending messages: 1",
+        '  AddItem {"n": 7}, due now',
+        "Dead letters: 1",
+        '  AddItem {"n": 4}',
+        "    attempt 10 failed: ValueError: out of stock",
+    ]
+    assert "and 1 more" in cli("show", url, "channel:orders", "", "--limit", 0)
+    assert "no such entity" in cli("show", url, "Cart", "carol", status=2)
+
+
+def test_show_prints_any_state(cli, sqlite_url):
+    state = {1: b"\xff", (2, 3): [nan, datetime(2030, 1, 1, tzinfo=UTC)], "text": "\x9b"}
+    trio.run(write, sqlite_url, put(msgpack.encode(state)))
+    shown = cli("show", sqlite_url, "Cart", "alice", "--json")["state"]
+    assert shown == {"1": {"base64": "/w=="}, "[2, 3]": ["nan", "2030-01-01T00:00:00+00:00"], "text": "\x9b"}
+    assert "\x9b" not in cli("show", sqlite_url, "Cart", "alice")
+    trio.run(write, sqlite_url, put(b"\xc1"))
+    assert cli("show", sqlite_url, "Cart", "alice", "--json")["state"]["base64"] == "wQ=="
+
+
+def test_every_listed_key_can_be_passed_back(cli, url):
+    keys = ["", " a ", "a", "--", "-x", "\0\x1b[2J\n", "\\x00", "\\ü", "😀", "\ud83d\ude00", "' OR ?%s"]
+    trio.run(write, url, batch({("Cart", k.encode(errors="surrogatepass")): StoredState(1, b"\x80") for k in keys}))
+    header, *rows = cli("list", url).splitlines()
+    assert len(rows) == len(keys)
+    for row in rows:
+        assert row.isprintable()
+        assert cli("delete", url, "Cart", row[header.index("KEY") :], "--escaped", "--json")["states"] == 1
+
+
+def test_delete_fences_only_the_entitys_partition(cli, url):
+    epochs = trio.run(write, url, sample(8))
+    assert "no such entity" in cli("delete", url, "Cart", "carol", status=2)
+    assert not trio.run(stale, url, epochs)
+    assert cli("delete", url, "Cart", "alice") == "Deleted states: 1, replies: 1, messages: 3.\n"
+    assert trio.run(stale, url, epochs) == {partition_of(*ALICE, 8)}
+    assert cli("delete", url, "Cart", "bob", "--dead-letters") == "Deleted dead letters: 1.\n"
+    assert [each["pending"] + each["dead_letters"] for each in cli("list", url, "--json")] == [1, 0, 0, 1]
+
+
+def test_redrive(cli, url):
+    trio.run(write, url, sample(8))
+    for selection, count in (["Order"], 0), (["Cart", ""], 0), (["Cart", "alice"], 1), ([], 1), ([], 0):
+        assert cli("redrive", url, *selection, "--json") == {"dead_letters": count}
+    pending = cli("show", url, "Cart", "alice", "--json")["pending"]
+    assert [(each["message"]["n"], each["due"], each["attempts"]) for each in pending] == [(7, "now", 0), (4, "now", 0)]
+    assert cli("show", url, "Cart", "bob", "--json")["counts"]["reminders"] == 1
+
+
+def test_format_1_export_round_trips_exactly(cli, url, tmp_path):
+    assert cli("import", url, EXPORT) == "Imported states: 3, replies: 2, messages: 7.\n"
+    trio.run(assert_holds_sample, url)
+    copy = tmp_path / "copy.jsonl"
+    cli("export", url, copy)
+    assert "File exists" in cli("export", url, copy, status=2)
+    assert (copy.read_text(), copy.stat().st_mode & 0o077) == (TEXT, 0)
+
+
+def test_a_pipe_moves_sqlite_to_postgres_with_another_partition_count(cli, sqlite_url, postgres_url):
+    trio.run(write, sqlite_url, sample(8))
+    command = [sys.executable, "-m", "actors.cli", "entities", "import", postgres_url, "-", "--partitions", "100"]
+    subprocess.run(command, input=cli("export", sqlite_url, "-"), text=True, check=True, cwd=ROOT)
+    trio.run(assert_holds_sample, postgres_url, 100)
+
+
+def test_order_survives_many_pages(cli, url, tmp_path):
+    added = [message(n, ("Cart", b"%d" % n), data=bytes(1000)) for n in range(2100, 0, -1)]
+    trio.run(write, url, batch(added=added))
+    cli("export", url, tmp_path / "all")
+    cli("import", url, tmp_path / "all", "--replace")
+    records = map(json.loads, cli("export", url, "-").splitlines()[1:-1])
+    assert [record["id"] for record in records] == [each.id.hex() for each in added]
+    assert len(cli("list", url).splitlines()) == 2101
+
+
+def test_export_is_one_snapshot(cli, url):
+    class Output(io.BytesIO):
+        def write(self, line):
+            if line == LINES[1].encode():
+                cli("delete", url, "Cart", "alice")
+            return super().write(line)
+
+    cli("import", url, EXPORT)
+    export_store(url, output := Output())
+    assert output.getvalue().decode() == TEXT != cli("export", url, "-")
+
+
+def test_import_replaces_only_on_request_and_fences_owners(cli, url):
+    epochs = trio.run(write, url, put(b"\x01", ("Cart", b"carol")), 4)
+    assert "already has entities" in cli("import", url, EXPORT, status=2)
+    assert "partitions must be 4" in cli("import", url, EXPORT, "--replace", "--partitions", 8, status=2)
+    assert not trio.run(stale, url, epochs)
+    cli("import", url, EXPORT, "--replace")
+    assert trio.run(stale, url, epochs) == set(epochs)
+    assert "carol" not in cli("list", url)
+    trio.run(assert_holds_sample, url, 4)
+
+
+def test_a_failed_import_rolls_back(cli, url, tmp_path):
+    epochs = trio.run(write, url, put(b"\x01"))
+    before = cli("export", url, "-")
+    for duplicate in LINES[1], LINES[4], LINES[6], LINES[9].replace('"id":"0', '"id":"1'):
+        (tmp_path / "bad").write_text("".join([*LINES[:-2], duplicate, LINES[-1]]))
+        assert "duplicate" in cli("import", url, tmp_path / "bad", "--replace", status=2)
+    assert cli("export", url, "-") == before
+    assert not trio.run(stale, url, epochs)
+
+
+INVALID = {
+    "it is empty": "",
+    "invalid export header": '{"tubes":1,"jobs":0,"next":1}',
+    "format 2": '{"entities":2}',
+    "without an end record": "".join(LINES[:-1]),
+    "truncated": TEXT[:-5],
+    "found 11 records": TEXT.replace(LINES[3], ""),
+    "line 15 follows": TEXT + TEXT,
+    "unknown field": TEXT.replace('"every"', '"evry"'),
+    "at most 1024 bytes": TEXT.replace("alice", "a" * 1025),
+    "line 2 is not a valid record (invalid UTF-8)": TEXT.replace("alice", "älice"),
+    "$.type": TEXT.replace("Cart", "\\u0000"),
+}
+
+
+@pytest.mark.parametrize("problem", INVALID)
+def test_an_invalid_file_creates_no_store(cli, sqlite_url, tmp_path, problem):
+    (tmp_path / "bad").write_text(INVALID[problem], "latin-1")
+    assert problem in cli("import", sqlite_url, tmp_path / "bad", status=2)
+    assert [path.name for path in tmp_path.iterdir()] == ["bad"]
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be"])
+def test_import_accepts_files_saved_on_windows(cli, sqlite_url, tmp_path, encoding):
+    (tmp_path / "saved").write_bytes(("\ufeff\r\n" + TEXT.strip().replace("\n", " \r\n\r\n")).encode(encoding))
+    cli("import", sqlite_url, tmp_path / "saved")
+    assert cli("export", sqlite_url, "-") == TEXT
+
+
+def test_a_missing_store_is_not_created(cli, url, tmp_path):
+    for name, *rest in ["redrive"], ["delete", "Cart", "a"], ["export", tmp_path / "out"], ["list"]:
+        assert "no entity store" in cli(name, url, *rest, status=2)
+    assert not list(tmp_path.iterdir())
+
+
+def test_errors_are_one_line_without_secrets(cli, postgres, tmp_path):
+    url = f"postgresql://unknown:hunter2@{postgres.endpoint}/postgres?timeout=60"
+    for problem, status, *arguments in [
+        ("must be one of", 2, url),
+        ("Authentication", 1, "list", url),
+        ("URL must come before FILE", 2, "import", EXPORT, url),
+        ("private to its process", 2, "list", "embedded:"),
+        ("not a database", 1, "list", f"sqlite:{EXPORT}"),
+        ("invalid escape", 2, "show", url, "Cart", "\\q", "--escaped"),
+        ("No such file", 2, "import", url, tmp_path / "missing"),
+    ]:
+        (line,) = cli(*arguments, status=status).splitlines()
+        assert problem in line
+        assert "hunter2" not in line

@@ -1,0 +1,133 @@
+"""SQLite: sharing the file, its permissions, and unusable files."""
+
+from __future__ import annotations
+
+import sqlite3
+import sys
+from contextlib import AsyncExitStack, closing
+
+import pytest
+import trio
+import trio.testing
+
+from actors import InvalidSetting
+from actors.entities._stores._open import open_entity_store
+from leases import NO_LEASE, NewerFormat, NotAStore, StoreFull, StoreUnavailable, open_store
+from tests._subprocess import running
+from tests.actors.entities.stores._data import assert_holds_sample, batch, put, read, sample, write
+
+
+@pytest.fixture
+def path(tmp_path):
+    return tmp_path / "shop.db"
+
+
+@pytest.fixture
+def url(path):
+    return f"sqlite:{path}?timeout=60"
+
+
+@pytest.mark.parametrize("entities_first", [True, False])
+async def test_one_file_holds_entities_and_leases(url, entities_first):
+    if entities_first:
+        await write(url, batch())
+    async with open_store(url) as keys:
+        await keys.put("a", b"1", lease=NO_LEASE)
+        await write(url, sample(8))
+        await keys.put("b", b"2", lease=NO_LEASE)
+    await assert_holds_sample(url)
+    async with open_store(url) as keys:
+        assert [(await keys.get(key)).value for key in "ab"] == [b"1", b"2"]
+
+
+WORKER = """
+import sys, trio
+from actors.entities._stores._sqlite._store import open_sqlite
+from tests.actors.entities.stores._data import put
+
+async def main(url, name):
+    async with open_sqlite(url, 8) as store:
+        await store.commit(await store.acquire([name]), put(store.id.encode(), (name, b"")))
+        print(end="c", flush=True)
+        await trio.sleep_forever()
+
+print(end="r", flush=True)
+input()
+trio.run(main, *sys.argv[1:])
+"""
+
+
+async def test_processes_start_at_once_and_their_commits_survive_a_kill(url):
+    async with AsyncExitStack() as stack:
+        workers = [await stack.enter_async_context(running([sys.executable, "-c", WORKER, url, n])) for n in "ABC"]
+        assert [await worker.stdout.receive_some(1) for worker in workers] == [b"r"] * 3
+        for worker in workers:
+            await worker.stdin.send_all(b"\n")
+        assert [await worker.stdout.receive_some(1) for worker in workers] == [b"c"] * 3
+    async with open_entity_store(url, 8) as store:
+        assert [await read(store, (name, b"")) for name in "ABC"] == [store.id.encode()] * 3
+
+
+@pytest.mark.parametrize("exists", [False, True])
+@pytest.mark.parametrize(("mode", "expected"), [(0o644, 0o600), (0o664, 0o660), (0o666, 0o666)])
+async def test_only_writers_of_the_database_can_read_the_owners_file(path, url, mode, expected, exists):
+    owners = path.with_name("shop.db-owners")
+    for file, initial in [(path, mode), (owners, 0o666)][: 1 + exists]:
+        file.touch()
+        file.chmod(initial)
+    async with open_entity_store(url, 8) as store, open_store(f"{store.coordination_url}?timeout=60"):
+        assert store.coordination_url == f"sqlite:{owners}"
+        assert [file.stat().st_mode & 0o777 for file in path.parent.glob("*-owners*")] == [expected] * 3
+
+
+@pytest.mark.parametrize(
+    ("change", "error"),
+    [
+        ("UPDATE tenure_entity_meta SET partitions = 9", InvalidSetting),
+        ("UPDATE tenure_entity_meta SET hash = 'crc32'", InvalidSetting),
+        ("UPDATE tenure_entity_meta SET format = 2; ALTER TABLE tenure_entity_meta ADD extra", NewerFormat),
+        ("DELETE FROM tenure_entity_meta", NotAStore),
+        ("PRAGMA application_id = 0", NotAStore),
+        (None, NotAStore),
+    ],
+)
+async def test_an_unusable_file_is_not_modified(path, url, change, error):
+    await write(url, sample(8))
+    if change is None:
+        path.write_bytes(path.read_bytes()[:10_000])
+    else:
+        with closing(sqlite3.connect(path)) as connection:
+            connection.executescript(change)
+    before = path.read_bytes()
+    with pytest.raises(error, match=r"shop\.db"):
+        await write(url, put(b"new"))
+    assert path.read_bytes() == before
+
+
+async def test_a_held_write_lock_fails_only_writes(path, url, mock_clock):
+    async def commit():
+        with pytest.raises(StoreUnavailable, match="may be paused"):
+            await store.commit(epochs, put(b"new"))
+
+    epochs = await write(url, put(b"old"))
+    async with open_entity_store(url, 8) as store:
+        with closing(sqlite3.connect(path)) as holder:
+            holder.execute("BEGIN IMMEDIATE")
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(commit)
+                await trio.testing.wait_all_tasks_blocked()
+                for _ in range(3):  # By the third read, the worker has found the lock taken.
+                    assert not await store.commit(epochs, batch())
+                mock_clock.jump(61)
+        await store.acquire(["Cart/0"])
+        assert await read(store) == b"old"
+
+
+async def test_a_full_file_rejects_the_batch_and_recovers(url):
+    epochs = await write(url, put(b"old"))
+    async with open_entity_store(url, 8) as store:
+        await store._file.run_sql_("limit", lambda db: db.execute("PRAGMA max_page_count = 50").fetchall())
+        with pytest.raises(StoreFull, match="free disk space"):
+            await store.commit(epochs, put(bytes(1_000_000)))
+        assert await read(store) == b"old"
+        assert not await store.commit(epochs, put(b"new"))
