@@ -7,17 +7,21 @@ import json
 import subprocess
 import sys
 from datetime import UTC, datetime
+from functools import partial
 from math import nan
 
 import pytest
 import trio
 from msgspec import msgpack
 
+from actors import open_system
 from actors.cli import main
+from actors.entities import EntitySettings, open_entities
 from actors.entities._admin._transfer import export_store
 from actors.entities._partition_map import partition_of
 from actors.entities._stores._open import open_entity_store
 from actors.entities._stores._protocol import StoredState
+from tests.actors.entities._journal import Journal, Script, Write, read
 from tests.actors.entities.stores._data import ALICE, assert_holds_sample, batch, message, put, sample, write
 from tools.conformance import ROOT
 
@@ -119,6 +123,28 @@ def test_redrive(cli, url):
     pending = cli("show", url, "Cart", "alice", "--json")["pending"]
     assert [(each["message"]["n"], each["due"], each["attempts"]) for each in pending] == [(7, "now", 0), (4, "now", 0)]
     assert cli("show", url, "Cart", "bob", "--json")["counts"]["reminders"] == 1
+
+
+async def test_a_running_application_sees_each_change(cli, url, tmp_path):
+    run, rejected = partial(trio.to_thread.run_sync, cli), {"poison"}
+    settings = EntitySettings(max_attempts=1, timeout=100)
+    async with (
+        open_system() as system,
+        open_entities(system, partial(Journal, rejected), store=url, settings=settings) as entities,
+    ):
+        await entities.ref(Journal, "a").ask(Script(write="exported", tell=(("b", "poison"),)))
+        while not await run("list", url, "--dead-letters", "--json"):  # noqa: ASYNC110
+            await trio.sleep(0.05)
+        assert "LookupError: poison" in await run("show", url, "Journal", "b")
+        rejected.clear()
+        await run("redrive", url)
+        while await read(entities, "b") != ["poison"]:  # noqa: ASYNC110
+            await trio.sleep(0.05)
+        await run("export", url, tmp_path / "backup")
+        await run("delete", url, "Journal", "a")
+        assert await entities.ref(Journal, "a").ask(Write("new")) == 1
+        await run("import", url, tmp_path / "backup", "--replace")
+        assert await read(entities, "a") == ["exported"]
 
 
 def test_format_1_export_round_trips_exactly(cli, url, tmp_path):
