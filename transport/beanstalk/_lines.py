@@ -8,7 +8,8 @@ whole word.
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Final
+from operator import gt
+from typing import TYPE_CHECKING, Final, final
 
 from lifecycle._util._struct import Struct
 
@@ -57,9 +58,10 @@ MAX_TIMEOUT: Final = 2**31 - 1
 _NAME: Final = re.compile(rb"[A-Za-z0-9+/;.$_()][A-Za-z0-9+/;.$_()\-]{0,199}")
 _PAUSE: Final = re.compile(rb" *([^ ]+) +([0-9]+)")
 _NUMBERS: Final = re.compile(rb" *[0-9]+(?: +[0-9]+)*")
-_PUT: Final = re.compile(rb"( *[0-9]+ +[0-9]+ +[0-9]+ +[0-9]+)(.*)", re.DOTALL)
+_PUT: Final = re.compile(rb" *([0-9]+) +([0-9]+) +([0-9]+) +([0-9]+)(.*)", re.DOTALL)
 
 
+@final
 class PutHeader(Struct, frozen=True, gc=False):
     """A parsed `put` line. A body of `size` bytes follows it."""
 
@@ -85,7 +87,7 @@ def read_line(line: bytes) -> Command | PutHeader:
     command = _WITHOUT_ARGUMENTS.get(line)
     if command is not None:
         return command
-    if b"\0" in line:
+    if 0 in line:  # a NUL byte; searching for an int is several times faster
         return _BAD
     word, space, rest = line.partition(b" ")
     try:
@@ -106,10 +108,9 @@ def _numbers(text: bytes, *maximums: int) -> list[int]:
     """Parse one space-separated integer per given maximum, or raise `LineRefused`."""
     if _NUMBERS.fullmatch(text) is None:
         raise LineRefused
-    words = text.split()
     # Lines have at most 222 bytes, so int() cannot hit Python's limit on digits.
-    numbers = [int(word) for word in words]
-    if len(numbers) != len(maximums) or any(number > limit for number, limit in zip(numbers, maximums, strict=True)):
+    numbers = list(map(int, text.split()))
+    if len(numbers) != len(maximums) or any(map(gt, numbers, maximums)):
         raise LineRefused
     return numbers
 
@@ -124,6 +125,10 @@ def _delete(text: bytes) -> Delete:
     return Delete(int(text) if text.isdigit() and len(text) < 20 else _id(text))
 
 
+def _reserve_with_timeout(text: bytes) -> ReserveWithTimeout:
+    return ReserveWithTimeout(int(text) if text.isdigit() and len(text) < 10 else _numbers(text, MAX_TIMEOUT)[0])
+
+
 def _name(text: bytes) -> bytes:
     if _NAME.fullmatch(text) is None:
         raise LineRefused
@@ -134,8 +139,10 @@ def _put(text: bytes) -> PutHeader:
     found = _PUT.fullmatch(text)
     if found is None:
         raise LineRefused
-    priority, delay, ttr, size = _numbers(found[1], MAX_UINT32, MAX_UINT32, MAX_UINT32, MAX_UINT32)
-    return PutHeader(priority, delay, ttr, size, not found[2])
+    priority, delay, ttr, size = int(found[1]), int(found[2]), int(found[3]), int(found[4])
+    if priority | delay | ttr | size > MAX_UINT32:
+        raise LineRefused
+    return PutHeader(priority, delay, ttr, size, not found[5])
 
 
 def _pause(text: bytes) -> PauseTube:
@@ -148,7 +155,7 @@ def _pause(text: bytes) -> PauseTube:
 _WITH_ARGUMENTS: Final[Mapping[bytes, Callable[[bytes], Command | PutHeader]]] = {
     b"put": _put,
     b"use": lambda text: Use(_name(text)),
-    b"reserve-with-timeout": lambda text: ReserveWithTimeout(*_numbers(text, MAX_TIMEOUT)),
+    b"reserve-with-timeout": _reserve_with_timeout,
     b"reserve-job": lambda text: ReserveJob(_id(text)),
     b"delete": _delete,
     b"release": lambda text: Release(*_numbers(text, MAX_UINT64, MAX_UINT32, MAX_UINT32)),

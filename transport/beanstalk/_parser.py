@@ -16,6 +16,9 @@ LONGEST_LINE: Final = 224
 MAX_JOB_SIZE: Final = 65535
 """The default maximum size of a job body in bytes."""
 
+SHORT_INPUT: Final = 4096
+"""Bytes up to which input is first tried as a single command, which costs one more copy."""
+
 HEADER_CACHE_SIZE: Final = 32
 """The number of parsed `put` lines to cache. A client typically repeats a few."""
 
@@ -54,7 +57,23 @@ class CommandParser:
 
     def receive(self, data: bytes | bytearray) -> list[Command]:
         """Consume `data` and return the commands that it completes, in order. Invalid input yields `Refused`."""
-        data = bytes(data)  # does not copy a bytes object
+        if type(data) is not bytes:
+            data = bytes(data)
+        if self.missing or self._line or self._overlong or len(data) > SHORT_INPUT:
+            return self._receive_any(data)
+        # A client that does not pipeline sends exactly one command, which needs no loop and no buffer.
+        line, crlf, rest = data.partition(b"\r\n")
+        if rest:
+            header = self._headers.get(line)
+            if header is not None and rest[header.size :] == crlf and header.size <= self._max_size:
+                return [Put(header.priority, header.delay, header.ttr, rest[:-2])]
+        elif crlf and len(data) <= LONGEST_LINE:
+            command = read_line(line)
+            if type(command) is not PutHeader:
+                return [command]
+        return self._receive_any(data)
+
+    def _receive_any(self, data: bytes) -> list[Command]:
         commands: list[Command] = []
         if self.missing:
             data = self._receive_body(data, commands)
