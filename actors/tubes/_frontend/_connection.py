@@ -149,9 +149,8 @@ class SocketConnection:
         task = self._task
         try:
             if task.waits_for == "input":
-                data = self._socket.recv(self._read_size)
+                task.schedule(self._socket.recv(self._read_size))
                 self._read_size = READ_SIZE
-                task.resume(data)
             else:
                 self._on_ready_while_busy(events)
         except BlockingIOError:
@@ -166,12 +165,11 @@ class SocketConnection:
             self.is_paused = True
             if events & (HANGUP | BROKEN) or _peek(self._socket) == b"":
                 self.has_hung_up = True
+                self._task.wake("event")
         if self._unsent is not None and self.send(self._unsent):
             self._unsent = None
             self._task.wake("output")
         self._update_events()
-        if self.has_hung_up and self._task.waits_for == "event":
-            self._task.resume(None)  # at once, so that a later put in this round does not go to this client
 
     def _update_events(self) -> None:
         events = 0 if self._unsent is None else WRITABLE

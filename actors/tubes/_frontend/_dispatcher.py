@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from math import inf
 from typing import TYPE_CHECKING, Final, TypeAlias, final
 
 import trio
@@ -10,6 +11,7 @@ from trio.lowlevel import ParkingLot, checkpoint, wait_readable
 from actors._core._timer_queue import TimerQueue
 
 from ._poller import Poller
+from ._session_task import CloseConnection
 
 if TYPE_CHECKING:
     import socket
@@ -68,6 +70,17 @@ class Dispatcher:
             self.is_idle = False
             self._wakeup.unpark()
 
+    def resume(self, sessions: list[tuple[SessionTask, object]]) -> None:
+        """Run each session up to its next wait, and empty the list. An exception closes only that session."""
+        for session, result in sessions:
+            try:
+                session.waits_for = session.steps.send(result)
+            except (StopIteration, CloseConnection, OSError):
+                session.close()
+            except Exception as error:
+                session.close(error)
+        sessions.clear()
+
     def add_timer(self, deadline: float, session: SessionTask, reason: WaitReason) -> TimerEntry[Timeout]:
         """Wake a session at `deadline`, unless the entry is cancelled in `timers` first."""
         if deadline < self._timer_scope.deadline:
@@ -125,36 +138,38 @@ class Dispatcher:
                     self._wakeup.unpark()
 
     def _run_slice(self, *, may_linger: bool) -> bool:
-        """Run rounds for one time slice. Return False if sessions or requests are left for the next one."""
-        poller, clock, channels = self._poller, self._clock, self._channels
+        """Run rounds for one time slice. Return False if requests are left for the next one."""
+        poller, clock, channels, ready = self._poller, self._clock, self._channels, self.ready
         end = clock() + TIME_SLICE
-        timeout, has_work = 0.0, True
+        timeout, has_requests = 0.0, True
         for _ in range(MAX_ROUNDS):
             if poller is not None:
-                callbacks = poller.callbacks
                 for descriptor, events in poller.poll(timeout, MAX_SOCKETS):
-                    has_work = True
-                    callback = callbacks.get(descriptor)
+                    has_requests = True
+                    callback = poller.callbacks.get(descriptor)
                     if callback is None:
-                        end = 0.0  # a listener: let the frontend accept the client
+                        end = -inf  # a listener: let the frontend accept the client
                     else:
                         callback(events)
-            if not has_work:
+            if not has_requests:
                 break
+            self.resume(ready)
+            is_busy = False
             for channel in channels:
-                if (channel.requests or channel.closed_sessions) and not channel.flush():
-                    may_linger = False  # the replies depend on another task, such as the log writer
-            ready, self.ready = self.ready, []
-            for session, result in ready:
-                session.resume(result)
-            has_work = bool(ready) and self._has_queued_work()
+                if channel.requests or channel.closed_sessions or channel.is_busy:
+                    channel.flush()
+                    is_busy |= channel.is_busy
+            if is_busy and ready:
+                # Some replies depend on another task, such as a log writer. More requests for its group commit are
+                # worth collecting, but clients that are being answered could keep it waiting for the whole slice.
+                end = -inf
+            has_requests = False
+            if ready:
+                self.resume(ready)
+                for channel in channels:
+                    if channel.requests or channel.closed_sessions:
+                        has_requests = True
             if clock() > end:
                 break
-            timeout = LINGER if may_linger and not has_work else 0.0
-        return not has_work
-
-    def _has_queued_work(self) -> bool:
-        for channel in self._channels:
-            if channel.requests or channel.closed_sessions:
-                return True
-        return bool(self.ready)
+            timeout = LINGER if may_linger and not (has_requests or is_busy) else 0.0
+        return not has_requests

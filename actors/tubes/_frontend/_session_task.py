@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeAlias, TypeVar
 from actors.tubes._owner._messages import OwnerLost
 
 if TYPE_CHECKING:
-    from actors.tubes._owner._messages import OwnerReply, SessionEvent
+    from actors.tubes._owner._messages import SessionEvent
 
     from ._dispatcher import Dispatcher
 
@@ -39,7 +39,7 @@ class CloseConnection(Exception):
 class SessionTask:
     """The running generator of one session, and the `SessionRef` by which owners know it."""
 
-    __slots__ = ("_dispatcher", "_steps", "alive", "events", "waits_for")
+    __slots__ = ("_dispatcher", "alive", "events", "steps", "waits_for")
 
     def __init__(self, dispatcher: Dispatcher) -> None:
         self._dispatcher = dispatcher
@@ -50,19 +50,10 @@ class SessionTask:
 
     def start(self, steps: Steps[None]) -> None:
         """Run `steps` up to its first wait."""
-        self._steps = steps
+        self.steps: Steps[None] = steps
         self._dispatcher.sessions[self] = None
-        self.resume(None)
+        self._dispatcher.resume([(self, None)])
         self._dispatcher.wake()
-
-    def resume(self, result: object) -> None:
-        """Run the session up to its next wait. An exception closes only this session."""
-        try:
-            self.waits_for = self._steps.send(result)
-        except (StopIteration, CloseConnection, OSError):
-            self.close()
-        except Exception as error:
-            self.close(error)
 
     def close(self, error: Exception | None = None) -> None:
         """Run the session's `finally` blocks, and report `error` as a crash. Idempotent."""
@@ -71,7 +62,7 @@ class SessionTask:
         if self.alive:
             self.alive, self.waits_for = False, None
             del self._dispatcher.sessions[self]
-            self._steps.close()
+            self.steps.close()
             self._dispatcher.wake()
 
     def wait(self, reason: WaitReason, deadline: float) -> Steps[Any]:
@@ -94,17 +85,18 @@ class SessionTask:
         """Schedule the session if it waits for `reason`, and return whether it did."""
         if self.waits_for != reason:
             return False
-        self.waits_for = None
-        self._dispatcher.ready.append((self, result))
-        self._dispatcher.wake()
+        self.schedule(result)
         return True
 
-    def reply(self, answer: OwnerReply) -> None:
-        """See `SessionRef.reply`. This is `wake`, shortened because it runs for every command."""
+    def schedule(self, result: object) -> None:
+        """End the session's current wait with `result`. It runs in the dispatcher's current or next round."""
+        self.waits_for = None
         dispatcher = self._dispatcher
-        dispatcher.ready.append((self, answer))
+        dispatcher.ready.append((self, result))
         if dispatcher.is_idle:
             dispatcher.wake()
+
+    reply = schedule
 
     def notify(self, event: SessionEvent) -> None:
         """See `SessionRef.notify`."""

@@ -122,7 +122,7 @@ class OwnerProxy(OwnerChannel):
         self._sessions.clear()
         self._numbers.clear()
 
-    def flush(self) -> bool:
+    def flush(self) -> None:
         """See `OwnerChannel.flush`."""
         frame, ipc = RequestFrame([], []), self._ipc
         for session in self.closed_sessions:
@@ -131,7 +131,7 @@ class OwnerProxy(OwnerChannel):
                 frame.closed_sessions.append(number)
         self.closed_sessions.clear()
         if ipc is None:
-            return False
+            return
         for envelope in self.requests:
             session, generation, request = envelope
             if session.alive:
@@ -142,7 +142,7 @@ class OwnerProxy(OwnerChannel):
         self.requests.clear()
         if frame.requests or frame.closed_sessions:
             ipc.post(pack(frame))
-        return False
+        self.is_busy = bool(self._in_flight)
 
     def _number_of(self, session: SessionRef) -> int:
         number = self._numbers.get(session)

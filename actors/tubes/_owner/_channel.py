@@ -31,6 +31,8 @@ class OwnerChannel(ABC):
         self.requests: deque[Envelope] = deque()
         self.closed_sessions: list[SessionRef] = []
         """Sessions whose jobs and tubes the owner has yet to release."""
+        self.is_busy: bool = False
+        """Whether any request was unanswered at the end of the last `flush`."""
 
     async def barrier(self) -> None:
         """Wait until the owner is running and has handled all earlier requests, or has stopped for good."""
@@ -43,8 +45,8 @@ class OwnerChannel(ABC):
                 return
 
     @abstractmethod
-    def flush(self) -> bool:
-        """Send what is queued, without blocking. Return whether the owner has already answered every request."""
+    def flush(self) -> None:
+        """Send what is queued, without blocking, and update `is_busy`."""
 
     @abstractmethod
     async def run(self) -> None:
@@ -61,16 +63,15 @@ class LocalChannel(OwnerChannel):
         self._batch = Batch(self.requests, self.closed_sessions)
         self._sender = ParkingLot()
 
-    def flush(self) -> bool:
+    def flush(self) -> None:
         """See `OwnerChannel.flush`."""
         try:
-            is_answered = try_ask_inline(self._owner, self._batch)
+            self.is_busy = not try_ask_inline(self._owner, self._batch)
         except ActorCrashed:
-            is_answered = False
+            self.is_busy = True
         if self.requests or self.closed_sessions:
             self._sender.unpark()
-            return False
-        return bool(is_answered)
+            self.is_busy = True
 
     async def run(self) -> None:
         """See `OwnerChannel.run`."""

@@ -149,6 +149,15 @@ def test_parser_reports_whether_it_is_reading_a_job_body() -> None:
     assert not parser.is_reading_job
 
 
+@pytest.mark.parametrize("size", [0, 2, 5])
+@pytest.mark.parametrize("rest", [b"", b"\r\n", b"ab\r\n", b"\r\n\r\n", b"abcd", b"abcde\r\n", b"ab\r\nstats\r\n"])
+def test_repeated_put_line_is_parsed_like_the_first(size: int, rest: bytes) -> None:
+    line = b"put 1 2 3 %d\r\n" % size
+    fresh, used = CommandParser(4), CommandParser(4)
+    used.receive(line + bytes(size) + b"\r\n")
+    assert (used.receive(line + rest), used.missing) == (fresh.receive(line + rest), fresh.missing)
+
+
 def test_bytes_like_input_is_accepted() -> None:
     """Streams may pass a bytearray and then reuse it."""
     data = bytearray(b"put 0 0 1 3\r\nabc\r\ndelete 1\r\nput 0 0 1 3\r\nab")
