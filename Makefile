@@ -69,6 +69,7 @@ bench: $(VENV)/.test servers
 	$(BIN)/python -m benchmarks.channels $(ARGS)
 	$(BIN)/python -m benchmarks.tubes $(ARGS)
 	$(BIN)/python -m benchmarks.links $(ARGS)
+	$(BIN)/python -m benchmarks.entities $(ARGS)
 	$(BIN)/python -m benchmarks.simulation $(ARGS)
 	$(BIN)/python -m benchmarks.start $(ARGS)
 	$(BIN)/python -m benchmarks.metrics $(ARGS)

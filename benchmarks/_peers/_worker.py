@@ -16,6 +16,8 @@ import socket
 import sys
 import time
 from collections.abc import Callable, Iterator
+from contextlib import suppress
+from pathlib import Path
 from typing import IO
 
 #: As in benchmarks/_common/_trio_baseline.py: messages sent before the sender waits for the receiver to catch up.
@@ -28,20 +30,38 @@ class Stopwatch:
     def __init__(self) -> None:
         self.others: list[int] = []
         """Ids of additional processes whose CPU time is included. Linux only."""
+        self.server: int | None = None
+        """The ID of a forking server whose CPU time is included, with that of its children. Linux only."""
         self.extra: dict[str, float] = {}
         """Additional measurements."""
 
     def __enter__(self) -> Stopwatch:
+        self._server_times = self._read_server_times()
         self.wall, self.cpu = -time.perf_counter(), -self._cpu_time()
         return self
 
     def __exit__(self, *_: object) -> None:
         self.cpu += self._cpu_time()
         self.wall += time.perf_counter()
+        self.cpu += sum(seconds - self._server_times.get(pid, 0) for pid, seconds in self._read_server_times().items())
 
     def _cpu_time(self) -> float:
-        # The kernel's clock of another process, as clock_getcpuclockid(3) gives it.
-        return time.process_time() + sum(time.clock_gettime((~pid << 3) | 2) for pid in self.others)
+        return time.process_time() + sum(map(_cpu_time_of, self.others))
+
+    def _read_server_times(self) -> dict[int, float]:
+        times: dict[int, float] = {}
+        if self.server is not None:
+            for entry in Path("/proc").glob("[0-9]*"):
+                with suppress(OSError):  # the process has exited
+                    pid, parent = int(entry.name), int((entry / "stat").read_bytes().rpartition(b")")[2].split()[1])
+                    if self.server in (pid, parent):
+                        times[pid] = _cpu_time_of(pid)
+        return times
+
+
+def _cpu_time_of(pid: int) -> float:
+    # The kernel's clock of another process, as clock_getcpuclockid(3) gives it.
+    return time.clock_gettime((~pid << 3) | 2)
 
 
 Case = Callable[[Stopwatch, int], "int | None"]

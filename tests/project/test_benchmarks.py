@@ -24,6 +24,7 @@ from benchmarks._peers._worker import Stopwatch as PeerStopwatch
 from benchmarks.actors.__main__ import main
 from benchmarks.channels import __main__ as channels
 from benchmarks.channels._tables import AbsoluteRate
+from benchmarks.entities import __main__ as entities
 from benchmarks.leases import __main__ as leases, _loss
 from benchmarks.leases._distribution import Distribution
 from benchmarks.lifecycle.__main__ import FIGURES as RUNTIME_FIGURES, main as runtime_main
@@ -564,6 +565,19 @@ def test_the_command_for_links_gives_every_key(tmp_path: Path, capsys: pytest.Ca
     assert found["costs"]["tenure.ask_beside_1M"]["p99"] > 0
     for name in LINK_KEYS | set(found["costs"]):
         assert name in output
+
+
+def test_the_command_for_entities_gives_every_key(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    target = tmp_path / "figures.json"
+    assert entities.main(["--quick", "--rounds", "1", "--scale", "0.001", "--json", str(target)]) == 0
+    found, output = json.loads(target.read_text()), capsys.readouterr().out
+    left_out = found["environment"]["left_out"]
+    for name in ("sqlite_256", "postgres_256", "hot_key", "single", "sqlite_256_ids", "read_256"):
+        assert f"{name}_vs_casty" in output
+        if name.partition("_")[0] not in left_out:
+            assert found["cpu"][f"tenure.{name}"] > 0
+            assert found[f"{name}_vs_casty"] or any(skipped.startswith("casty") for skipped in left_out)
+    assert found["memory_10x_keys"] == found["peak_bytes"]["1000"] / found["peak_bytes"]["100"]
 
 
 def test_the_command_for_the_page_gives_every_key(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

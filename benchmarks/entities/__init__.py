@@ -1,0 +1,1 @@
+"""Benchmarks of durable entities."""

@@ -1,0 +1,75 @@
+"""`python -m benchmarks.entities [--quick] [--json FILE]`: a durable counter in Tenure and in casty.
+
+It compares the CPU time of client and database together, and needs Linux. See `README.md`.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Sequence
+from contextlib import ExitStack
+from typing import Final
+
+from benchmarks._common import _command
+from benchmarks._common._harness import interleave
+from benchmarks._common._results import Figure, document, table
+from benchmarks.entities._cases import peak_memory, throughput_cases
+from benchmarks.tubes._tables import ExtraRatio
+
+MEMORY_KEYS: Final = {"tenure.keys_1x": 100_000, "tenure.keys_10x": 1_000_000}
+"""With `--quick`, both still exceed the default `max_active`."""
+
+
+def _versus_casty(workload: str, description: str, target: float | None = None) -> Figure:
+    theirs = f"casty.{workload.removesuffix('_ids')}"  # casty has no request IDs.
+    return Figure(f"{workload}_vs_casty", description, f"tenure.{workload}", theirs, target)
+
+
+FIGURES: Final = (
+    _versus_casty("sqlite_256", "writes to 256 keys, SQLite", 5),
+    _versus_casty("postgres_256", "writes to 256 keys, PostgreSQL", 5),
+    _versus_casty("hot_key", "writes by 256 callers to one key, SQLite", 5),
+    _versus_casty("single", "writes by one caller, SQLite", 0.9),
+    _versus_casty("postgres_single", "writes by one caller, PostgreSQL"),
+    _versus_casty("sqlite_256_ids", "256 keys with request IDs / without, SQLite"),
+    _versus_casty("postgres_256_ids", "256 keys with request IDs / without, PostgreSQL"),
+    _versus_casty("single_ids", "one caller with request IDs / without, SQLite"),
+    _versus_casty("read_256", "reads of 256 keys, fenced / unfenced, SQLite"),
+    _versus_casty("read_single", "reads by one caller, fenced / unfenced, SQLite"),
+    ExtraRatio(
+        "memory_10x_keys",
+        "peak memory with ten times the keys",
+        "tenure.keys_10x",
+        "tenure.keys_1x",
+        1.2,
+        key="peak_bytes",
+    ),
+)
+
+
+def main(argv: Sequence[str] | None = None) -> int:
+    """Run the benchmark and report the results. Returns 0 even if a target is missed."""
+    options = _command.parser("entities", "Measure durable entities against casty.").parse_args(argv)
+    rounds, scale = _command.size(options)
+    left_out: dict[str, str] = {}
+    with ExitStack() as stack:
+        cases = throughput_cases(stack, quick=options.quick, left_out=left_out)
+        results = interleave(cases, rounds, scale=scale, progress=_command.progress)
+    peaks: dict[int, float] = {}
+    for name, full_size in MEMORY_KEYS.items():
+        keys = max(1, round(full_size * scale))
+        _command.progress(f"memory with {keys:,} keys")
+        sample = peak_memory(keys)
+        results.samples[name], peaks[keys] = [sample], sample.extra["peak_bytes"]
+
+    print(table(results, (), left_out, FIGURES))
+    for keys, peak in peaks.items():
+        print(f"Peak memory with {keys:,} keys: {peak / 2**20:.0f} MiB")
+    if options.json is not None:
+        found = document(results, quick=options.quick, rounds=rounds, scale=scale, left_out=left_out, figures=FIGURES)
+        _command.write({**found, "peak_bytes": peaks}, options.json)
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
