@@ -20,6 +20,7 @@ from ._runtime._activation import EntityActor
 from ._runtime._call import Call
 
 if TYPE_CHECKING:
+    from actors._core._cell import Cell
     from actors._core._message import Asked
 
     from ._entity import Entity
@@ -144,21 +145,26 @@ class EntityRef(Generic[M_contra]):
         asker = current_cell()
         if asker is not None and isinstance(asker.target, EntityActor):
             await self._prepare_nested(call, asker.target)
+            with asker.target.activation.awaiting_entity():
+                reply = await self._route(call, asker)
         elif self._router.is_draining:
             raise ActorStopped(path_of(entity))
-        if system.tracer is None:
-            reply = await self._router.request(call)
         else:
-            call.trace = TracedMessage(None if asker is None else asker.path, entity[0], msg)
-            request = self._router.request(call)
-            try:
-                reply = await system.tracer.traced(call.trace, request)
-            finally:
-                request.close()  # A tracer that raises may never have awaited it.
+            reply = await self._route(call, asker)
         try:
             return message_type.reply_codec.decode(reply)
         except ValueError as error:
             raise DeliveryUnknown(path_of(entity), f"it was applied, but its reply is unreadable: {error}") from error
+
+    async def _route(self, call: Call, asker: Cell | None) -> bytes:
+        tracer, request = self._context.system.tracer, self._router.request(call)
+        if tracer is None:
+            return await request
+        call.trace = TracedMessage(None if asker is None else asker.path, call.entity[0], call.message)
+        try:
+            return await tracer.traced(call.trace, request)
+        finally:
+            request.close()  # A tracer that raises may never have awaited it.
 
     def _deadline(self, timeout: float | timedelta | None) -> float:
         settings = self._context.settings

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from functools import partial
+from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any, TypeVar, final, get_args, get_origin, get_type_hints
 
 import attrs
@@ -14,6 +14,7 @@ from actors._core._message import Request
 from actors._errors import InvalidSetting, MessageRefused, describe_error
 from actors.node import NotPortable
 from lifecycle._util._validation import is_integer
+from transport.wire._type_check import omitted_fields
 
 from ._codec import ValueCodec, dropped_fields
 from ._entity import Entity
@@ -59,9 +60,14 @@ class EntityType:
             raise InvalidSetting(f"The keys of {cls.__name__}.upgrades must be versions below {self.version}")
         self._max_state_bytes = max_state_bytes
         self._state_codec = _codec(f"the state of {cls.__name__}", state_type)
+        if omitted := omitted_fields(state_type):
+            raise InvalidSetting(
+                f"The state field {omitted[0]} has init=False, so it would not be stored. Make it a regular field, or "
+                "a property if it is derived."
+            )
         self.new_state: Callable[[], Any] = state_type
         try:
-            self._state_codec.encode(self.new_state())
+            self.default_data = self._state_codec.encode(self.new_state())
         except (TypeError, ValueError) as error:
             raise InvalidSetting(
                 f"The state of {cls.__name__} needs a valid default for every field: {error}"
@@ -93,10 +99,17 @@ class EntityType:
         return data
 
     def restore_state(self, entity: EntityId, stored: StoredState | None) -> tuple[Any, bytes]:
-        """Return the upgraded or default state, and its serialization by this version. Raises `InvalidState`."""
+        """Return the upgraded or default state, and the serialization that needs no write. Raises `InvalidState`.
+
+        The second comes from a separate evaluation. If a default or an upgrade generates a value, such as a UUID, the
+        two differ, so the value is stored before a reply can reveal it.
+        """
         if stored is None:
-            state = self.new_state()
-            return state, self.encode_state(entity, state)
+            return self.new_state(), self.default_data
+        state, rewritten = self._decode_state(entity, stored)
+        return state, stored.data if rewritten == stored.data else self._decode_state(entity, stored)[1]
+
+    def _decode_state(self, entity: EntityId, stored: StoredState) -> tuple[Any, bytes]:
         data = stored.data if stored.version == self.version else self._upgrade(entity, stored)
         try:
             state = self._state_codec.decode(data)
@@ -146,6 +159,7 @@ def _message_types(cls: type[object], protocol: object) -> dict[type[object], Me
     return found
 
 
+@lru_cache(maxsize=256)  # Codecs are slow to build, and a simulation opens the same types thousands of times.
 def _codec(what: str, annotation: object) -> ValueCodec:
     try:
         return ValueCodec(annotation)

@@ -140,6 +140,18 @@ def sent_fields(kind: Kind) -> list[str]:
     return [field.name for field in _fields(kind) if field.init]
 
 
+def omitted_fields(kind: Kind) -> list[str]:
+    """Return the fields with `init=False` at any depth of a serializable type, as `Class.field`."""
+    kinds, omitted = members(kind), list[str]()
+    for one in kinds:  # The list grows during the loop.
+        cls = class_of(one)
+        if cls is not None:
+            omitted += [f"{cls.__name__}.{field.name}" for field in _fields(one) if not field.init]
+        for inner in arguments_of(one) if cls is None else field_kinds(one).values():
+            kinds += [member for member in members(inner) if member not in kinds]
+    return omitted
+
+
 def required(kind: Kind) -> set[str]:
     """Return the names of the fields without a default."""
     return {

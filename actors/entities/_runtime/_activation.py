@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, final
 
@@ -22,7 +22,7 @@ from ._effects import TurnEffects
 from ._turn import Turn
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Generator, Mapping
 
     from actors._core._cell import Cell
     from actors.entities._entity import Entity
@@ -35,6 +35,9 @@ if TYPE_CHECKING:
 
 GENERATED_ID_MARGIN: Final = 60.0
 """Seconds to keep the reply for a generated request ID after the request's deadline, when retries have stopped."""
+
+NESTED_ASK_GRACE: Final = 0.5
+"""Seconds that a turn can wait for another entity while it delays a handover."""
 
 
 class EntityActor(Actor[Call]):
@@ -55,6 +58,10 @@ class _Rejected(Exception):
         self.error = error
 
 
+class _Preempted(Exception):
+    """Rolls a turn back so that it runs again on the partition's next owner."""
+
+
 @final
 class Activation:
     """One entity's state and unfinished calls, valid for one epoch of its partition.
@@ -63,8 +70,8 @@ class Activation:
     """
 
     __slots__ = (
-        "_baseline", "_current", "_instance", "_is_loaded", "_reminders", "_replies", "_state", "_table", "_type",
-        "_uncommitted", "cell", "entity", "partition", "queued",
+        "_baseline", "_current", "_instance", "_is_loaded", "_reminders", "_replies", "_scope", "_state", "_table",
+        "_type", "_uncommitted", "cell", "entity", "partition", "queued",
     )  # fmt: skip
 
     def __init__(self, table: ActivationTable, partition: Partition, entity: EntityId) -> None:
@@ -78,6 +85,8 @@ class Activation:
         """The calls that have not reached the committer, in order."""
         self._uncommitted = 0
         self._current: Call | None = None
+        self._scope: trio.CancelScope | None = None
+        """The scope of the running handler, unless its message is shielded."""
         self._replies: dict[bytes, Lookup] = {}
         """By request ID. An entry lives until its last call has committed, so a new lookup never misses a write."""
         self._is_loaded = False
@@ -85,7 +94,7 @@ class Activation:
         self._reminders: Mapping[bytes, bytes] = {}
         self._instance: Entity[Any, Any] | None = None
         self._baseline = b""
-        """The instance's serialized state before the turn, to detect changes."""
+        """The serialized state that a reload would produce. A turn that ends with another one writes it."""
 
     # -- calls
 
@@ -124,6 +133,26 @@ class Activation:
         """Return the entities that wait for the running turn, followed by this one."""
         return () if self._current is None else (*self._current.callers, self.entity)
 
+    @contextmanager
+    def awaiting_entity(self) -> Generator[None, None, None]:
+        """Preempt the running turn if this block delays a handover.
+
+        The other entity may be moving too, and its partition may be waiting for this one to drain.
+        """
+        timers, scope = self._table.context.system.timers, self._scope
+
+        def check() -> None:
+            nonlocal timer
+            timer = timers.call_after(NESTED_ASK_GRACE, check)
+            if scope is not None and self.partition.state == "draining":
+                self._table.context.system.interrupts.cancel(scope)
+
+        timer = timers.call_after(NESTED_ASK_GRACE, check)
+        try:
+            yield
+        finally:
+            timers.cancel(timer)
+
     async def wait_committed(self) -> None:
         """Wait until all earlier turns are durable. If one is discarded, the actor is killed instead."""
         while self._uncommitted:
@@ -146,6 +175,10 @@ class Activation:
                 return
             if not self._is_handled(turn):
                 await self._handle(turn)
+        except _Preempted:
+            self._instance = None
+            self.give_back(call)
+            return
         except _Rejected as rejected:
             self._instance = None
             turn.fail(rejected.error, context.clock.now(), context.settings.max_attempts)
@@ -229,7 +262,7 @@ class Activation:
         span: AbstractContextManager[object] = nullcontext()
         if tracer is not None and call.trace is not None:
             span = tracer.handling(attrs.evolve(call.trace, target=self._type.name, message=message))
-        self._current = call
+        self._current, self._scope = call, None if is_shielded(message) else scope
         with scope, span:
             try:
                 reply = message_type.handler(instance, message)
@@ -239,7 +272,9 @@ class Activation:
                 context.system.count_interrupted_(self.cell, raised)
                 raise
             finally:
-                self._current = call.interrupt = None
+                self._current = self._scope = call.interrupt = None
+        if self.partition.state == "draining" and trio.current_time() < scope.deadline:
+            raise _Preempted
         raise _Rejected(trio.TooSlowError(f"Entity {path_of(self.entity)} timed out handling {message_type.name}"))
 
     def _restore(self) -> Entity[Any, Any]:
@@ -255,8 +290,8 @@ class Activation:
         turn.size = effects.size + len(result)
         self._reminders = effects.reminders
         if state != self._baseline or effects.default_state is not None:
-            self._baseline = state
             self._state = None if state == effects.default_state else StoredState(self._type.version, state)
+            self._baseline = self._type.default_data if self._state is None else state
             turn.writes_state, turn.state = True, self._state
             turn.size += len(state)
         call = turn.call

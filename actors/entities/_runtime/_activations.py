@@ -78,13 +78,16 @@ class ActivationTable:
             self._start_waiting()
         else:
             self._idle.pop(activation, None)
+        if call.callers and activation.cell is None:
+            # Its callers stay active until it replies, so waiting for space could deadlock.
+            self._try_start(activation)
         activation.submit(call)
         return None
 
     def became_idle(self, activation: Activation) -> None:
         if activation.partition.state != "closed":
             self._idle[activation] = trio.current_time()
-            if self._waiting:
+            if len(self._activations) > self.context.settings.max_active:
                 self._start_waiting()
 
     async def run(self) -> None:
@@ -99,16 +102,21 @@ class ActivationTable:
                 self._remove(activation)
 
     def _start_waiting(self) -> None:
-        while self._waiting:
-            if len(self._activations) - len(self._waiting) >= self.context.settings.max_active:
-                if not self._idle:
-                    return
-                self._remove(next(iter(self._idle)))
-            try:
-                self._start(next(iter(self._waiting)))
-            except (ActorStopped, SystemStopped):
-                return  # The host is about to close all partitions, which returns the calls.
-            self._waiting.popitem(last=False)
+        """Start waiting activations and get back within `max_active`, as far as passivating idle ones allows."""
+        limit = self.context.settings.max_active
+        while self._idle and len(self._activations) > limit:
+            self._remove(next(iter(self._idle)))
+        while self._waiting and len(self._activations) - len(self._waiting) < limit:
+            if not self._try_start(next(iter(self._waiting))):
+                return
+
+    def _try_start(self, activation: Activation) -> bool:
+        try:
+            self._start(activation)
+        except (ActorStopped, SystemStopped):
+            return False  # The host is about to close all partitions, which returns the calls.
+        del self._waiting[activation]
+        return True
 
     def _start(self, activation: Activation) -> None:
         kind, key = activation.entity

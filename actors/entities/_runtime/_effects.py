@@ -98,7 +98,8 @@ class TurnEffects(Struct):
 
     def delete(self) -> Any:
         """Delete the entity, and return its new default state."""
-        state, self.default_state = self.entity_type.restore_state((self.entity_type.name, self.key), None)
+        state = self.entity_type.new_state()
+        self.default_state = self.entity_type.encode_state((self.entity_type.name, self.key), state)
         self.consumed += self.reminders.values()
         self.reminders = {}
         return state

@@ -51,6 +51,14 @@ async def test_burst_of_keys_is_loaded_in_batches_within_the_limit(autojump_cloc
         assert sum(type(each) is Activation and each.partition.state == "serving" for each in gc.get_objects()) < 55
 
 
+@pytest.mark.parametrize("callee", ["new", "key9"])
+async def test_nested_asks_do_not_deadlock_at_the_activation_limit(autojump_clock, serve, callee):
+    async with serve(max_active=3) as entities:
+        askers = [entities.ref(Journal, f"key{n}").ask(Script(sleep=1, ask=(callee, f"leaf{n}"))) for n in range(9)]
+        assert await in_order(*askers, read(entities, "key9")) == [[]] * 10
+        assert active(entities) == 3
+
+
 async def test_wait_for_activation_ends_with_its_caller(autojump_clock, serve):
     async with serve(max_active=1) as entities:
         a, b = entities.ref(Journal, "a"), entities.ref(Journal, "b")

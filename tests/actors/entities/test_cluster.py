@@ -239,3 +239,39 @@ async def test_processes_that_share_a_sqlite_file_form_a_cluster(simulation):
             assert 0 < first.snapshot().types[0].partitions < 64
         assert [await first.ref(Journal, key).ask(Write("x"), timeout=1) for key in KEYS] == each(3)
         assert first.snapshot().fenced == second.snapshot().fenced == 0
+
+
+@pytest.mark.tenure_simulation(seeds=1)
+async def test_cancelled_burst_beyond_the_link_window_leaves_nothing(simulation):
+    async def burst(entities):
+        async with trio.open_nursery() as nursery:
+            for key in KEYS * 120:
+                nursery.start_soon(entities.ref(Journal, key).ask, Script(write="x", sleep=5))
+            await trio.sleep(0.1)
+            nursery.cancel_scope.cancel()
+
+    a, b = await start(simulation, "ab")
+    b.host.pause()
+    await a.run(burst)
+    b.host.resume()
+    await trio.sleep(1)
+    assert [server.entities.snapshot().in_flight for server in (a, b)] == [0, 0]
+    assert await a.ask_all(Read(), timeout=1) == each([])
+
+
+@pytest.mark.tenure_simulation(seeds=1)
+@pytest.mark.parametrize("change", ["leave", "join"])
+async def test_handover_does_not_stall_turns_that_ask_other_entities(simulation, change):
+    async def ask_nested(entities):
+        requests = (
+            entities.ref(Journal, f"k{n}").ask(Script(write="x", sleep=1, ask=(f"callee{n}",)), timeout=4.9)
+            for n in range(200)
+        )
+        assert await in_order(*requests) == [[]] * 200
+        assert await in_order(*(read(entities, f"k{n}") for n in range(200))) == [["x"]] * 200
+
+    a, b = await start(simulation, "ab")
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(a.run, ask_nested)
+        await trio.sleep(0.5)
+        await (b.restart() if change == "leave" else Server("c").start(simulation))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import uuid
 from datetime import UTC, datetime
 from decimal import Decimal
 from typing import Any, ClassVar, TypeVar
@@ -152,6 +153,43 @@ async def test_state_types_round_trip(autojump_clock, serve, state_type, state):
             assert await entities.ref(Concrete, "a").ask(Swap()) is is_restored
 
 
+@attrs.define
+class GeneratedId(Lines):
+    id: uuid.UUID = attrs.Factory(uuid.uuid4)
+
+
+class Identified(Entity[Script, GeneratedId]):
+    stored_name = "Journal"
+
+    @handles(Script)
+    def script(self, msg):
+        if msg.delete:
+            self.delete()
+        return [str(self.state.id)]
+
+
+@pytest.mark.parametrize("origin", ["new key", "new field", "deleted"])
+async def test_generated_default_is_stored_before_a_reply_reveals_it(autojump_clock, serve, origin):
+    if origin == "new field":
+        async with serve() as entities:
+            await entities.ref(Journal, "a").ask(Write("x"))
+    async with serve(Identified) as entities:
+        if origin == "deleted":
+            await entities.ref(Identified, "a").ask(Script(delete=True))
+        first = await entities.ref(Identified, "a").ask(Script())
+    async with serve(Identified) as entities:
+        assert await entities.ref(Identified, "a").ask(Script()) == first
+
+
+@dataclasses.dataclass
+class Tree:
+    children: list[Tree] = dataclasses.field(default_factory=list)
+    visits: int = dataclasses.field(default=0, init=False)
+
+
+class UnstoredField(Holder[dict[str, Tree | None]]): ...
+
+
 class Untyped(Entity): ...
 
 
@@ -171,6 +209,7 @@ class Incomplete(Entity[Read, int]): ...
         ([Untyped], "declare its types"),
         ([Unserializable], "Cannot serialize the state.*Any"),
         ([NoDefault], "default for every field"),
+        ([UnstoredField], "Tree.visits has init=False"),
         ([Incomplete], "Read"),
         ([Journal, Renamed], "distinct stored names"),
         ([type("Odd", (Journal,), {"stored_name": "channel:x"})], "no colon"),
