@@ -6,7 +6,7 @@ import asyncio
 from datetime import timedelta
 from math import inf
 from threading import get_ident
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, TypeVar, overload
 
 from trio.lowlevel import in_trio_task
 
@@ -19,20 +19,46 @@ from ._to_trio import call
 
 if TYPE_CHECKING:
     from actors._core._message import Asked
+    from actors.entities import EntityRef
 
 M = TypeVar("M")
 R = TypeVar("R")
 
 
-async def ask(ref: Ref[M], msg: Asked[M, R], /, *, timeout: float | timedelta | None = None) -> R:  # noqa: ASYNC109
+@overload
+async def ask(ref: Ref[M], msg: Asked[M, R], /, *, timeout: float | timedelta | None = None) -> R: ...  # noqa: ASYNC109
+@overload
+async def ask(
+    ref: EntityRef[M],
+    msg: Asked[M, R],
+    /,
+    *,
+    request_id: str | None = None,
+    timeout: float | timedelta | None = None,  # noqa: ASYNC109
+) -> R: ...
+async def ask(
+    ref: Ref[M] | EntityRef[M],
+    msg: Asked[M, R],
+    /,
+    *,
+    request_id: str | None = None,
+    timeout: float | timedelta | None = None,  # noqa: ASYNC109
+) -> R:
     """Send a request from asyncio and return the reply, with the errors and cancellation of `call(ref.ask(msg))`.
 
     `timeout` is that of `Ref.ask`: it raises `trio.TooSlowError`, and the handler sees it as `context.deadline`.
+
+    For an entity, `request_id` (an idempotency key) and `timeout` are those of `actors.entities.EntityRef.ask`. Other
+    actors do not deduplicate requests, so passing a `request_id` with a `Ref` raises `TypeError`.
 
     This is faster than `call` for an idle actor with a `def` handler, which runs inline on the caller's stack. It is
     then outside any Trio task, so spawn the actor with `inline=False` if such a handler enters a cancel scope, calls
     `trio.lowlevel.current_task` or creates AnyIO objects. On Trio, this is `ref.ask(msg)`.
     """
+    if request_id is not None:
+        if isinstance(ref, Ref):
+            raise TypeError(f"request_id requires an EntityRef; actor {ref.path} does not deduplicate requests")
+        return await call(ref.ask(msg, request_id=request_id, timeout=timeout))
     if in_trio_task():
         return await ref.ask(msg, timeout=timeout)
     if type(ref) is not Ref or ref.box_.slice.thread != get_ident() or current_cell() is not None:

@@ -135,6 +135,8 @@ class EntityRef(Generic[M_contra]):
         system, entity = self._context.system, self._entity
         if system.slice.thread != get_ident():
             raise WrongThread(path_of(entity))
+        if not trio.lowlevel.in_trio_task():
+            raise RuntimeError("From asyncio, use actors.aio.ask(ref, msg) or actors.aio.call(ref.send(msg)).")
         await trio.lowlevel.checkpoint_if_cancelled()
         message_type, data = self._type.encode_message(entity[1], msg)
         call = Call(entity, self._partition, message_type.name, data, self._router, self._deadline(timeout), msg)

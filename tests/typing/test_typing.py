@@ -27,6 +27,7 @@ FILES = (
     "processes_surface.py",
     "processes_planted.py",
     "aio_planted.py",
+    "entities_planted.py",
 )
 MARK = re.compile(r"#\s*BAD\b")
 

@@ -15,7 +15,6 @@ import attrs
 import pytest
 import trio
 import trio.testing
-import uvloop
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
@@ -25,6 +24,8 @@ from actors.mq import open_kv_client
 from actors.tracing import OpenTelemetryTracer
 from leases import ClaimLost, open_leases, open_store
 from lifecycle import open_runtime
+
+from ._loops import on_any_loop, on_asyncio
 
 
 @attrs.frozen
@@ -45,32 +46,6 @@ class Runner(Actor[Run | Inline]):
     @handles(Run)
     async def execute(self, msg):
         return await msg.fn()
-
-
-def run_on(loop, main):
-    if loop == "trio":
-        trio.run(main)
-    else:
-        with asyncio.Runner(loop_factory=uvloop.new_event_loop if loop == "uvloop" else None) as runner:
-            runner.run(main())
-    assert not trio.lowlevel.in_trio_run()
-
-
-def on(*loops):
-    """Run an async test on each of these event loops."""
-
-    def decorate(main):
-        @pytest.mark.parametrize("loop", loops)
-        def test(loop):
-            run_on(loop, main)
-
-        return test
-
-    return decorate
-
-
-on_asyncio = on("asyncio", "uvloop")
-on_any_loop = on("asyncio", "uvloop", "trio")
 
 
 async def fail():
