@@ -92,6 +92,48 @@ ROWS: Final[dict[str, tuple[Panel, ...]]] = {
             ("sum by (actor) (tenure_actors_waiting_asks{@})", "{{actor}} asking"),
         ),
     ),
+    "Entities": (
+        panel(
+            "Turns", "ops", "Turns, by entity type and outcome.",
+            (rate("tenure_entities_turns_total", "entity, outcome"), "{{entity}} {{outcome}}"),
+        ),
+        panel(
+            "Active entities", "short", "Entities in memory, by type.",
+            ("sum by (entity) (tenure_entities_active{@})", "{{entity}}"),
+        ),
+        panel(
+            "Activations", "ops", "Entities loaded from the store. If most turns need one, raise max_active.",
+            (rate("tenure_entities_activations_total", "entity"), "{{entity}}"),
+        ),
+        panel(
+            "Commit latency", "s", "The mean duration of a group commit.",
+            (
+                f"{rate('tenure_entities_commit_seconds_total', 'store')}"
+                f" / {rate('tenure_entities_commits_total', 'store')}",
+                "{{store}}",
+            ),
+        ),
+        panel(
+            "Entity requests in flight", "short", "Requests that each process has accepted and not yet answered.",
+            ("sum by (instance) (tenure_entities_requests{@})", "{{instance}}"),
+        ),
+        panel(
+            "Entity errors", "ops", "Timeouts, rejected requests, store errors and fenced commits.",
+            (rate("tenure_entities_timeouts_total", "store"), "{{store}} timeouts"),
+            (rate("tenure_entities_rejected_requests_total", "store"), "{{store}} rejected"),
+            (rate("tenure_entities_store_errors_total", "store"), "{{store}} store errors"),
+            (rate("tenure_entities_fenced_total", "store"), "{{store}} fenced"),
+        ),
+        panel(
+            "Partitions", "short", "The partitions that each process serves.",
+            ("sum by (instance, entity) (tenure_entities_owned_partitions{@})", "{{entity}} on {{instance}}"), width=12,
+        ),
+        panel(
+            "Reminders and outbox", "short", "Due messages and dead letters in each store.",
+            ("max by (store) (tenure_entities_due_messages{@})", "{{store}} due"),
+            ("max by (store) (tenure_entities_dead_letters{@})", "{{store}} dead letters"), width=12,
+        ),
+    ),
     "Channels": (
         panel(
             "Messages", "mps", "Message events across all channels.",

@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from ._entities import Entities as Entities, EntityRef as EntityRef
     from ._entity import Entity as Entity
     from ._errors import InvalidState as InvalidState
+    from ._metrics import EntityMetrics as EntityMetrics
     from ._open import open_entities as open_entities
     from ._settings import EntitySettings as EntitySettings
     from ._snapshot import EntitiesSnapshot as EntitiesSnapshot, EntityTypeSnapshot as EntityTypeSnapshot

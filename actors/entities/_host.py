@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 
     from ._runtime._context import EntityContext
     from ._runtime._router import Router
+    from ._snapshot import EntitiesSnapshot
 
 
 @final
@@ -47,6 +48,10 @@ class EntityHost(Actor[Never]):
         self._loader = Loader(shared, self._partitions)
         self._committer = GroupCommitter(shared, self._partitions)
         self._ownership: Ownership | None = None
+
+    def snapshot(self) -> EntitiesSnapshot:
+        """Return the statistics for the dashboard, which finds this actor in the tree."""
+        return self._shared.entities.snapshot()
 
     async def __call__(self, inbox: Inbox[Never], /) -> None:
         # The shutdown runs here and not in `stopping`, because a stopping actor cannot activate entities.

@@ -31,8 +31,14 @@ class EntitiesSnapshot:
     store: str
     """The store's location, without secrets."""
     types: tuple[EntityTypeSnapshot, ...]
+    partitions: int
+    """The partitions of each type, in all processes together."""
     in_flight: int
     """The requests that this process has accepted and not yet answered."""
+    timeouts: int
+    """The requests from this process that raised `trio.TooSlowError`."""
+    rejected: int
+    """The requests that this process rejected with `MailboxFull`."""
     commits: int
     """The successful group commits."""
     commit_seconds: float

@@ -65,6 +65,10 @@ class _Components:
                     from actors.mq import ChannelMetrics
 
                     stack.enter_context(self.merged.including(ChannelMetrics(component)))
+                case "entities":
+                    from actors.entities import EntityMetrics
+
+                    stack.enter_context(self.merged.including(EntityMetrics(component)))
                 case "node":
                     from actors.node import NodeMetrics
 

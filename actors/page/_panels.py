@@ -12,7 +12,7 @@ from lifecycle import MetricsUnavailable
 from lifecycle._util._struct import replace
 
 from ._metrics import start_metrics
-from ._tables import Table, channels_table, leases_table, nodes_table, schedules_table, tubes_table
+from ._tables import Table, channels_table, entities_tables, leases_table, nodes_table, schedules_table, tubes_table
 
 if TYPE_CHECKING:
     from actors import System
@@ -22,12 +22,13 @@ if TYPE_CHECKING:
     from lifecycle import Schedules, ServiceLifecycle
     from transport import HttpPage
 
-PanelName: TypeAlias = Literal["tubes", "channels", "schedules", "leases", "nodes"]
+PanelName: TypeAlias = Literal["entities", "tubes", "channels", "schedules", "leases", "nodes"]
 
 PanelActors: TypeAlias = "dict[PanelName, list[Cell]]"
 """The actors that supply each panel."""
 
 TITLES: Final[dict[PanelName, str]] = {
+    "entities": "Entities",
     "channels": "Channels",
     "tubes": "Tubes",
     "schedules": "Schedules",
@@ -36,6 +37,7 @@ TITLES: Final[dict[PanelName, str]] = {
 }
 
 _PANEL_CLASSES: Final[dict[tuple[str, str], PanelName]] = {
+    ("actors.entities", "EntityHost"): "entities",
     ("actors.tubes", "Owner"): "tubes",
     ("actors.scheduled", "ScheduledTask"): "schedules",
     ("actors.keepalive", "LeaseKeepalive"): "leases",
@@ -62,7 +64,7 @@ def panel_for(made: type[object]) -> PanelName | None:
 class PageSources:
     """Components outside the actor tree for the dashboard to display.
 
-    Tubes, scheduled task actors, lease keepalive actors and nodes in the tree are discovered automatically.
+    Entities, tubes, scheduled task actors, lease keepalive actors and nodes in the tree are discovered automatically.
     """
 
     channels: KvClient | None = None
@@ -111,6 +113,8 @@ class Panels:
         made: list[Any] = [cell.original_instance for cell in found.get(name, ()) if cell.original_instance is not None]
         sources = self._sources
         match name:
+            case "entities" if made:
+                return entities_tables([host.snapshot() for host in made])
             case "tubes" if made:
                 return [tubes_table(tube for owner in made for tube in owner.tubes)]
             case "schedules":

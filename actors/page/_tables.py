@@ -1,4 +1,4 @@
-"""Tables for the tubes, channels, schedules, leases and nodes tabs.
+"""Tables for the entities, tubes, channels, schedules, leases and nodes tabs.
 
 Each table describes its own columns, so the front end needs no component-specific code.
 """
@@ -12,6 +12,7 @@ from lifecycle._util._struct import Struct
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence, Sized
 
+    from actors.entities import EntitiesSnapshot
     from actors.mq import ChannelSnapshot
     from actors.node import NodeSnapshot
     from leases import LeaseManagerSnapshot
@@ -154,3 +155,39 @@ def channels_table(channels: Iterable[ChannelSnapshot]) -> Table:
         for seen in channels
     ]  # fmt: skip
     return table("Channels", "channels", CHANNEL_COLUMNS, rows)
+
+
+ENTITY_TYPE_COLUMNS: Final[tuple[tuple[str, ColumnFormat], ...]] = (
+    ("Type", "text"), ("Store", "text"), ("Partitions owned", "text"), ("Active", "count"), ("Activations", "count"),
+    ("Turns", "count"), ("Failures", "count"), ("Duplicates", "count"),
+)  # fmt: skip
+
+ENTITY_STORE_COLUMNS: Final[tuple[tuple[str, ColumnFormat], ...]] = (
+    ("Store", "text"), ("In flight", "count"), ("Timeouts", "count"), ("Rejected", "count"), ("Commits", "count"),
+    ("Mean commit time", "time"), ("Store errors", "count"), ("Fenced", "count"), ("Due messages", "count"),
+    ("Dead letters", "count"),
+)  # fmt: skip
+
+
+def entities_tables(snapshots: Sequence[EntitiesSnapshot]) -> list[Table]:
+    """List entity types and their stores. The size does not depend on the number of keys."""
+    types: list[tuple[object, ...]] = [
+        (
+            each.name, seen.store, f"{each.partitions} of {seen.partitions}", each.active, each.activations,
+            each.turns, each.failures, each.duplicates,
+        )
+        for seen in snapshots
+        for each in seen.types
+    ]  # fmt: skip
+    stores: list[tuple[object, ...]] = [
+        (
+            seen.store, seen.in_flight, seen.timeouts, seen.rejected, seen.commits,
+            seen.commit_seconds / seen.commits if seen.commits else None, seen.store_errors, seen.fenced, seen.due,
+            seen.dead_letters,
+        )
+        for seen in snapshots
+    ]  # fmt: skip
+    return [
+        table("Entity types", "in this process", ENTITY_TYPE_COLUMNS, types),
+        table("Entity stores", "open", ENTITY_STORE_COLUMNS, stores),
+    ]

@@ -21,6 +21,9 @@ Series: TypeAlias = tuple[str, tuple[str, ...]]
 
 _NOT_ADDITIVE: Final[dict[str, Callable[[float, float], float]]] = {
     "tenure_channels_oldest_seconds": max,
+    "tenure_entities_dead_letters": max,
+    "tenure_entities_due_messages": max,
+    "tenure_entities_partitions": max,
     "tenure_leases_first_loss_seconds": min,
     "tenure_leases_running": min,
     "tenure_links_round_trip_seconds": max,

@@ -48,6 +48,8 @@ class TypeCounters:
 class StoreCounters:
     """See `EntitiesSnapshot`."""
 
+    timeouts: int = 0
+    rejected: int = 0
     commits: int = 0
     commit_seconds: float = 0.0
     store_errors: int = 0
@@ -109,4 +111,10 @@ class EntityContext:
 
     def snapshot(self, in_flight: int) -> EntitiesSnapshot:
         types = tuple(EntityTypeSnapshot(name=name, **attrs.asdict(self.type_counters[name])) for name in self.types)
-        return EntitiesSnapshot(store=self.store.uid, types=types, in_flight=in_flight, **attrs.asdict(self.counters))
+        return EntitiesSnapshot(
+            store=self.store.uid,
+            types=types,
+            partitions=self.settings.partitions,
+            in_flight=in_flight,
+            **attrs.asdict(self.counters),
+        )

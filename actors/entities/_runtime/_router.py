@@ -115,6 +115,8 @@ class Router:
         result = results.pop()
         if isinstance(result, bytes):
             return result
+        if isinstance(result, trio.TooSlowError):
+            self._context.counters.timeouts += 1
         try:
             raise result
         finally:
@@ -126,11 +128,13 @@ class Router:
             raise ActorStopped(path_of(call.entity))
         total = max(len(self._requests), self._dispatched)
         if total >= self._limit * TOTAL_LIMIT_FACTOR:
+            self._context.counters.rejected += 1
             raise TooManyRequests(path_of(call.entity), total, total)
         route = self._routes.get(call.entity)
         if route is None:
             route = self._routes[call.entity] = _Route(call.entity, {})
         elif route.in_flight + len(route.waiting) >= self._limit:
+            self._context.counters.rejected += 1
             raise TooManyRequests(path_of(call.entity), self._limit, self._limit)
         timer = self._timers.add(call.deadline, partial(self._expire, call))
         self._requests[call] = _Request(next(self._sequence), deliver, timer, sender_revision)

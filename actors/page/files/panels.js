@@ -1,4 +1,4 @@
-// Component tabs: tubes, channels, schedules, leases and nodes. The server defines the columns.
+// Component tabs: entities, tubes, channels, schedules, leases and nodes. The server defines the columns.
 
 import { el, setText } from "./dom.js";
 import * as format from "./format.js";

@@ -10,12 +10,14 @@ from pathlib import Path
 import pytest
 
 from actors import Child, one_for_one
+from actors.entities import open_entities
 from actors.page import PageSettings, _sampler
 from benchmarks.page._browser import NoBrowser, Tab, browser, open_tab
 from tests._temp_dirs import quick_place
 
 from .._systems import Doer, Note, Recorder, busy
 from .._trees import raises, spawns
+from ..entities._journal import Journal, Write
 from ._served import TOKEN, Served, served, write_token
 
 NAME = "querySelector('.name').textContent"
@@ -202,6 +204,28 @@ async def test_names_and_errors_are_not_rendered_as_html(chromium: str) -> None:
             error = await tab.until("document.querySelector('#detail .error')?.textContent")
             assert error == "<b>Evil</b>: <script>alert(1)</script>"
             assert await tab.run("document.title") == "shop · Tenure"
+
+
+async def test_entities_tab_updates_and_shows_names_as_text(chromium: str) -> None:
+    class Markup(Journal):
+        stored_name = HOSTILE[0]
+
+    cells = "[...document.querySelectorAll('[aria-label=\"Entity types\"] td')].map((cell) => cell.textContent)"
+    async with (
+        served() as page,
+        open_entities(page.system, Markup, store="embedded:") as entities,
+        open_dashboard(chromium, page) as tab,
+    ):
+        await tab.until("document.querySelector('[data-tab=entities]') !== null")
+        await tab.click("[data-tab=entities]")
+        await tab.until(f"{cells}[3] === '0'")
+        for key in HOSTILE:
+            await entities.ref(Markup, key).ask(Write("line"))
+        await tab.until(f"{cells}[3] === '{len(HOSTILE)}'")
+        assert (await tab.run(cells))[:3] == [HOSTILE[0], "embedded:", "64 of 64"]
+        await tab.click("[data-tab=actors]")
+        await tab.until(f"{PATHS}.includes('mixed')")
+        assert await tab.run("document.querySelectorAll('main img, main script').length") == 0
 
 
 async def test_long_table_is_virtualized(chromium: str) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import trio
 
 from actors import open_system
+from actors.entities import open_entities
 from actors.metadata_io import MetadataIo
 from actors.mq import open_kv_client
 from actors.node import Node, NodeKeeper, NodeSettings
@@ -13,6 +14,8 @@ from actors.scheduled import ScheduledTask
 from actors.tubes import GetAddresses, TubeServer
 from leases import LeaseManager, MemoryStore
 from lifecycle import FixedRate, MetadataWriter, Schedule, ServiceLifecycle
+
+from ..entities._journal import Journal, Write
 
 
 def scrape(page):
@@ -79,3 +82,15 @@ async def test_channel_clients_that_close_between_scrapes_are_counted(actor_syst
         async with open_kv_client(system=actor_system) as client, client.producer("jobs") as producer:
             await producer.put(b"job")
     assert scrape(page)['tenure_channels_messages_total{channel="jobs",event="put"}'] == 2
+
+
+async def test_entities_are_discovered_and_keep_their_counters(actor_system):
+    page, labels = start_metrics(actor_system, ServiceLifecycle()), '{entity="Journal",store="embedded:"}'
+    for _ in range(2):
+        async with open_entities(actor_system, Journal, store="embedded:") as entities:
+            await entities.ref(Journal, "alice").ask(Write("a"))
+            assert scrape(page)[f"tenure_entities_active{labels}"] == 1
+            await trio.sleep(6)
+            assert b"alice" not in page()[2]
+    assert f"tenure_entities_active{labels}" not in scrape(page)
+    assert scrape(page)[f"tenure_entities_activations_total{labels}"] == 2

@@ -7,6 +7,7 @@ from typing import Any
 import trio
 
 from actors import Child, System, one_for_one, open_system
+from actors.entities import open_entities
 from actors.keepalive import LeaseKeepalive
 from actors.page import PageSources
 from actors.scheduled import ScheduledTask
@@ -15,6 +16,7 @@ from leases import LeaseManager, MemoryStore
 from lifecycle import FixedRate, Schedule
 
 from .._trees import settled
+from ..entities._journal import Journal, Write
 from ..node._pair import open_pair
 from ._sample_tree import Screen
 
@@ -45,6 +47,19 @@ async def test_schedules_and_leases_are_found_in_the_tree(actor_system: System) 
         assert 0 < row["Time left"] <= 10
     assert (await screen.update(tab="tubes"))["part"] == []
     assert "lines" in await screen.update(tab="")
+
+
+async def test_entities_are_found_in_the_tree(actor_system: System) -> None:
+    screen = Screen(actor_system)
+    async with open_entities(actor_system, Journal, store="embedded:") as entities:
+        for key, request_id in ("a1", "a1", "a2", "b1"):
+            await entities.ref(Journal, key).ask(Write("line"), request_id=request_id)
+        assert ["entities", "Entities"] in (await screen.sample(tab="entities"))["head"]["tabs"]
+        (row,), (store,) = (rows([table]) for table in screen.last["part"])
+        assert (row["Type"], row["Partitions owned"]) == ("Journal", "64 of 64")
+        assert (row["Active"], row["Turns"], row["Duplicates"]) == (2, 3, 1)
+        assert (store["Store"], store["Commits"], store["In flight"]) == ("embedded:", 4, 0)
+    assert (await screen.sample())["part"] == []
 
 
 async def test_page_sources_add_panels(actor_system: System) -> None:
