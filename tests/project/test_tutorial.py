@@ -13,7 +13,7 @@ from tests.project.tutorial_runner import PORTS, TASKS, TUTORIAL, follow, write_
 
 
 def test_tutorial_pages_are_collected() -> None:
-    assert [page.stem.partition("-")[0] for page in TUTORIAL] == list("123456789")
+    assert [int(page.stem.partition("-")[0]) for page in TUTORIAL] == list(range(1, 11))
     assert TASKS
 
 

@@ -28,7 +28,7 @@ import attrs
 from tests.examples.programs import LONGEST, environment, is_listening
 from tools.conformance import ROOT
 
-TUTORIAL: Final = sorted((ROOT / "docs/tutorial").glob("[0-9]*.md"))
+TUTORIAL: Final = sorted((ROOT / "docs/tutorial").glob("[0-9]*.md"), key=lambda page: int(page.stem.split("-")[0]))
 TASKS: Final = [page for page in sorted((ROOT / "docs/howto").glob("*.md")) if "```console" in page.read_text()]
 TERMINALS: Final = ("first", "second", "third", "fourth")
 KEYS: Final = {"^C": signal.SIGINT, "^\\": signal.SIGQUIT}
