@@ -1,1 +1,1 @@
-"""A FastAPI shop with durable background jobs and a cron task on one leader. See README.md."""
+"""A FastAPI shop with durable carts, background jobs and a cron task on one leader. See README.md."""

@@ -15,6 +15,7 @@ from pathlib import Path
 from uuid import UUID
 
 import fastapi
+import httpx2
 import pytest
 import trio
 
@@ -98,3 +99,67 @@ def test_shop_report_runs_on_one_leader_and_fails_over(start):
         os.kill(int(leader), signal.SIGKILL)
         wait_for(lambda: sum(pid != leader for pid in reporters(server)) >= 3)
         assert len(set(reporters(server))) == 2
+
+
+def post(server, path, key, **body):
+    """Send an idempotent request, and retry it as the README says. Each connection may reach another worker."""
+
+    def attempt():
+        try:
+            response = server.client.post(path, json=body, headers={"Idempotency-Key": key, "Connection": "close"})
+        except httpx2.TransportError:
+            return None
+        return response.status_code != 503 and response
+
+    return wait_for(attempt)
+
+
+def items(server, cart):
+    return server.client.get(f"/carts/{cart}", headers={"Connection": "close"}).json()["items"]
+
+
+def test_carts_are_neither_stale_nor_lost_after_sigkill(start, tmp_path):
+    carts = range(12)
+    expected = {cart: {} for cart in carts}
+
+    def add(server, number):
+        cart, item = number % len(carts), f"item {number}"
+        acknowledged = dict(expected[cart])
+        response = post(server, f"/carts/{cart}/items", str(number), item=item).raise_for_status()
+        assert acknowledged.items() <= response.json()["items"].items()
+        expected[cart][item] = 1
+        return response
+
+    with start("workers") as server:
+        with load(partial(add, server)) as accepted:
+            wait_for(lambda: len(accepted) > 60)
+            os.kill(int(re.search(r"Started server process \[(\d+)]", server.log())[1]), signal.SIGKILL)
+            wait_for(lambda: server.log().count("startup complete") == 3)
+            before = len(accepted)
+            wait_for(lambda: len(accepted) > before + 100)
+        assert {cart: items(server, cart) for cart in carts} == expected
+        orders = post(server, "/carts/0/checkout", "pay").json()
+        server.kill()
+    assert {each["item"]: each["quantity"] for each in orders} == expected[0]
+    with start("workers") as server:
+        assert post(server, "/carts/0/checkout", "pay").json() == orders
+        assert post(server, "/carts/1/items", "1", item="item 1").status_code == 200
+        assert {cart: items(server, cart) for cart in carts} == expected | {0: {}}
+        wait_for(lambda: not unfulfilled([UUID(each["id"]).int for each in orders], tmp_path))
+    assert len(list(tmp_path.glob("receipts/*.json"))) == len(orders)
+
+
+@pytest.mark.parametrize("start", ["sqlite"], indirect=True)
+def test_cart_expires_after_a_restart_and_invalid_requests_change_nothing(start):
+    with start("uvicorn", SHOP_CART_TTL="2") as server:
+        assert post(server, "/carts/old/items", "1", item="tea").json() == {"items": {"tea": 1}}
+    with start("uvicorn") as server:
+        wait_for(lambda: items(server, "old") == {})
+        assert post(server, "/carts/a/checkout", "1").status_code == 409
+        for key, quantity, status in [("1", 1000, 200), ("2", 1, 409), ("3", 0, 422), ("4", 2**70, 422), ("", 1, 422)]:
+            assert post(server, "/carts/a/items", key, item="tea", quantity=quantity).status_code == status
+        assert post(server, "/carts/a/items", "k" * 300, item="tea").status_code == 422
+        assert server.client.get(f"/carts/{'a' * 2000}").status_code == 422
+        assert items(server, "a") == {"tea": 1000}
+        assert 'tenure_entities_active{entity="Cart"' in server.client.get("/admin/metrics").text
+        assert "Traceback" not in server.log()
