@@ -96,6 +96,12 @@ class Activation:
         self._baseline = b""
         """The serialized state that a reload would produce. A turn that ends with another one writes it."""
 
+    def unload(self) -> None:
+        """Free the state after the actor has ended. Its cell refers to this object until a full garbage collection."""
+        self._is_loaded = False
+        self._instance = self._state = None
+        self._baseline, self._reminders = b"", {}
+
     # -- calls
 
     def submit(self, call: Call) -> None:

@@ -145,6 +145,7 @@ class ActivationTable:
         if self._activations.get(activation.entity) is activation:  # Someone else stopped the actor.
             self.partitions.reset([activation.partition])
         self._give_back(activation)
+        activation.unload()
 
     def _give_back(self, activation: Activation) -> None:
         for call in list(activation.queued):

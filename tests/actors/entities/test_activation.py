@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import weakref
 from contextvars import ContextVar
 
 import pytest
@@ -176,3 +177,18 @@ async def test_any_text_is_a_key_on_sqlite(tmp_path, key):
             assert (ref.key, ref, system.node_id) == (key, entities.ref(Journal, key), "")
             with pytest.raises(ValueError, match="at most 1024 bytes"):
                 entities.ref(Journal, key + "x" * 1025)
+
+
+async def test_passivation_frees_the_state_without_a_garbage_collection(serve, autojump_clock):
+    instances = weakref.WeakSet()
+
+    class Tracked(Journal):
+        def __init__(self):
+            super().__init__()
+            instances.add(self)
+
+    async with serve(Tracked, max_active=2) as entities:
+        for key in range(10):
+            await entities.ref(Tracked, str(key)).ask(Write("line"))
+        await trio.sleep(1)
+        assert {instance.key for instance in instances} == {"8", "9"}
