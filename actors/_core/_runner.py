@@ -359,6 +359,7 @@ def _publish_exit(cell: Cell, exit_: Exit, interrupted: bool) -> None:
     cell.enter("ended")
     cell.target = cell.cause = None
     cell.node.forget(cell)
+    cell.system.handled_by_ended_ += cell.handled
     if cell.system.census is not None:
         cell.system.census.ended(cell)
     if cell.extras_if_any is not None:

@@ -92,6 +92,8 @@ class System(Spawner):
         """The time the system was opened, on Trio's clock."""
         self.changes: int = 0
         """A counter that increases whenever an actor is added to or removed from the tree."""
+        self.handled_by_ended_: int = 0
+        """The messages handled by all actors that have terminated."""
         self.node_id: str = ""
         """The name of this system's node, or an empty string without remoting."""
         self.within_ = shutdown_within

@@ -74,11 +74,8 @@ class TreeSample:
     before: list[int]
     """The same counts at the previous sample."""
     queued: int
-
-    @property
-    def rate(self) -> float:
-        """Total messages per second since the previous sample."""
-        return (sum(self.handled) - sum(self.before)) / self.elapsed
+    rate: float
+    """Total messages per second, including those of actors that have terminated."""
 
     def rate_of(self, position: int) -> float:
         """Return one actor's messages per second since the previous sample."""
@@ -96,7 +93,7 @@ class TreeSampler:
         """Samples of (time, messages per second, queued, actors, event loop lag in seconds, memory in bytes)."""
         self._actor_history = ActorHistory()
         self._tracks: dict[Cell, TrackedActor] = {}
-        self.last = TreeSample(FlatTree(), trio.current_time(), 1.0, [], [], 0)
+        self.last = TreeSample(FlatTree(), trio.current_time(), 1.0, [], [], 0, 0.0)
         """The most recent sample."""
         self.tick = 0
         """Incremented whenever viewers should refresh."""
@@ -104,6 +101,8 @@ class TreeSampler:
         self._woken = trio.Event()
         self._next_sample_at = -inf
         self._loop_lag = 0.0
+        self._total: tuple[float, int] | None = None
+        """The time and the total message count from which the next rate is measured."""
 
     def __repr__(self) -> str:
         return f"<Sampler of {self.system.name}, {self.viewers} viewers>"
@@ -165,7 +164,8 @@ class TreeSampler:
             self._actor_history.record(now, tree, handled, queued)
         last = self.last
         before = self._previous_counts(tree, handled)
-        self.last = TreeSample(tree, now, max(now - last.at, 1e-3), handled, before, sum(queued))
+        total_rate = self._total_rate(now, tree, handled)
+        self.last = TreeSample(tree, now, max(now - last.at, 1e-3), handled, before, sum(queued), total_rate)
         if last.tree.cells:  # otherwise there is no rate yet
             rate, delay = round(self.last.rate, 1), round(self._loop_lag, 5)
             self.history.add((now, rate, self.last.queued, len(tree), delay, resident_memory()))
@@ -174,6 +174,19 @@ class TreeSampler:
             if cell.exit is not None:
                 del self._tracks[cell]
         self._next_sample_at = now + min((time.perf_counter() - began) * COOLDOWN_FACTOR, IDLE_INTERVAL)
+
+    def _total_rate(self, now: float, tree: FlatTree, handled: list[int]) -> float:
+        """Measure the system's messages per second. Actors such as entities may start and stop between samples."""
+        total = self.system.handled_by_ended_
+        if tree is self.index.tree and self.index.is_current:
+            total += sum(handled)
+        elif tree is self.last.tree:  # Its rebuild was postponed, so the messages of new actors would be missed.
+            return self.last.rate
+        else:
+            total += sum(cell.handled for cell in tree.cells if cell.exit is None)
+        since, before = self._total or (now, total)
+        self._total = now, max(total, before)
+        return max(0, total - before) / max(now - since, 1e-3)
 
     def _previous_counts(self, tree: FlatTree, handled: list[int]) -> list[int]:
         """Return the previous sample's counts, rearranged to the positions of `tree`."""

@@ -25,6 +25,9 @@ TIME_SLICE: Final = 0.001
 COOLDOWN_FACTOR: Final = 50
 """After a slow rebuild, wait this multiple of its duration before the next one."""
 
+MAX_COOLDOWN: Final = 5.0
+"""The limit of that wait, in seconds. Under load, most of a rebuild's duration is the time of other tasks."""
+
 
 @final
 class YieldTimer:
@@ -93,6 +96,11 @@ class TreeIndex:
     def __repr__(self) -> str:
         return f"<TreeIndex of {self._system.name}, {len(self.tree)} actors>"
 
+    @property
+    def is_current(self) -> bool:
+        """Whether no actor has started or stopped since the last rebuild began."""
+        return self._changes == self._system.changes
+
     async def refresh(self) -> FlatTree:
         """Return the tree, rebuilding it if it changed. Always a checkpoint; yields once per time slice."""
         async with self._lock:
@@ -101,7 +109,8 @@ class TreeIndex:
                 self.tree = await read_tree(self._system)
                 self._changes = changes
                 took = time.perf_counter() - began
-                self._next_rebuild_at = began + took * COOLDOWN_FACTOR if took > TIME_SLICE else 0.0
+                cooldown = min(took * COOLDOWN_FACTOR, MAX_COOLDOWN)
+                self._next_rebuild_at = began + took + cooldown if took > TIME_SLICE else 0.0
         return self.tree
 
 

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
 import trio
 
 from actors import System
+from actors.page import _tree_index
 from actors.page._actor_history import MAX_SNAPSHOTS, SNAPSHOT_INTERVAL, ActorHistory
 from actors.page._sampler import BATCH_SIZE, TreeSampler
 from actors.page._tree_index import TreeIndex
@@ -57,6 +60,40 @@ async def test_rates_cover_interval_between_samples(actor_system: System) -> Non
     await settled(1)
     await sampler.sample()
     assert sampler.last.rate == 0  # never negative
+
+
+async def test_total_rate_includes_actors_that_start_and_stop_between_samples(
+    actor_system: System, monkeypatch
+) -> None:
+    clock = SimpleNamespace(perf_counter=trio.current_time)
+    read_tree = _tree_index.read_tree
+
+    async def read_slowly(system):
+        tree = await read_tree(system)
+        await trio.sleep(1)
+        return tree
+
+    monkeypatch.setattr(_tree_index, "time", clock)
+    monkeypatch.setattr(_tree_index, "read_tree", read_slowly)
+
+    async def churn():
+        refs = []
+        while True:
+            refs.append(await actor_system.spawn(Recorder, []))
+            refs[-1].tell(Note(0))
+            if len(refs) > 20:
+                await refs.pop(0).stop()
+            await trio.sleep(0.1)
+
+    sampler, rates = TreeSampler(actor_system), []
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(churn)
+        for _ in range(20):
+            await trio.sleep(1)
+            await sampler.sample()
+            rates.append(round(sampler.last.rate))
+        nursery.cancel_scope.cancel()
+    assert rates[7:] == [10] * 13
 
 
 async def test_viewers_increase_sampling_rate(actor_system: System) -> None:
