@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import trio
@@ -10,6 +11,7 @@ import trio
 from leases._errors import OutcomeUnknown, StoreClosed, StoreUnavailable
 
 from ._requests import RequestQueue
+from ._wakeup import WakeupPipe
 from ._worker import SqliteWorker
 
 if TYPE_CHECKING:
@@ -31,6 +33,8 @@ class WorkerClient:
         self._queue = RequestQueue()
         self._worker = SqliteWorker(url.path, uid, self._queue)
         self._stopped = trio.Event()
+        self._pipe: WakeupPipe | None = None
+        self._pipe_in_use = False
         # A daemon, so that a hung disk cannot block interpreter exit.
         self._thread = threading.Thread(target=self._run, name="tenure-sqlite", daemon=True)
         self._thread.start()
@@ -54,7 +58,7 @@ class WorkerClient:
         try:
             while completed != (completed := self._queue.completed[request.kind]):
                 with trio.move_on_after(timeout):
-                    await request.done.wait()
+                    await request.wait()
                     return request.unwrap()
         finally:
             had_no_effect = self.cancel(request)
@@ -65,8 +69,22 @@ class WorkerClient:
         problem = f"timed out after {timeout:g} s waiting for {cause}"
         raise (StoreUnavailable if had_no_effect else OutcomeUnknown)(self._uid, request.operation, problem)
 
+    async def call_unordered(self, request: SqliteRequest[T]) -> T:
+        """Like `call`, but cheaper for a lone caller, who may resume before the callers of earlier requests."""
+        if self._pipe_in_use:
+            return await self.call(request)
+        if self._pipe is None:
+            with suppress(OSError):  # Without free descriptors, the request uses its event.
+                self._pipe = WakeupPipe()
+        request.pipe, self._pipe_in_use = self._pipe, True
+        try:
+            return await self.call(request)
+        finally:
+            self._pipe_in_use = False
+
     async def aclose(self) -> None:
         """Fail queued requests, and wait up to the timeout for the transaction in flight. Not cancellable."""
+        self._pipe = None
         self._close_queue()
         with trio.move_on_after(self._timeout, shield=True):
             await self._stopped.wait()

@@ -15,7 +15,7 @@ from ._schema import APPLICATION_ID, SCHEMA
 from ._transaction import Transaction, check_format
 
 if TYPE_CHECKING:
-    from collections.abc import Generator
+    from collections.abc import Generator, Sequence
 
 _OLDEST_SQLITE: Final = (3, 25)  # window functions
 _MIN_FILE_BYTES: Final = 512
@@ -36,7 +36,7 @@ class Database:
 
     def __init__(self, path: Path, uid: str) -> None:
         self._path = path
-        self._wal = Path(f"{path}-wal")
+        self._file, self._wal = bytes(path), bytes(path) + b"-wal"  # Every write checks both.
         self._uid = uid
         self._data_version = 0
         self._check_path()
@@ -44,7 +44,7 @@ class Database:
             self._connection = self._connect(stack)
             self._initialize()
             self._checkpointer = self._connect(stack)
-            self._file_stat, self._wal_stat = path.stat(), self._wal.stat()
+            self._file_stat, self._wal_stat = os.stat(self._file), os.stat(self._wal)
             self._stack = stack.pop_all()
 
     def close(self) -> None:
@@ -56,6 +56,10 @@ class Database:
         """Begin a transaction, and roll it back at the end unless it was committed."""
         with self._begin(write=write):
             yield Transaction(self._connection, self._uid)
+
+    def autocommit(self, sql: str, parameters: Sequence[object]) -> int:
+        """Run one statement as its own transaction, and return the number of rows that it changed."""
+        return self._connection.execute(sql, parameters).rowcount
 
     def peek(self) -> Transaction:
         """Read the revision and the next lease expiry in one statement, without keeping a snapshot."""
@@ -70,8 +74,8 @@ class Database:
     def prepare_write(self) -> None:
         """Checkpoint if the log is over its limit. Raises NotAStore if a write would go to a deleted file."""
         with suppress(FileNotFoundError):
-            wal = self._wal.stat()
-            if os.path.samestat(wal, self._wal_stat) and os.path.samestat(self._path.stat(), self._file_stat):
+            wal = os.stat(self._wal)
+            if os.path.samestat(wal, self._wal_stat) and os.path.samestat(os.stat(self._file), self._file_stat):
                 if wal.st_size > _WAL_BYTES:
                     self.checkpoint()
                 return

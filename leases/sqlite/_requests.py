@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from ._transaction import Transaction
+    from ._wakeup import WakeupPipe
 
 T = TypeVar("T")
 Kind = Literal["read", "write", "watch"]
@@ -38,11 +39,22 @@ class SqliteRequest(Generic[T]):
     run: Callable[[Transaction], T]
     size: int = 0
     position: WatchPosition | None = None
+    statement: tuple[str, Sequence[object]] | None = None
+    """SQL and parameters whose row count is the result, if that is all that `run` does."""
     alone: bool = False
     cancelled: bool = False
     result: T | None = None
     error: Exception | None = None
     done: trio.Event = attrs.field(factory=trio.Event)
+    pipe: WakeupPipe | None = None
+    """If set, the worker wakes the caller through it instead of setting `done`."""
+    completed: bool = False
+
+    async def wait(self) -> None:
+        """Wait until the request has a result or an error."""
+        await (self.done if self.pipe is None else self.pipe).wait()
+        while self.pipe is not None and not self.completed:
+            await self.pipe.wait()
 
     def unwrap(self) -> T:
         """Return the result or raise the error."""
@@ -109,6 +121,12 @@ class RequestQueue:
                 del self._queued[kind][request]
         return group
 
+    def take_statement(self) -> SqliteRequest[Any] | None:
+        """Remove and return a single-statement write if it is the only queued write."""
+        with self._lock:
+            writes = self._queued["write"]
+            return writes.popitem()[0] if len(writes) == 1 and next(iter(writes)).statement else None
+
     def retry_alone(self, writes: list[SqliteRequest[Any]]) -> list[SqliteRequest[Any]]:
         """Requeue rolled-back writes at the front, each for its own transaction. Return them instead if closed."""
         with self._lock:
@@ -129,10 +147,16 @@ class RequestQueue:
 
     def complete(self, requests: Sequence[SqliteRequest[Any]]) -> None:
         """Wake the callers of finished requests."""
+        events: list[trio.Event] = []
         for request in requests:
             self.completed[request.kind] += 1
-        if requests:
-            self.notify([request.done for request in requests])
+            request.completed = True
+            if request.pipe is None:
+                events.append(request.done)
+            else:
+                request.pipe.wake()
+        if events:
+            self.notify(events)
 
     def notify(self, events: Sequence[trio.Event]) -> None:
         """Set Trio events from any thread."""

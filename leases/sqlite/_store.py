@@ -107,7 +107,17 @@ class SqliteStore(StoreBase):
         tables, or raise a `LeasesError` after writing, because that does not roll back.
         """
         kind: Kind = "write" if write else "read"
-        return await self._connected().call(SqliteRequest(kind, operation, lambda tx: tx.run_sql(function, args), size))
+        request = SqliteRequest(kind, operation, lambda tx: tx.run_sql(function, args), size)
+        return await self._connected().call_unordered(request)
+
+    async def write_sql_(self, operation: str, sql: str, parameters: Sequence[object]) -> int:
+        """Like `run_sql_`, but faster, for one small write statement. Return its row count."""
+
+        def run(transaction: Transaction) -> int:
+            return transaction.run_sql(sqlite3.Connection.execute, (sql, parameters)).rowcount
+
+        request = SqliteRequest("write", operation, run, statement=(sql, parameters))
+        return await self._connected().call_unordered(request)
 
     async def status(self) -> StoreStatus:
         """Return the store's id, its current revision and the SQLite version."""

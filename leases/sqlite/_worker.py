@@ -104,20 +104,26 @@ class SqliteWorker:
         if not self._queue.has("write"):
             return False
         group: list[SqliteRequest[Any]] = []
+        single: SqliteRequest[Any] | None = None
         committing = False
         try:
             database = self._open()
             database.prepare_write()
-            with database.transaction(write=True) as transaction:
-                # Requests stay queued until the lock is held, so one that times out waiting has had no effect.
-                group = self._queue.take("write")
-                transaction.clean_up()
-                for request in group:
-                    _run(request, transaction)
-                committing = True
-                transaction.commit()
+            if self.locked_since is None and (single := self._queue.take_statement()) and single.statement:
+                group, committing = [single], True
+                single.result = database.autocommit(*single.statement)
+            else:
+                with database.transaction(write=True) as transaction:
+                    # Requests stay queued until the lock is held, so one that times out waiting has had no effect.
+                    group = self._queue.take("write")
+                    transaction.clean_up()
+                    for request in group:
+                        _run(request, transaction)
+                    committing = True
+                    transaction.commit()
         except Exception as error:
-            if is_locked(error) and not group:
+            if is_locked(error) and (single or not group):
+                self._fail(self._queue.retry_alone(group) if single else (), error)
                 return True
             if is_full(error) and self._database is not None:
                 with suppress(SqliteError):
@@ -134,10 +140,10 @@ class SqliteWorker:
 
     def _serve_reads(self) -> bool:
         """Serve reads and watches from one snapshot. Return whether a lock prevented it."""
+        if not (self._queue.has("read") or self._queue.has("watch")):
+            return False
         # List the requests before taking the snapshot: a read must see every commit that preceded its call.
         reads, watches = self._queue.peek("read")[:GROUP_REQUESTS], self._queue.peek("watch")
-        if not reads and not watches:
-            return False
         try:
             database = self._open()
             state = database.peek()

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 from actors.entities._partition_map import CHANNEL_PREFIX
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
+    from collections.abc import Collection, Mapping, Sequence
 
     from ._protocol import EntityId, WriteBatch
 
@@ -21,6 +21,14 @@ OWNERS_SUFFIX: Final = "-owners"
 def is_empty(batch: WriteBatch) -> bool:
     """Return whether the batch has no writes."""
     return not (batch.states or batch.replies or batch.added or batch.failed or batch.consumed)
+
+
+def single_state(epochs: Mapping[str, int], batch: WriteBatch) -> tuple[str, int, str, bytes, int, bytes] | None:
+    """Return the partition, epoch, type, key, version and data if a commit writes only one state, besides replies."""
+    if len(epochs) != 1 or len(batch.states) != 1 or batch.added or batch.failed or batch.consumed:
+        return None
+    [(partition, epoch)], [((kind, key), state)] = epochs.items(), batch.states.items()
+    return None if state is None else (partition, epoch, kind, key, state.version, state.data)
 
 
 def without_skipped_channels(partitions: Sequence[str], skip: Collection[EntityId]) -> Sequence[str]:

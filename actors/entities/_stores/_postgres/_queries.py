@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from actors.entities._stores._common import MESSAGE_COLUMNS
+from actors.entities._stores._common import MESSAGE_COLUMNS, single_state
 
 from ._binary import bigint, bigint_array, bytea_array, double, double_array, text_array
 from ._schema import NOW
@@ -85,13 +85,10 @@ def small_commit(epochs: Mapping[str, int], batch: WriteBatch) -> tuple[str, lis
     This takes about a quarter less CPU than the procedure. Its lock lasts until the Sync message, so it is limited to
     requests that libpq sends with one system call and in one packet, which no pause or network fault can split.
     """
-    has_messages = batch.added or batch.failed or batch.consumed
-    if len(epochs) != 1 or len(batch.states) != 1 or len(batch.replies) > 1 or has_messages:
+    if len(batch.replies) > 1 or (row := single_state(epochs, batch)) is None:
         return None
-    [(partition, epoch)], [((kind, key), state)] = epochs.items(), batch.states.items()
-    if state is None:
-        return None
-    parameters = [partition.encode(), bigint(epoch), kind.encode(), key, bigint(state.version), state.data]
+    partition, epoch, kind, key, version, data = row
+    parameters = [partition.encode(), bigint(epoch), kind.encode(), key, bigint(version), data]
     for (kind, key, request_id), reply in batch.replies.items():
         parameters += kind.encode(), key, request_id, reply.message_type.encode(), double(reply.ttl), reply.data
     if sum(map(len, parameters)) > _ONE_PACKET_BYTES:

@@ -46,6 +46,11 @@ _FAIL: Final = """WITH failed AS (VALUES {}) UPDATE tenure_entity_messages
     WHERE id IN (SELECT column1 FROM failed)"""
 _CONSUME: Final = "DELETE FROM tenure_entity_messages WHERE id IN (VALUES {})"
 
+PUT_ONE_STATE: Final = """INSERT INTO tenure_entity_states
+    WITH fence AS (SELECT 1 FROM tenure_entity_partitions WHERE name = ? AND epoch = ?)
+    SELECT ?, ?, ?, ? FROM fence WHERE true
+    ON CONFLICT (kind, key) DO UPDATE SET version = excluded.version, data = excluded.data"""
+
 _DUE_SUMMARY: Final = """SELECT
     EXISTS (SELECT 1 FROM tenure_entity_messages WHERE due <= 0),
     EXISTS (SELECT 1 FROM tenure_entity_messages WHERE due > 0 AND due <= :now),

@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, final
 
-from actors.entities._stores._common import OWNERS_SUFFIX, without_skipped_channels
+from actors.entities._stores._common import OWNERS_SUFFIX, single_state, without_skipped_channels
 from actors.entities._stores._metadata import check_metadata
 from leases import SqliteStore
 
@@ -60,6 +60,8 @@ class SqliteEntityStore:
         return await self._file.run_sql_("load", _queries.load, [*entities], [*requests])
 
     async def commit(self, epochs: Mapping[str, int], batch: WriteBatch) -> Collection[str]:
+        if not batch.replies and (row := single_state(epochs, batch)):
+            return [] if await self._file.write_sql_("commit", _queries.PUT_ONE_STATE, row) else [row[0]]
         writes, size = _queries.plan_writes(batch)
         fences = [*epochs.items()]
         return await self._file.run_sql_("commit", _queries.commit, fences, writes, write=bool(writes), size=size)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sqlite3
 import sys
+import threading
 from contextlib import AsyncExitStack, closing
 
 import pytest
@@ -104,13 +105,14 @@ async def test_an_unusable_file_is_not_modified(path, url, change, error):
     assert path.read_bytes() == before
 
 
-async def test_a_held_write_lock_fails_only_writes(path, url, mock_clock):
+@pytest.mark.parametrize("partitions", [1, 8], ids=["statement", "transaction"])
+async def test_a_held_write_lock_fails_only_writes(path, url, mock_clock, partitions):
     async def commit():
         with pytest.raises(StoreUnavailable, match="may be paused"):
             await store.commit(epochs, put(b"new"))
 
-    epochs = await write(url, put(b"old"))
-    async with open_entity_store(url, 8) as store:
+    epochs = await write(url, put(b"old"), partitions)
+    async with open_entity_store(url, partitions) as store:
         with closing(sqlite3.connect(path)) as holder:
             holder.execute("BEGIN IMMEDIATE")
             async with trio.open_nursery() as nursery:
@@ -123,11 +125,37 @@ async def test_a_held_write_lock_fails_only_writes(path, url, mock_clock):
         assert await read(store) == b"old"
 
 
-async def test_a_full_file_rejects_the_batch_and_recovers(url):
-    epochs = await write(url, put(b"old"))
-    async with open_entity_store(url, 8) as store:
+@pytest.mark.parametrize("partitions", [1, 8], ids=["statement", "transaction"])
+async def test_a_full_file_rejects_the_batch_and_recovers(url, partitions):
+    epochs = await write(url, put(b"old"), partitions)
+    async with open_entity_store(url, partitions) as store:
         await store._file.run_sql_("limit", lambda db: db.execute("PRAGMA max_page_count = 50").fetchall())
         with pytest.raises(StoreFull, match="free disk space"):
             await store.commit(epochs, put(bytes(1_000_000)))
         assert await read(store) == b"old"
         assert not await store.commit(epochs, put(b"new"))
+
+
+async def test_the_end_of_a_cancelled_call_does_not_complete_the_next(url):
+    started, gate, results = threading.Semaphore(0), threading.Semaphore(0), []
+
+    def blocked(_connection, value):
+        started.release()
+        gate.acquire(timeout=60)
+        return value
+
+    async def call(value):
+        results.append(await store.run_sql_("test", blocked, value))
+
+    async with open_store(url) as store:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(call, "cancelled")
+            await trio.to_thread.run_sync(started.acquire)
+            nursery.cancel_scope.cancel()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(call, "next")
+            gate.release()
+            await trio.to_thread.run_sync(started.acquire)
+            await trio.testing.wait_all_tasks_blocked()
+            gate.release()
+    assert results == ["next"]
