@@ -35,6 +35,8 @@ PAGE_SIZE: Final = 256
 MAX_IN_FLIGHT: Final = 8192
 MAX_RECIPIENTS: Final = 512
 MAX_IN_FLIGHT_BYTES: Final = 64_000_000
+BACKLOG_MESSAGES: Final = PAGE_SIZE // 8
+"""A recipient with this many messages in a full page probably has many more in the store."""
 
 
 @final
@@ -52,6 +54,8 @@ class Dispatcher:
         self._local = local
         self._relay = ChannelRelay(context, partitions, committer)
         self._in_flight: dict[EntityId, int] = {}
+        self._backlogged: dict[EntityId, str] = {}
+        self._next_backlog_scan = -inf
         self._bytes = 0
         self._wakeup = Wakeup()
 
@@ -69,6 +73,7 @@ class Dispatcher:
         self._in_flight[call.entity] -= 1
         if not self._in_flight[call.entity]:
             del self._in_flight[call.entity]
+            self._backlogged.pop(call.entity, None)
             self.wake()
 
     def retry(self, call: Call, reason: str, /) -> None:
@@ -92,7 +97,8 @@ class Dispatcher:
         serving = {name: each for name, each in self._partitions.open.items() if each.state == "serving"}
         if not serving or self._is_saturated():
             return inf
-        messages, next_due = await context.store.due(list(serving), context.clock.now(), PAGE_SIZE, list(in_flight))
+        names = self._partitions_to_read(list(serving))
+        messages, next_due = await context.store.due(names, context.clock.now(), PAGE_SIZE, list(in_flight))
         outgoing: dict[str, list[Call]] = {}
         for message in messages:
             if serving[message.partition].state != "serving":  # Another owner may have consumed it since the read.
@@ -105,9 +111,22 @@ class Dispatcher:
                 continue
             in_flight[entity] = in_flight.get(entity, 0) + 1
             self._bytes += len(message.data)
+            if in_flight[entity] == BACKLOG_MESSAGES and len(messages) >= PAGE_SIZE:
+                self._backlogged[entity] = message.partition
         for name, calls in outgoing.items():
             self._relay.start(nursery, serving[name], calls)
         return -inf if len(messages) >= PAGE_SIZE else next_due
+
+    def _partitions_to_read(self, names: list[str]) -> list[str]:
+        """Include the partition of a busy, backlogged recipient only once per poll interval.
+
+        The store scans all due messages of a skipped recipient, so draining a backlog would take quadratic time.
+        """
+        omitted = set(self._backlogged.values())
+        if omitted and trio.current_time() >= self._next_backlog_scan:
+            self._next_backlog_scan = trio.current_time() + POLL_INTERVAL
+            return names
+        return [name for name in names if name not in omitted]
 
     def _is_saturated(self) -> bool:
         return (
