@@ -14,12 +14,12 @@ from actors._core._message import Request
 from actors._errors import InvalidSetting, MessageRefused, describe_error
 from actors.node import NotPortable
 from lifecycle._util._validation import is_integer
-from transport.wire._type_check import omitted_fields
+from transport.wire._values import ValueCodec
 
-from ._codec import ValueCodec, dropped_fields
 from ._entity import Entity
 from ._errors import InvalidState, path_of
-from ._partition_map import MAX_NAME_BYTES
+from ._partition_map import MAX_NAME_BYTES, MAX_VALUE_BYTES
+from ._unknown_fields import dropped_fields
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -43,6 +43,7 @@ class EntityType:
     """A registered entity class. The constructor raises `InvalidSetting`, `HandlerMissing` or `HandlerDoubled`."""
 
     def __init__(self, factory: Callable[[], Entity[Any, Any]], max_state_bytes: int) -> None:
+        self.factory: Callable[[], Entity[Any, Any]] = factory
         cls: Any = factory.func if isinstance(factory, partial) else factory
         if Entity not in getattr(cls, "__mro__", ()):
             raise InvalidSetting(f"An entity type must be a subclass of Entity, or a partial of one (got {cls!r})")
@@ -51,7 +52,6 @@ class EntityType:
             raise InvalidSetting(f"{cls.__name__} must declare its types: class {cls.__name__}(Entity[Message, State])")
         protocol, state_type = arguments
         self.cls: type[Entity[Any, Any]] = cls
-        self.factory = factory
         self.name = _stored_name(cls)
         self.version = self.cls.version
         if not is_integer(cls.version, 1, 10**9):
@@ -60,7 +60,7 @@ class EntityType:
             raise InvalidSetting(f"The keys of {cls.__name__}.upgrades must be versions below {self.version}")
         self._max_state_bytes = max_state_bytes
         self._state_codec = _codec(f"the state of {cls.__name__}", state_type)
-        if omitted := omitted_fields(state_type):
+        if omitted := self._state_codec.omitted_fields:
             raise InvalidSetting(
                 f"The state field {omitted[0]} has init=False, so it would not be stored. Make it a regular field, or "
                 "a property if it is derived."
@@ -162,7 +162,7 @@ def _message_types(cls: type[object], protocol: object) -> dict[type[object], Me
 @lru_cache(maxsize=256)  # Codecs are slow to build, and a simulation opens the same types thousands of times.
 def _codec(what: str, annotation: object) -> ValueCodec:
     try:
-        return ValueCodec(annotation)
+        return ValueCodec(annotation, MAX_VALUE_BYTES)
     except ValueError as error:
         raise InvalidSetting(f"Cannot serialize {what}: {error}") from None
 

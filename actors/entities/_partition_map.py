@@ -1,4 +1,4 @@
-"""The fixed mapping of entity keys to partitions. It is part of the stored format."""
+"""The fixed mapping of entity keys to partitions, and the size limits. Both are part of the stored format."""
 
 from __future__ import annotations
 
@@ -11,6 +11,8 @@ SEED: Final = 0
 DEFAULT_PARTITIONS: Final = 64
 MAX_PARTITIONS: Final = 1024
 
+MAX_VALUE_BYTES: Final = 1_000_000
+"""The limit for a serialized state, message or reply."""
 MAX_KEY_BYTES: Final = 1024
 MAX_NAME_BYTES: Final = 256
 """The limit for request IDs, reminder names and entity type names."""

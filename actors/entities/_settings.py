@@ -8,8 +8,7 @@ from actors._errors import InvalidSetting
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._validation import describe_number, is_integer, is_number
 
-from ._codec import MAX_VALUE_BYTES
-from ._partition_map import DEFAULT_PARTITIONS, MAX_PARTITIONS
+from ._partition_map import DEFAULT_PARTITIONS, MAX_PARTITIONS, MAX_VALUE_BYTES
 
 
 @attrs.frozen(kw_only=True)

@@ -39,27 +39,28 @@ class TypeCodec(Struct, frozen=True):
     """A fast path for `read`, if msgspec can decode the type directly."""
 
 
-def build_codec(name: str, kind: Kind, untagged: UntaggedResolver) -> TypeCodec:
-    """Build the codec for `kind`. Raises `UnsupportedType` for a type that cannot be serialized."""
+def build_codec(name: str, kind: Kind, untagged: UntaggedResolver, *, has_body: bool = True) -> TypeCodec:
+    """Build the codec for `kind`. Without `has_body`, bytes stay in the fields. Raises `UnsupportedType`."""
     try:
         # Hooks are not shared, so a codec never depends on what was registered, or rejected, before it.
-        return _build_codec(name, kind, Hooks(untagged))
+        return _build_codec(name, kind, Hooks(untagged), has_body)
     except UnsupportedType:
         raise
     except Exception as error:
         raise UnsupportedType(f"unsupported type ({type(error).__name__}: {error})") from error
 
 
-def _build_codec(name: str, kind: Kind, hooks: Hooks) -> TypeCodec:
+def _build_codec(name: str, kind: Kind, hooks: Hooks, has_body: bool) -> TypeCodec:
     packs, unpacks = hooks.encoding.is_simple(kind), hooks.decoding.is_simple(kind)
     checker, remover = ValueChecker(kind), TagRemover()
 
     def untag(data: bytes) -> bytes:
         return pack(remover.remove(msgspec.msgpack.decode(data), kind))
 
-    if unwrap(kind) is bytes:
+    if has_body and unwrap(kind) is bytes:
         return TypeCodec(name, _write_body, _read_body, checker.check, untag)
-    bodies = [field for field, of in field_kinds(kind).items() if unwrap(of) is bytes] if class_of(kind) else []
+    fields = field_kinds(kind) if has_body and class_of(kind) else {}
+    bodies = [field for field, of in fields.items() if unwrap(of) is bytes]
     write, read = _with_body(unwrap(kind), bodies, hooks) if bodies else _without_body(kind, hooks)
     if checker.has_init_logic:
         write, packs = _with_trial_decode(write, read), False

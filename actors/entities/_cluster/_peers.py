@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import TYPE_CHECKING, Any, Final, cast, final
 
 import trio
 
@@ -26,6 +26,9 @@ if TYPE_CHECKING:
     from actors.node import Node
 
     from ._placement import HostRecord
+
+_ANY_ACTOR: Final = cast("type[Actor[Any]]", Actor)
+"""Looking a gateway up by its base class keeps its private module path out of the wire format."""
 
 LOOKUP_RETRY_DELAY: Final = 0.25
 GENERATED_ID_PREFIX: Final = b"\xff"
@@ -83,8 +86,7 @@ class Peer:
         with self.scope:
             while True:
                 try:
-                    # The base class keeps the gateway's private module path out of the wire format.
-                    self.gateway = gateway = await self._node.find(self._host.id, Actor, at=self._host.node)
+                    self.gateway = gateway = await self._node.find(self._host.id, _ANY_ACTOR, at=self._host.node)
                 except ActorError:
                     pass  # One of the nodes is restarting. Requests report it if they time out.
                 else:

@@ -112,8 +112,21 @@ class Activation:
             if request_id not in self._replies:
                 self._replies[request_id] = self._table.loader.start(self.partition, self.entity, request_id)
             self._replies[request_id].users += 1
-        if self.cell is not None:
+        if call.may_run_inline and self._can_run_inline(call):
+            call.run_inline = self._run_inline
+        elif self.cell is not None:
             self.cell.box.post(call)  # The call's source enforces the limit.
+
+    def _can_run_inline(self, call: Call) -> bool:
+        """Return whether the actor is idle and the turn needs no wait. Running it inline saves a task switch."""
+        return (
+            self._is_loaded
+            and call.request_id is None
+            and self.cell is not None
+            and self.cell.box.waiter is not None
+            and not self._type.messages[call.message_type].is_async
+            and not self._table.committer.is_full
+        )
 
     def give_back(self, call: Call) -> None:
         """Return a queued call to its source."""
@@ -169,7 +182,7 @@ class Activation:
 
     async def run_turn(self, call: Call) -> None:
         """Handle `call` and pass the outcome to the committer. If cancelled, the call stays in `queued`."""
-        context, committer = self._table.context, self._table.committer
+        committer = self._table.committer
         turn = Turn(call, self.partition, self._turn_ended)
         try:
             if not call.is_abandoned and (not self._is_loaded or call.request_id is not None):
@@ -180,25 +193,60 @@ class Activation:
                 self.give_back(call)
                 return
             if not self._is_handled(turn):
-                await self._handle(turn)
+                message_type, instance, message = self._begin(call)
+                if message_type.is_async or call.trace is not None:
+                    reply = await self._call_handler(call, message_type, instance, message)
+                else:
+                    reply = message_type.handler(instance, message)
+                self._succeed(turn, message_type, instance, reply)
         except _Preempted:
-            self._instance = None
+            self._roll_back()
             self.give_back(call)
             return
-        except _Rejected as rejected:
-            self._instance = None
-            turn.fail(rejected.error, context.clock.now(), context.settings.max_attempts)
         except Exception as error:
-            assert self.cell is not None
-            self._instance = None  # The next turn restores it from `_state`, which undoes changes made in place.
+            self._fail(turn, error)
+        self._commit(turn)
+
+    def _run_inline(self, call: Call) -> None:
+        assert self.cell is not None
+        self.cell.handled += 1
+        self.cell.vars.run(self._run_sync_turn, call)
+
+    def _run_sync_turn(self, call: Call) -> None:
+        turn = Turn(call, self.partition, self._turn_ended)
+        try:
+            message_type, instance, message = self._begin(call)
+            self._succeed(turn, message_type, instance, message_type.handler(instance, message))
+        except Exception as error:
+            self._fail(turn, error)
+        except BaseException:  # Such as KeyboardInterrupt, which goes to the caller.
+            self._roll_back()
+            self.give_back(call)
+            raise
+        self._commit(turn)
+
+    def _fail(self, turn: Turn, error: Exception) -> None:
+        assert self.cell is not None
+        context, path = self._table.context, path_of(self.entity)
+        self._roll_back()
+        if isinstance(error, _Rejected):
+            error = error.error
+        else:
             context.system.count_crash(self.cell, error)
-            path = path_of(self.entity)
-            is_own_state = isinstance(error, InvalidState) and error.path == path
-            failure = error if is_own_state else TurnFailed(path, call.message, error)
-            turn.fail(failure, context.clock.now(), context.settings.max_attempts)
-        del self.queued[call]
+            if not (isinstance(error, InvalidState) and error.path == path):
+                error = TurnFailed(path, turn.call.message, error)
+        turn.fail(error, context.clock.now(), context.settings.max_attempts)
+
+    def _roll_back(self) -> None:
+        """Discard the instance. The next turn restores it from `_state`, which undoes changes made in place."""
+        if self._instance is not None:
+            self._instance.effects_ = None
+            self._instance = None
+
+    def _commit(self, turn: Turn) -> None:
+        del self.queued[turn.call]
         self._uncommitted += 1
-        committer.submit(turn)
+        self._table.committer.submit(turn)
 
     async def _load(self, call: Call) -> None:
         if not self._is_loaded:
@@ -231,23 +279,21 @@ class Activation:
             return True
         return False
 
-    async def _handle(self, turn: Turn) -> None:
-        call, context = turn.call, self._table.context
+    def _begin(self, call: Call) -> tuple[MessageType, Entity[Any, Any], object]:
+        context = self._table.context
         message_type = self._type.messages.get(call.message_type)
         if message_type is None:  # It comes from another version of the application.
             raise _Rejected(MessageRefused(path_of(self.entity), type(call.message_type, (), {})))
         message = message_type.codec.decode(call.data)
         instance = self._restore() if self._instance is None else self._instance
         instance.effects_ = effects = TurnEffects(context, self._type, self.entity[1], self._reminders, [], [])
-        try:
-            if call.stored is not None:
-                effects.consume(call.stored)
-            if message_type.is_async or call.trace is not None:
-                reply = await self._call_handler(call, message_type, instance, message)
-            else:
-                reply = message_type.handler(instance, message)
-        finally:
-            instance.effects_ = None
+        if call.stored is not None:
+            effects.consume(call.stored)
+        return message_type, instance, message
+
+    def _succeed(self, turn: Turn, message_type: MessageType, instance: Entity[Any, Any], reply: object) -> None:
+        effects, instance.effects_ = instance.effects_, None
+        assert effects is not None
         try:
             # Even a local reply is serialized, because it may refer to state that the next turn changes.
             result = message_type.reply_codec.encode(reply)

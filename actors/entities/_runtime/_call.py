@@ -37,6 +37,9 @@ class Call(Struct, eq=False):
     trace: TracedMessage | None = None
     stored: StoredMessage | None = None
     """The reminder or outbox message that this call delivers."""
+    may_run_inline: bool = False
+    """Whether the caller is on the stack, and offers to call `run_inline` as soon as the call is accepted."""
+    run_inline: Callable[[Call], None] | None = None
     is_abandoned: bool = False
     interrupt: Callable[[], None] | None = None
     """Cancels the current attempt, if it can be cancelled."""

@@ -7,8 +7,14 @@ from typing import TYPE_CHECKING, Any, Final
 
 from actors._core._timer_queue import check_delay, check_period
 from actors._errors import InvalidSetting, TimerInvalid
-from actors.entities._codec import MAX_VALUE_BYTES
-from actors.entities._partition_map import CHANNEL_PREFIX, MAX_KEY_BYTES, MAX_NAME_BYTES, encode_text, partition_of
+from actors.entities._partition_map import (
+    CHANNEL_PREFIX,
+    MAX_KEY_BYTES,
+    MAX_NAME_BYTES,
+    MAX_VALUE_BYTES,
+    encode_text,
+    partition_of,
+)
 from actors.entities._stores._protocol import IMMEDIATELY, StoredMessage
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._struct import Struct, replace

@@ -104,7 +104,15 @@ class Router:
             self.abandon(call)
             return Abort.SUCCEEDED
 
+        call.may_run_inline = self._context.system.inline
         self.submit(call, deliver)
+        call.may_run_inline = False
+        if call.run_inline is not None:
+            try:
+                call.run_inline(call)
+            except BaseException:
+                self.abandon(call)
+                raise
         self._local_callers += 1
         try:
             await wait_task_rescheduled(abort)
@@ -219,7 +227,7 @@ class Router:
             refusal = self._dispatch(route, call, self._requests[call].sender_revision)
             if isinstance(refusal, str):
                 route.reason = refusal
-                if not route.in_flight and self._requests[call].sender_revision is None:
+                if self._requests[call].sender_revision is None:
                     self._return_forwarded(route)
                 break
             del route.waiting[call]

@@ -1,4 +1,4 @@
-"""PostgreSQL fixtures."""
+"""Fixtures for stores and running entities."""
 
 from __future__ import annotations
 

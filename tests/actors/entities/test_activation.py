@@ -111,7 +111,8 @@ async def test_entity_does_not_inherit_context_variables(autojump_clock, serve):
 
     async with serve(Whoami) as entities:
         user.set("alice")
-        assert await entities.ref(Whoami, "a").ask(Read()) == ["nobody", "a"]
+        for _ in ("activating", "inline"):
+            assert await entities.ref(Whoami, "a").ask(Read()) == ["nobody", "a"]
 
 
 async def test_leaving_the_block_finishes_accepted_requests(autojump_clock, serve):

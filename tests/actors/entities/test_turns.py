@@ -93,6 +93,23 @@ async def test_rollback_keeps_earlier_uncommitted_turns(autojump_clock, serve, f
         assert "Journal:a" in caplog.text
 
 
+@pytest.mark.parametrize(("raised", "seen"), [(LookupError, ActorCrashed), (SystemExit, SystemExit)])
+async def test_inline_turn_is_rolled_back(autojump_clock, serve, raised, seen):
+    class Failing(Journal):
+        def write(self, msg):
+            self.state.lines.append(msg.line)
+            self.remind("r", Script(write="r"), after=0)
+            raise raised
+
+    async with serve(Failing) as entities:
+        ref = entities.ref(Failing, "a")
+        await ref.ask(Script(write="kept"))
+        with pytest.raises(seen):
+            await ref.ask(Write("x"))
+        await trio.sleep(5)
+        assert (await ref.ask(Read()), entities.snapshot().in_flight) == (["kept"], 0)
+
+
 async def test_abandoned_request_is_skipped_unless_running_and_shielded(autojump_clock, serve):
     async with serve() as entities:
         ref = entities.ref(Journal, "a")
