@@ -42,6 +42,8 @@ class Operation(IntEnum):
     LOAD = 128
     PLACE = 129
     CONTEXT = 130
+    CHECK = 131
+    GONE = 132
 
 
 class Trace(Struct, frozen=True, gc=False):

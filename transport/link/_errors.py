@@ -94,7 +94,7 @@ class HandshakeFailed(LinkError):
     """
 
     code: ClassVar[str] = "failed"
-    advice: ClassVar[str] = "checkthe peer's log"
+    advice: ClassVar[str] = "check the peer's log"
 
     def __init__(self, peer: str, problem: str, *, told: bool = False) -> None:
         super().__init__(peer, problem)
@@ -117,21 +117,21 @@ class TlsFailed(HandshakeFailed):
     """The TLS handshake failed, for example on an untrusted certificate. `__cause__` is the SSL error."""
 
     code = "tls"
-    advice = "checkboth certificates, their names and their authority"
+    advice = "check both certificates, their names and their authority"
 
 
 class HandshakeTimedOut(HandshakeFailed):
     """The peer did not finish the handshake in time."""
 
     code = "late"
-    advice = "checkthat the peer is a Tenure node and is not overloaded"
+    advice = "check that the peer is a Tenure node and is not overloaded"
 
 
 class PeerGarbled(HandshakeFailed):
     """The peer sent an invalid handshake."""
 
     code = "garbled"
-    advice = "checkthat the address belongs to a Tenure node"
+    advice = "check that the address belongs to a Tenure node"
 
 
 class WrongVersion(HandshakeFailed):
@@ -145,7 +145,7 @@ class WrongCluster(HandshakeFailed):
     """The peer belongs to another cluster."""
 
     code = "cluster"
-    advice = "checkthe address and both nodes' cluster names"
+    advice = "check the address and both nodes' cluster names"
 
 
 class WrongFingerprint(HandshakeFailed):
@@ -180,7 +180,7 @@ class NotAMember(HandshakeFailed):
     """One of the two nodes is not a cluster member, or the other has not yet seen it join."""
 
     code = "member"
-    advice = "checkthat both nodes have joined the cluster and hold valid leases"
+    advice = "check that both nodes have joined the cluster and hold valid leases"
 
 
 class AlreadyLinked(HandshakeFailed):

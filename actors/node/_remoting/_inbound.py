@@ -144,6 +144,8 @@ class FrameDispatcher:
             Operation.FIND: lambda frame: session.local.find(session, frame),
             Operation.SPAWN: lambda frame: session.local.spawn(session, frame),
             Operation.CONTEXT: self._headers.add,
+            Operation.CHECK: lambda frame: session.check_pending(frame.id),
+            Operation.GONE: lambda frame: session.fail_ask(frame.id, "it was lost while the connection was replaced"),
             Operation.LOAD: self._observe,
             Operation.PLACE: lambda frame: session.local.groups.on_frame(session, frame),
         }

@@ -92,9 +92,18 @@ class FrameSender:
             self._session.asks[ask.serial] = (ask, box, link, lane, number)
         return True
 
-    def dead_letter_unsent(self) -> None:
-        """Record the tells that were still queued when the link ended. Asks are failed by the session."""
-        frames = [frame for data in self._link.unsent_() if data[0] == _TELL and (frame := read_frame(data, 0.0))]
+    def settle_unsent(self) -> None:
+        """Handle the frames that were still queued when the link ended.
+
+        Replies are kept for the next link, and tells become dead letters. Asks are failed by the session.
+        """
+        frames: list[Frame] = []
+        for data in self._link.unsent_():
+            if data[0] in (_TELL, _REPLY, Operation.ERROR) and (frame := read_frame(data, 0.0)):
+                if frame.operation == _TELL:
+                    frames.append(frame)
+                else:
+                    self._session.unsent_replies.append((frame, _CONTROL if len(data) <= MAX_CONTROL_BYTES else _BULK))
         if not frames:
             return
         # Decoding them here saves retaining every message while it is queued.
@@ -141,7 +150,7 @@ class FrameSender:
         try:
             meta, body = self._messages.write_answer(type(ask.message), value)
             lane = _CONTROL if len(meta) + len(body) <= MAX_CONTROL_BYTES else _BULK
-            self._link.press(Frame(_REPLY, ask.serial, 0, 0, inf, meta, body), lane)
+            self.send_reply(Frame(_REPLY, ask.serial, 0, 0, inf, meta, body), lane)
         except (WireError, FrameTooLarge) as error:
             if value is not None and not isinstance(ask.message, Request):
                 self.answer(ask, None)  # A proxy forwards a tell as a request, and ignores the handler's result.
@@ -151,7 +160,14 @@ class FrameSender:
 
     def refuse(self, serial: int, error: BaseException) -> None:
         """Send an error as the reply to request `serial`."""
-        self._link.press(Frame(Operation.ERROR, serial, meta=pack(encode_error(error))))
+        self.send_reply(Frame(Operation.ERROR, serial, meta=pack(encode_error(error))), _CONTROL)
+
+    def send_reply(self, frame: Frame, lane: Lane) -> None:
+        """Send a reply, or keep it for the next link if this one is closing."""
+        if self._link.lost is None:
+            self._link.press(frame, lane)
+        else:
+            self._session.unsent_replies.append((frame, lane))
 
     def send_control(
         self, operation: Operation, content: object = None, *, id: int = 0, about: str = "", deadline: float = inf

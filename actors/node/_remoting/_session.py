@@ -8,7 +8,8 @@ from weakref import WeakValueDictionary
 
 from actors._core._message import Exit
 from actors.node._errors import DeliveryUnknown, NodeLost, NotDelivered
-from transport.wire import Operation
+from transport.link import FrameTooLarge, Lane
+from transport.wire import Operation, WireError
 
 from ._control import ControlRequests
 from ._error_codec import encode_exit
@@ -22,7 +23,7 @@ if TYPE_CHECKING:
     from actors._core._ref import Ref
     from actors._core._reply import Ask
     from lifecycle import StopMode
-    from transport.link import Lane, Link
+    from transport.link import Link
     from transport.wire import Frame
 
     from ._error_codec import EncodedExit
@@ -53,6 +54,8 @@ class PeerSession:
         """Outgoing requests by serial number, with the link, lane and frame number of each."""
         self.inbound_asks: dict[int, RemoteAsk] = {}
         """Incoming requests that have no reply yet."""
+        self.unsent_replies: list[tuple[Frame, Lane]] = []
+        """Replies that became ready during a handover between links."""
         self.announced: set[str] = set()
         """The addresses of the local actors that the peer knows."""
         self.control: ControlRequests = ControlRequests(self)
@@ -66,6 +69,8 @@ class PeerSession:
         self._refs: WeakValueDictionary[str, Ref[Any]] = WeakValueDictionary()
         self._exits: OrderedDict[str, EncodedExit] = OrderedDict()
         self._sender: FrameSender | None = None
+        self._replier: FrameSender | None = None
+        """Like `_sender`, but it remains during a handover."""
         self.inbound: FrameDispatcher | None = None
         """The dispatcher of the current link, or None while disconnected."""
 
@@ -99,8 +104,9 @@ class PeerSession:
 
     def begin(self, link: Link) -> None:
         """Attach a link, restore watches and groups, and send the buffered messages."""
-        self._sender = FrameSender(link, self)
+        self._sender = self._replier = FrameSender(link, self)
         self.inbound = FrameDispatcher(link, self)
+        self._resume_requests(self._sender)
         for address, ref in list(self._refs.items()):
             box: Any = ref.box_
             if box.cell.exit is None:
@@ -112,6 +118,22 @@ class PeerSession:
         self.control.renew(self._sender)
         self.admit()
 
+    def _resume_requests(self, sender: FrameSender) -> None:
+        """Continue the requests in both directions after a handover."""
+        replies, self.unsent_replies = self.unsent_replies, []
+        for frame, lane in replies:
+            try:
+                sender.send_reply(frame, lane)
+            except (WireError, FrameTooLarge) as error:
+                sender.refuse(frame.id, error)
+        for serial in list(self.asks):  # The peer has dropped them if the old link did not close cleanly on its side.
+            sender.send_control(Operation.CHECK, id=serial)
+
+    def check_pending(self, serial: int) -> None:
+        """Tell the peer if no further reply to its request will follow."""
+        if serial not in self.inbound_asks and self._sender is not None:
+            self._sender.send_control(Operation.GONE, id=serial)
+
     def interrupt(self, link: Link, *, clean: bool) -> None:
         """Detach a closed link and fail its requests. After a `clean` handover, sent requests stay pending."""
         if self.link is link:
@@ -121,11 +143,11 @@ class PeerSession:
                 box: Any = ref.box_
                 box.reset_link(None)
             if outbound is not None:
-                outbound.dead_letter_unsent()
+                outbound.settle_unsent()
         why = "the connection broke" if link.lost is None else str(link.lost.why.value)
         for serial, (_, _, by, lane, number) in list(self.asks.items()):
-            if by is link and not (clean and link.has_left(number, lane)):
-                self._fail_ask(serial, why)
+            if not (clean and by.has_left(number, lane)):
+                self.fail_ask(serial, why)
         self.control.interrupt(why)
         if not clean:
             self._abandon()
@@ -137,7 +159,7 @@ class PeerSession:
         self.lost = NodeLost(self.node, why)
         outbound, self._sender, self.inbound = self._sender, None, None
         for serial in list(self.asks):
-            self._fail_ask(serial, why)
+            self.fail_ask(serial, why)
         self._abandon()
         self.control.lose(self.lost)
         for spawned in list(self._spawned):
@@ -147,9 +169,10 @@ class PeerSession:
             cell: Any = ref.box_.cell
             cell.has_ended(exit_)
         if outbound is not None and outbound.link.lost is not None:
-            outbound.dead_letter_unsent()
+            outbound.settle_unsent()
+            self.unsent_replies.clear()
 
-    def _fail_ask(self, serial: int, why: str) -> None:
+    def fail_ask(self, serial: int, why: str) -> None:
         """Fail an outgoing request with `DeliveryUnknown` if it was sent, and `NotDelivered` otherwise."""
         entry = self.asks.pop(serial, None)
         if entry is not None:  # Failing another request may have removed this one.
@@ -159,6 +182,8 @@ class PeerSession:
 
     def _abandon(self) -> None:
         """Cancel all incoming requests. The peer fails them on its side."""
+        self._replier = None
+        self.unsent_replies.clear()
         for serial in list(self.inbound_asks):
             self.abandon(serial)
 
@@ -242,8 +267,7 @@ class PeerSession:
         entry = self.asks.pop(ask.serial, None)
         if entry is not None and self._sender is not None:
             _, _, link, lane, number = entry
-            if link is self._sender.link:
-                self._sender.cancel(ask.serial, lane, number)
+            self._sender.cancel(ask.serial, lane if link is self._sender.link else Lane.CONTROL, number)
 
     def stop(self, cell: RemoteCell, mode: StopMode) -> None:
         """Ask a remote actor to stop. A rejection is stored in `cell.refusal`."""
@@ -263,8 +287,8 @@ class PeerSession:
 
     def answer(self, ask: RemoteAsk, value: object) -> None:
         """Send the reply to an incoming request, if it is still pending."""
-        if self.inbound_asks.pop(ask.serial, None) is ask and self._sender is not None:
-            self._sender.answer(ask, value)
+        if self.inbound_asks.pop(ask.serial, None) is ask and self._replier is not None:
+            self._replier.answer(ask, value)
 
     def answer_failure(self, ask: RemoteAsk, error: BaseException) -> None:
         """Send the error of an incoming request, if it is still pending."""
@@ -273,8 +297,8 @@ class PeerSession:
 
     def refuse(self, serial: int, error: BaseException) -> None:
         """Send an error reply, if connected."""
-        if self._sender is not None:
-            self._sender.refuse(serial, error)
+        if self._replier is not None:
+            self._replier.refuse(serial, error)
 
     def has_ended(self, address: str, cell: Cell) -> None:
         """Report a local actor's exit to the peer, if the peer knows the actor."""

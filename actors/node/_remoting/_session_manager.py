@@ -226,7 +226,9 @@ class SessionManager:
         if session.link is not link:
             return
         why = Why.CANCELLED if link.lost is None else link.lost.why
-        session.interrupt(link, clean=link.heard_out and waiting is not None)
+        # The close of a replaced link can arrive before the first frame of its successor.
+        clean = link.heard_out and (waiting is not None or why is Why.REPLACED)
+        session.interrupt(link, clean=clean)
         if waiting is not None:
             del self._next[session]
             successor, buffered = waiting
@@ -240,6 +242,6 @@ class SessionManager:
         elif why in (Why.PEER_CLOSED, Why.CLOSED):
             self.lose(session, "the peer disconnected" if why is Why.PEER_CLOSED else "the local node disconnected")
         else:
-            if why is not Why.CANCELLED:
+            if why is not Why.CANCELLED and not clean:
                 _log.warning("Disconnected from node %r (%s). Messages in flight may be lost.", session.node, why.value)
             self._await_reconnect(session, why.value)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 from typing import Any
@@ -23,13 +24,15 @@ class ControlledConnection:
         self._nursery = nursery
         self._sockets = sockets
         self._ends = a, b
-        self._streams: list[trio.abc.Stream] = []
+        self.streams: list[trio.abc.Stream] = []
 
-    def plug(self, *, turned: bool = False) -> None:
-        """Connect the nodes. With `turned`, `b` dials."""
-        self._streams = list(_narrow_sockets() if self._sockets else trio.testing.memory_stream_pair())
+    def plug(self, *, turned: bool = False, max_delay: float = 0) -> None:
+        """Connect the nodes. With `turned`, `b` dials. Each write takes up to `max_delay` seconds."""
+        self.streams = list(_narrow_sockets() if self._sockets else trio.testing.memory_stream_pair())
         a, b = self._ends
-        for node, stream in zip((a, b), self._streams, strict=True):
+        for node, stream in zip((a, b), self.streams, strict=True):
+            if max_delay:
+                _delay_writes(stream.send_stream, max_delay)
             self._nursery.start_soon(self._carry, node, stream, (node is a) != turned)
 
     async def _carry(self, node: Node, stream: trio.abc.Stream, dials: bool) -> None:
@@ -40,9 +43,19 @@ class ControlledConnection:
 
     def cut(self) -> None:
         """Break the connection at both ends."""
-        for stream in self._streams:
+        for stream in self.streams:
             stream.send_stream.close()  # type: ignore[attr-defined]
             stream.receive_stream.close()  # type: ignore[attr-defined]
+
+
+def _delay_writes(stream: trio.testing.MemorySendStream, max_delay: float) -> None:
+    deliver = stream.send_all_hook
+
+    async def deliver_later() -> None:
+        await trio.sleep(random.uniform(0, max_delay))
+        await deliver()
+
+    stream.send_all_hook = deliver_later
 
 
 def _narrow_sockets() -> tuple[trio.SocketStream, trio.SocketStream]:

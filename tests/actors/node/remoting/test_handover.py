@@ -1,0 +1,62 @@
+"""Requests that are in flight while one link replaces another, on a network with random delays."""
+
+from __future__ import annotations
+
+import random
+
+import pytest
+import trio
+
+from actors.node import DeliveryUnknown, NotDelivered
+from tests.actors.node._pair import Recorder, Slowly, open_pair
+
+pytestmark = pytest.mark.tenure_simulation(seeds=8)
+
+
+async def connect(pair, logs):
+    """Open a link that the next one will replace, and return a remote recorder for each of `logs`."""
+    pair.cable.plug(turned=True, max_delay=0.05)
+    await pair.a.wait_for("b")
+    for number, log in enumerate(logs):
+        pair.b.export(await pair.there.spawn(Recorder, log), f"recorder{number}")
+    return [await pair.find(f"recorder{number}", Recorder) for number in range(len(logs))]
+
+
+@pytest.mark.parametrize("broken", ["neither", "old", "new"])
+async def test_every_request_ends(simulation, broken):
+    errors = []
+
+    async def ask(ref, seconds):
+        try:
+            assert await ref.ask(Slowly(1, seconds), timeout=600) == 1
+        except (DeliveryUnknown, NotDelivered) as error:
+            errors.append(error)
+
+    async with open_pair(plugged=False) as pair, trio.open_nursery() as nursery:
+        for number, ref in enumerate(await connect(pair, [[]] * 20)):
+            nursery.start_soon(ask, ref, 0.02 * number or 2)
+        old = pair.cable.streams
+        pair.cable.plug(max_delay=random.choice((0.01, 0.05, 0.1)))
+        if broken == "old":  # Only a can complete the close handshake.
+            old[0].send_stream.send_all_hook = trio.sleep_forever
+        elif broken == "new":
+            await trio.sleep(1.5)
+            pair.cable.cut()
+            await trio.sleep(0.2)
+            pair.cable.plug()
+    assert broken != "neither" or not errors
+
+
+@pytest.mark.tenure_simulation(seeds=2)
+async def test_request_can_be_cancelled_after_a_handover(simulation):
+    log = []
+    async with open_pair(plugged=False) as pair:
+        (ref,) = await connect(pair, [log])
+        ref.tell(Slowly(1, 3))
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(ref.ask, Slowly(2))
+            pair.cable.plug()
+            await trio.sleep(1)
+            nursery.cancel_scope.cancel()
+        await trio.sleep(5)
+    assert log == [1, -1]
