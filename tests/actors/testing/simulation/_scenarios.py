@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 import math
+import random
 from collections import defaultdict
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
@@ -13,12 +14,14 @@ from pathlib import Path
 import trio
 
 from actors import Actor, ActorError, Child, Inbox, Terminated, handles, one_for_one, open_system
+from actors.entities import EntitySettings, open_entities
 from actors.mq import MPMC, ChannelError, open_kv_client
 from actors.node import Cluster, Node, NodeSettings
 from actors.testing import eventually
 from actors.tubes import TubeClient, TubesError, TubeServer, TubeSettings
 from leases import NO_LEASE, ClaimLost, CompareFailed, Leases, Put, StoreError, open_leases, open_store
 from lifecycle import MetadataTargets, MetadataWriter, RuntimeConfig, open_runtime
+from tests.actors.entities._bank import Account, Client, check_history, is_settled, read_statements
 
 ETCD = "etcd://store:2379"
 SHUTDOWN_WITHIN = 10
@@ -226,4 +229,63 @@ async def metadata(simulation):
     await recovers(lambda: len(durable) > count)
 
 
-SCENARIOS = {scenario.__name__: scenario for scenario in (channel, claim, cluster, tube, metadata)}
+async def bank(simulation):
+    """Entities conserve money, apply requests as reported, serve no stale read, and recover on every host."""
+    accounts, ids = [f"account{number}" for number in range(6)], map(str, itertools.count())
+    attempts, failed_credits, idle, statements = [], set(), set(), {}
+    settings = EntitySettings(partitions=8, max_active=2, idle_timeout=(3, 60)[simulation.seed // 2 % 2])
+    is_healed = False
+
+    async def make_requests(client):
+        async with trio.open_nursery() as nursery:
+            while not is_healed:
+                for _ in range(random.randint(1, 3)):
+                    nursery.start_soon(client.request)
+                await trio.sleep(random.uniform(0, 5))
+
+    async def audit(name, entities):
+        idle.add(name)
+        await recovers(lambda: len(idle) == len(hosts))
+        for _ in range(30):
+            if is_settled(found := await read_statements(entities, accounts)):
+                break
+            await trio.sleep(2)
+        statements[name] = found
+
+    async def main(name):
+        async with open_store(ETCD) as store, service() as system:
+            node = Node(NodeSettings(name, listen=[f"tcp://{name}:7000"], token=b"x" * 16, insecure=True))
+            members = Cluster(node, Leases(store), ttl=6)
+            await system.supervise(one_for_one(), *members.children())
+            if name == "c" and simulation.seed % 4 == 1:
+                members = None  # A permanent split brain. Leases alone make a stale owner too rare to test the fence.
+            options = {"store": "postgresql://store/bank", "cluster": members, "settings": settings}
+            async with open_entities(system, partial(Account, failed_credits), **options) as entities:
+                await make_requests(Client(entities, accounts, ids, attempts.append, trio.current_time, (0.2, 30, 30)))
+                await audit(name, entities)
+                await trio.sleep_forever()
+
+    async def restart_gracefully():
+        for _ in range(simulation.seed % 3):
+            await trio.sleep(random.uniform(0, FAULT_SECONDS / 4))
+            if (host := random.choice(hosts)).state == "running":
+                await host.stop()
+                if host.state == "down":
+                    await host.restart()
+
+    hosts = [await simulation.start_host(name, main, name, restart_on=StoreError) for name in "abc"]
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(restart_gracefully)
+        await simulation.inject_faults(FAULT_SECONDS / 2, interval=4)
+    for host in hosts:
+        host.set_clock_skew(600)  # Otherwise, reminders that a fast clock has set take minutes to become due.
+    healed_at = trio.current_time()
+    await recovers(lambda: any(each.transfer and each.reply and each.started > healed_at for each in attempts))
+    is_healed = True
+    await recovers(lambda: len(statements) == len(hosts))
+    for found in statements.values():
+        check_history(attempts, found)
+    await check_shutdown(simulation, hosts)
+
+
+SCENARIOS = {scenario.__name__: scenario for scenario in (channel, claim, cluster, tube, metadata, bank)}

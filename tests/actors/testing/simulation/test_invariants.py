@@ -11,6 +11,10 @@ import pytest
 
 from actors import Terminated
 from actors._mailbox._queue import MessageQueue
+from actors.entities._runtime._activation import Activation
+from actors.entities._runtime._committer import GroupCommitter
+from actors.entities._stores._common import is_empty
+from actors.entities._stores._memory_tables import MemoryTables
 from actors.mq._producer._commit_tracker import CommitTracker
 from actors.testing import SimulationFailed, run_simulation
 from actors.tubes._wal import _log
@@ -67,6 +71,47 @@ def notify_watchers_twice(patch):
     patch(MessageQueue, "post", post_twice)
 
 
+def commit_without_the_fence(patch):
+    commit = MemoryTables.commit
+    patch(MemoryTables, "commit", lambda self, epochs, *args: commit(self, {}, *args))
+
+
+def read_without_the_fence(patch):
+    commit = MemoryTables.commit
+    patch(
+        MemoryTables,
+        "commit",
+        lambda self, epochs, batch, now: commit(self, {} if is_empty(batch) else epochs, batch, now),
+    )
+
+
+def reply_before_commit(patch):
+    submit = GroupCommitter.submit
+
+    def reply_and_submit(self, turn):
+        if turn.call.stored is None:
+            turn.call.source._deliver(turn.call, turn.result)
+            turn.call.is_abandoned = True
+        submit(self, turn)
+
+    patch(GroupCommitter, "submit", reply_and_submit)
+
+
+def skip_deduplication(patch):
+    load = MemoryTables.load
+    patch(MemoryTables, "load", lambda self, entities, requests, clock: load(self, entities, [], clock))
+
+
+def skip_the_rollback(patch):
+    restore, instances = Activation._restore, {}
+
+    def reuse_instance(self):
+        instances[self] = instances.get(self) or restore(self)
+        return instances[self]
+
+    patch(Activation, "_restore", reuse_instance)
+
+
 @pytest.mark.parametrize(
     ("plant", "scenario", "problem"),
     [
@@ -81,3 +126,19 @@ def test_a_planted_bug_is_caught(plant, scenario, problem, monkeypatch):
     plant(monkeypatch.setattr)
     with pytest.raises(SimulationFailed, match=problem):
         run_simulation(SCENARIOS[scenario], seeds=40, faults=range(1000))  # Listing the faults skips reduction.
+
+
+@pytest.mark.parametrize(
+    ("plant", "problem"),
+    [
+        (commit_without_the_fence, "was lost|were lost|applied twice|a read was stale"),
+        (read_without_the_fence, "a read was stale"),
+        (reply_before_commit, "acknowledged state was lost"),
+        (skip_deduplication, "requests were applied twice"),
+        (skip_the_rollback, "a rejected request was applied|applied twice"),
+    ],
+)
+def test_a_planted_entity_bug_is_caught(plant, problem, monkeypatch):
+    plant(monkeypatch.setattr)
+    with pytest.raises(SimulationFailed, match=problem):
+        run_simulation(SCENARIOS["bank"], seeds=range(1, 160, 4), faults=range(1000))  # These have a split brain.
