@@ -83,6 +83,7 @@ soak: $(VENV)/.test servers
 	$(BIN)/python -m tests.soak --operator
 	$(BIN)/python -m tests.soak --full-size
 	$(BIN)/python -m tests.soak --tubes $(ARGS)
+	$(BIN)/python -m tests.soak --entities $(ARGS)
 
 docs: $(VENV)/.test
 	$(BIN)/python -m tools.conformance

@@ -1,4 +1,4 @@
-"""Soak tests: long runs with random faults that check the guarantees of leases, channels and tubes.
+"""Soak tests: long runs with random faults that check the guarantees of leases, channels, tubes and entities.
 
 A held lease is never lost, unless the store was never reachable long enough for a retry during the second half of its
 TTL (`Outages.excuse`). Even then, the holder must be notified before the store expires the lease.
@@ -11,5 +11,5 @@ id, a hung call, or a leaked handle, lease, task, thread or file.
 
 `_channels` checks for lost and reordered messages. `_operator` takes channel workers through deploys, outages and
 failovers, and `_full_size` runs the two largest conformance rows. `_tubes` checks that every accepted job is finished
-exactly once or still stored.
+exactly once or still stored. `_entities` checks that a bank of entities conserves its money.
 """
