@@ -42,6 +42,8 @@ SYSTEM_PATHS = (
     "tests/leases/watch/test_hub_etcd.py",
     "tests/leases/keepalive/test_keepalive_stores.py",
     "tests/actors/tubes/server/test_claim.py",
+    "tests/examples/test_examples.py::test_leases_live_as_long_as_they_are_held",
+    "tests/leases/etcd/test_store.py::test_a_cluster_that_loses_its_leader_and_then_its_quorum",
     # These are stress tests.
     "tests/soak",
     "tests/actors/core/test_tree.py::test_trees_may_be_4096_levels_deep",

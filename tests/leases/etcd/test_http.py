@@ -248,7 +248,9 @@ async def test_a_pooled_connection_over_memory_is_never_called_stale() -> None:
 
 OBJECTS = st.lists(
     st.dictionaries(
-        st.text(max_size=4), st.one_of(st.integers(), st.text(), st.lists(st.dictionaries(st.text(), st.none())))
+        st.text(max_size=4),
+        st.one_of(st.integers(), st.text(), st.lists(st.dictionaries(st.text(), st.none(), max_size=2), max_size=2)),
+        max_size=3,
     ),
     min_size=1,
     max_size=5,

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
+from math import inf
 from threading import Event
 from typing import Any
 
 import pytest
 import trio
 import trio.testing
+from outcome import capture
 from trio.testing import wait_all_tasks_blocked
 
 from actors.testing import eventually
@@ -42,10 +45,23 @@ from tests.lifecycle._metadata import (
 # -- writes that outlive their timeout
 
 
-async def run_with_short_timeout(fn: Callable[..., Any], *args: Any) -> Any:
-    """Run the call with a short timeout, abandoning its thread on expiry."""
-    with trio.fail_after(0.05):
-        return await trio.to_thread.run_sync(fn, *args, abandon_on_cancel=True)
+async def run_with_short_timeout(store: Store, fn: Callable[..., Any], *args: Any) -> Any:
+    """Run the call with a short timeout, abandoning its thread on expiry.
+
+    The timeout starts once the write is under way, because a write that times out before that fails as never begun.
+    """
+    begun = len(store.begun)
+
+    async def start_timeout(scope: trio.CancelScope) -> None:
+        await eventually(lambda: len(store.begun) > begun, within=30)
+        scope.relative_deadline = 0.05
+
+    with trio.fail_at(inf) as scope:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(start_timeout, scope)
+            result = await trio.to_thread.run_sync(capture, fn, *args, abandon_on_cancel=True)
+            nursery.cancel_scope.cancel()
+    return result.unwrap()
 
 
 @pytest.mark.row("runtime:R116")
@@ -55,7 +71,12 @@ async def test_timed_out_write_holds_its_budget_and_target_until_the_thread_retu
     budget = Budget.root("process", count=10, bytes=100)
     targets = MetadataTargets()
     one = writer(
-        store, targets, name="one", budget=budget, run_blocking=run_with_short_timeout, max_concurrent_writes=2
+        store,
+        targets,
+        name="one",
+        budget=budget,
+        run_blocking=partial(run_with_short_timeout, store),
+        max_concurrent_writes=2,
     )
     other = writer(store, targets, name="other")
     async with running(one, other):
@@ -89,9 +110,10 @@ async def test_write_that_fails_after_its_timeout_settles_with_the_real_outcome(
     store = Store()
     store.hold("a")
     store.failures[("a", 1)] = disk_full
-    one = writer(store, run_blocking=run_with_short_timeout)
+    one = writer(store, run_blocking=partial(run_with_short_timeout, store))
     async with running(one):
         receipt = accepted(one.submit(write("a", 1)))
+        await store.until_begun("a", 1)
         assert await receipt.observe(trio.current_time() + 0.3) == Unobserved(1)
         # The abandoned write still occupies the only write slot.
         other = accepted(one.submit(write("b", 1)))

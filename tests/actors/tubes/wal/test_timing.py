@@ -41,7 +41,7 @@ async def test_blocking_call_completes_despite_lane_errors(autojump_clock: trio.
     refusals = [LaneFull("storage_io", "work", 1), LaneQueueTimedOut("storage_io", "work", 1.0, False)]
 
     async def finish(fn: Callable[..., Any]) -> None:
-        await trio.sleep(300)
+        await trio.sleep(33)
         fn()
 
     async def impatient(fn: Callable[..., Any], *args: Any) -> Any:
@@ -54,7 +54,7 @@ async def test_blocking_call_completes_despite_lane_errors(autojump_clock: trio.
     async with trio.open_nursery() as nursery:
         with trio.move_on_after(5):  # cancellation must not abandon the call
             assert await run_to_completion(impatient, lambda: "result") == "result"
-            assert trio.current_time() >= 300
+            assert trio.current_time() >= 33
     assert not refusals
 
 
