@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import sys
-from functools import lru_cache, partial
+from functools import cached_property, lru_cache, partial
+from inspect import signature
 from typing import TYPE_CHECKING, Any, TypeVar, final, get_args, get_origin, get_type_hints
 
 import attrs
@@ -50,6 +51,7 @@ class EntityType:
         arguments = _type_arguments(cls, Entity)
         if not arguments:
             raise InvalidSetting(f"{cls.__name__} must declare its types: class {cls.__name__}(Entity[Message, State])")
+        _check_constructor(cls, factory)
         protocol, state_type = arguments
         self.cls: type[Entity[Any, Any]] = cls
         self.name = _stored_name(cls)
@@ -65,17 +67,23 @@ class EntityType:
                 f"The state field {omitted[0]} has init=False, so it would not be stored. Make it a regular field, or "
                 "a property if it is derived."
             )
-        self.new_state: Callable[[], Any] = state_type
+        self._state_type: Callable[[], Any] = state_type
         try:
-            self.default_data = self._state_codec.encode(self.new_state())
+            default = self.new_state()
+            self.default_data = self._state_codec.encode(default)
         except (TypeError, ValueError) as error:
             raise InvalidSetting(
                 f"The state of {cls.__name__} needs a valid default for every field: {error}"
             ) from None
+        self._state_attributes = frozenset[str](getattr(default, "__dict__", ()))
         self._by_class = _message_types(cls, protocol)
         self.messages = {message.name: message for message in self._by_class.values()}
         if len(self.messages) < len(self._by_class):
             raise InvalidSetting(f"Two message classes of {cls.__name__} have the same name. Set stored_name on one.")
+
+    def new_state(self) -> Any:
+        """Return the default state as it would be loaded, so that a `defaultdict` cannot work only until a restart."""
+        return self._state_codec.decode(self._state_codec.encode(self._state_type()))
 
     def encode_message(self, key: bytes, message: object) -> tuple[MessageType, bytes]:
         """Serialize a message for the entity `key`. Raises `MessageRefused` or `NotPortable`."""
@@ -93,6 +101,10 @@ class EntityType:
             data = self._state_codec.encode(state)
         except ValueError as error:
             raise InvalidState(path_of(entity), f"it cannot be serialized ({error})") from error
+        if not self._state_attributes.issuperset(getattr(state, "__dict__", ())):
+            for name in sorted(vars(state).keys() - self._state_attributes):
+                if not name.startswith("_") and not isinstance(getattr(type(state), name, None), cached_property):
+                    raise InvalidState(path_of(entity), f"{name!r} is not an annotated field, so it would be lost")
         if len(data) > self._max_state_bytes:
             problem = f"its size of {len(data)} bytes exceeds max_state_bytes={self._max_state_bytes}"
             raise InvalidState(path_of(entity), problem)
@@ -135,6 +147,17 @@ class EntityType:
             except Exception as error:
                 raise InvalidState(path, f"the upgrade of version {version} raised {describe_error(error)}") from error
         return data
+
+
+def _check_constructor(cls: type[object], factory: Callable[[], object]) -> None:
+    """Fail at startup, instead of in every turn, if `factory` cannot be called without arguments."""
+    try:
+        signature(factory).bind()
+    except (TypeError, ValueError) as error:
+        raise InvalidSetting(
+            f"Cannot construct {cls.__name__}: {error}. Register functools.partial({cls.__name__}, ...) with the "
+            "arguments of its constructor."
+        ) from None
 
 
 def _message_types(cls: type[object], protocol: object) -> dict[type[object], MessageType]:

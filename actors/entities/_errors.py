@@ -39,7 +39,7 @@ class TurnFailed(ActorCrashed):
     """`ActorCrashed`, with a message that reflects the rollback."""
 
     def __str__(self) -> str:
-        return f"Entity {self.path} raised {describe_error(self.cause)}. The turn was rolled back."
+        return f"Entity {self.path} raised {describe_error(self.cause).removesuffix('.')}. The turn was rolled back."
 
 
 class TooManyRequests(MailboxFull):

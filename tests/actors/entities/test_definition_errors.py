@@ -1,0 +1,59 @@
+"""Mistakes in an entity's definition fail immediately, not after the next restart."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from dataclasses import dataclass, field
+from functools import cached_property, partial
+
+import pytest
+
+from actors import ActorCrashed, InvalidSetting, handles
+from actors.entities import Entity, InvalidState
+
+from ._journal import Write
+
+
+@dataclass
+class Tally:
+    counts: dict[str, int] = field(default_factory=lambda: defaultdict(int))
+    unannotated = 0
+
+    @cached_property
+    def cached(self):
+        self._private = 7
+        return self._private
+
+
+class Runner(Entity[Write, Tally]):
+    def __init__(self, run):
+        self.run = run
+
+    @handles(Write)
+    def write(self, msg):
+        return self.run(self.state) or 0
+
+
+@pytest.mark.parametrize("factory", [Runner, partial(Runner, 1, 2), partial(Runner, unknown=1)])
+async def test_wrong_constructor_arguments_fail_at_startup(serve, factory):
+    with pytest.raises(InvalidSetting, match="Cannot construct Runner"):
+        async with serve(factory):
+            pass
+
+
+@pytest.mark.parametrize("name", ["unannotated", "misspelled"])
+async def test_attribute_that_would_not_be_stored_fails_the_turn(serve, name):
+    async with serve(partial(Runner, lambda state: setattr(state, name, 1))) as entities:
+        with pytest.raises(InvalidState, match=f"'{name}' is not an annotated field"):
+            await entities.ref(Runner, "a").ask(Write(""))
+
+
+async def test_state_may_have_cached_properties_and_private_attributes(serve):
+    async with serve(partial(Runner, lambda state: state.cached)) as entities:
+        assert await entities.ref(Runner, "a").ask(Write("")) == 7
+
+
+async def test_default_state_has_the_types_of_a_loaded_one(serve):
+    async with serve(partial(Runner, lambda state: state.counts["missing"])) as entities:
+        with pytest.raises(ActorCrashed, match="KeyError"):
+            await entities.ref(Runner, "a").ask(Write(""))
