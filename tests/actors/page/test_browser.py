@@ -170,7 +170,8 @@ async def test_reconnects_after_server_restart(chromium: str) -> None:
             await shows(tab, "/web", "/web/page", "/new")
             await tab.until("document.querySelector('#lost').hidden")
             await tab.until("document.querySelector('#detail h2').textContent === 'page'")
-    assert [problem for problem in tab.problems if "WebSocket connection" not in problem] == []
+    expected = ("WebSocket connection", "net::ERR_")  # the icon may load while the server is down
+    assert [problem for problem in tab.problems if not any(text in problem for text in expected)] == []
 
 
 HOSTILE = (
