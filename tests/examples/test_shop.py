@@ -7,9 +7,11 @@ import os
 import re
 import shutil
 import signal
+import sqlite3
 import subprocess
 import sys
 import venv
+from contextlib import closing
 from functools import partial
 from pathlib import Path
 from uuid import UUID
@@ -163,3 +165,16 @@ def test_cart_expires_after_a_restart_and_invalid_requests_change_nothing(start)
         assert items(server, "a") == {"tea": 1000}
         assert 'tenure_entities_active{entity="Cart"' in server.client.get("/admin/metrics").text
         assert "Traceback" not in server.log()
+
+
+@pytest.mark.parametrize("start", ["sqlite"], indirect=True)
+def test_cart_store_outage_gives_503_and_the_retry_takes_effect_once(start, tmp_path):
+    with start("uvicorn") as server:
+        post(server, "/carts/a/items", "1", item="tea")
+        with closing(sqlite3.connect(tmp_path / "carts.db", timeout=30)) as database:
+            database.execute("BEGIN IMMEDIATE")
+            failed = server.client.post(
+                "/carts/a/items", json={"item": "tea"}, headers={"Idempotency-Key": "2"}, timeout=90
+            )
+        assert (failed.status_code, failed.headers["Retry-After"]) == (503, "1")
+        assert post(server, "/carts/a/items", "2", item="tea").json() == {"items": {"tea": 2}}
