@@ -34,9 +34,9 @@ def test_every_block_is_of_a_known_kind() -> None:
     assert {language for language, _ in BLOCKS} == {"python", "text", "sh"}
 
 
-@pytest.mark.parametrize(("program", "output"), list(programs()), ids=["hello", "account"])
-def test_readme_program_prints_the_documented_output(program: str, output: str) -> None:
-    status, shown, errors = python("-c", program)
+@pytest.mark.parametrize(("program", "output"), list(programs()), ids=["hello", "account", "wallet"])
+def test_readme_program_prints_the_documented_output(program, output, tmp_path) -> None:
+    status, shown, errors = python("-c", f"import os; os.chdir({str(tmp_path)!r})\n{program}")
     assert (status, shown) == (0, output)
     assert ("crashed" in errors) == ("crashed" in program)  # every crash is logged
 

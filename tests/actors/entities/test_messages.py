@@ -140,6 +140,19 @@ async def test_backlog_of_a_stuck_key_does_not_delay_others(autojump_clock, serv
         assert await read(entities, "b") == ["y"]
 
 
+async def test_backlog_is_scanned_rarely_but_does_not_starve_its_partition(autojump_clock, serve, faults):
+    async with serve(partitions=1) as entities, trio.open_nursery() as nursery:
+        nursery.start_soon(entities.ref(Journal, "stuck").ask, Script(sleep=20))
+        await trio.sleep(1)
+        await entities.ref(Journal, "a").ask(Script(tell=(("stuck", "x"),) * 600))
+        for _ in range(50):
+            await entities.ref(Journal, "a").ask(Script(tell=(("b", "y"),)))
+            await trio.sleep(0.01)
+        await trio.sleep(2)
+        assert await read(entities, "b") == ["y"] * 50
+        assert sum(bool(names and skip) for (names, _, _, skip), _ in faults.calls["due"]) <= 3
+
+
 async def test_failed_delivery_is_retried_and_then_kept_as_dead_letter(autojump_clock, serve, caplog):
     rejected = {"flaky", "poison"}
     async with serve(partial(Journal, rejected), max_attempts=4) as entities:
