@@ -182,7 +182,10 @@ def _message_types(cls: type[object], protocol: object) -> dict[type[object], Me
     return found
 
 
-@lru_cache(maxsize=256)  # Codecs are slow to build, and a simulation opens the same types thousands of times.
+_cached_codec: Callable[[Any], ValueCodec] = lru_cache(maxsize=256)(ValueCodec)
+"""Codecs are slow to build, and a simulation opens the same types thousands of times."""
+
+
 def _codec(what: str, annotation: object) -> ValueCodec:
     try:
         return ValueCodec(annotation, MAX_VALUE_BYTES)

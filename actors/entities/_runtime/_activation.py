@@ -22,9 +22,10 @@ from ._effects import TurnEffects
 from ._turn import Turn
 
 if TYPE_CHECKING:
-    from collections.abc import Generator, Mapping
+    from collections.abc import Callable, Generator, Mapping
 
     from actors._core._cell import Cell
+    from actors._core._timer_queue import TimerEntry
     from actors.entities._entity import Entity
     from actors.entities._entity_type import MessageType
     from actors.entities._stores._protocol import EntityId
@@ -159,6 +160,7 @@ class Activation:
         The other entity may be moving too, and its partition may be waiting for this one to drain.
         """
         timers, scope = self._table.context.system.timers, self._scope
+        timer: TimerEntry[Callable[[], None]]
 
         def check() -> None:
             nonlocal timer
