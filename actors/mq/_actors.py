@@ -8,16 +8,17 @@ from typing import TYPE_CHECKING, ClassVar
 import attrs
 import trio
 
-from actors._core._actor import Actor
 from actors._core._handlers import handles
 from actors._core._message import Request
 from leases import LeasesError
 
+from ._endpoint_actor import EndpointActor
 from ._errors import ChannelError
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from actors._core._actor import Actor
     from actors._core._message import Exit
     from actors._core._reply import Later
 
@@ -70,7 +71,7 @@ async def _start(actor: Actor[PutMessages] | Actor[GetMessage], engine: Endpoint
         raise
 
 
-class ProducerActor(Actor[PutMessages]):
+class ProducerActor(EndpointActor[PutMessages]):
     """The actor behind a `Producer`. It is restarted after a crash, and leaves the channel when it stops."""
 
     def __init__(self, publisher: ProducerEngine) -> None:
@@ -83,26 +84,27 @@ class ProducerActor(Actor[PutMessages]):
         await self.publisher.close("it was closed")
 
     @handles(PutMessages)
-    async def put(self, msg: PutMessages) -> Later[None]:
-        """See `PutMessages`."""
+    def put(self, msg: PutMessages) -> Later[None]:
+        """Handle `PutMessages`. The actor takes its next message when the returned reply is complete."""
         context = self.context
         envelope = context.cell_.current
         is_told = envelope is None or envelope[2] is None
-        try:
-            await self.publisher.put(msg.messages, persist=is_told)
-        except (ChannelError, LeasesError) as error:
-            if is_told:
-                _log.error("Producer %s could not put %d messages: %s", context.path, len(msg.messages), error)
-                context.cell_.dead_letter(msg, None, "refused")
-            reply = context.later(msg)
-            reply.fail(error)
-        else:
-            reply = context.later(msg)
-            reply.set(None)
-        return reply
+
+        async def store(reply: Later[None]) -> None:
+            try:
+                await self.publisher.put(msg.messages, persist=is_told)
+            except (ChannelError, LeasesError) as error:
+                if is_told:
+                    _log.error("Producer %s could not put %d messages: %s", context.path, len(msg.messages), error)
+                    context.cell_.dead_letter(msg, None, "refused")
+                reply.fail(error)
+            else:
+                reply.set(None)
+
+        return self.defer_(msg, store)
 
 
-class ConsumerActor(Actor[GetMessage]):
+class ConsumerActor(EndpointActor[GetMessage]):
     """The actor behind a `Consumer`. It is restarted after a crash. When it stops, it writes pending acknowledgments
     and leaves the channel, and other consumers take over immediately."""
 
@@ -120,17 +122,18 @@ class ConsumerActor(Actor[GetMessage]):
         await self.subscriber.close("it was closed")
 
     @handles(GetMessage)
-    async def get(self, msg: GetMessage) -> Later[Message]:
-        """See `GetMessage`."""
+    def get(self, msg: GetMessage) -> Later[Message]:
+        """Handle `GetMessage`. The actor takes its next message when the returned reply is complete."""
         receiver = self.subscriber.receiver
-        try:
-            message = await receiver.get()
-        except ChannelError as error:
-            reply = self.context.later(msg)
-            reply.fail(error)
-            return reply
-        reply = self.context.later(msg)
-        if reply.abandoned:
-            receiver.put_back((message,))
-        reply.set(message)
-        return reply
+
+        async def receive(reply: Later[Message]) -> None:
+            try:
+                message = await receiver.get()
+            except ChannelError as error:
+                reply.fail(error)
+            else:
+                if reply.abandoned:
+                    receiver.put_back((message,))
+                reply.set(message)
+
+        return self.defer_(msg, receive)

@@ -87,16 +87,13 @@ def describe_callable(function):
         parameters = inspect.signature(function).parameters.values()
     except ValueError:  # A constructor inherited from a built-in type.
         return {}
-    found = {
+    return {
         "parameters": [
             [p.name, p.kind.name.lower(), None if p.default is p.empty else describe_default(p.default)]
             for p in parameters
         ],
         "async": inspect.iscoroutinefunction(function),
     }
-    if inspect.isclass(function) and requires_private_object(function):
-        found["internal"] = True
-    return found
 
 
 def member_names(cls):

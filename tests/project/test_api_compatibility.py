@@ -11,9 +11,6 @@ from . import _snapshot
 
 RELEASES = sorted(Path(__file__).with_name("released").glob("*.json"))
 
-# Only the mailbox can call these message handlers, so making them async for backpressure breaks no caller.
-BECAME_ASYNC = ("actors.mq.ProducerActor.put", "actors.mq.ConsumerActor.get")
-
 # These members never existed. The snapshot also records attributes that a constructor sets on other objects.
 FALSE_MEMBERS = ("actors.Inbox.outer", "actors.testing.PowerCut.tell")
 
@@ -53,7 +50,7 @@ def breaks(old, new):
     for key in ("bases", "values"):
         if lost := set(old.get(key, ())) - set(new.get(key, ())):
             yield f"lost the {key} {sorted(lost)}"
-    if "parameters" in old and not old.get("internal"):
+    if "parameters" in old:
         if old["async"] != new.get("async"):
             yield "changed between synchronous, asynchronous and not callable"
         yield from signature_breaks(old["parameters"], new.get("parameters", []))
@@ -65,8 +62,6 @@ def missing(old, new):
 
 def test_released_names_members_and_signatures_are_kept(released):
     current = _snapshot.api()
-    for name in BECAME_ASYNC:
-        released["api"][name]["async"] = True
     for name in FALSE_MEMBERS:
         released["api"].pop(name, None)
     problems = [f"{name}: {why}" for name, old in released["api"].items() for why in breaks(old, current.get(name))]
