@@ -224,6 +224,9 @@ def _name(message: Message) -> str:
 
 def main(setup: Setup, line: Connection) -> None:
     """Run until the parent sends None or disconnects, then close gracefully."""
+    # When the shell that started the tests exits while a process is stopped, the kernel sends SIGHUP and SIGCONT to
+    # that process's whole, now orphaned, group. A separate group is orphaned only when the fork server exits.
+    os.setpgid(0, 0)
     handler, log = logging.Handler(), logging.getLogger("tenure")
     handler.emit = lambda record: line.send(Event("logged", record.getMessage()))  # type: ignore[method-assign]
     log.addHandler(handler)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import multiprocessing
 import os
 import signal
+import threading
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from secrets import token_hex
@@ -39,6 +40,9 @@ _LATE = [
 _context = multiprocessing.get_context("forkserver")
 _context.set_forkserver_preload([main.__module__, *_LATE])
 
+# `Process.start` polls all other children. If two threads read one exit status, the loser records 255 instead.
+_reaping = threading.Lock()
+
 
 class Child(ControlledProcess):
     """A controlled operating system process."""
@@ -50,7 +54,7 @@ class Child(ControlledProcess):
 
     async def run(self, task_status: trio.TaskStatus[None]) -> None:
         """Receive the process's reports until it exits. Cancellation kills it."""
-        await trio.to_thread.run_sync(self._process.start)
+        await trio.to_thread.run_sync(self._start)
         self._there.close()
         task_status.started()
         try:
@@ -61,9 +65,18 @@ class Child(ControlledProcess):
             await trio.lowlevel.wait_readable(self._process.sentinel)
         finally:
             self._process.kill()  # also kills a stopped process
-            self._process.join(START)
+            with _reaping:
+                self._process.join(START)
             self._line.close()
             self.on_exit()
+
+    def _start(self) -> None:
+        with _reaping:
+            self._process.start()
+
+    def _signal(self, number: int) -> None:
+        assert not self.has_ended, f"{self} exited with {self._process.exitcode}\n{self.failure}"
+        os.kill(self._process.pid, number)
 
     def send_(self, order: Command | None) -> None:
         with suppress(OSError):
@@ -80,15 +93,13 @@ class Child(ControlledProcess):
 
     async def stop(self) -> None:
         """Send SIGSTOP and wait until the process has stopped."""
-        assert self._process.pid is not None
-        os.kill(self._process.pid, signal.SIGSTOP)
+        self._signal(signal.SIGSTOP)
         status = Path(f"/proc/{self._process.pid}/stat")
         await eventually(lambda: status.read_text().rpartition(") ")[2].startswith("T"))
 
     def resume(self) -> None:
         """Send SIGCONT."""
-        assert self._process.pid is not None
-        os.kill(self._process.pid, signal.SIGCONT)
+        self._signal(signal.SIGCONT)
 
 
 class ProcessGroup:

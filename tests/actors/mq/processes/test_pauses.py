@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from typing import TYPE_CHECKING
 
 import pytest
@@ -121,3 +122,9 @@ async def consumer_paused_briefly(site: Site) -> None:
     await sleeps.do("ack", count=8)
     await sleeps.do("flush")
     assert not await site.payloads()
+
+
+async def test_child_is_outside_the_test_runners_process_group(site):
+    child = await site.child("a")
+    await child.do("produce")
+    assert os.getpgid(child._process.pid) != os.getpgrp()
