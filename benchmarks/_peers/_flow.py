@@ -11,11 +11,14 @@ Peers import this module, so it uses only the standard library. Each command and
 
 from __future__ import annotations
 
+import json
 import struct
+import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from math import ceil
+from typing import Any
 
 _STAMP = struct.Struct("d")
 
@@ -40,6 +43,8 @@ class Job:
     arrays: bool = False
     keep: bool = False
     """Whether consumers leave messages unacknowledged."""
+    flush: bool = False
+    """Whether Tenure's consumers wait for their acks to be durable before the next fetch."""
     ttl: int = 60
     capacity: int = 65_536
     engine: str = ""
@@ -116,3 +121,23 @@ class FlowStats:
 def quantile(seconds: list[float], share: float) -> float:
     """Return the given quantile of `seconds`, or 0 if the list is empty."""
     return sorted(seconds)[ceil(share * len(seconds)) - 1] if seconds else 0.0
+
+
+def serve_blocking(open_endpoint: Callable[[Job], Any]) -> None:
+    """Serve commands with a blocking endpoint that has `put`, `close` and `stats`. An error is the last reply."""
+    endpoint = None
+    try:
+        for line in sys.stdin:
+            command = json.loads(line)
+            action = command.pop("do")
+            if action == "open":
+                endpoint = open_endpoint(Job(**command))
+            elif endpoint is None:
+                raise ValueError(f"Command {action!r} must follow 'open'")
+            elif action == "put":
+                endpoint.put(command)
+            elif action == "close":
+                endpoint.close()
+            print(json.dumps(endpoint.stats.answer()), flush=True)
+    except Exception as error:
+        print(json.dumps({"error": f"{type(error).__name__}: {error}"}), flush=True)

@@ -6,13 +6,11 @@ which is much more often than huey's own consumer does.
 
 from __future__ import annotations
 
-import json
-import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from _flow import FlowStats, Job
+from _flow import FlowStats, Job, serve_blocking
 from huey.storage import SqliteStorage
 
 POLL_SECONDS = 0.001
@@ -62,24 +60,5 @@ class Endpoint:
         self._storage.close()
 
 
-def _serve() -> None:
-    endpoint: Endpoint | None = None
-    for line in sys.stdin:
-        command = json.loads(line)
-        action = command.pop("do")
-        if action == "open":
-            endpoint = Endpoint(Job(**command))
-        elif endpoint is None:
-            raise ValueError(f"Command {action!r} must follow 'open'")
-        elif action == "put":
-            endpoint.put(command)
-        elif action == "close":
-            endpoint.close()
-        print(json.dumps(endpoint.stats.answer()), flush=True)
-
-
 if __name__ == "__main__":
-    try:
-        _serve()
-    except Exception as error:
-        print(json.dumps({"error": f"{type(error).__name__}: {error}"}), flush=True)
+    serve_blocking(Endpoint)

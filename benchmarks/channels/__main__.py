@@ -17,7 +17,7 @@ from typing import Final
 from benchmarks._common import _command
 from benchmarks._common._harness import CaseFailed, Results, interleave
 from benchmarks._common._results import Figure, document, table
-from benchmarks.channels import _cases, _embedded, _handover, _sqlite
+from benchmarks.channels import _cases, _embedded, _handover, _hiredis, _sqlite
 from benchmarks.channels._jetstream import JetStream, jetstream
 from benchmarks.channels._servers import Servers, servers
 from benchmarks.channels._tables import AbsoluteRate, flow_lines, flows
@@ -54,6 +54,7 @@ FIGURES: Final = (
         by="wall",
     ),
     Figure("streams_batch_100", "batches of 100 / Redis Streams", "etcd.1K.b100", "streams.1K.b100", 0.5, by="wall"),
+    _hiredis.FIGURE,
     Figure("batch_100_vs_10", "batches of 100 / batches of 10", "etcd.1K.b100", "etcd.1K.b10", 1, by="wall"),
     AbsoluteRate(
         "messages_100b",
@@ -133,6 +134,8 @@ def _with_servers(
         some = 1 if options.quick else min(rounds, 5)
         cases = _cases.server_cases(found, pool, other, quick=options.quick, scale=scale)
         _add(results, interleave(cases, some, progress=_progress("servers")))
+        _command.progress("hiredis")
+        _add(results, _hiredis.measure(found, pool, min(rounds, 3 if options.quick else 5), scale, left_out))
         large = _cases.large_cases(found, pool, quick=options.quick, scale=scale)
         _add(results, interleave(large, min(some, 3), progress=_progress("large messages")))
         many, seconds = (_cases.FLEET, 4 if options.quick else 10) if options.scale is None else (8, 1)

@@ -71,6 +71,8 @@ class Channel:
                 if not job.keep:
                     for message in messages:
                         await message.ack()
+                if job.flush:
+                    await consumer.flush()
                 return [cast("bytes", message.payload) for message in messages]
 
             yield take

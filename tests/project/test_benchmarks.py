@@ -406,13 +406,20 @@ SERVER_KEYS = {
 
 
 @pytest.fixture
-def channel_figures(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Callable[[], tuple[dict[str, Any], str]]:
+def channel_figures(tmp_path, capsys, monkeypatch) -> Callable[[], tuple[dict[str, Any], str]]:
+    def require_installed(peer):
+        if not peer.ready():
+            raise CaseFailed("tests do not install packages")
+
+    monkeypatch.setattr("benchmarks.channels._hiredis.ensure_environment", require_installed)
+
     def run() -> tuple[dict[str, Any], str]:
         target = tmp_path / "figures.json"
         assert channels.main(["--quick", "--rounds", "1", "--scale", "0.005", "--json", str(target)]) == 0
         found = json.loads(target.read_text())
         others = {"peers", "environment", "cpu", "wall", "seconds", "flows"}
-        assert set(found) == ONE_PROCESS_KEYS | SERVER_KEYS | {"sqlite_vs_huey", "sqlite_single_vs_huey"} | others
+        with_peers = {"sqlite_vs_huey", "sqlite_single_vs_huey", "streams_hiredis_cpu"}
+        assert set(found) == ONE_PROCESS_KEYS | SERVER_KEYS | with_peers | others
         return found, capsys.readouterr().out
 
     return run
@@ -424,7 +431,9 @@ def test_the_command_for_channels_gives_every_key(channel_figures: Callable[[], 
     left_out = found["environment"]["left_out"]
     if "servers" in left_out:
         pytest.skip(left_out["servers"])
-    assert set(left_out) <= {"jetstream", "huey"}
+    assert set(left_out) <= {"jetstream", "huey", "hiredis"}
+    assert "etcd.1K.confirmed" in found["flows"]
+    assert "hiredis" in left_out or found["streams_hiredis_cpu"] > 0
     assert [key for key in ONE_PROCESS_KEYS | SERVER_KEYS if found[key] is None] == []
     assert found["fleet_failed"] == 0
     assert {"etcd.1K.b10", "streams.1K.b10", "sqlite.1K.p16", "memory.7M.1.arrays"} <= set(found["flows"])
