@@ -32,10 +32,14 @@ class CallLimiter:
 
         Raises StoreUnavailable if the server did not reply to any call for `timeout` seconds of the wait.
         """
+        await trio.lowlevel.checkpoint_if_cancelled()
         queued_at, holder = trio.current_time(), object()
         # This wait needs no timer: every call ahead of it ends by its own deadline.
         must_wait = not self._slots.available_tokens
-        await self._slots.acquire_on_behalf_of(holder)
+        if must_wait:
+            await self._slots.acquire_on_behalf_of(holder)
+        else:  # The call itself yields, so another pass through the scheduler would only cost time.
+            self._slots.acquire_on_behalf_of_nowait(holder)
         try:
             now = trio.current_time()
             deadline = (max(queued_at, self._last_reply) if must_wait else now) + timeout

@@ -38,6 +38,14 @@ class _EndpointPool:
     generation: int = 0
     silent: float = -math.inf
 
+    async def acquire(self) -> None:
+        """Take a slot. It yields to other tasks only if none is free, because the request will yield anyway."""
+        await trio.lowlevel.checkpoint_if_cancelled()
+        try:
+            self.slots.acquire_nowait()
+        except trio.WouldBlock:
+            await self.slots.acquire()
+
 
 class Gateway:
     """A `Transport` that runs on Trio without threads.
@@ -78,20 +86,23 @@ class Gateway:
     async def call(
         self, endpoint: Endpoint, path: str, body: bytes, *, kind: CallKind, token: str | None, deadline: float
     ) -> bytes:
-        pool = self._pools.setdefault(endpoint, _EndpointPool(trio.Semaphore(self._connections)))
+        if (pool := self._pools.get(endpoint)) is None:
+            pool = self._pools[endpoint] = _EndpointPool(trio.Semaphore(self._connections))
         connection: PooledConnection | None = None
         with trio.CancelScope(deadline=deadline):
-            async with pool.slots:
-                generation = pool.generation
+            await pool.acquire()
+            generation, began = pool.generation, math.inf
+            try:
                 connection = await self._take_idle(pool) or await self._connect(endpoint)
                 began = trio.current_time()
-                try:
-                    return await connection.call(path, body, token)
-                except trio.Cancelled:
-                    if trio.current_time() >= began + _PRESUME_DEAD_AFTER:
-                        pool.silent = max(pool.silent, began)
-                    raise
-                finally:
+                return await connection.call(path, body, token)
+            except trio.Cancelled:
+                if trio.current_time() >= began + _PRESUME_DEAD_AFTER:
+                    pool.silent = max(pool.silent, began)
+                raise
+            finally:
+                pool.slots.release()
+                if connection is not None:
                     if connection.reusable and generation == pool.generation and not self._closed:
                         pool.idle.append((connection, trio.current_time()))
                     else:

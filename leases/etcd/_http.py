@@ -215,7 +215,7 @@ class H11Connection(PooledConnection):
                 interim += 1
                 if interim > _INTERIM_LIMIT:
                     raise self._protocol_error()
-            elif isinstance(event, h11.Response | h11.Data | h11.EndOfMessage):
+            elif isinstance(event, _Event):
                 return event
             else:
                 raise self._protocol_error()

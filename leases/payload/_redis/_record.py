@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from io import BytesIO
+from itertools import accumulate, pairwise
 from secrets import token_hex
 from typing import TYPE_CHECKING
 
@@ -84,7 +85,7 @@ class EncodedValue:
     @classmethod
     def of(cls, name: bytes, parts: Parts) -> EncodedValue:
         """Prepare a value with a new nonce."""
-        parts = tuple([freeze(part) for part in parts])
+        parts = tuple([part if type(part) is bytes else freeze(part) for part in parts])
         record = ValueDescriptor.of(parts, token_hex(8))
         return cls(name, record, list(split_chunks(parts)) if record.pieces else [parts])
 
@@ -132,6 +133,8 @@ def restore_parts(record: ValueDescriptor, pieces: Sequence[bytes]) -> Parts:
     there = sum(map(len, pieces))
     if there != record.size:
         raise UnreadablePayload(f"it has {there} bytes instead of {record.size}")
+    if len(pieces) == 1:
+        return tuple([pieces[0][start:end] for start, end in pairwise(accumulate(record.sizes, initial=0))])
     return tuple(_split_parts(record.sizes, pieces))
 
 
