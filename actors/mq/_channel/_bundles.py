@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 def bundle(batch: Batch, name: str) -> Parts:
     """Remove the inline bodies from `batch` and return them, to be stored under `name`."""
-    parts = tuple(body for body in batch.bodies if isinstance(body, bytes))
+    parts = tuple([body for body in batch.bodies if isinstance(body, bytes)])
     batch.bundle = name
     batch.bodies = [PayloadRef("", len(body)) if isinstance(body, bytes) else body for body in batch.bodies]
     return parts
@@ -25,6 +25,8 @@ def bundle(batch: Batch, name: str) -> Parts:
 
 def unbundled(batch: Batch, parts: Parts | None) -> Batch:
     """Return `batch` with its bodies restored. Lost ones refer to a missing payload, and so become dead letters."""
+    if parts is not None and len(parts) == len(batch.bodies):  # the usual case: every body is in the bundle
+        return replace(batch, bodies=[part if type(part) is bytes else bytes(part) for part in parts])
     rest, bodies = deque(parts or ()), list(batch.bodies)
     for index, body in enumerate(bodies):
         if isinstance(body, PayloadRef) and not body.name:

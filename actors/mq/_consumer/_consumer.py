@@ -73,12 +73,12 @@ class Consumer(ChannelEndpoint):
         while True:
             messages = [await receiver.get(settle=False)]
             try:
-                with trio.move_on_after(linger):
-                    while len(messages) < most:
-                        message = receiver.take()
-                        if message is None and linger <= 0:
-                            break
-                        messages.append(await receiver.get(settle=False) if message is None else message)
+                while len(messages) < most and (message := receiver.take()) is not None:
+                    messages.append(message)
+                if linger:
+                    with trio.move_on_after(linger):
+                        while len(messages) < most:
+                            messages.append(receiver.take() or await receiver.get(settle=False))
             except (trio.Cancelled, ChannelClosed):
                 receiver.put_back(messages)
                 raise

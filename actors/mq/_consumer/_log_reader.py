@@ -17,6 +17,7 @@ from actors.mq._channel._limits import PrefixScan
 from actors.mq._channel._records import Batch, read
 from leases import Changed, Compacted, Get, InstantStore, KeyValue, LeasesError, RevisionNotReached, StoreError
 
+from ._batch_cache import BatchCache
 from ._prefetch import fetch_payloads
 from ._progress import BatchRecord
 
@@ -50,6 +51,7 @@ class BatchReader:
         self._backlog = backlog
         self._on_change = on_change
         self._retry = membership.retry("read messages")
+        self._cache = BatchCache()
         self._revision = 0  # all batches created up to here were reported
         self._partial_scans: list[PrefixScan] = []  # and those that scans cut short by a compaction had reached
 
@@ -84,6 +86,7 @@ class BatchReader:
 
     async def _scan(self) -> None:
         scan, missing = PrefixScan(self._store, self._prefix, pinned=True), set(self._backlog.entries)
+        self._cache = BatchCache()  # deletions may have been missed
         while scan.has_more:
             try:
                 items = await scan.next()
@@ -127,12 +130,15 @@ class BatchReader:
             if isinstance(change, Changed):
                 self._report(change.item)
             else:
+                self._cache.discard(change.key)
                 self._backlog.vanished(change.key)
         self._revision = max(self._revision, batch.revision)
         self._on_change()
 
     def _report(self, item: KeyValue) -> None:
         if item.create_revision > self._revision and (record := decode(self._membership, self._prefix, item)):
+            if record.batch.bundle:
+                self._cache.add(item)
             self._backlog.arrived(*record, self._stores.clock.now())
 
     # ---------------------------------------------------------------- pages
@@ -151,7 +157,8 @@ class BatchReader:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._stop_waiting_for, page)
                 retry = self._membership.retry("read messages")
-                records = await self._with_bundles(await retry.call(partial(self._read, page)))
+                records = self._read_cached(page) or await retry.call(partial(self._read, page))
+                records = await self._with_bundles(records)
                 nursery.cancel_scope.cancel()
         assert records is not None
         self._backlog.loaded(page, records, self._stores.clock.now())
@@ -179,6 +186,17 @@ class BatchReader:
         found = await self._store.range(prefix, after=after, limit=page.batches)
         records = (decode(self._membership, self._prefix, item) for item in found.items if item.key <= last)
         return [record for record in records if record is not None]
+
+    def _read_cached(self, page: BacklogPage) -> list[BatchRecord] | None:
+        """Return the batches of a page if all of them are cached."""
+        records, number = list[BatchRecord](), page.first_batch
+        while number <= page.last_batch:
+            item = self._cache.get(self._membership.keys.batch(self._sub, page.progress.producer, number))
+            if item is None or (record := decode(self._membership, self._prefix, item)) is None:
+                return None
+            records.append(record)
+            number += len(record.batch.bodies)
+        return records
 
     def _read_now(self, page: BacklogPage) -> list[BatchRecord] | None:
         """Read a page from an embedded store without a checkpoint, so that `get_nowait` sees the whole backlog."""

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 class OffsetCommit:
     """The offsets, finished batches, dead letters and moves of one transaction.
 
-    After it is applied, `payloads` can be deleted and the `held` messages can be delivered.
+    After it is applied, `payloads` and the bundles of `entries` can be deleted, and `held` messages can be delivered.
     """
 
     __slots__ = (
@@ -79,8 +79,6 @@ class OffsetCommit:
             self.add_producer(entry.progress)
         if item.is_last:
             self.entries.append(entry)
-            if entry.bundle:
-                self.payloads.append(entry.bundle)
         if item.reason:
             self.dead.append(item)
             self.size += rewritten_size(item)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from actors.mq._channel._conditional_writer import ConditionalWriter
 from actors.mq._channel._engine import CHANNEL_ENDED
 from actors.mq._channel._keys import BITMAP_SEPARATOR, DEAD, PAGE_SIZE, bitmap_name, producer_of
 from actors.mq._channel._records import (
@@ -50,6 +51,8 @@ if TYPE_CHECKING:
 MAX_WRITES: Final = 100
 """The approximate maximum of keys per transaction."""
 
+BUNDLES_PER_DELETE: Final = 16
+"""While messages are waiting, this many finished bundles share one call to the payload store."""
 
 TAKEN_OVER: Final = "its sub-channel has a new owner, or its lease has ended"
 
@@ -84,6 +87,8 @@ class OffsetWriter:
         self._dead_limit: DeadLetterLimit = DeadLetterLimit(stores, membership)
         self._moves: MovePlanner = MovePlanner(membership, sub)
         self._unneeded: list[str] = []  # payloads of finished messages
+        self._finished_bundles: list[str] = []
+        self._writer: ConditionalWriter = ConditionalWriter(stores.control)
         self._retry = membership.retry("write acknowledgments")
         self._planning: OffsetCommit | None = None  # taken from the backlog, but not yet in `_pending`
         self._pending: _Transaction | None = None
@@ -124,9 +129,8 @@ class OffsetWriter:
         """Make one attempt at the next transaction. After a store error it backs off and returns. A checkpoint."""
         try:
             pending = self._pending = self._pending or await self._plan(backlog)
-            reads = [Get(self._owner), Get(self._freed)]
             try:
-                revision = (await self._stores.control.commit(pending.compares, pending.actions, reads)).revision
+                revision = await self._writer.commit(pending.compares, pending.actions, (self._owner, self._freed))
             except CompareFailed as error:
                 revision = self._applied_at(pending, error.answers)
         except LeaseNotFound:
@@ -138,7 +142,7 @@ class OffsetWriter:
             self._pending = None
             if revision:
                 self._written(backlog, pending, revision)
-                await self.clean_up()
+                await self.clean_up(bundles=not backlog.ready or len(self._finished_bundles) >= BUNDLES_PER_DELETE)
             else:
                 backlog.not_written(pending.changes)
 
@@ -159,15 +163,22 @@ class OffsetWriter:
         backlog.not_written(changes)
         return False
 
-    async def clean_up(self) -> None:
-        """Enforce the dead-letter limit and delete the payloads of finished messages."""
+    async def clean_up(self, *, bundles: bool = True) -> None:
+        """Enforce the dead-letter limit and delete the payloads of finished messages, and optionally `bundles`."""
         # While the payload store is failing, maintenance does the retrying, so that acknowledgments do not wait for it.
         is_failing = bool(self._membership.orphans)
         self._membership.add_orphans(self._unneeded)
         self._unneeded = []
+        if bundles:
+            self.release_bundles()
         await self._dead_limit.enforce()
         if not is_failing:
             await self._membership.delete_orphans()
+
+    def release_bundles(self) -> None:
+        """Add the finished bundles to the payloads that the member deletes next."""
+        self._membership.add_orphans(self._finished_bundles)
+        self._finished_bundles = []
 
     async def give_up(self) -> None:
         """Release the sub-channel. Unwritten settlements are lost."""
@@ -240,6 +251,7 @@ class OffsetWriter:
         changes, moves = transaction.changes, transaction.moves
         self._revision = revision
         self._unneeded += changes.payloads
+        self._finished_bundles += [entry.bundle for entry in changes.entries if entry.bundle]
         keys, member = self._membership.keys, self._membership.member
         self._dead_limit.written += [keys.batch(DEAD, member, self._dead.pop(item)) for item in changes.dead]
         if moves is not None:

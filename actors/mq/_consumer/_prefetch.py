@@ -11,6 +11,8 @@ from actors.mq._errors import PayloadDamaged
 from actors.mq._payload._codec import Unpacked, unpack
 from leases import LeasesError, NewerFormat, RecordDamaged
 
+from ._message import Message
+
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
@@ -82,14 +84,23 @@ class Prefetcher:
             finally:
                 self._nursery = None
 
-    def take(self, waiters: int = 1) -> PrefetchEntry | None:
-        """Return the next fetched message, and prefetch enough for `waiters` tasks."""
+    def take(self, waiters: int = 1) -> Message | None:
+        """Return the next available message, and prefetch enough for `waiters` tasks."""
+        while not self._slots and self._nursery is not None:
+            if (taken := self._next_item()) is None:
+                return None
+            feed, item = taken
+            if not isinstance(item.body, bytes):
+                self._fill(waiters, taken)
+            elif (content := content_of(feed, item, (item.body,))) is not None:
+                return Message(feed, item, content)  # nothing to fetch, and nothing ahead of it
         slot = self._pop()
         self._fill(waiters)
         slot = slot or self._pop()
-        if slot is not None:
-            slot.extend()  # the ack timeout starts at delivery
-        return slot
+        if slot is None or slot.content is None:
+            return None
+        slot.extend()  # the ack timeout starts at delivery
+        return Message(slot.feed, slot.item, slot.content)
 
     def close(self) -> None:
         """Requeue all prefetched messages."""
@@ -128,14 +139,14 @@ class Prefetcher:
                 return self._pop()
         return None
 
-    def _fill(self, waiters: int) -> None:
-        """Prefetch more. For small messages, wait until half are used, so that fetches are batched."""
+    def _fill(self, waiters: int, first: Taken | None = None) -> None:
+        """Prefetch more, starting with `first`. For small messages, wait until half are used, to batch the fetches."""
         few = waiters + (self._ahead + 1) // 2
         if self._nursery is None or (len(self._slots) >= few and few * self._slots[-1].item.size <= MAX_FETCH_BYTES):
             return
         groups: dict[ProducerProgress, list[PrefetchEntry]] = {}
-        while len(self._slots) < self._ahead + waiters and (taken := self._next_item()) is not None:
-            slot = PrefetchEntry(*taken)
+        while len(self._slots) < self._ahead + waiters and (taken := first or self._next_item()) is not None:
+            slot, first = PrefetchEntry(*taken), None
             body = slot.item.body
             if isinstance(body, bytes):
                 slot.content = content_of(slot.feed, slot.item, (body,))

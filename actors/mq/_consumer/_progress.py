@@ -84,7 +84,9 @@ class ProducerProgress:
     def unfinished(self, first: int, count: int) -> list[int]:
         """Return the numbers of a stored batch's unfinished messages."""
         done, bitmaps = self.done, self.bitmaps
-        numbers = [number for number in range(first, first + count) if number not in done]
+        numbers = list(range(first, first + count))
+        if done:
+            numbers = [number for number in numbers if number not in done]
         if bitmaps:
             return [number for number in numbers if not (bitmaps.get(number // BLOCK, 0) >> (number % BLOCK)) & 1]
         return numbers

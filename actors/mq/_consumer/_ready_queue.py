@@ -43,8 +43,11 @@ class ReadyQueue:
 
     def take(self) -> UnackedMessage | BacklogPage | None:
         """Remove and return the next message or page."""
-        if self._last is not None and self._last.ready:
-            self._last.queue()  # not earlier, because the caller may have put it on hold
+        last = self._last
+        if last is not None and last.ready:
+            if not last.waits and len(self._turns) == 1 and last.turns.take_if_alone(last):
+                return last.ready.popleft()
+            last.queue()  # not earlier, because the caller may have put it on hold
         for turns in self._turns.values():
             lane = turns.take()
             if lane is not None:

@@ -196,7 +196,7 @@ class MessageReceiver:
         return message
 
     def _take_next(self) -> Message | None:
-        return self._take_now() if self._instant is not None else self._take_fetched()
+        return self._take_now() if self._instant is not None else self._prefetcher.take(len(self._ready) + 1)
 
     def take_nowait(self) -> Message | None:
         """Call `take`, but raise SettingRefused with at-most-once delivery."""
@@ -258,14 +258,10 @@ class MessageReceiver:
                 except LeasesError:
                     feed.put_back(item)
                     self._instant = None  # the prefetcher logs and retries
-                    return self._take_fetched()
+                    return self._take_next()
             else:
                 parts = (body,)
             content = content_of(feed, item, parts)
             if content is not None:
                 return Message(feed, item, content)
         return None
-
-    def _take_fetched(self) -> Message | None:
-        slot = self._prefetcher.take(len(self._ready) + 1)
-        return None if slot is None or slot.content is None else Message(slot.feed, slot.item, slot.content)

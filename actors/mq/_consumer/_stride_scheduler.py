@@ -48,3 +48,12 @@ class StrideScheduler(Generic[T]):
         self._now = turn
         source.turn = turn + 1.0 / source.weight
         return source
+
+    def take_if_alone(self, source: T) -> bool:
+        """If the scheduler is empty, give `source` a turn as `put` and `take` would. Return whether it was empty."""
+        if self._heap:
+            return False
+        if source.turn > self._now:
+            self._now = source.turn
+        source.turn = self._now + 1.0 / source.weight
+        return True

@@ -151,7 +151,7 @@ class SubChannelReader:
         return self.backlog.stored >= wanted
 
     async def clean_up(self) -> None:
-        """Retry the cleanup that store errors have interrupted."""
+        """Do the cleanup that was postponed, or interrupted by store errors."""
         await self._writer.clean_up()
 
     async def give_up(self) -> None:
@@ -189,6 +189,7 @@ class SubChannelReader:
             self.backlog.close(failed=failed)
             while self._has_unwritten and not self._writer.lost:
                 await self._write()
+            await self._writer.clean_up()
 
     def end(self, reason: str = "its consumer has closed") -> None:
         """Stop accepting settlements, and wake all waiters."""
@@ -196,6 +197,7 @@ class SubChannelReader:
             self._prefetcher.recall(self)
             self.is_over, self.lost = True, reason
             self.on_end(self)
+        self._writer.release_bundles()
         self._work.unpark_all()
         self._written.unpark_all()
         self._on_ready()

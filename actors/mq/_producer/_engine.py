@@ -117,14 +117,17 @@ class ProducerEngine(EndpointEngine):
 
     # ---------------------------------------------------------------- putting
 
-    async def put(self, outgoing: Iterable[Outgoing], *, persist: bool = False) -> None:
+    async def put(self, outgoing: Iterable[Outgoing | Payload], *, persist: bool = False) -> None:
         """Put messages in order; see `Producer.put`.
 
         `persist` is for messages whose sender cannot be given an error. Refused writes are then retried, and so are
         writes whose outcome is unknown, at the risk of a duplicate.
         """
         now = self._stores.clock.now()
-        messages = [(pack(one.payload, one.headers), one.traits(now)) for one in outgoing]
+        messages = [
+            (pack(one.payload, one.headers), one.traits(now)) if isinstance(one, Outgoing) else (pack(one), None)
+            for one in outgoing
+        ]
         if messages:
             await self._put(messages, persist)
         else:
@@ -211,12 +214,12 @@ class ProducerEngine(EndpointEngine):
             raise
 
     def _body(self, content: Packed, stored: dict[str, Packed]) -> bytes | PayloadRef:
+        if not content.buffers and len(content.head) <= self._small:
+            return content.head
         size = content.size
         limit = self.membership.meta.capacity_bytes
         if limit is not None and size > limit:
             raise PayloadTooLarge(self.membership.name, size, limit)
-        if not content.buffers and size <= self._stores.inline:
-            return content.head
         self._payload_count += 1
         name = payload_name(self.membership.member, self._payload_count, content.head)
         stored[name] = content

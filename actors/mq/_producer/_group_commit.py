@@ -10,12 +10,12 @@ from typing import TYPE_CHECKING, Final
 import trio
 
 from actors.mq._channel._capacity import CapacityReservation, CapacityTracker
+from actors.mq._channel._conditional_writer import ConditionalWriter
 from actors.mq._channel._engine import CHANNEL_ENDED
 from actors.mq._channel._retry import REFUSALS
 from leases import (
     Compare,
     CompareFailed,
-    Get,
     InstantStore,
     LeaseNotFound,
     LeasesError,
@@ -97,6 +97,7 @@ class GroupCommitter:
         self.followers: int = 0
         """The number of senders that are watching the capacity counters."""
         self._stores: ClientContext = stores
+        self._writer: ConditionalWriter = ConditionalWriter(stores.control)
         self._lease: int = meta.payload_lease
         self._prefix: str = keys.room
         self._ready: dict[CommitTracker, None] = {}  # producers with queued messages, longest waiting first
@@ -199,9 +200,8 @@ class GroupCommitter:
     async def _send(self, group: CommitGroup) -> None:
         began = trio.current_time()
         compares, actions = group.transaction()
-        reads = [Get(compare.key) for compare in compares]
         try:
-            result = await self._stores.control.commit(compares, actions, reads)
+            revision = await self._writer.commit(compares, actions, [compare.key for compare in compares])
         except CompareFailed as error:
             answers = {compare.key: answer for compare, answer in zip(compares, error.answers, strict=True)}
             await self._refused(group, compares, answers, trio.current_time() - began)
@@ -221,7 +221,7 @@ class GroupCommitter:
             self._mark_in_doubt(group)
         else:
             self._retry.reset()
-            self._done(group, result.revision)
+            self._done(group, revision)
 
     def _done(self, group: CommitGroup, revision: int) -> None:
         self._conflicts = 0

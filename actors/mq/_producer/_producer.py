@@ -91,12 +91,12 @@ class Producer(ChannelEndpoint):
 
     async def put_many(self, messages: Iterable[Outgoing | Payload]) -> None:
         """Store messages in order, faster than separate calls; see `put`. After an error, some may be stored."""
-        outgoing = [message if isinstance(message, Outgoing) else Outgoing(message) for message in messages]
+        outgoing = list(messages)
         # Iterating over a single payload yields characters, integers, keys or fields, which are valid payloads too.
         is_payload = isinstance(messages, (str, bytes, bytearray, memoryview, Mapping)) or hasattr(
             messages, "model_dump"
         )
-        if is_payload and any(isinstance(one.payload, (str, int, tuple)) for one in outgoing):
+        if is_payload and any(isinstance(one, (str, int, tuple)) for one in outgoing):
             raise PayloadRefused(None, "put_many() takes an iterable of messages; use put() for a single one")
         await self._publisher.put(outgoing)
         self._publisher.traffic.handled += len(outgoing)

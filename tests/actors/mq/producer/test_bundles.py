@@ -5,6 +5,8 @@ from __future__ import annotations
 import pytest
 import trio
 
+from actors.mq._consumer._log_reader import BatchReader
+
 from .._clients import Process, SharedStores, consume, is_empty, lease_of_payloads, numbers, take
 
 pytestmark = pytest.mark.parametrize("shared", ["inline beside fetched"], indirect=True)
@@ -94,3 +96,46 @@ async def test_failed_bundle_write_falls_back_to_inline(shared: SharedStores, a:
         await producer.put_many(messages())
         assert bundles(shared) == 0
         assert await consume(frames, COUNT) == messages()
+
+
+@pytest.mark.parametrize("until", ["limit", "close", "maintenance"])
+async def test_busy_consumer_deletes_bundles_in_groups(shared, a, until):
+    async with a.kv.producer("frames") as producer, a.kv.consumer("frames") as frames:
+        for _ in range(20):
+            await producer.put_many(messages(20))
+        await trio.sleep(1)
+        finished = 16 if until == "limit" else 3
+        for _ in range(finished):
+            assert bundles(shared) == 20
+            await consume(frames, 20)
+            await frames.flush()
+        if until == "close":
+            await frames.aclose()
+        elif until == "maintenance":
+            await trio.sleep(11)
+        assert bundles(shared) == 20 - finished
+
+
+@pytest.mark.parametrize("fits", [True, False])
+async def test_lagging_consumer_rereads_only_uncached_batches(a, monkeypatch, fits):
+    reads, read = [], BatchReader._read
+    monkeypatch.setattr(BatchReader, "_read", lambda self, page: reads.append(page) or read(self, page))
+    if not fits:
+        monkeypatch.setattr("actors.mq._consumer._batch_cache.MAX_BYTES", 16_000)
+    expected = messages(30 * COUNT)
+    async with a.kv.producer("frames") as producer, a.kv.consumer("frames") as frames:
+        for first in range(0, len(expected), COUNT):
+            await producer.put_many(expected[first : first + COUNT])
+        assert await consume(frames, len(expected)) == expected
+    assert bool(reads) != fits
+
+
+async def test_purge_invalidates_cached_batches(a):
+    async with a.kv.producer("frames") as producer, a.kv.consumer("frames") as frames:
+        for _ in range(20):
+            await producer.put_many(messages())
+        await trio.sleep(1)
+        assert await a.kv.purge("frames") == 20 * COUNT
+        await trio.sleep(1)
+        assert await is_empty(frames)
+        assert (await a.kv.channel("frames")).dead_letters.messages == 0
