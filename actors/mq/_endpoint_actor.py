@@ -82,9 +82,9 @@ def _wrap_async(handler: AsyncHandler) -> AsyncHandler:
                 actor.schedule_ = nursery.start_soon
                 result = await handler(actor, msg)
         except BaseExceptionGroup as group:
-            if len(group.exceptions) > 1:
+            if len(group.exceptions) != 1:
                 raise
-            (error,) = group.exceptions
+            error = group.exceptions[0]
             raise error from error.__cause__  # supervisors choose a directive by exception class
         finally:
             actor.schedule_ = None
