@@ -182,13 +182,13 @@ def _message_types(cls: type[object], protocol: object) -> dict[type[object], Me
     return found
 
 
-_cached_codec: Callable[[Any], ValueCodec] = lru_cache(maxsize=256)(ValueCodec)
+_cached_codec: Callable[[Any, int], ValueCodec] = lru_cache(maxsize=256)(ValueCodec)
 """Codecs are slow to build, and a simulation opens the same types thousands of times."""
 
 
 def _codec(what: str, annotation: object) -> ValueCodec:
     try:
-        return ValueCodec(annotation, MAX_VALUE_BYTES)
+        return _cached_codec(annotation, MAX_VALUE_BYTES)
     except ValueError as error:
         raise InvalidSetting(f"Cannot serialize {what}: {error}") from None
 
