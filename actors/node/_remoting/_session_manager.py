@@ -187,6 +187,8 @@ class SessionManager:
         """Resume the session if both sides remember the same one, or start a new one."""
         assert link.peer is not None
         mine, fresh = self._negotiating.pop(link)
+        if self.links.to(link.peer.node) in self._by_link:
+            return  # This link was replaced. Its late offer must not end the session of its successor.
         session = self._local.sessions.get(link.peer.node)
         if session is not None and (session is not mine or session.id != theirs.session):
             self.lose(session, "the peer discarded the session")

@@ -60,3 +60,17 @@ async def test_request_can_be_cancelled_after_a_handover(simulation):
             nursery.cancel_scope.cancel()
         await trio.sleep(5)
     assert log == [1, -1]
+
+
+@pytest.mark.tenure_simulation(seeds=15)
+async def test_nodes_that_dial_each_other_agree_on_a_session(simulation):
+    async with open_pair(plugged=False) as pair:
+        pair.a.export(await pair.here.spawn(Recorder, []), "recorder")
+        pair.b.export(await pair.there.spawn(Recorder, []), "recorder")
+        pair.cable.plug(turned=True, max_delay=0.1)
+        await trio.sleep(random.uniform(0.1, 0.4))
+        pair.cable.plug(max_delay=0.001)
+        await trio.sleep(30)
+        assert (pair.a.others, pair.b.others) == (("b",), ("a",))
+        for node, peer in (pair.a, "b"), (pair.b, "a"):
+            assert await (await node.find("recorder", Recorder, at=peer)).ask(Slowly(1)) == 1
