@@ -7,7 +7,7 @@ an async wrapper that returns only when the operation behind the `Later` has fin
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 
 import trio
 
@@ -30,6 +30,7 @@ R = TypeVar("R")
 class EndpointActor(Actor[M_contra]):
     """An actor that finishes each deferred operation before it takes the next message."""
 
+    handlers_: ClassVar[HandlerTable]
     schedule_: Callable[[Operation], None] | None = None  # set while a wrapper runs a handler
 
     def __init_subclass__(cls, **kwargs: object) -> None:
