@@ -35,6 +35,8 @@ from tests.actors.entities.stores._data import ALICE, assert_holds_sample, batch
 from tests.leases._certificates import Certificates
 from tests.leases._proxy import open_proxy
 
+from ._data import batch, message
+
 pytestmark = pytest.mark.usefixtures("mock_clock")
 
 LARGE = b"tea" * 1000
@@ -172,6 +174,20 @@ async def test_calls_to_a_silent_server_time_out_and_then_recover(postgres, post
         mock_clock.autojump_threshold = float("inf")
         proxy.heal()
         assert await read(store) is None
+
+
+async def test_message_that_commits_out_of_sequence_is_not_skipped(postgres_url):
+    early, late = message(1), message(2)
+    columns = "id, partition, kind, key, message_type, data, due, attempts, error"
+    async with open_entity_store(postgres_url, 8) as store:
+        epochs = await store.acquire(["Cart/0"])
+        with psycopg.connect(postgres_url.partition("?")[0]) as slow_sender:
+            row = [getattr(early, column) for column in columns.split(", ")]
+            slow_sender.execute(f"INSERT INTO tenure_entity_messages ({columns}) VALUES (%s{', %s' * 8})", row)
+            await store.commit(epochs, batch(added=[late]))
+            assert (await store.due(["Cart/0"], 1, 10, ()))[0] == [late]
+            await store.commit(epochs, batch(consumed=[late]))
+        assert (await store.due(["Cart/0"], 1, 10, ()))[0] == [early]
 
 
 async def test_several_hosts_and_unix_sockets(postgres, postgres_url):
