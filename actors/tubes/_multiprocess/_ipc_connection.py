@@ -46,12 +46,21 @@ class IpcConnection:
 
     def post(self, *parts: bytes) -> int:
         """Queue a frame and return its sequence number. After a disconnect, the frame is never sent."""
-        self._out.append(sum(map(len, parts)).to_bytes(SIZE, "little"))
-        self._out += parts
-        self.posted += 1
+        self._queue(parts)
         if not self._is_reading:
             self._wake()
         return self.posted
+
+    def post_now(self, frame: bytes) -> None:
+        """Like `post`, but write immediately if possible. For a frame that is already a batch."""
+        self._queue((frame,))
+        if self._writer is not None and not self._send():
+            self._wake()
+
+    def _queue(self, parts: tuple[bytes, ...]) -> None:
+        self._out.append(sum(map(len, parts)).to_bytes(SIZE, "little"))
+        self._out += parts
+        self.posted += 1
 
     def hang_up(self) -> None:
         """Shut down the connection in both directions."""

@@ -141,7 +141,7 @@ class OwnerProxy(OwnerChannel):
                 frame.requests.append((number, generation, request))
         self.requests.clear()
         if frame.requests or frame.closed_sessions:
-            ipc.post(pack(frame))
+            ipc.post_now(pack(frame))
         self.is_busy = bool(self._in_flight)
 
     def _number_of(self, session: SessionRef) -> int:
