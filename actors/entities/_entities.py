@@ -111,7 +111,7 @@ class EntityRef(Generic[M_contra]):
             InvalidState: The state cannot be loaded or saved.
             NotDelivered: The store rejected the request, for example because the disk is full.
             MailboxFull: `EntitySettings.max_queued` was reached.
-            MessageRefused: The entity has no handler for `msg`.
+            actors.MessageRefused: The entity has no handler for `msg`.
             NotPortable: `msg` is not serializable, or exceeds 1 MB.
             AskCycle: The entity is waiting for the caller.
             ActorStopped: The entities are shutting down.

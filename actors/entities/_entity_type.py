@@ -51,11 +51,11 @@ class EntityType:
         arguments = _type_arguments(cls, Entity)
         if not arguments:
             raise InvalidSetting(f"{cls.__name__} must declare its types: class {cls.__name__}(Entity[Message, State])")
-        _check_constructor(cls, factory)
+        _check_constructor(cls, self.factory)
         protocol, state_type = arguments
         self.cls: type[Entity[Any, Any]] = cls
-        self.name = _stored_name(cls)
-        self.version = self.cls.version
+        self.name: str = _stored_name(cls)
+        self.version: int = self.cls.version
         if not is_integer(cls.version, 1, 10**9):
             raise InvalidSetting(f"{cls.__name__}.version must be a positive integer (got {cls.version!r})")
         if not all(is_integer(old, 1, self.version - 1) for old in self.cls.upgrades):
@@ -70,14 +70,14 @@ class EntityType:
         self._state_type: Callable[[], Any] = state_type
         try:
             default = self.new_state()
-            self.default_data = self._state_codec.encode(default)
+            self.default_data: bytes = self._state_codec.encode(default)
         except (TypeError, ValueError) as error:
             raise InvalidSetting(
                 f"The state of {cls.__name__} needs a valid default for every field: {error}"
             ) from None
         self._state_attributes = frozenset[str](getattr(default, "__dict__", ()))
         self._by_class = _message_types(cls, protocol)
-        self.messages = {message.name: message for message in self._by_class.values()}
+        self.messages: dict[str, MessageType] = {message.name: message for message in self._by_class.values()}
         if len(self.messages) < len(self._by_class):
             raise InvalidSetting(f"Two message classes of {cls.__name__} have the same name. Set stored_name on one.")
 

@@ -75,21 +75,23 @@ class EntityContext:
         self.system = system
         self.store = store
         self.settings = settings
-        self.types = {each.name: each for each in types}
+        self.types: dict[str, EntityType] = {each.name: each for each in types}
         self._by_class: dict[object, EntityType] = {each.cls: each for each in types}
-        self.channels = {CHANNEL_PREFIX + name: producer for name, producer in channels.items()}
-        self.kinds = (*self.types, *self.channels)
-        self.partition_names = {name: kind for kind in self.kinds for name in partitions_of(kind, settings.partitions)}
+        self.channels: dict[str, Producer] = {CHANNEL_PREFIX + name: producer for name, producer in channels.items()}
+        self.kinds: tuple[str, ...] = (*self.types, *self.channels)
+        self.partition_names: dict[str, str] = {
+            name: kind for kind in self.kinds for name in partitions_of(kind, settings.partitions)
+        }
         """The kind of each partition that this process can serve."""
-        self.clock = WallClock.of_run()
-        self.log = RateLimitedLog(LOGGER, store=store.uid)
-        self.counters = StoreCounters()
-        self.type_counters = {kind: TypeCounters() for kind in self.kinds}
-        self.store_problem = ""
+        self.clock: WallClock = WallClock.of_run()
+        self.log: RateLimitedLog = RateLimitedLog(LOGGER, store=store.uid)
+        self.counters: StoreCounters = StoreCounters()
+        self.type_counters: dict[str, TypeCounters] = {kind: TypeCounters() for kind in self.kinds}
+        self.store_problem: str = ""
         """The last error of the entity store since it last worked, to explain timeouts."""
         self._id_prefix = id_random().randbytes(10)
         self._serials = count()
-        self.host_id = f"entities-{self._id_prefix.hex()}"
+        self.host_id: str = f"entities-{self._id_prefix.hex()}"
 
     def new_id(self) -> bytes:
         """Return a unique 16-byte ID. Those of one process ascend, which keeps index inserts cheap."""

@@ -81,7 +81,7 @@ class Router:
         self._sequence = count()
         self._local_callers = 0
         self._callers_done = Wakeup()
-        self.is_draining = False
+        self.is_draining: bool = False
         """Whether new requests are accepted only from entities and other nodes."""
         self._is_closed = False
 
