@@ -31,11 +31,9 @@ from leases import (
     StoreUnavailable,
 )
 from tests._postgres import PostgresServer, sql
-from tests.actors.entities.stores._data import ALICE, assert_holds_sample, batch, put, read, sample, write
+from tests.actors.entities.stores._data import ALICE, assert_holds_sample, batch, message, put, read, sample, write
 from tests.leases._certificates import Certificates
 from tests.leases._proxy import open_proxy
-
-from ._data import batch, message
 
 pytestmark = pytest.mark.usefixtures("mock_clock")
 
