@@ -23,7 +23,8 @@ def until_busy(*options: str) -> tuple[int, str, str]:
     for line in process.stdout:
         lines += line
         counts = [int(number) for number in re.findall(r"\d+", line)] if "compactions" in line else [0]
-        if len(counts) == 3 and counts[0] >= 6 and counts[1] >= 2 and counts[2] >= 10:
+        # The ledger steps as often as requests arrive, so 100 rejections imply more than 100 steps at any speed.
+        if len(counts) == 3 and counts[0] >= 6 and counts[1] >= 2 and counts[2] >= 100:
             break
     process.send_signal(signal.SIGINT)
     status, rest, errors = finish(process)

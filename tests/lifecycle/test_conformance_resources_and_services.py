@@ -453,7 +453,7 @@ def short_timeout_config() -> RuntimeConfig:
 
 
 @pytest.mark.row("runtime:R116")
-async def test_write_abandoned_by_a_runtime_lane_keeps_its_resources() -> None:
+async def test_write_abandoned_by_a_runtime_lane_keeps_its_resources(mock_clock) -> None:
     store = Store()
     store.hold("a")
     async with open_runtime(short_timeout_config()) as context:
@@ -464,7 +464,9 @@ async def test_write_abandoned_by_a_runtime_lane_keeps_its_resources() -> None:
             one.start(part.group)
             other.start(part.group)
             receipt = accepted(one.submit(write("a", 1, b"12345")))
-            await store.until_begun("a", 1)
+            while not store.begun:  # the clock stands still, so that no write times out before its thread starts
+                await wait_all_tasks_blocked(0.01)
+            mock_clock.rate = 1
             lane = context.lanes.metadata_io
             await eventually(lambda: lane.snapshot().timed_out_still_running == 1, within=LONG)
             assert await receipt.observe(trio.current_time() + 0.01) == Unobserved(1)
@@ -476,6 +478,7 @@ async def test_write_abandoned_by_a_runtime_lane_keeps_its_resources() -> None:
             assert isinstance(other.submit(write("a", 3)), TargetConflict)
             assert (receipt.outcome, newer.outcome, store.begun) == (None, None, [("a", 1)])
         finally:
+            mock_clock.rate = 0
             store.let_go()
         assert (await receipt.durable(), await newer.durable()) == (1, 2)
         assert context.budget.snapshot().current_bytes == 0

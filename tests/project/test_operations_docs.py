@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 import logging
 import re
-import time
+import threading
 from pathlib import Path
 
 import pytest
@@ -78,12 +78,15 @@ def test_a_full_mailbox() -> None:
 
 
 async def test_a_stuck_thread() -> None:
+    release = threading.Event()
+
     def read_disk() -> None:
-        time.sleep(0.05)
+        release.wait(30)
 
     async with open_runtime() as context:
         with pytest.raises(LaneTaskTimedOut) as late:
             await context.lanes.storage_io.run(read_disk, task_timeout=0.01)
+        release.set()
     assert_quoted(late.value)
 
 

@@ -103,7 +103,7 @@ async def test_child_shutdown_affects_neither_parent_nor_sibling() -> None:
         assert root.deadline.end == two.deadline.end == float("inf")
 
 
-async def test_parent_shutdown_waits_for_all_descendants() -> None:
+async def test_parent_shutdown_waits_for_all_descendants(autojump_clock) -> None:
     ended: list[str] = []
 
     async def body(context: ServiceContext) -> None:

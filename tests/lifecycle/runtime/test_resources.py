@@ -165,17 +165,25 @@ async def test_a_thread_may_be_the_first_to_use_a_lane() -> None:
 # ---------------------------------------------------------------- shutdown with a running thread
 
 
+@pytest.fixture
+async def start_clock(mock_clock):
+    """Stop the clock until a thread calls the result, so that no timeout expires before that thread has started."""
+    token = trio.lowlevel.current_trio_token()
+    return lambda: token.run_sync_soon(setattr, mock_clock, "rate", 1)
+
+
 def one_slot(timeout: float) -> LaneSettings:
     return LaneSettings.uniform(LanePolicy(max_concurrency=1, task_timeout=timeout), 3)
 
 
 @pytest.mark.row("runtime:R79")
-async def test_shutdown_waits_for_abandoned_lane_calls() -> None:
+async def test_shutdown_waits_for_abandoned_lane_calls(mock_clock, start_clock) -> None:
     gate, began = threading.Event(), threading.Event()
     reports: list[ShutdownReport] = []
 
     def closure() -> None:
         began.set()
+        start_clock()
         gate.wait(30)
 
     config = attrs.evolve(QUIET, lanes=one_slot(0.01), report_sink=reports.append, shutdown_within=60)
@@ -195,11 +203,12 @@ async def test_shutdown_waits_for_abandoned_lane_calls() -> None:
 
 
 @pytest.mark.row("runtime:R79")
-async def test_call_past_the_deadline_is_reported_with_its_stack() -> None:
+async def test_call_past_the_deadline_is_reported_with_its_stack(mock_clock, start_clock) -> None:
     gate = threading.Event()
     reports: list[ShutdownReport] = []
 
     def sits_in_the_disk() -> None:
+        start_clock()
         gate.wait(30)
 
     config = attrs.evolve(QUIET, lanes=one_slot(0.01), report_sink=reports.append, shutdown_within=0.05)

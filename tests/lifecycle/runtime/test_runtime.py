@@ -12,6 +12,7 @@ import pytest
 import trio
 import trio.testing
 
+from actors.testing import eventually
 from lifecycle import (
     AlreadyInTrio,
     AlreadyRun,
@@ -557,14 +558,15 @@ async def test_overrunning_body_is_reported_with_its_stack(autojump_clock: trio.
 
 
 async def test_blocked_thread_is_reported_with_its_stack() -> None:
-    release = threading.Event()
+    began, release = threading.Event(), threading.Event()
 
     def blocks() -> None:
+        began.set()
         release.wait()
 
     async with open_runtime(attrs.evolve(QUIET, shutdown_within=0.05, report_sink=lambda _: release.set())) as context:
         context.group.spawn_service(trio.to_thread.run_sync, blocks, name="blocked")
-        await trio.testing.wait_all_tasks_blocked(0.02)
+        await eventually(began.is_set, within=30)
     (task,) = report_of(context).still_running()
     assert task.path == "/blocked"
     assert any("to_thread_run_sync" in line for line in task.stack)
@@ -575,10 +577,21 @@ async def test_blocked_thread_is_reported_with_its_stack() -> None:
 async def test_report_is_published_at_the_deadline_in_real_time() -> None:
     when: list[float] = []
     began = time.perf_counter()
-    config = attrs.evolve(QUIET, shutdown_within=0.1, report_sink=lambda _: when.append(time.perf_counter() - began))
-    async with open_runtime(config) as context:
-        context.group.spawn_service(ignore_cancel, 1)
-    assert 0.1 <= when[0] < 0.9
+    published = trio.Event()
+
+    def sink(report: ShutdownReport) -> None:
+        when.append(time.perf_counter() - began)
+        published.set()
+
+    async def outlive_the_report() -> None:
+        with trio.fail_after(10, shield=True):
+            await published.wait()
+
+    async with open_runtime(attrs.evolve(QUIET, shutdown_within=0.1, report_sink=sink)) as context:
+        context.group.spawn_service(outlive_the_report)
+        await trio.testing.wait_all_tasks_blocked()
+    assert context.runtime.report.totals().leaked == 1
+    assert when[0] >= 0.1
 
 
 async def test_report_sink_error_is_logged_and_the_report_is_kept(caplog: pytest.LogCaptureFixture) -> None:

@@ -47,7 +47,10 @@ async def ignore_cancel():
     with trio.CancelScope(shield=True):
         await trio.sleep(60)
 
+blocking = threading.Event()
+
 def blocks():
+    blocking.set()
     time.sleep(60)
 
 def run(main, **options):
@@ -156,7 +159,7 @@ def test_an_overrun_publishes_the_report_and_ends_the_process_with_its_status(st
         async def main(context):
             context.component("part").group.spawn_service(ignore_cancel)
             context.component("lane").group.spawn_service(trio.to_thread.run_sync, blocks, name="blocked")
-            await trio.sleep(0.05)
+            await trio.to_thread.run_sync(blocking.wait)
             print("not flushed by the program")
         def sink(report):
             open({str(target)!r}, "w").write(report.to_json())
