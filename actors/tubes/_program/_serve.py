@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import logging
 import os
 import signal
@@ -49,6 +50,7 @@ def serve(
     of a distributed lock to acquire on the data directory first.
     """
     arrivals.stop()
+    gc.freeze()  # full collections block all clients, and need not rescan the imported modules
 
     def make(settings: TubeSettings) -> TubeServer | TubeProcesses:
         if frontends is not None:
