@@ -13,12 +13,11 @@ import msgspec
 from actors._core._handlers import check_complete, compile_handlers, message_classes
 from actors._core._message import Request
 from actors._errors import InvalidSetting, MessageRefused, describe_error
-from actors.node import NotPortable
 from lifecycle._util._validation import is_integer
 from transport.wire._values import ValueCodec
 
 from ._entity import Entity
-from ._errors import InvalidState, path_of
+from ._errors import InvalidState, UnserializableMessage, path_of
 from ._partition_map import MAX_NAME_BYTES, MAX_VALUE_BYTES
 from ._unknown_fields import dropped_fields
 
@@ -93,7 +92,7 @@ class EntityType:
         try:
             return message_type, message_type.codec.encode(message)
         except ValueError as error:
-            raise NotPortable(path_of((self.name, key)), type(message), str(error)) from None
+            raise UnserializableMessage(path_of((self.name, key)), type(message), str(error)) from None
 
     def encode_state(self, entity: EntityId, state: object) -> bytes:
         """Serialize a state. Raises `InvalidState`."""

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import attrs
 
 from actors._errors import ActorCrashed, ActorError, MailboxFull, describe_error
-from actors.node import NotDelivered
+from actors.node import NotDelivered, NotPortable
 
 from ._partition_map import decode_text
 
@@ -40,6 +40,13 @@ class TurnFailed(ActorCrashed):
 
     def __str__(self) -> str:
         return f"Entity {self.path} raised {describe_error(self.cause).removesuffix('.')}. The turn was rolled back."
+
+
+class UnserializableMessage(NotPortable):
+    """`NotPortable`, with a message that also fits a local entity."""
+
+    def __str__(self) -> str:
+        return f"Cannot serialize {self.message_type.__qualname__} for entity {self.path}: {self.problem}"
 
 
 class TooManyRequests(MailboxFull):

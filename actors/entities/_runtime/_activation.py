@@ -334,6 +334,8 @@ class Activation:
     def _restore(self) -> Entity[Any, Any]:
         state, self._baseline = self._type.restore_state(self.entity, self._state)
         self._instance = instance = self._type.factory()
+        if "state" in vars(instance):
+            raise TypeError(f"{self._type.cls.__name__}.__init__ must not set state. Put defaults in the state class.")
         instance.key, instance.state = decode_text(self.entity[1]), state
         instance.entities = self._table.context.entities
         return instance

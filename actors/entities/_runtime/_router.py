@@ -167,7 +167,9 @@ class Router:
     def _expire(self, call: Call) -> None:
         if call in self._requests:
             reason = self._context.store_problem or self._routes[call.entity].reason or "no reply yet"
-            text = f"Request to entity {path_of(call.entity)} timed out ({reason}). It may have been applied."
+            text = (
+                f"Request to entity {path_of(call.entity)} timed out and may have been applied. Last status: {reason}"
+            )
             self._give_up(call, trio.TooSlowError(text))
 
     def _give_up(self, call: Call, error: Exception) -> None:

@@ -230,6 +230,17 @@ def test_invalid_setting_is_named(name, value):
         EntitySettings(**{name: value})
 
 
+async def test_state_set_in_the_constructor_is_not_silently_ignored(autojump_clock, serve):
+    class Prefilled(Journal):
+        def __init__(self):
+            self.state = Lines(["x"])
+
+    async with serve(Prefilled) as entities:
+        for _ in range(2):
+            with pytest.raises(ActorCrashed, match="must not set state"):
+                await entities.ref(Prefilled, "a").ask(Read())
+
+
 async def test_different_partition_map_is_refused(autojump_clock, serve):
     async with serve() as entities:
         await entities.ref(Journal, "a").ask(Write("x"))
