@@ -38,6 +38,11 @@ class Transfer(Request[Position]):
 
 
 @attrs.frozen
+class AsyncTransfer(Transfer):
+    """A transfer whose handler waits. The others can run inline."""
+
+
+@attrs.frozen
 class Release:
     transfer: Transfer
 
@@ -68,14 +73,14 @@ class Statement(Request[AccountState]):
     pass
 
 
-class Account(Entity[Transfer | Release | Credit | Read | Statement, AccountState]):
+class Account(Entity[Transfer | AsyncTransfer | Release | Credit | Read | Statement, AccountState]):
     """No handler is idempotent, and each fails only after making its changes. Overdrafts are allowed."""
 
     def __init__(self, failed_credits):
         self.failed_credits = failed_credits
 
     @handles(Transfer)
-    async def transfer(self, msg):
+    def transfer(self, msg):
         self.state.balance -= msg.amount
         self.state.debits.append((msg.id, msg.to, msg.mode))
         if msg.mode == "scheduled":  # Whichever reminder fires first cancels the other, which is already due.
@@ -83,13 +88,18 @@ class Account(Entity[Transfer | Release | Credit | Read | Statement, AccountStat
             self.remind(f"{msg.id} repeating", Release(msg), every=2)
         else:
             self.tell(Account, msg.to, Credit(msg))
-        if msg.mode == "slow":
-            await trio.sleep(0.3)
-        elif msg.mode == "nested":
-            await self.entities.ref(Account, f"auditor of {self.key}").ask(Read(), timeout=3600)
-        elif msg.mode == "failing_debit" and random.random() < 0.5:
+        if msg.mode == "failing_debit" and random.random() < 0.5:
             raise RuntimeError(INJECTED)
         return self.read(Read())
+
+    @handles(AsyncTransfer)
+    async def async_transfer(self, msg):
+        position = self.transfer(Transfer(*attrs.astuple(msg)))
+        if msg.mode == "slow":
+            await trio.sleep(0.3)
+        else:
+            await self.entities.ref(Account, f"auditor of {self.key}").ask(Read(), timeout=3600)
+        return position
 
     @handles(Release)
     def release(self, msg):
@@ -146,7 +156,9 @@ class Client:
         if random.random() < 0.3:
             await self.attempt(account, Read())
             return
-        transfer = Transfer(next(self.ids), random.choice(self.accounts), random.randint(1, 99), random.choice(MODES))
+        mode = random.choice(MODES)
+        cls = AsyncTransfer if mode in ("slow", "nested") else Transfer
+        transfer = cls(next(self.ids), random.choice(self.accounts), random.randint(1, 99), mode)
         request_id = random.choice((transfer.id, None))
         outcome = await self.attempt(account, transfer, request_id)
         if request_id and (outcome == "unknown" or (outcome == "acknowledged" and random.random() < 0.3)):

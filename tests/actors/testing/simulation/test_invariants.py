@@ -133,9 +133,9 @@ def test_a_planted_bug_is_caught(plant, scenario, problem, monkeypatch):
     [
         (commit_without_the_fence, "was lost|were lost|applied twice|a read was stale"),
         (read_without_the_fence, "a read was stale"),
-        (reply_before_commit, "acknowledged state was lost"),
+        (reply_before_commit, "acknowledged state was lost|a read was stale"),
         (skip_deduplication, "requests were applied twice"),
-        (skip_the_rollback, "a rejected request was applied|applied twice"),
+        (skip_the_rollback, "a rejected request was applied|applied twice|credits were lost"),
     ],
 )
 def test_a_planted_entity_bug_is_caught(plant, problem, monkeypatch):
