@@ -38,6 +38,7 @@ class Service:
         self.client = client
         self.is_calling = True
         self.calls_done = trio.Event()
+        self.caller_locks = [trio.Lock() for _ in range(CALLERS)]
 
     async def run(self):
         with trio.open_signal_receiver(signal.SIGTERM) as signals:
@@ -54,6 +55,12 @@ class Service:
             for number in range(64):
                 nursery.start_soon(self.client.entities.ref(Account, f"probe{number}").ask, Read())
 
+    async def finish_requests(self):
+        """Wait for the requests that are in flight now."""
+        for lock in self.caller_locks:
+            async with lock:
+                pass
+
     async def stop_requests(self):
         self.is_calling = False
         await self.calls_done.wait()
@@ -67,14 +74,15 @@ class Service:
         signal.raise_signal(signal.SIGTERM)  # The parent has exited.
 
     async def _make_requests(self):
-        async def call():
+        async def call(lock):
             while self.is_calling:
-                await self.client.request()
+                async with lock:
+                    await self.client.request()
                 await trio.sleep(random.uniform(0, 0.2))
 
         async with trio.open_nursery() as nursery:
-            for _ in range(CALLERS):
-                nursery.start_soon(call)
+            for lock in self.caller_locks:
+                nursery.start_soon(call, lock)
         self.calls_done.set()
 
 

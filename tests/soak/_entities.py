@@ -85,6 +85,7 @@ class BankSoak:
     outages: dict
     """Functions that return a context manager for a store outage, by name."""
     random: Random
+    max_fault_seconds: float
     counts: Counter = attrs.Factory(Counter)
     failovers: list[float] = attrs.Factory(list)
     rolling_restarts: list[tuple[float, float]] = attrs.Factory(list)
@@ -92,7 +93,7 @@ class BankSoak:
     def wait_until_serving(self):
         for process in self.processes:
             process.run("probe")
-        time.sleep(self.random.uniform(1, 3))
+        time.sleep(self.random.uniform(0.1, 0.3) * self.max_fault_seconds)
 
     def rolling_restart(self):
         started = time.monotonic()
@@ -103,7 +104,8 @@ class BankSoak:
         self.wait_until_serving()
         self.rolling_restarts.append((started, time.monotonic()))
         self.counts["rolling restarts"] += 1
-        time.sleep(2)  # Let its last requests finish before the next fault.
+        for process in self.processes:  # The next fault must not fail a request that counts toward this restart.
+            process.run("finish_requests")
 
     def failover(self):
         victim, survivor = self.random.sample(self.processes, 2)
@@ -125,7 +127,7 @@ class BankSoak:
                 for name in plan:
                     stack.enter_context(of_processes[name](victim) if name in of_processes else self.outages[name]())
                     self.counts[f"faults: {name}"] += 1
-                time.sleep(self.random.uniform(0, 2 * TTL))
+                time.sleep(self.random.uniform(0, self.max_fault_seconds))
             self.wait_until_serving()
 
     def audit(self):
@@ -169,13 +171,13 @@ def _start_servers(stack):
     }
 
 
-def soak_entities(store, seconds, seed, say, *, max_failover=MAX_FAILOVER):
+def soak_entities(store, seconds, seed, say, *, max_failover=MAX_FAILOVER, max_fault_seconds=2 * TTL):
     """Run rounds for `seconds`, or at least one, and return the counts. Raises `AssertionError` for a violation."""
     folder = Path(tempfile.mkdtemp(prefix="tenure-bank-"))
     say(f"entities on {store}, {seconds:g} s, seed {seed}. A failed run keeps its log and history in {folder}")
     with ExitStack() as stack:
         urls, outages = _start_servers(stack) if store == "postgres" else ([f"sqlite:{folder}/bank.db"], {})
-        soak = BankSoak([BankProcess(name, folder, urls) for name in "abc"], outages, Random(seed))
+        soak = BankSoak([BankProcess(name, folder, urls) for name in "abc"], outages, Random(seed), max_fault_seconds)
         for process in soak.processes:
             stack.callback(process.close)
         soak.wait_until_serving()
