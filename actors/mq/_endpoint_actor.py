@@ -86,7 +86,7 @@ def _wrap_async(handler: AsyncHandler) -> AsyncHandler:
             if len(group.exceptions) != 1:
                 raise
             error = group.exceptions[0]
-            raise error from error.__cause__  # supervisors choose a directive by exception class
+            raise error from error.__cause__  # noqa: ASYNC123 (supervisors choose a directive by exception class)
         finally:
             actor.schedule_ = None
         return result
