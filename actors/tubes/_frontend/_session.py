@@ -9,10 +9,11 @@ from typing import TYPE_CHECKING, Final, final
 import trio
 
 from actors.tubes import _replies as protocol
-from actors.tubes._owner._messages import Execute, StopUsing
+from actors.tubes._owner._messages import StopUsing
 from transport.beanstalk import (
     CommandParser,
     Ignore,
+    Kick,
     ListTubes,
     ListTubesWatched,
     ListTubeUsed,
@@ -57,8 +58,8 @@ _log = logging.getLogger("tenure.tubes")
 
 @cache
 def _forwarded_commands(is_producer: bool, is_worker: bool) -> frozenset[type[object]]:
-    """Return the owner commands that cannot give a client with these roles a new role in `stats`."""
-    kinds = OWNER_COMMANDS if is_producer else OWNER_COMMANDS - {Put, RefusedPut}
+    """Return the commands that may be sent bare (see `Envelope`) and give this client no new role in `stats`."""
+    kinds = OWNER_COMMANDS - ({Kick} if is_producer else {Kick, Put, RefusedPut})
     return kinds if is_worker else kinds - ALL_RESERVES
 
 
@@ -135,17 +136,18 @@ class Session:
                 return
             commands = parser.receive(data)
             if len(commands) == 1 and (kind := type(commands[0])) in self._forwarded and not server.is_draining:
-                requests.append((task, generations[0], Execute(commands)))
-                answer: OwnerReply = yield "reply"
-                if answer.replies:
+                requests.append((task, generations[0], commands[0]))
+                answer = yield "reply"
+                if type(answer) is bytes:
                     counts[kind] += 1
-                    if not wire.send(answer.replies.pop()):
+                    if not wire.send(answer):
                         yield "output"
                 elif self._owners.was_executed(0, answer):
                     yield from self._handle_reply(0, commands, {kind}, answer)
                     yield from self._flush()
                 else:
                     yield from self._execute(commands)
+                del answer
             else:
                 yield from self._execute(commands)
             del data, commands  # an idle connection must not retain job bodies

@@ -82,11 +82,11 @@ class CommandExecutor:
     The session handles connection-level and server-wide commands itself.
     """
 
-    __slots__ = ("_store", "_table")
+    __slots__ = ("_store", "handlers")
 
     def __init__(self, store: TubeStore) -> None:
         self._store = store
-        self._table: Mapping[type[object], Callable[[ClientState, Any], bytes | None]] = {
+        self.handlers: Mapping[type[object], Callable[[ClientState, Any], bytes | None]] = {
             Put: self._put,
             Use: self._use,
             Reserve: self._reserve,
@@ -110,6 +110,7 @@ class CommandExecutor:
             Refused: _refused,
             RefusedPut: _refused,
         }
+        """By command class: a function that returns the reply, or None where `execute` would stop."""
 
     def execute(self, client: ClientState, commands: Iterable[Command]) -> list[bytes]:
         """Execute commands in order and return their replies.
@@ -118,7 +119,7 @@ class CommandExecutor:
         resubmits the remaining commands. Also stops before a kick that the caller must run as a `LargeKick`.
         """
         replies: list[bytes] = []
-        table = self._table
+        table = self.handlers
         room = MAX_REPLY_BYTES
         for command in commands:
             reply = table[command.__class__](client, command)

@@ -76,8 +76,9 @@ class SessionProxy:
         self._number = number
         self.alive: bool = True
 
-    def reply(self, answer: OwnerReply) -> None:
+    def reply(self, answer: OwnerReply | bytes) -> None:
         """See `SessionRef.reply`. A crash is not reported: the frontend infers it from the disconnect."""
+        assert isinstance(answer, OwnerReply), "frontend processes send no bare commands"
         if answer.kind != "lost":
             self._ipc.post(pack((self._number, answer)))
 

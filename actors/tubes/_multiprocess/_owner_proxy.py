@@ -5,7 +5,7 @@ from __future__ import annotations
 import socket
 from functools import partial
 from itertools import count
-from typing import TYPE_CHECKING, Final, final
+from typing import TYPE_CHECKING, Final, cast, final
 
 import trio
 
@@ -138,7 +138,7 @@ class OwnerProxy(OwnerChannel):
                 # Asking for statistics does not register a session, so no notice would ever release its number.
                 number = next(self._serials) if type(request) is GetStats else self._number_of(session)
                 self._in_flight[number] = envelope, ipc.posted + 1
-                frame.requests.append((number, generation, request))
+                frame.requests.append((number, generation, cast("OwnerRequest", request)))
         self.requests.clear()
         if frame.requests or frame.closed_sessions:
             ipc.post_now(pack(frame))
@@ -152,7 +152,7 @@ class OwnerProxy(OwnerChannel):
         return number
 
 
-def _is_idempotent(message: OwnerRequest) -> bool:
+def _is_idempotent(message: object) -> bool:
     """Return whether a request is safe to retry. Used tubes, watches and waits do not outlive an owner."""
     if isinstance(message, Execute):
         return all(isinstance(command, IDEMPOTENT_COMMANDS) for command in message.commands)

@@ -98,8 +98,8 @@ class _Caller:
         self.answered = trio.Event()
         self.is_lost = False
 
-    def reply(self, answer: OwnerReply) -> None:
-        self.is_lost = answer.kind == "lost"
+    def reply(self, answer: OwnerReply | bytes) -> None:
+        self.is_lost = isinstance(answer, OwnerReply) and answer.kind == "lost"
         self.answered.set()
 
     def notify(self, event: SessionEvent) -> None:

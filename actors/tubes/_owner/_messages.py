@@ -111,8 +111,12 @@ class GetStats(Struct, frozen=True, gc=False, array_like=True, tag=True):
 
 OwnerRequest: TypeAlias = Execute | Restore | StopUsing | FindBest | ClaimJob | AddWaiter | RemoveWaiter | GetStats
 
-Envelope: TypeAlias = "tuple[SessionRef, int, OwnerRequest]"
-"""A session, the owner incarnation that it is registered with (0 to register), and its request."""
+Envelope: TypeAlias = "tuple[SessionRef, int, OwnerRequest | Command]"
+"""A session, the owner incarnation that it is registered with (0 to register), and its request.
+
+Within one process, a bare command other than `Kick` is short for an `Execute` of that command. The owner may then
+answer with the bare protocol reply. This saves several objects per command for clients that do not pipeline.
+"""
 
 
 @attrs.frozen(eq=False, repr=False)
@@ -161,7 +165,7 @@ class SessionRef(Protocol):
         """Whether the session is still running."""
         ...
 
-    def reply(self, answer: OwnerReply, /) -> None:
+    def reply(self, answer: OwnerReply | bytes, /) -> None:
         """Queue the reply to the session's request. Does not run the session."""
         ...
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from collections import deque
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 import trio
 from trio.lowlevel import checkpoint, checkpoint_if_cancelled
@@ -50,6 +50,9 @@ if TYPE_CHECKING:
     from ._messages import OwnerRequest, SessionEvent, SessionRef
     from ._slot import Slot
 
+Outgoing: TypeAlias = "bytes | OwnerReply | SessionEvent"
+_REPLIES: Final = (bytes, OwnerReply)
+
 _log = logging.getLogger("tenure.tubes")
 
 SHUTDOWN_CALLS: Final = 1024
@@ -79,7 +82,7 @@ class Owner(Actor[Batch]):
         self._timer_scope = trio.CancelScope()
         self._deferred: dict[SessionRef, None] = {}
         """Sessions whose request is being handled by a background task."""
-        self._held: deque[tuple[int, SessionRef, OwnerReply | SessionEvent, ClientState | None, float]] = deque()
+        self._held: deque[tuple[int, SessionRef, Outgoing, ClientState | None, float]] = deque()
         """Messages that wait for the log: its position, the recipient, the message, the job holder, and since when."""
 
     @property
@@ -162,14 +165,21 @@ class Owner(Actor[Batch]):
             self._remove_clients(msg.closed_sessions)
             msg.closed_sessions.clear()
         requests, store, clients, log = msg.requests, self._store, self._clients, self._log
-        for _ in range(min(len(requests), MAX_REQUESTS)):
+        handlers, admission, left = self._executor.handlers, self._admission, MAX_REQUESTS
+        next_timer = store.timers.next
+        request: Any  # its class selects the handler
+        while requests and left:
+            left -= 1
             session, generation, request = requests.popleft()
             try:
-                client = clients.get(session)
-                if type(request) is Execute and client is not None and generation == self._generation:
-                    answer = self._execute(client, request)
+                client, handler = clients.get(session), handlers.get(type(request))
+                answer: OwnerReply | bytes | None
+                if handler is None or client is None or generation != self._generation:
+                    answer = self._handle(session, generation, request if handler is None else Execute([request]))
+                elif admission is None or admission.fits_batch((request,)):
+                    answer = handler(client, request) or OwnerReply(generation, [], is_waiting=True)
                 else:
-                    answer = self._handle(session, generation, request)
+                    answer = self._execute(client, Execute([request]))
                 if store.served or store.offered:
                     self._notify_clients()
             except Exception:
@@ -180,8 +190,10 @@ class Owner(Actor[Batch]):
             if log is None:
                 session.reply(answer)
             else:
-                self._send_when_durable(session, answer, client if type(request) in (Execute, ClaimJob) else None)
-        self._notify_clients()
+                may_contain_job = handler is not None or type(request) in (Execute, ClaimJob)
+                self._send_when_durable(session, answer, client if may_contain_job else None)
+        if store.poisoned or store.timers.next != next_timer:
+            self._notify_clients()
         return not (self._held or self._deferred)
 
     def _handle(self, session: SessionRef, generation: int, request: OwnerRequest) -> OwnerReply | None:
@@ -194,6 +206,8 @@ class Owner(Actor[Batch]):
         replies: list[bytes] = []
         was_waiting = False
         match request:
+            case Execute():
+                return self._execute(client, request)
             case FindBest():
                 best = store.best(client, nowait=request.nowait)
                 return OwnerReply(
@@ -212,8 +226,6 @@ class Owner(Actor[Batch]):
                 was_waiting = store.remove_waiter(client)
             case StopUsing():
                 store.use(client, None)
-            case Execute():
-                return self._execute(client, request)
             case Restore():
                 self._executor.execute(client, request.commands)
                 return None
@@ -231,6 +243,7 @@ class Owner(Actor[Batch]):
             commands = admission.admitted_prefix(client, request.commands)
         self._store.late = request.late
         replies = self._executor.execute(client, commands)
+        self._store.late = 0.0
         if not replies and request.commands and isinstance(first := request.commands[0], Kick):
             assert client.used is not None
             kick = LargeKick(self._store, client.used, first.bound)
@@ -353,9 +366,7 @@ class Owner(Actor[Batch]):
     def _tell(self, client: ClientState, event: SessionEvent) -> None:
         self._send_when_durable(client.key, event, client)
 
-    def _send_when_durable(
-        self, session: SessionRef, message: OwnerReply | SessionEvent, client: ClientState | None
-    ) -> None:
+    def _send_when_durable(self, session: SessionRef, message: Outgoing, client: ClientState | None) -> None:
         """Send a message once the log has committed all changes so far. Pass `client` if it may contain a job."""
         log = self._log
         if log is None or log.durable >= log.position:
@@ -380,15 +391,15 @@ class Owner(Actor[Batch]):
 
     def _fail_unanswered(self) -> None:
         """Fail the requests that this incarnation has taken and will never answer."""
-        held = (session for _, session, message, _, _ in self._held if isinstance(message, OwnerReply))
+        held = (session for _, session, message, _, _ in self._held if isinstance(message, _REPLIES))
         for session in (*held, *self._deferred):
             session.reply(OwnerReply(self._generation, [], kind="lost"))
         self._held.clear()
         self._deferred.clear()
 
 
-def _send(session: SessionRef, message: OwnerReply | SessionEvent) -> None:
-    if isinstance(message, OwnerReply):
+def _send(session: SessionRef, message: Outgoing) -> None:
+    if isinstance(message, _REPLIES):
         session.reply(message)
     else:
         session.notify(message)
