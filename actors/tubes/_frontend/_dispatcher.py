@@ -27,6 +27,9 @@ if TYPE_CHECKING:
 TIME_SLICE: Final = 0.002
 """Seconds after which the dispatcher yields to other tasks, checked after each round."""
 
+BUSY_TIME_SLICE: Final = 0.0005
+"""The time slice while replies depend on another task, such as a log writer. More rounds enlarge its group commit."""
+
 MAX_ROUNDS: Final = 64
 """Rounds per time slice. This is the only limit on a virtual clock."""
 
@@ -140,7 +143,7 @@ class Dispatcher:
     def _run_slice(self, *, may_linger: bool) -> bool:
         """Run rounds for one time slice. Return False if requests are left for the next one."""
         poller, clock, channels, ready = self._poller, self._clock, self._channels, self.ready
-        end = clock() + TIME_SLICE
+        began = clock()
         timeout, has_requests = 0.0, True
         for _ in range(MAX_ROUNDS):
             if poller is not None:
@@ -148,7 +151,7 @@ class Dispatcher:
                     has_requests = True
                     callback = poller.callbacks.get(descriptor)
                     if callback is None:
-                        end = -inf  # a listener: let the frontend accept the client
+                        began = -inf  # a listener: let the frontend accept the client
                     else:
                         callback(events)
             if not has_requests:
@@ -159,17 +162,13 @@ class Dispatcher:
                 if channel.requests or channel.closed_sessions or channel.is_busy:
                     channel.flush()
                     is_busy |= channel.is_busy
-            if is_busy and ready:
-                # Some replies depend on another task, such as a log writer. More requests for its group commit are
-                # worth collecting, but clients that are being answered could keep it waiting for the whole slice.
-                end = -inf
             has_requests = False
             if ready:
                 self.resume(ready)
                 for channel in channels:
                     if channel.requests or channel.closed_sessions:
                         has_requests = True
-            if clock() > end:
+            if clock() - began > (BUSY_TIME_SLICE if is_busy else TIME_SLICE):
                 break
             timeout = LINGER if may_linger and not (has_requests or is_busy) else 0.0
         return not has_requests

@@ -90,67 +90,72 @@ class Session:
         self._forwarded = _forwarded_commands(False, False)
 
     def run(self) -> Steps[None]:
-        """Serve the client. Any exit closes the connection and releases its permit, jobs and tubes."""
+        """Serve the client. Any exit closes the connection and releases its permit, jobs and tubes.
+
+        Stock clients send one command at a time. With a single owner, such a command needs no routing, so this loop
+        forwards it without the nested generators of `_execute`.
+        """
+        server, task, parser, wire = self._server, self._task, self._parser, self._wire
+        try:
+            yield from self._open()
+            if not self._router.is_single_owner or server.settings.verbosity > 1:
+                while True:
+                    yield from self._execute(parser.receive((yield from self._receive())))
+            requests, generations = server.owners[0].requests, self._owners.generations
+            counts = server.counters.commands
+            while True:
+                data = (yield from self._receive()) if parser.missing or wire.is_paused else (yield "input")
+                if not data:
+                    return
+                commands = parser.receive(data)
+                if len(commands) == 1 and (kind := type(commands[0])) in self._forwarded and not server.is_draining:
+                    requests.append((task, generations[0], commands[0]))
+                    answer = yield "reply"
+                    if type(answer) is bytes:
+                        counts[kind] += 1
+                        if not wire.send(answer):
+                            yield "output"
+                    elif self._owners.was_executed(0, answer):
+                        yield from self._handle_reply(0, commands, {kind}, answer)
+                        yield from self._flush()
+                    else:
+                        yield from self._execute(commands)
+                    del answer
+                else:
+                    yield from self._execute(commands)
+                del data, commands  # an idle connection must not retain job bodies
+        except OutcomeUnknown as error:
+            _log.warning("Closing client %s because the outcome of its command is unknown: %s.", wire.peer, error)
+        finally:
+            self._close()
+
+    def _open(self) -> Steps[None]:
+        """Register the client and execute its first commands, which may have waited for the server to start."""
         server, wire, counters = self._server, self._wire, self._server.counters
         counters.connections += 1
         counters.total_connections += 1
         server.join(self._task, self._router)
         if server.settings.verbosity:
             _log.info("Client %s connected.", wire.peer)
-        try:
-            yield from self._owners.register(self._router.used[1])
-            data = yield from self._receive()
-            self._late = wire.waited()
-            yield from self._execute(self._parser.receive(data))
-            data, self._late = b"", 0.0
-            yield from self._serve()
-        except OutcomeUnknown as error:
-            _log.warning("Closing client %s because the outcome of its command is unknown: %s.", wire.peer, error)
-        finally:
-            if self._parser.missing:
-                counters.count((_INCOMPLETE_PUT,))
-            counters.connections -= 1
-            counters.producers -= self._is_producer
-            counters.workers -= self._is_worker
-            server.connection_permits.release()
-            server.leave(self._task)
-            self._owners.close()
-            if server.settings.verbosity:
-                _log.info("Client %s disconnected.", wire.peer)
-            wire.close()
+        yield from self._owners.register(self._router.used[1])
+        data = yield from self._receive()
+        self._late = wire.waited()
+        yield from self._execute(self._parser.receive(data))
+        self._late = 0.0
 
-    def _serve(self) -> Steps[None]:
-        """Execute commands until EOF.
-
-        Stock clients send one command at a time. With a single owner, such a command needs no routing, so this loop
-        forwards it without the nested generators of `_execute`.
-        """
-        server, task, parser, wire = self._server, self._task, self._parser, self._wire
-        if not self._router.is_single_owner or server.settings.verbosity > 1:
-            while True:
-                yield from self._execute(parser.receive((yield from self._receive())))
-        requests, generations, counts = server.owners[0].requests, self._owners.generations, server.counters.commands
-        while True:
-            data = (yield from self._receive()) if parser.missing or wire.is_paused else (yield "input")
-            if not data:
-                return
-            commands = parser.receive(data)
-            if len(commands) == 1 and (kind := type(commands[0])) in self._forwarded and not server.is_draining:
-                requests.append((task, generations[0], commands[0]))
-                answer = yield "reply"
-                if type(answer) is bytes:
-                    counts[kind] += 1
-                    if not wire.send(answer):
-                        yield "output"
-                elif self._owners.was_executed(0, answer):
-                    yield from self._handle_reply(0, commands, {kind}, answer)
-                    yield from self._flush()
-                else:
-                    yield from self._execute(commands)
-                del answer
-            else:
-                yield from self._execute(commands)
-            del data, commands  # an idle connection must not retain job bodies
+    def _close(self) -> None:
+        server, wire, counters = self._server, self._wire, self._server.counters
+        if self._parser.missing:
+            counters.count((_INCOMPLETE_PUT,))
+        counters.connections -= 1
+        counters.producers -= self._is_producer
+        counters.workers -= self._is_worker
+        server.connection_permits.release()
+        server.leave(self._task)
+        self._owners.close()
+        if server.settings.verbosity:
+            _log.info("Client %s disconnected.", wire.peer)
+        wire.close()
 
     def _receive(self) -> Steps[bytes]:
         """Return the client's next bytes. Closes the connection at EOF, or if a job body stalls."""

@@ -90,7 +90,7 @@ class CommandExecutor:
             Put: self._put,
             Use: self._use,
             Reserve: self._reserve,
-            ReserveWithTimeout: self._reserve_with_timeout,
+            ReserveWithTimeout: self._reserve,
             ReserveJob: self._reserve_job,
             Delete: self._delete,
             Release: self._release,
@@ -139,19 +139,13 @@ class CommandExecutor:
         job = self._store.put(tube, command.priority, command.delay, command.ttr, command.body)
         return protocol.OUT_OF_MEMORY if job is None else protocol.INSERTED % job.id
 
-    def _reserve(self, client: ClientState, command: Reserve) -> bytes | None:
-        return self._reserve_next(client, waits=True)
-
-    def _reserve_with_timeout(self, client: ClientState, command: ReserveWithTimeout) -> bytes | None:
-        return self._reserve_next(client, waits=command.timeout > 0)
-
-    def _reserve_next(self, client: ClientState, *, waits: bool) -> bytes | None:
+    def _reserve(self, client: ClientState, command: Reserve | ReserveWithTimeout) -> bytes | None:
         store = self._store
         job = store.reserve(client)
         if job is None:
             if store.is_deadline_soon(client):
                 return protocol.DEADLINE_SOON
-            if waits:
+            if isinstance(command, Reserve) or command.timeout > 0:
                 store.wait(client)
                 return None
             job = store.reserve_nowait(client)
