@@ -223,6 +223,12 @@ class SlotLog(WalBuffer):
                     segments.obsolete.append((self._groups + 1, free))
             if self.has_pending:
                 await self._write(sync=self._sync == "always")
+                if self._sync == "always" and self.has_pending:
+                    # Let the frontend send the replies and read those clients' next commands first. Otherwise clients
+                    # split into two alternating groups, which doubles the fsyncs. It takes two checkpoints, because
+                    # Trio runs the tasks of one pass in any order.
+                    await trio.lowlevel.checkpoint()
+                    await trio.lowlevel.checkpoint()
             elif self._is_closing:
                 return
             else:
