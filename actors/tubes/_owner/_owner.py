@@ -172,7 +172,7 @@ class Owner(Actor[Batch]):
             left -= 1
             session, generation, request = requests.popleft()
             try:
-                client, handler = clients.get(session), handlers.get(type(request))
+                client, handler = clients.get(session), handlers.get(request.__class__)
                 answer: OwnerReply | bytes | None
                 if handler is None or client is None or generation != self._generation:
                     answer = self._handle(session, generation, request if handler is None else Execute([request]))
