@@ -292,5 +292,7 @@ class Router:
         for call in list(self._requests):
             if call in self._requests:  # Failing one call may abandon those of its handler.
                 is_unsent = call in self._routes[call.entity].waiting and not call.may_be_applied
-                error = NotDelivered if is_unsent else DeliveryUnknown
+                # NotDelivered is final, but the sender of a forwarded call should try the next owner.
+                is_local = self._requests[call].sender_revision is None
+                error = NotDelivered if is_unsent and is_local else DeliveryUnknown
                 self._give_up(call, error(path_of(call.entity), "the entities were shut down"))
