@@ -1,4 +1,4 @@
-"""A message on its way to an entity, and the two ends of that way."""
+"""A call to an entity, and the interfaces of its source and destination."""
 
 from __future__ import annotations
 

@@ -60,7 +60,7 @@ class StoreCounters:
 
 @final
 class EntityContext:
-    """What all parts of the runtime share."""
+    """The state shared by all components of the entity runtime."""
 
     entities: Entities
 

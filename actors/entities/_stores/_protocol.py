@@ -27,7 +27,7 @@ class StoredState(Struct, frozen=True, gc=False):
 
 
 class StoredEntity(Struct, frozen=True, gc=False):
-    """What an activation loads."""
+    """The stored state and reminders of one entity."""
 
     state: StoredState | None
     reminders: dict[bytes, bytes]

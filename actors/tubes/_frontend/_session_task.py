@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 WaitReason: TypeAlias = Literal["input", "output", "reply", "event"]
-"""What a session waits for.
+"""The reason that a session is suspended.
 
 - *input*: data from the client. The result is empty at EOF.
 - *output*: the completion of a write that blocked.

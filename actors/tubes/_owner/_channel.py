@@ -35,7 +35,7 @@ class OwnerChannel(ABC):
         """Whether any request was unanswered at the end of the last `flush`."""
 
     async def barrier(self) -> None:
-        """Wait until the owner is running and has handled all earlier requests, or has stopped for good."""
+        """Wait until the owner is running and has handled all earlier requests, or has terminated."""
         while True:
             caller = _Caller()
             self.requests.append((caller, 0, GetStats()))
