@@ -2,7 +2,7 @@
 
 To record a release, run this file with that release's Python environment. Never regenerate an existing fixture.
 
-    path/to/release/.venv/bin/python tests/project/_snapshot.py > tests/project/released/VERSION.json
+    path/to/release/.venv/bin/python tests/project/_snapshot.py > tests/project/released/VERSION_OR_COMMIT.json
 """
 
 from __future__ import annotations

@@ -87,7 +87,7 @@ def test_released_metric_names_types_and_labels_are_kept(released):
 
 def test_released_actor_and_logger_names_are_kept(released):
     # Tube connections are not actors, so there is nothing to label. `tenure_tubes_connections` counts them.
-    assert missing(released["names"], _snapshot.displayed_names()) == ["actor classes: Session"]
+    assert set(missing(released["names"], _snapshot.displayed_names())) <= {"actor classes: Session"}
 
 
 @pytest.mark.parametrize(
