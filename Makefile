@@ -49,6 +49,7 @@ servers:
 
 test: SELECT := -m "not system"
 test-system: SELECT := -m system
+test-all: export TENURE_TEST_FULL := 1
 test test-system test-all: export XDG_CACHE_HOME := $(CURDIR)/build/cache
 test test-system test-all: export npm_config_cache := $(CURDIR)/build/cache/npm
 test test-system test-all: $(VENV)/.test servers

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 import hypothesis
 import pytest
 
+from tests._scale import scaled
 from tools.conformance import COMPLETE, ROOT, MalformedRow, row_of, rows_of
 
 if TYPE_CHECKING:
@@ -16,11 +17,12 @@ if TYPE_CHECKING:
 
     from _pytest.terminal import TerminalReporter
 
-# Hypothesis's deadlines and its speed health check fail spuriously on loaded machines.
-_UNTIMED = hypothesis.settings(deadline=None, suppress_health_check=[hypothesis.HealthCheck.too_slow])
-hypothesis.settings.register_profile("default", _UNTIMED)
-hypothesis.settings.register_profile("ci", _UNTIMED, derandomize=True, database=None, print_blob=True)
-hypothesis.settings.load_profile("ci" if os.environ.get("CI") else "default")
+# Hypothesis's deadlines and its speed health check fail spuriously on loaded machines. Its examples are the same in
+# every run; `--hypothesis-profile=random` searches for new ones.
+_UNTIMED = hypothesis.settings(deadline=None, suppress_health_check=[hypothesis.HealthCheck.too_slow], print_blob=True)
+hypothesis.settings.register_profile("random", _UNTIMED, derandomize=False)
+hypothesis.settings.register_profile("fixed", _UNTIMED, derandomize=True, database=None, max_examples=scaled(20, 100))
+hypothesis.settings.load_profile("fixed")
 
 # Servers that `make test` unpacked are also found when pytest is run directly.
 os.environ["PATH"] += f"{os.pathsep}{ROOT / '.servers' / 'bin'}"
