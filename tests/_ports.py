@@ -1,7 +1,8 @@
 """Ports for servers that cannot bind port 0 and report the result.
 
 A port found by binding port 0 and closing the socket may go to any other socket before the server binds it. These ports
-lie below the ephemeral range, so they stay free while a server starts or restarts.
+lie below the ephemeral range, and each process reserves a block of them, so they stay free while a server starts or
+restarts, also during concurrent test runs.
 """
 
 from __future__ import annotations
@@ -11,11 +12,22 @@ import socket
 from contextlib import suppress
 from itertools import cycle, islice
 
-# Each xdist worker has its own range. Taking ports in turn keeps the port of a stopped server from being reused, and
-# starting at the process ID separates concurrent test runs.
-_WORKER = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw")) % 12
-_PORTS = range(20000 + 1000 * _WORKER, 21000 + 1000 * _WORKER)
-_candidates = islice(cycle(_PORTS), os.getpid() % len(_PORTS), None)
+_BLOCKS = [range(first, first + 125) for first in range(20000, 32500, 125)]
+
+
+def _reserve_block() -> range:
+    """Reserve a block of TCP ports until this process exits, by binding the UDP port with its first number."""
+    for block in islice(cycle(_BLOCKS), os.getpid() % len(_BLOCKS), 2 * len(_BLOCKS)):
+        with socket.socket(type=socket.SOCK_DGRAM) as lock, suppress(OSError):
+            lock.bind(("127.0.0.1", block.start))
+            lock.detach()
+            return block
+    raise RuntimeError(f"All {len(_BLOCKS)} blocks of test ports are reserved. Stop leftover test processes.")
+
+
+# Reserving on first use would look like a leak to a test that counts file descriptors.
+_PORTS = _reserve_block()
+_candidates = cycle(_PORTS)  # Taking ports in turn keeps the port of a stopped server from being reused.
 
 
 def free_port() -> int:
