@@ -11,7 +11,7 @@ import sys
 import trio
 
 from benchmarks.page._browser import browser, open_tab
-from tests.examples.programs import start
+from tests._subprocess import start
 from tools.conformance import ROOT
 
 TARGET = ROOT / "docs" / "images" / "page.png"

@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 import json
-import os
 import re
-import signal
 import socket
 import subprocess
-import sys
 import time
 from collections import Counter
 from collections.abc import Callable, Generator, Mapping, Sequence
@@ -17,37 +14,8 @@ from pathlib import Path
 from typing import Any
 
 from tests._ports import free_port
-from tests._subprocess import collect
-from tests._temp_dirs import quick_place
+from tests._subprocess import TIMEOUT, collect, environment, start
 from tools.conformance import ROOT
-
-LONGEST = 60.0
-"""Timeout in seconds for a program or condition."""
-
-
-def environment() -> dict[str, str]:
-    """Return a child environment without pytest's and make's options, and with a RAM-backed TMPDIR."""
-    outer = ("PYTEST_ADDOPTS", "MAKEFLAGS", "MAKELEVEL", "MFLAGS")
-    inner = {name: value for name, value in os.environ.items() if name not in outer}
-    return {**inner, "TMPDIR": str(quick_place())}
-
-
-def start(*arguments: str | Path, stderr: int = subprocess.PIPE, folder: Path = ROOT) -> subprocess.Popen[str]:
-    """Start `python ARGUMENTS` in `folder`, with default SIGINT handling."""
-
-    def take_interrupts() -> None:
-        signal.signal(signal.SIGINT, signal.SIG_DFL)
-
-    command = [sys.executable, "-W", "error", *arguments]
-    return subprocess.Popen(
-        command,
-        cwd=folder,
-        env=environment(),
-        text=True,
-        stdout=subprocess.PIPE,
-        stderr=stderr,
-        preexec_fn=take_interrupts,
-    )
 
 
 @contextmanager
@@ -68,22 +36,17 @@ def is_listening(port: int) -> bool:
         return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
-def finish(process: subprocess.Popen[str]) -> tuple[int, str, str]:
-    """Wait for the process, and return its exit status, stdout and stderr."""
-    return collect(process, LONGEST)
-
-
 def run(*command: str | Path) -> tuple[int, str, str]:
     """Run a command, and return its exit status, stdout and stderr."""
     done = subprocess.run(
-        command, cwd=ROOT, env=environment(), text=True, capture_output=True, timeout=LONGEST, check=False
+        command, cwd=ROOT, env=environment(), text=True, capture_output=True, timeout=TIMEOUT, check=False
     )
     return done.returncode, done.stdout, done.stderr
 
 
 def python(*arguments: str | Path, folder: Path = ROOT) -> tuple[int, str, str]:
     """Run `python ARGUMENTS` to completion."""
-    return finish(start(*arguments, folder=folder))
+    return collect(start(*arguments, cwd=folder))
 
 
 def demo(*arguments: str | Path) -> tuple[int, str, str]:
@@ -93,9 +56,9 @@ def demo(*arguments: str | Path) -> tuple[int, str, str]:
 
 def until(condition: Callable[[], object], process: subprocess.Popen[str]) -> None:
     """Wait until the condition holds, while the process runs."""
-    deadline = time.monotonic() + LONGEST
+    deadline = time.monotonic() + TIMEOUT
     while not condition():
-        assert process.poll() is None, f"the program has ended: {finish(process)}"
+        assert process.poll() is None, f"the program has ended: {collect(process)}"
         assert time.monotonic() < deadline
         time.sleep(0.005)
 

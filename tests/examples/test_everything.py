@@ -23,7 +23,8 @@ from actors.testing import FaultPlan, eventually, open_test_system, run_virtual
 from actors.tubes import Connect, GetAddresses, TubeClient, TubeNotFound, TubeServer, TubeSettings
 from examples.everything import OPEN, TTL, Done, Shop
 from lifecycle import LocalFiles, read_envelope
-from tests.examples.programs import finish, python, start
+from tests._subprocess import collect, start
+from tests.examples.programs import python
 
 COMPONENTS = ("leases", "metadata", "tubes", "producer", "consumer", "schedule")
 SHUTDOWN_TIMEOUT = 2.0
@@ -48,7 +49,7 @@ def test_sigint_drains_all_components() -> None:
     assert process.stdout is not None
     assert "the shop is open" in process.stdout.readline()
     process.send_signal(signal.SIGINT)
-    status, output, errors = finish(process)
+    status, output, errors = collect(process)
     assert (status, errors) == (0, "")
     assert re.findall(r"── (\w+)  drained, ", output) == [*reversed(COMPONENTS)]
 

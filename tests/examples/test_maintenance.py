@@ -10,7 +10,8 @@ import trio
 
 from examples.maintenance import PERIOD, plan_compaction, show_schedule
 from lifecycle import RuntimeConfig, open_runtime
-from tests.examples.programs import finish, python, start
+from tests._subprocess import collect, start
+from tests.examples.programs import python
 
 SCHEDULE = re.compile(r"^  (skip|coalesce|catch up) +(\d+) runs, +(\d+) ticks skipped, (\d+) waiting$", re.MULTILINE)
 
@@ -27,7 +28,7 @@ def until_busy(*options: str) -> tuple[int, str, str]:
         if len(counts) == 3 and counts[0] >= 6 and counts[1] >= 2 and counts[2] >= 100:
             break
     process.send_signal(signal.SIGINT)
-    status, rest, errors = finish(process)
+    status, rest, errors = collect(process)
     return status, lines + rest, errors
 
 

@@ -246,7 +246,10 @@ class EtcdServer(EtcdQueries):
         yield from ("--initial-advertise-peer-urls", f"{peer}{self.peer_port}")
         yield from ("--initial-cluster", members, "--initial-cluster-token", self.token)
         yield from ("--listen-metrics-urls", f"http://127.0.0.1:{self.metrics_port}")  # /health, never behind TLS
-        yield from ("--heartbeat-interval", "50", "--election-timeout", "500")  # half of the etcd default
+        # A lone member cannot lose its leadership, and a short timeout elects it sooner. A cluster uses etcd's
+        # defaults, so that a loaded machine does not cause elections.
+        heartbeat, election = ("50", "250") if len(self.peers) == 1 else ("100", "1000")
+        yield from ("--heartbeat-interval", heartbeat, "--election-timeout", election)
         yield from ("--logger", "zap", "--log-outputs", "stderr", "--bcrypt-cost", "4")
         if self.tls is not None:
             server = self.tls.server()

@@ -25,7 +25,8 @@ from typing import Final
 
 import attrs
 
-from tests.examples.programs import LONGEST, environment, is_listening
+from tests._subprocess import TIMEOUT, environment
+from tests.examples.programs import is_listening
 from tools.conformance import ROOT
 
 TUTORIAL: Final = sorted((ROOT / "docs/tutorial").glob("[0-9]*.md"), key=lambda page: int(page.stem.split("-")[0]))
@@ -173,7 +174,7 @@ class Terminal:
         if not lines:
             return
         wanted = re.compile(pattern(["..."] * self._skips + [*lines]))
-        deadline = time.monotonic() + LONGEST
+        deadline = time.monotonic() + TIMEOUT
         while True:
             over = self.has_ended or time.monotonic() > deadline
             match = wanted.match(self.unread)
@@ -188,7 +189,7 @@ class Terminal:
     def finish(self) -> None:
         """Wait for the command to exit, and assert that it printed nothing unexpected."""
         if self._process is not None:
-            self._process.wait(LONGEST)
+            self._process.wait(TIMEOUT)
             assert self._skips or not self.unread, f"{self.name} terminal: unexpected output\n{self.unread}"
 
     def kill(self) -> None:

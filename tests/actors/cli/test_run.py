@@ -13,7 +13,8 @@ import pytest
 
 from actors.cli import main
 from lifecycle import ShutdownReport
-from tests.examples.programs import finish, python, start
+from tests._subprocess import collect, start
+from tests.examples.programs import python
 
 if TYPE_CHECKING:
     import subprocess
@@ -29,7 +30,7 @@ def serving(function: str, *options: str | Path) -> subprocess.Popen[str]:
     """Start an entry point and wait until it is serving."""
     process = start("-m", "actors.cli", "run", f"{SHOP}:{function}", *options)
     assert process.stdout is not None
-    assert process.stdout.readline() == "open\n", finish(process)
+    assert process.stdout.readline() == "open\n", collect(process)
     return process
 
 
@@ -50,7 +51,7 @@ def test_sigterm_shuts_down_and_writes_report(tmp_path: Path) -> None:
     file = tmp_path / "report.json"
     process = serving("serve", "--report", file)
     process.send_signal(signal.SIGTERM)
-    status, _, errors = finish(process)
+    status, _, errors = collect(process)
     assert status == 0
     assert "shutdown of" not in errors
     report = ShutdownReport.from_json(file.read_text())
@@ -75,7 +76,7 @@ def test_page_option_serves_dashboard_and_metrics(capsys: pytest.CaptureFixture[
         assert "tenure run: Cannot listen on 127.0.0.1" in errors.splitlines()[-1]
     finally:
         process.send_signal(signal.SIGTERM)
-        assert finish(process)[0] == 0
+        assert collect(process)[0] == 0
 
 
 @pytest.mark.parametrize(("function", "place"), [("serve", "http://127.0.0.1:1"), ("serve", ":65536"), ("clean", "0")])
@@ -95,7 +96,7 @@ def test_crash_prints_one_report() -> None:
 def test_work_cancelled_after_signal_exits_130() -> None:
     process = serving("busy", "--within", "0.2")
     process.send_signal(signal.SIGINT)
-    assert finish(process)[0] == 130
+    assert collect(process)[0] == 130
 
 
 def test_second_signal_cancels_work() -> None:
@@ -105,7 +106,7 @@ def test_second_signal_cancels_work() -> None:
     while "shutdown requested" not in process.stderr.readline():
         assert process.poll() is None
     process.send_signal(signal.SIGINT)
-    assert finish(process)[0] == 130
+    assert collect(process)[0] == 130
 
 
 def test_stuck_task_is_reported_and_exits_70(tmp_path: Path) -> None:
@@ -129,7 +130,7 @@ def test_sighup_reloads_log_level(tmp_path: Path) -> None:
         process.send_signal(signal.SIGHUP)
         assert line in process.stderr.readline()
     process.send_signal(signal.SIGTERM)
-    status, _, errors = finish(process)
+    status, _, errors = collect(process)
     assert status == 0
     assert "INFO tenure.lifecycle: runtime _shop: shutdown requested (signal)" in errors
 

@@ -14,7 +14,7 @@ import trio
 from actors import open_system
 from actors.cli._commands._run_readiness import run_topology
 from lifecycle import ServiceLifecycle
-from tests.examples.programs import finish, start
+from tests._subprocess import collect, start
 
 
 async def waits_stopped(system):
@@ -76,4 +76,4 @@ def test_readyz_is_false_during_startup_and_the_drain_delay():
         assert get("/livez") == 200
     finally:
         process.kill()
-        finish(process)
+        collect(process)

@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 from actors.cli import main
+from tests._subprocess import TIMEOUT
 from tests.actors.cli._live_page import actor, fake_dashboard
-from tests.examples.programs import LONGEST
 from tools.conformance import ROOT
 
 if TYPE_CHECKING:
@@ -198,7 +198,7 @@ class Terminal:
 
     def shows(self, text: str) -> None:
         """Wait for `text` and discard the output up to it."""
-        end = time.monotonic() + LONGEST
+        end = time.monotonic() + TIMEOUT
         while text not in self.shown:
             assert time.monotonic() < end, self.shown
             if select.select([self.keys], [], [], 0.1)[0]:
@@ -210,7 +210,7 @@ class Terminal:
 
     def end(self) -> int:
         """Wait for exit, check that the terminal mode was restored, and return the status."""
-        status = self.process.wait(LONGEST)
+        status = self.process.wait(TIMEOUT)
         assert termios.tcgetattr(self.keys) == self.before
         os.close(self.keys)
         return status

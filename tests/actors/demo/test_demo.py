@@ -12,17 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.examples.programs import (
-    LONGEST,
-    assert_counted,
-    counted,
-    demo,
-    finish,
-    many_files,
-    plant,
-    start,
-    until,
-)
+from tests._subprocess import TIMEOUT, collect, start
+from tests.examples.programs import assert_counted, counted, demo, many_files, plant, until
 
 ODD = {
     "empty.txt": "",
@@ -140,7 +131,7 @@ def test_files_deleted_or_replaced_during_run_are_reported(tmp_path: Path) -> No
     (root / "part2" / "file056.log").mkdir()
     os.unlink(root / "part2" / "file053.rst")
     os.mkfifo(root / "part2" / "file053.rst")
-    status, output, _ = finish(process)
+    status, output, _ = collect(process)
     result = json.loads(output)
     assert status == 1
     assert result["files"]["failed"] == {
@@ -222,7 +213,7 @@ def test_a_checkpoint_that_can_no_longer_be_written_ends_the_run(tmp_path: Path)
     process = start("-m", "actors.cli", "demo", root, "--checkpoint", place / "c", *slow)
     until(lambda: counted(place / "c") > 0, process)
     place.rename(tmp_path / "elsewhere")
-    assert_refused(finish(process), "cannot be written", "No such file or directory", "--checkpoint")
+    assert_refused(collect(process), "cannot be written", "No such file or directory", "--checkpoint")
 
 
 # ---------------------------------------------------------------- the terminal
@@ -246,7 +237,7 @@ def test_progress_bar_is_drawn_and_cleared(tmp_path: Path) -> None:
     os.close(theirs)
     shown = read_all(terminal)
     os.close(terminal)
-    status, output, _ = finish(process)
+    status, output, _ = collect(process)
     assert status == 0
     assert "\x1b" not in output
     lines = shown.split("\r\x1b[K")
@@ -265,7 +256,7 @@ def test_closed_stdout_exits_quietly(tmp_path: Path) -> None:
     process.stdout.close()
     with process.stderr as errors:
         assert errors.read() == ""
-    assert process.wait(LONGEST) == 1
+    assert process.wait(TIMEOUT) == 1
 
 
 def test_ascii_terminal_gets_escaped_output(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

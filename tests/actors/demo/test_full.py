@@ -11,8 +11,9 @@ from http.client import HTTPConnection
 
 import pytest
 
+from tests._subprocess import collect, start
 from tests.actors.demo.test_demo import assert_refused
-from tests.examples.programs import demo, finish, start
+from tests.examples.programs import demo
 
 
 @pytest.fixture
@@ -53,7 +54,7 @@ def test_changed_and_deleted_files_fail_verification(root):
     read_until(process, "kill -9")
     (root / "a").write_text("changed")
     (root / "j").unlink()
-    status, output, _ = finish(process)
+    status, output, _ = collect(process)
     assert status == 1
     assert "7 of 9 files verified" in output
     assert "'a': checksum mismatch" in output
@@ -75,7 +76,7 @@ def test_interrupt_leaves_no_process_or_file(root, force):
     if force:
         read_until(process, "Ctrl-C again")
         process.send_signal(signal.SIGINT)
-    status, output, errors = finish(process)
+    status, output, errors = collect(process)
     assert status == 130, errors
     assert "Stopped before verification" in output
     assert force or "healthy, completed" in output

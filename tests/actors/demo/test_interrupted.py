@@ -15,8 +15,9 @@ from typing import Any
 
 import pytest
 
+from tests._subprocess import collect, start
 from tests._temp_dirs import quick_place
-from tests.examples.programs import assert_counted, body, counted, demo, finish, many_files, plant, start, until
+from tests.examples.programs import assert_counted, body, counted, demo, many_files, plant, until
 
 FILES = 80
 SLOW = ("--workers", "1", "--fault-rate", "0.3", "--seed", "5", "--every", "0.01")
@@ -60,7 +61,7 @@ def test_repeated_interrupts_count_each_file_once(tmp_path: Path, signal_: signa
         until(partial(has_reached, file, min(FILES, before + 20)), process)
         if before + 20 < FILES:  # else it ends by itself at this moment, and a signal would meet whatever is left of it
             process.send_signal(signal_)
-        status, output, errors = finish(process)
+        status, output, errors = collect(process)
         assert status == 0, errors
         result = json.loads(output)
         assert result["files"]["resumed"] == before
@@ -82,7 +83,7 @@ def test_interrupt_during_startup(tmp_path: Path, delay: float) -> None:
     # Not to wait for something, but to hit different places of what follows.
     time.sleep(delay)
     process.send_signal(signal.SIGINT)
-    status, output, errors = finish(process)
+    status, output, errors = collect(process)
     assert status == 0, errors
     first = json.loads(output)["files"]["counted"]
     assert first == counted(file) < FILES
@@ -97,7 +98,7 @@ def test_resumes_from_checkpoint_after_sigkill(tmp_path: Path, moment: int) -> N
     process = begin(root, file, *SLOW)
     until(lambda: counted(file) >= moment, process)
     process.kill()
-    finish(process)
+    collect(process)
     saved = counted(file)
     assert saved >= moment
     result = resumed(root, file)
@@ -110,7 +111,7 @@ def test_modified_files_are_recounted(tmp_path: Path) -> None:
     process = begin(root, file, *SLOW)
     until(lambda: counted(file) >= 20, process)
     process.send_signal(signal.SIGINT)
-    finish(process)
+    collect(process)
     first, second = (entry[0] for entry in body(file)["counted"][:2])
     plant(root, {first: "quite another text\n", "part0/new.py": "def new(): ...\n"})
     (root / second).unlink()
@@ -139,7 +140,7 @@ def test_fresh_ignores_checkpoint(tmp_path: Path) -> None:
     process = begin(root, file, *SLOW)
     until(lambda: counted(file) > 0, process)
     process.send_signal(signal.SIGINT)
-    finish(process)
+    collect(process)
     status, output, _ = demo(root, "--json", "--checkpoint", file, "--fresh")
     assert status == 0
     assert json.loads(output)["files"]["resumed"] == 0
@@ -171,7 +172,7 @@ def has_counted(file: Path, name: str) -> bool:
 
 def test_first_interrupt_finishes_files_in_flight(big: Path, tmp_path: Path) -> None:
     file = tmp_path / "c"
-    status, output, errors = finish(interrupt(big, file, "--within", "60"))  # half is for work in flight
+    status, output, errors = collect(interrupt(big, file, "--within", "60"))  # half is for work in flight
     assert (status, errors) == (0, "")
     assert json.loads(output)["report"]["nodes"][0]["reason"] == "signal"
     assert has_counted(file, "part0/big.log")
@@ -180,7 +181,7 @@ def test_first_interrupt_finishes_files_in_flight(big: Path, tmp_path: Path) -> 
 
 def assert_cut_short(process: subprocess.Popen[str], big: Path, file: Path, *statuses: int) -> None:
     """Check that the run aborts promptly, and that the next run counts the large file."""
-    status, output, errors = finish(process)
+    status, output, errors = collect(process)
     if status == 70:  # a checkpoint write was in flight, and threads cannot be cancelled
         assert re.search(r"overrun in 0\.\d+ s \(reason: signal\)", errors), errors
         assert re.findall(r"(?m)^  (/\w+\S*): (?:handling Save|stopping)", errors) == ["/pipeline/tally"], errors

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import json
 import signal
-import sys
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any
 
@@ -13,7 +11,7 @@ import trio
 
 from actors.testing import eventually
 from leases import LeaseNotFound, StoreLimits
-from tests._subprocess import running
+from tests._subprocess import Child
 
 from ._claim_child import OFFSET
 
@@ -30,35 +28,19 @@ START = 20.0
 """Process startup timeout in seconds, allowing for a loaded machine."""
 
 
-class Child:
-    """A subprocess that contends for a claim. `said` collects all of its output."""
+class Contender(Child):
+    """A subprocess that contends for a claim."""
 
-    def __init__(self, running: trio.Process, name: str) -> None:
-        self._running = running
-        self.name = name
-        self.said: list[dict[str, Any]] = []
-
-    async def listen(self) -> None:
-        assert self._running.stdout is not None
-        rest = b""
-        async for data in self._running.stdout:
-            *whole, rest = (rest + data).split(b"\n")
-            self.said += [json.loads(line) for line in whole]
-
-    async def order(self, text: str) -> None:
-        assert self._running.stdin is not None
-        await self._running.stdin.send_all(text.encode() + b"\n")
-
-    def signal(self, number: signal.Signals) -> None:
-        self._running.send_signal(number)
+    def __init__(self, url: str) -> None:
+        super().__init__("-m", "tests.leases.claims._claim_child", url, "orders", str(TTL))
 
     def heard(self, key: str) -> Any:
         """Return the first matching event, or None."""
-        return next((line[key] for line in self.said if key in line), None)
+        return next((line[key] for line in self.events() if key in line), None)
 
     def outcome(self, order: str) -> str | None:
         """Return the outcome of the last matching command."""
-        return next((line["outcome"] for line in reversed(self.said) if line.get("order") == order), None)
+        return next((line["outcome"] for line in reversed(self.events()) if line.get("order") == order), None)
 
     async def token(self, within: float = START) -> int:
         """Wait until it holds the claim."""
@@ -67,38 +49,27 @@ class Child:
 
     async def done(self, order: str) -> str:
         """Send a command and wait for its outcome."""
-        said = len(self.said)
-        await self.order(order)
-        await eventually(lambda: any(line.get("order") == order for line in self.said[said:]), within=10)
+        seen = len(self.events())
+        self.send(order)
+        await eventually(lambda: any(line.get("order") == order for line in self.events()[seen:]), within=10)
         outcome = self.outcome(order)
         assert outcome is not None
         return outcome
 
 
 @asynccontextmanager
-async def child(url: str, name: str) -> AsyncGenerator[Child, None]:
-    """Yield a subprocess, and always terminate it on exit."""
-    command = [sys.executable, "-m", "tests.leases.claims._claim_child", url, "orders", str(TTL)]
-    async with running(command) as process:
-        made = Child(process, name)
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(made.listen)
-            yield made
-            nursery.cancel_scope.cancel()
-
-
-@asynccontextmanager
-async def two(server: EtcdServer, name: str) -> AsyncGenerator[tuple[CoordinationStore, Child, Child], None]:
+async def two(server: EtcdServer, name: str) -> AsyncGenerator[tuple[CoordinationStore, Contender, Contender], None]:
     """A store, a process that holds the claim, and one that waits for it."""
     from leases.etcd import EtcdStore
 
     url = server.url(name)
-    async with EtcdStore(url, limits=StoreLimits(min_ttl=2)) as store, child(url, "first") as first:
-        await first.token()
-        async with child(url, "second") as second:
-            await eventually(lambda: second.heard("waits"), within=START)
-            await eventually(lambda: queue(store, 2), within=START)
-            yield store, first, second
+    async with EtcdStore(url, limits=StoreLimits(min_ttl=2)) as store:
+        with Contender(url) as first:
+            await first.token()
+            with Contender(url) as second:
+                await eventually(lambda: second.heard("waits"), within=START)
+                await eventually(lambda: queue(store, 2), within=START)
+                yield store, first, second
 
 
 async def queue(store: CoordinationStore, length: int) -> bool:
@@ -121,8 +92,8 @@ async def test_paused_holder_is_fenced(etcd_default: EtcdServer) -> None:
         first.signal(signal.SIGSTOP)
         assert await second.token(within=10 * TTL) > await first.token()
         assert await second.done("write second") == "done"
-        await first.order("check")  # the first command it reads after resuming
-        await first.order("write late")
+        first.send("check")  # the first command it reads after resuming
+        first.send("write late")
         first.signal(signal.SIGCONT)
         await eventually(lambda: first.outcome("write late"))
         assert first.outcome("check") == "ClaimLost"

@@ -6,9 +6,7 @@ import errno
 import json
 import os
 import shutil
-import subprocess
 import sys
-from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -33,12 +31,13 @@ from lifecycle import (
     read_envelope,
     seal_envelope,
 )
+from tests._subprocess import Child
 from tests.leases._etcd import EtcdServer
 from tests.leases._recording import StoreLog
 from tools.conformance import ROOT
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable
+    from collections.abc import Callable
 
     from lifecycle import FileLayer
 
@@ -373,49 +372,11 @@ async def test_full_disk_only_loses_unused_ids(tmp_path: Path) -> None:
 # ---------------------------------------------------------------- real processes
 
 
-class Child:
-    """A subprocess that allocates IDs on request through short-lived allocators. `given` collects them."""
-
-    def __init__(self, running: trio.Process) -> None:
-        self.running = running
-        self.given: list[int] = []
-        self.done = 0
-
-    async def listen(self) -> None:
-        assert self.running.stdout is not None
-        rest = b""
-        async for data in self.running.stdout:
-            *lines, rest = (rest + data).split(b"\n")
-            for line in lines:
-                said = json.loads(line)
-                self.given += said
-                self.done += not said
-
-    async def take(self, count: int) -> None:
-        """Ask the child to allocate IDs, and wait until it has."""
-        assert self.running.stdin is not None
-        done = self.done
-        await self.running.stdin.send_all(b"%d\n" % count)
-        await eventually(lambda: self.done > done, within=60)
-
-
-@asynccontextmanager
-async def child(url: str, directory: Path) -> AsyncGenerator[Child, None]:
-    command = [sys.executable, "-m", "tests.leases.ids.test_cache", url, str(directory)]
-    running = await trio.lowlevel.open_process(command, cwd=ROOT, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
-    try:
-        made = Child(running)
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(made.listen)
-            yield made
-            nursery.cancel_scope.cancel()
-    finally:
-        running.kill()
-        with trio.CancelScope(shield=True):
-            await running.wait()
-            for pipe in (running.stdin, running.stdout):
-                assert pipe is not None
-                await pipe.aclose()
+async def take(child: Child, count: int, given: list[int]) -> None:
+    """Ask a child to allocate IDs through short-lived allocators, and add them to `given`."""
+    child.send(str(count))
+    while ids := json.loads(await trio.to_thread.run_sync(child.read_line)):
+        given += ids
 
 
 async def run_child(url: str, directory: str) -> None:
@@ -443,14 +404,14 @@ async def test_processes_that_share_a_cache_never_give_an_id_twice(tmp_path: Pat
     """Covers a corrupt cache, a stale copy of the cache, and a store restored from a backup."""
     directory, backup = tmp_path / "ids", tmp_path / "backup"
     with EtcdServer("default", name="ids") as server:
-        url = server.url("shop")
-        async with child(url, directory) as one, child(url, directory) as two:
+        arguments = ("-m", "tests.leases.ids.test_cache", server.url("shop"), directory)
+        given: list[int] = []
+        with Child(*arguments) as one, Child(*arguments) as two:
 
             async def both_take(count: int) -> int:
                 async with trio.open_nursery() as nursery:
-                    nursery.start_soon(one.take, count)
-                    nursery.start_soon(two.take, count)
-                given = one.given + two.given
+                    nursery.start_soon(take, one, count, given)
+                    nursery.start_soon(take, two, count, given)
                 assert len(given) == len({*given})
                 return max(given)
 
@@ -471,10 +432,9 @@ async def test_processes_that_share_a_cache_never_give_an_id_twice(tmp_path: Pat
             shutil.rmtree(server.data)
             shutil.copytree(backup, server.data)
             await server.restart()
-            one.given.clear()
-            two.given.clear()
+            given.clear()
             await both_take(50)
-            assert min(one.given + two.given) > last
+            assert min(given) > last
 
 
 if __name__ == "__main__":

@@ -3,98 +3,18 @@
 from __future__ import annotations
 
 import json
-import os
 import signal
-import subprocess
-import sys
 import threading
-import time
 from pathlib import Path
-from textwrap import dedent
 
 import pytest
 import trio
 
 from lifecycle import ServiceLifecycle, ShutdownReport, SignalsUnavailable, open_runtime
 from lifecycle._runtime._signals import SignalPolicy
-from tests._subprocess import collect
+from tests._subprocess import TIMEOUT
 
-ROOT = Path(__file__).parents[3]
-
-PROGRAM = """
-import logging, sys, threading, time
-import trio
-from lifecycle import Runtime, RuntimeConfig, ServiceContext, ShutdownReport
-
-def say(*words):
-    print(*words, flush=True)
-
-async def drains(context, seconds):
-    await context.stopping.wait()
-    say("stopping")
-    await trio.sleep(seconds)
-    say("drained")
-
-async def cleans(context):
-    try:
-        await trio.sleep_forever()
-    finally:
-        with context.cleanup():
-            say("cleaning")
-            await trio.sleep_forever()
-
-async def ignore_cancel():
-    with trio.CancelScope(shield=True):
-        await trio.sleep(60)
-
-blocking = threading.Event()
-
-def blocks():
-    blocking.set()
-    time.sleep(60)
-
-def run(main, **options):
-    logging.basicConfig(stream=sys.stderr, level=logging.INFO)
-    report = Runtime.plan(RuntimeConfig(name="shop", **options)).build().run(main)
-    say("json", report.to_json())
-"""
-
-
-def take_interrupts() -> None:
-    """Restore SIGINT, which a shell ignores for background jobs."""
-    signal.signal(signal.SIGINT, signal.SIG_DFL)
-
-
-class Child:
-    """A subprocess that runs the program above with a test-specific main function."""
-
-    def __init__(self, body: str) -> None:
-        self.process = subprocess.Popen(
-            [sys.executable, "-c", PROGRAM + dedent(body)],
-            stdout=subprocess.PIPE,
-            stderr=subprocess.PIPE,
-            text=True,
-            cwd=ROOT,
-            env={**os.environ, "PYTHONPATH": str(ROOT)},
-            preexec_fn=take_interrupts,
-        )
-
-    def expect(self, line: str) -> None:
-        assert self.process.stdout is not None
-        found = self.process.stdout.readline().rstrip("\n")
-        assert found == line, found or self.finish()[2]
-
-    def send(self, signum: signal.Signals) -> None:
-        os.kill(self.process.pid, signum)
-
-    def finish(self) -> tuple[int, str, str]:
-        return collect(self.process, timeout=20)
-
-    def report(self) -> ShutdownReport:
-        status, out, err = self.finish()
-        assert status == 0, err
-        (line,) = [line for line in out.splitlines() if line.startswith("json ")]
-        return ShutdownReport.from_json(line.removeprefix("json "))
+from ._program import final_report
 
 
 @pytest.mark.row("runtime:R128")
@@ -105,8 +25,8 @@ def test_first_signal_drains_and_later_signals_stop_immediately() -> None:
 
 @pytest.mark.row("runtime:R128")
 @pytest.mark.parametrize("signum", [signal.SIGINT, signal.SIGTERM])
-def test_a_first_signal_drains_the_tree_and_run_returns_the_report(signum: signal.Signals) -> None:
-    child = Child(
+def test_a_first_signal_drains_the_tree_and_run_returns_the_report(program, signum: signal.Signals) -> None:
+    child = program(
         """
         async def main(context):
             context.group.spawn_service(drains, context, 0.1)
@@ -116,10 +36,10 @@ def test_a_first_signal_drains_the_tree_and_run_returns_the_report(signum: signa
         """
     )
     child.expect("ready")
-    child.send(signum)
+    child.signal(signum)
     child.expect("stopping")
     child.expect("drained")
-    report = child.report()
+    report = final_report(child)
     assert report.reason == "signal"
     assert report.is_healthy()
     assert report.totals().cancelled == 1
@@ -127,34 +47,33 @@ def test_a_first_signal_drains_the_tree_and_run_returns_the_report(signum: signa
 
 @pytest.mark.row("runtime:R128")
 @pytest.mark.parametrize("signum", [signal.SIGINT, signal.SIGTERM])
-def test_a_second_signal_ends_draining_and_cleanup_at_once(signum: signal.Signals) -> None:
-    child = Child(
+def test_a_second_signal_ends_draining_and_cleanup_at_once(program, signum: signal.Signals) -> None:
+    child = program(
         """
         async def main(context):
-            context.group.spawn_service(drains, context, 60)
+            context.group.spawn_service(drains, context, 3600)
             context.group.spawn_cancellable(cleans, context)
             say("ready")
             await trio.sleep_forever()
-        run(main, shutdown_within=60)
+        run(main, shutdown_within=3600)
         """
     )
     child.expect("ready")
-    child.send(signum)
-    assert child.process.stdout is not None
-    assert {child.process.stdout.readline(), child.process.stdout.readline()} == {"stopping\n", "cleaning\n"}
-    began = time.monotonic()
-    child.send(signum)
-    report = child.report()
-    assert time.monotonic() - began < 5
+    child.signal(signum)
+    assert {child.read_line(), child.read_line()} == {"stopping", "cleaning"}
+    child.signal(signum)
+    report = final_report(child)
     assert report.reason == "signal"
     assert report.totals().leaked == 0
     assert report.totals().timed_out >= 1
 
 
 @pytest.mark.parametrize("status", [70, 3])
-def test_an_overrun_publishes_the_report_and_ends_the_process_with_its_status(status: int, tmp_path: Path) -> None:
+def test_an_overrun_publishes_the_report_and_ends_the_process_with_its_status(
+    program, status: int, tmp_path: Path
+) -> None:
     target = tmp_path / "report.json"
-    child = Child(
+    child = program(
         f"""
         async def main(context):
             context.component("part").group.spawn_service(ignore_cancel)
@@ -166,10 +85,8 @@ def test_an_overrun_publishes_the_report_and_ends_the_process_with_its_status(st
         run(main, shutdown_within=0.3, overrun_status={status}, report_sink=sink)
         """
     )
-    began = time.monotonic()
     found, out, err = child.finish()
     assert found == status
-    assert time.monotonic() - began < 20
     assert out == "not flushed by the program\n"
     assert "shutdown of shop: NOT HEALTHY, overrun" in err
     assert "/part/ignore_cancel" in err
@@ -180,8 +97,8 @@ def test_an_overrun_publishes_the_report_and_ends_the_process_with_its_status(st
     assert json.loads(target.read_text())["healthy"] is False
 
 
-def test_second_signal_ends_a_process_with_an_uncancellable_task() -> None:
-    child = Child(
+def test_second_signal_ends_a_process_with_an_uncancellable_task(program) -> None:
+    child = program(
         """
         async def main(context):
             context.group.spawn_service(ignore_cancel)
@@ -189,13 +106,13 @@ def test_second_signal_ends_a_process_with_an_uncancellable_task() -> None:
             await context.stopping.wait()
             say("stopping")
             await trio.sleep_forever()
-        run(main, shutdown_within=60)
+        run(main, shutdown_within=3600)
         """
     )
     child.expect("ready")
-    child.send(signal.SIGTERM)
+    child.signal(signal.SIGTERM)
     child.expect("stopping")  # two pending signals would be coalesced
-    child.send(signal.SIGTERM)
+    child.signal(signal.SIGTERM)
     status, out, err = child.finish()
     assert status == 70
     assert out == ""
@@ -205,8 +122,8 @@ def test_second_signal_ends_a_process_with_an_uncancellable_task() -> None:
 @pytest.mark.row("runtime:R128")
 @pytest.mark.parametrize("signum", [signal.SIGINT, signal.SIGTERM])
 @pytest.mark.parametrize("taken", [True, False])
-def test_waiting_for_a_signal_returns_its_shutdown_request(signum: signal.Signals, taken: bool) -> None:
-    child = Child(
+def test_waiting_for_a_signal_returns_its_shutdown_request(program, signum: signal.Signals, taken: bool) -> None:
+    child = program(
         f"""
         from lifecycle import ServiceLifecycle
         async def main(context):
@@ -227,15 +144,15 @@ def test_waiting_for_a_signal_returns_its_shutdown_request(signum: signal.Signal
     )
     child.expect("ready")
     child.expect("waiting")
-    child.send(signum)
+    child.signal(signum)
     child.expect("signal False")
-    report = child.report()
+    report = final_report(child)
     assert (report.reason, report.is_healthy()) == ("signal", True)
 
 
 @pytest.mark.row("runtime:R128")
-def test_signal_handlers_are_installed_only_during_the_wait() -> None:
-    child = Child(
+def test_signal_handlers_are_installed_only_during_the_wait(program) -> None:
+    child = program(
         """
         import signal
         from lifecycle import ServiceLifecycle
@@ -249,7 +166,7 @@ def test_signal_handlers_are_installed_only_during_the_wait() -> None:
         """
     )
     child.expect("starting True")
-    assert child.report().reason == "finished"
+    assert final_report(child).reason == "finished"
 
 
 @pytest.mark.row("runtime:R128")
@@ -268,15 +185,15 @@ def test_waiting_for_an_unavailable_signal_raises_without_requesting_shutdown() 
 
     thread = threading.Thread(target=trio.run, args=(main,))
     thread.start()
-    thread.join(10)
+    thread.join(TIMEOUT)
     assert not thread.is_alive()
     (error,) = raised
     assert isinstance(error.__cause__, RuntimeError)
     assert requests == [None]
 
 
-def test_keyboard_interrupt_propagates_after_shutdown_when_signals_are_off() -> None:
-    child = Child(
+def test_keyboard_interrupt_propagates_after_shutdown_when_signals_are_off(program) -> None:
+    child = program(
         """
         async def main(context):
             context.group.spawn_service(cleans, context)
@@ -290,7 +207,7 @@ def test_keyboard_interrupt_propagates_after_shutdown_when_signals_are_off() -> 
         """
     )
     child.expect("ready")
-    child.send(signal.SIGINT)
+    child.signal(signal.SIGINT)
     child.expect("cleaning")
     child.expect("interrupted failed 0")
     assert child.finish()[0] == 0

@@ -4,33 +4,34 @@ from __future__ import annotations
 
 import signal
 import threading
-import time
+from textwrap import dedent
 
 import pytest
 
 from lifecycle import Runtime, RuntimeConfig, ShutdownReport
-from tests.lifecycle.runtime.test_signals import Child
+from tests._subprocess import TIMEOUT, collect, start
+
+from ._program import PROGRAM, final_report
 
 # SQLite's busy wait never returns to the interpreter, so Python signal handlers do not run during it.
 LOCKED_DATABASE = """
 import sqlite3
 async def stuck(context):
-    one, two = (sqlite3.connect({path!r}, timeout=60) for _ in range(2))
+    one, two = (sqlite3.connect({path!r}, timeout=3600) for _ in range(2))
     one.execute("begin exclusive")
-    say("blocked")
+    two.set_trace_callback(lambda _: say("blocked"))  # called from inside the statement that blocks
     two.execute("begin exclusive")
 run(stuck, shutdown_within={within}, overrun_status=9, report_sink=lambda report: say(report.to_json()))
 """
 
 
 # The two signals differ, because the kernel coalesces equal ones that are both pending.
-@pytest.mark.parametrize(("within", "signals"), [(0.1, [signal.SIGTERM]), (60, [signal.SIGINT, signal.SIGTERM])])
-def test_blocked_process_exits_at_the_deadline_or_second_signal(tmp_path, within, signals):
-    child = Child(LOCKED_DATABASE.format(path=str(tmp_path / "db"), within=within))
+@pytest.mark.parametrize(("within", "signals"), [(0.1, [signal.SIGTERM]), (3600, [signal.SIGINT, signal.SIGTERM])])
+def test_blocked_process_exits_at_the_deadline_or_second_signal(program, tmp_path, within, signals):
+    child = program(LOCKED_DATABASE.format(path=str(tmp_path / "db"), within=within))
     child.expect("blocked")
     for number in signals:
-        time.sleep(0.3)
-        child.send(number)
+        child.signal(number)
     status, out, err = child.finish()
     assert status == 9
     assert " in stuck" in err
@@ -40,20 +41,21 @@ def test_blocked_process_exits_at_the_deadline_or_second_signal(tmp_path, within
 
 
 def test_requested_shutdown_is_enforced_even_if_stderr_is_full():
-    child = Child("""
+    body = dedent("""
         async def main(context):
             context.runtime.request_shutdown(within=0)
             logging.error("x" * 10**6)
         run(main)
     """)
+    process = start("-c", PROGRAM + body)
     try:
-        assert child.process.wait(30) == 70
+        assert process.wait(TIMEOUT) == 70
     finally:
-        child.finish()
+        collect(process)
 
 
-def test_call_that_holds_the_gil_is_ended():
-    child = Child("""
+def test_call_that_holds_the_gil_is_ended(program):
+    child = program("""
         import re
         async def main(context):
             say("blocked")
@@ -61,14 +63,14 @@ def test_call_that_holds_the_gil_is_ended():
         run(main, shutdown_within=0.1)
     """)
     child.expect("blocked")
-    child.send(signal.SIGTERM)
+    child.signal(signal.SIGTERM)
     status, _, err = child.finish()
     assert status in (1, 70)
     assert " in main" in err
 
 
-def test_open_runtime_with_signals_is_watched():
-    child = Child("""
+def test_open_runtime_with_signals_is_watched(program):
+    child = program("""
         import signal
         from lifecycle import open_runtime
         async def main():
@@ -80,8 +82,8 @@ def test_open_runtime_with_signals_is_watched():
     assert child.finish()[0] == 70
 
 
-def test_explicit_wait_disables_the_watchdog():
-    child = Child("""
+def test_explicit_wait_disables_the_watchdog(program):
+    child = program("""
         import signal
         async def main(context):
             signal.raise_signal(signal.SIGTERM)
@@ -89,11 +91,11 @@ def test_explicit_wait_disables_the_watchdog():
             await context.stopping.wait()
         run(main, shutdown_within=0, on_overrun="wait")
     """)
-    assert child.report().reason == "signal"
+    assert final_report(child).reason == "signal"
 
 
-def test_signal_to_a_forked_child_does_not_end_the_parent():
-    child = Child("""
+def test_signal_to_a_forked_child_does_not_end_the_parent(program):
+    child = program("""
         import os, signal
         async def main(context):
             if not os.fork():
@@ -103,11 +105,11 @@ def test_signal_to_a_forked_child_does_not_end_the_parent():
             await trio.sleep(1.5)
         run(main)
     """)
-    assert child.report().reason == "finished"
+    assert final_report(child).reason == "finished"
 
 
-def test_deadline_counts_from_the_arrival_of_the_signal():
-    child = Child("""
+def test_deadline_counts_from_the_arrival_of_the_signal(program):
+    child = program("""
         import signal
         async def main(context):
             signal.raise_signal(signal.SIGTERM)
@@ -117,7 +119,7 @@ def test_deadline_counts_from_the_arrival_of_the_signal():
         run(main)
     """)
     child.expect("True")
-    assert child.report().elapsed >= 0.3
+    assert final_report(child).elapsed >= 0.3
 
 
 def test_watchdog_ends_with_the_runtime():

@@ -5,24 +5,21 @@ from __future__ import annotations
 import os
 import resource
 import signal
-import subprocess
-import sys
 from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, final
+from typing import TYPE_CHECKING, Any, final
 
 import trio
 
 from actors.testing import eventually
 from actors.tubes import TubeClient
 from tests._ports import free_port
-from tests.examples.programs import environment
-from tools.conformance import ROOT
+from tests._subprocess import TIMEOUT, Child, environment
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-LONGEST = 60.0
+LONGEST = TIMEOUT
 """The timeout for a subprocess, in seconds."""
 
 
@@ -42,18 +39,18 @@ def children_of(parent: int) -> dict[str, int]:
 
 
 @final
-class Program:
+class Program(Child):
     """A server subprocess."""
 
-    def __init__(self, process: subprocess.Popen[str], address: str) -> None:
-        self.process = process
+    def __init__(self, address: str, *arguments: str, **options: Any) -> None:
+        super().__init__("-m", "actors.cli", "tubes", *arguments, **options)
         self.address = address
 
     async def connect(self) -> TubeClient:
         """Connect as soon as the server listens."""
 
         async def attempt() -> TubeClient | None:
-            assert self.process.poll() is None, self.process.stderr and self.process.stderr.read()
+            assert self.process.poll() is None, self.finish()
             try:
                 return await TubeClient.connect(self.address)
             except OSError:
@@ -65,13 +62,13 @@ class Program:
 
     async def end(self, number: signal.Signals = signal.SIGTERM) -> tuple[int, str]:
         """Send a signal, and return the exit status and output."""
-        self.process.send_signal(number)
+        self.signal(number)
         return await self.ended()
 
     async def ended(self) -> tuple[int, str]:
         """Wait for the process to exit, and return its status and output."""
-        _, errors = await trio.to_thread.run_sync(lambda: self.process.communicate(timeout=LONGEST))
-        return self.process.returncode, errors
+        status, _, errors = await trio.to_thread.run_sync(self.finish)
+        return status, errors
 
 
 @asynccontextmanager
@@ -101,14 +98,6 @@ async def running(
         if descriptor is not None:
             os.dup2(descriptor, 3)
 
-    command = [sys.executable, "-W", "error", "-m", "actors.cli", "tubes", *where, *map(str, arguments)]
-    process = subprocess.Popen(  # noqa: ASYNC220 (it returns at once, and threads can wait for it)
-        command, cwd=ROOT, env=more, text=True, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
-        preexec_fn=prepare, pass_fds=() if descriptor is None else (3,),
-    )  # fmt: skip
-    try:
-        yield Program(process, address)
-    finally:
-        if process.poll() is None:
-            process.kill()
-        process.communicate()
+    inherited = () if descriptor is None else (3,)
+    with Program(address, *where, *map(str, arguments), env=more, prepare=prepare, pass_fds=inherited) as program:
+        yield program
