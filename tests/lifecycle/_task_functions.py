@@ -1,12 +1,15 @@
-"""Long-running tasks and gated blocking calls for runtime tests."""
+"""Task functions, gated blocking calls and other helpers for runtime tests."""
 
 from __future__ import annotations
 
 import threading
+from collections.abc import AsyncGenerator
+from contextlib import asynccontextmanager
 
 import trio
 
 from actors.testing import eventually
+from lifecycle import RuntimeConfig, ServiceContext, ShutdownReport, open_runtime
 
 LONG = 60.0
 """Timeout in seconds when waiting for a thread."""
@@ -37,3 +40,27 @@ class BlockedCall:
 
     async def until_began(self) -> None:
         await eventually(self.began.is_set, within=LONG)
+
+
+async def fail(message: str = "planted") -> None:
+    raise ValueError(message)
+
+
+async def until_stopping(context: ServiceContext) -> None:
+    await context.stopping.wait()
+
+
+@asynccontextmanager
+async def open_component() -> AsyncGenerator[ServiceContext, None]:
+    """Yield a component of a runtime that survives failures, leaving those of `fail` for the test to inspect."""
+    try:
+        async with open_runtime(RuntimeConfig(signals=False, on_poison="degrade")) as context:
+            yield context.component("part")
+    except* ValueError:
+        pass
+
+
+def report_of(context: ServiceContext) -> ShutdownReport:
+    report = context.runtime.report
+    assert report is not None
+    return report

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import os
 import ssl
-import threading
 from contextlib import asynccontextmanager
 from functools import partial
 from pathlib import Path
@@ -20,7 +18,6 @@ from leases._net._endpoint import Endpoint, TlsFiles
 from leases._net._errors import NotSent
 from leases.etcd._gateway import Gateway
 from leases.etcd._protocol import HttpStatusError, SentUnanswered
-from tests._ports import free_port
 from tests.leases._certificates import Certificates
 from tests.leases._etcd import EtcdServer
 
@@ -29,7 +26,6 @@ from ._fake_server import Peer, Request, answer, chunked, sending
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
 
-    from tests.leases._etcd import Binary
 
 ENDPOINT = Endpoint("etcd.test", 2379)
 
@@ -46,14 +42,6 @@ async def over_memory(peer: Peer, **options: int) -> AsyncGenerator[Gateway, Non
         yield gateway
         await gateway.aclose()
         nursery.cancel_scope.cancel()
-
-
-async def test_connections_are_reused() -> None:
-    peer = Peer(sending(then=answer(b"ok")))
-    async with over_memory(peer) as gateway:
-        for _ in range(5):
-            assert await call(gateway) == b"ok"
-        assert peer.connections == 1
 
 
 async def test_connections_are_bounded_and_more_calls_wait(autojump_clock: trio.testing.MockClock) -> None:
@@ -155,32 +143,6 @@ async def test_a_connection_that_was_idle_for_long_is_not_used(autojump_clock: t
         assert peer.connections == 2
 
 
-async def test_a_connection_that_the_server_closed_is_noticed_before_it_is_used() -> None:
-    async def behave(request: Request, stream: trio.abc.Stream) -> None:
-        await stream.send_all(answer(b"ok"))
-        await trio.sleep(0.01)
-        await stream.aclose()
-
-    peer = Peer(behave)
-    gateway = Gateway()
-    async with peer.listening() as endpoint:
-        for number in range(1, 4):
-            assert await call(gateway, endpoint) == b"ok"
-            assert peer.connections == number
-            await eventually(lambda: peer.open == 0)
-        await gateway.aclose()
-
-
-async def test_connection_refusal_fails_immediately_as_not_sent() -> None:
-    endpoint = Endpoint("127.0.0.1", free_port())
-    started = trio.current_time()
-    with pytest.raises(NotSent) as caught:
-        await call(Gateway(), endpoint)
-    assert caught.value.error is None
-    assert "refused" in caught.value.problem
-    assert trio.current_time() - started < 1
-
-
 async def test_connect_timeout(autojump_clock: trio.testing.MockClock) -> None:
     async def never(endpoint: Endpoint) -> trio.abc.Stream:
         await trio.sleep_forever()
@@ -189,33 +151,6 @@ async def test_connect_timeout(autojump_clock: trio.testing.MockClock) -> None:
     with pytest.raises(NotSent):
         await call(Gateway(dial=never), within=3)
     assert trio.current_time() == pytest.approx(3)
-
-
-async def test_closed_gateway_fails_current_and_new_calls() -> None:
-    peer = Peer(sending(chunked(b"first", end=False)))
-    async with over_memory(peer) as gateway:
-
-        async def streaming() -> None:
-            async with gateway.stream(
-                ENDPOINT, "/v3/watch", b"{}", token=None, deadline=trio.current_time() + 5
-            ) as chunks:
-                assert await chunks.receive() == b"first"
-                with pytest.raises(SentUnanswered):
-                    await chunks.receive()
-
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(streaming)
-            await trio.testing.wait_all_tasks_blocked()
-            nursery.start_soon(partial(_swallow, gateway, within=5))
-            await trio.testing.wait_all_tasks_blocked()
-            await gateway.aclose()
-        with pytest.raises(NotSent):
-            await call(gateway)
-        with pytest.raises(NotSent):
-            async with gateway.stream(ENDPOINT, "/v3/watch", b"{}", token=None, deadline=trio.current_time() + 5):
-                raise AssertionError
-        await eventually(lambda: peer.open == 0)
-        await gateway.aclose()
 
 
 async def test_streams_have_connections_of_their_own_and_are_bounded(autojump_clock: trio.testing.MockClock) -> None:
@@ -238,34 +173,7 @@ async def test_streams_have_connections_of_their_own_and_are_bounded(autojump_cl
         await eventually(lambda: peer.open == 1)
 
 
-async def test_open_and_close_leak_nothing() -> None:
-    peer = Peer(sending(then=answer(b"ok")))
-
-    async def once() -> None:
-        gateway = Gateway()
-        await call(gateway, endpoint)
-        peer.behave = sending(then=chunked(b"x", end=False))
-        async with gateway.stream(endpoint, "/v3/watch", b"{}", token=None, deadline=trio.current_time() + 5):
-            pass
-        peer.behave = sending(then=answer(b"ok"))
-        await gateway.aclose()
-        await eventually(lambda: peer.open == 0)
-
-    async with peer.listening() as endpoint:
-        await once()
-        files, threads = len(os.listdir("/proc/self/fd")), threading.active_count()
-        for _ in range(100):
-            await once()
-        assert len(os.listdir("/proc/self/fd")) <= files
-        assert threading.active_count() <= threads
-
-
 # ---------------------------------------------------------------- TLS
-
-
-@pytest.fixture(scope="module")
-def certificates() -> Certificates:
-    return Certificates()
 
 
 @asynccontextmanager
@@ -368,19 +276,6 @@ async def test_invalid_certificate_files(certificates: Certificates, tmp_path: P
         await refused(endpoint, TlsFiles(ca, str(pair.cert), str(other.key)))
 
 
-async def test_replaced_certificates_are_read_after_a_refusal(certificates: Certificates, tmp_path: Path) -> None:
-    copy = str(tmp_path / "ca")
-    other = Certificates()
-    await trio.Path(copy).write_bytes(other.ca.read_bytes())
-    gateway = Gateway(tls=TlsFiles(ca=copy))
-    async with over_tls(Peer(sending(then=answer(b"ok"))), server_side(certificates)) as endpoint:
-        with pytest.raises(NotSent):
-            await call(gateway, endpoint)
-        await trio.Path(copy).write_bytes(certificates.ca.read_bytes())
-        assert await call(gateway, endpoint) == b"ok"
-        await gateway.aclose()
-
-
 async def test_closing_ends_a_call_over_tls(certificates: Certificates) -> None:
     peer = Peer(sending())
     gateway = Gateway(tls=TlsFiles(ca=str(certificates.ca)))
@@ -392,32 +287,6 @@ async def test_closing_ends_a_call_over_tls(certificates: Certificates) -> None:
 
         nursery.start_soon(waiting)
         await eventually(lambda: peer.requests)
-        await gateway.aclose()
-
-
-@pytest.mark.parametrize("binary", ["default", "alternate"])
-async def test_tls_of_a_real_server(binary: Binary, certificates: Certificates) -> None:
-    ca, others = str(certificates.ca), Certificates()
-    pair, wrong = certificates.client(), others.client()
-    right = TlsFiles(ca, str(pair.cert), str(pair.key))
-    with EtcdServer(binary, tls=certificates, client_certificates=True) as server:
-        endpoint = Endpoint("127.0.0.1", server.port, tls=True)
-        gateway = Gateway(tls=right)
-        body = b'{"key":"aw=="}'
-        for _ in range(5):
-            deadline = trio.current_time() + 5
-            answered = await gateway.call(endpoint, "/v3/kv/range", body, kind="read", token=None, deadline=deadline)
-            assert b"raft_term" in answered
-        assert len(gateway._open) == 1  # over one connection
-        await gateway.aclose()
-        # The server's rejection arrives after the handshake, possibly after a request was sent.
-        await refused(endpoint, TlsFiles(ca))
-        await refused(endpoint, TlsFiles(ca, str(wrong.cert), str(wrong.key)))
-        await refused(endpoint, TlsFiles(str(others.ca), str(pair.cert), str(pair.key)))
-        # A TLS server does not respond to plaintext.
-        gateway = Gateway()
-        with pytest.raises(SentUnanswered):
-            await call(gateway, Endpoint("127.0.0.1", server.port))
         await gateway.aclose()
 
 

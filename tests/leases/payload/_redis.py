@@ -166,3 +166,7 @@ class SentinelServer(RedisServer):
 
     def _flags(self) -> tuple[str, ...]:
         return (str(self._config), "--sentinel", "--port", str(self.port), "--bind", "127.0.0.1")
+
+
+def key(lease_id: int) -> str:
+    return f"tenure:payloads:{lease_id:016x}"

@@ -40,3 +40,10 @@ async def payloads(payload_backend: Backend) -> AsyncIterator[PayloadStore]:
     """An open store."""
     async with payload_backend.open() as opened:
         yield opened
+
+
+@pytest.fixture
+def own_server() -> Iterator[RedisServer]:
+    """Yield a dedicated server that the test may break or reconfigure."""
+    with RedisServer() as server:
+        yield server

@@ -37,25 +37,14 @@ from lifecycle._util._background import running
 from tests._ports import free_port
 
 from .._certificates import Certificates
-from ._redis import RedisServer
+from ._redis import RedisServer, key
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
+    from collections.abc import AsyncGenerator, Awaitable, Callable
     from pathlib import Path
 
 PASSWORD = "a secret, and a good one"
 LIMITS = attrs.evolve(REDIS_LIMITS, min_ttl=1)
-
-
-@pytest.fixture
-def own_server() -> Iterator[RedisServer]:
-    """Yield a dedicated server that the test may break."""
-    with RedisServer() as server:
-        yield server
-
-
-def key(lease_id: int) -> str:
-    return f"tenure:payloads:{lease_id:016x}"
 
 
 # ---------------------------------------------------------------- outages and restarts

@@ -16,26 +16,15 @@ from actors.testing import eventually
 from leases import LeaseNotFound, PermissionRefused, RecordDamaged, RedisPayloads, StoreFull, StoreUnavailable
 from lifecycle._util._background import running
 
-from ._redis import RedisServer
+from ._redis import RedisServer, key
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Iterator
+    from collections.abc import AsyncGenerator
 
     from leases.payload import Parts
 
 SIZES = (300_000, 1_500_000, 5_000_000)  # two single-field values and one with two chunks
 FIELDS = b":8\r\n"  # with one value of each size: the TTL, three records and four data fields
-
-
-@pytest.fixture
-def own_server() -> Iterator[RedisServer]:
-    """Yield a dedicated server that the test may reconfigure."""
-    with RedisServer() as server:
-        yield server
-
-
-def key(lease_id: int) -> str:
-    return f"tenure:payloads:{lease_id:016x}"
 
 
 def values(mark: bytes) -> dict[str, Parts]:

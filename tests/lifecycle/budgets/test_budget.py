@@ -16,6 +16,7 @@ from actors.testing import eventually
 from lifecycle import (
     AmountInvalid,
     Budget,
+    BudgetClosed,
     BudgetExhausted,
     BudgetInvalid,
     BudgetRefusal,
@@ -87,6 +88,45 @@ def test_rejection_at_a_leaf_leaves_ancestors_unchanged() -> None:
     middle.reserve(count=2).release()
     assert root.try_reserve(count=2) is None
     root.reserve().release()
+
+
+@pytest.mark.row("runtime:R90")
+@pytest.mark.parametrize("why", ["count", "bytes", "data count", "data bytes", "rate", "data rate", "closed"])
+def test_rejection_at_a_leaf_never_consumes_a_rate_token(why: str) -> None:
+    limits: dict[str, dict[str, Any]] = {
+        "count": {"count": 1},
+        "bytes": {"bytes": 5},
+        "data count": {"count": 2, "control_reserve": Reserve(count=1)},
+        "data bytes": {"bytes": 9, "control_reserve": Reserve(bytes=4)},
+        "rate": {"rate": Rate(1, 1)},
+        "data rate": {"rate": Rate(1, 2), "control_reserve": Reserve(rate=Rate(1, 1))},
+        "closed": {},
+    }
+    root = Budget.root("root", count=9, rate=Rate(1, 4), clock=Clock())
+    middle = root.child("middle", rate=Rate(1, 3))
+    key = middle.key("leaf", **limits[why])
+    leaf = key.budget
+    with leaf.reserve(5):
+        if why == "closed":
+            key.close()
+        before = state(root, middle, leaf)
+        for _ in range(10):
+            with pytest.raises(BudgetRefusal) as caught:
+                leaf.reserve(1)
+            if why == "closed":
+                assert isinstance(caught.value, BudgetClosed)
+            else:
+                assert isinstance(caught.value, BudgetExhausted)
+                assert (caught.value.exhausted, caught.value.dimension) == (leaf.path, why.split()[-1])
+            assert state(root, middle, leaf) == before
+        shots = [budget.snapshot() for budget in (root, middle, leaf)]
+        assert [(shot.rejected_count, shot.throttled_count) for shot in shots[:2]] == [(0, 0)] * 2
+        assert shots[2].rejected_count == 10
+    # Only the granted permit used a token at each level.
+    assert middle.try_reserve(count=3) is None
+    middle.reserve(count=2).release()
+    root.reserve().release()
+    assert root.try_reserve() is None
 
 
 def test_rejection_is_counted_at_the_limiting_and_the_requesting_budget() -> None:
@@ -372,6 +412,42 @@ def test_rebind_preserves_the_control_flag_and_rejects_another_tree() -> None:
     assert other.snapshot().control_count == 1
     permit.release()
     assert state(root, one, other) == [(0, 0, 0, 1)] * 3
+
+
+@pytest.mark.row("runtime:R93")
+async def test_rebind_and_promotion_are_atomic_for_other_waiters() -> None:
+    root = Budget.root("root", count=2, bytes=20, control_reserve=Reserve(count=1))
+    both = root.child("both", bytes=10)
+    one, other = both.child("one"), both.child("other", bytes=10)
+    small = both.child("small", bytes=5)
+    got: list[str] = []
+
+    async def acquire(budget: Budget, control: bool) -> None:
+        with await budget.acquire(1, control=control):
+            got.append(budget.name)
+
+    with one.reserve(10) as permit:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(acquire, both, False)
+            nursery.start_soon(acquire, other, True)
+            await wait_all_tasks_blocked()
+            above = state(root, both)
+            for goal in (other, one, both, one, other):
+                permit.rebind(goal)
+                await wait_all_tasks_blocked()
+                assert (state(root, both), got) == (above, [])
+            with pytest.raises(BudgetExhausted):
+                permit.rebind(small)
+            await wait_all_tasks_blocked()
+            assert (permit.held, permit.path, held(small), got) == (True, other.path, (0, 0), [])
+            assert state(root, both) == above
+            permit.promote()
+            await wait_all_tasks_blocked()
+            assert (held(root), held(both), got) == ((1, 10), (1, 10), [])
+            permit.release()
+            await wait_all_tasks_blocked()
+            assert sorted(got) == ["both", "other"]
+    assert held(root) == (0, 0)
 
 
 @pytest.mark.parametrize("control", [False, True])

@@ -16,24 +16,31 @@ import trio.testing
 from actors import Inbox, open_system
 from actors.testing import eventually
 from lifecycle import (
+    BudgetedQueue,
     DiagnosticsInvalid,
     DiagnosticsOptions,
     DiagnosticsSampler,
     DiagnosticsSources,
     FixedRate,
+    LanePolicy,
+    LaneSettings,
     LanesSnapshot,
     MetadataWriter,
     Operation,
+    RuntimeConfig,
     RuntimeMetrics,
     Schedule,
     ServiceContext,
     ServiceLifecycle,
+    ThreadStop,
     diagnose,
     open_runtime,
 )
 from lifecycle._diagnostics._metric_definitions import MAX_SERIES, METRICS
 from lifecycle._tasks._task import TASK_KINDS
-from tests.lifecycle._task_functions import forever
+from tests._scale import scaled
+from tests.lifecycle._metadata import Store
+from tests.lifecycle._task_functions import LONG, BlockedCall, forever
 
 SECRET = "s3cr3t"
 NAMED = DiagnosticsOptions(names=True, scan_budget=100, max_details=100)
@@ -81,6 +88,57 @@ async def test_exports_contain_no_user_supplied_names(tmp_path: Path) -> None:
         assert f"{SECRET}-{what}" in shown.to_json()  # proves that there were names to redact
 
 
+@pytest.mark.row("runtime:R130")
+async def test_public_diagnostics_contain_no_resource_names(tmp_path: Path, gate: BlockedCall) -> None:
+    def thread(stop: ThreadStop) -> None:
+        stop.wait(LONG)
+
+    policy = LanePolicy(max_concurrency=1, max_queue=8, queue_timeout=LONG, task_timeout=LONG)
+    config = RuntimeConfig(name=f"{SECRET}-runtime", signals=False, lanes=LaneSettings.uniform(policy, 3))
+    async with open_runtime(config) as context:
+        part = context.component(f"{SECRET}-part")
+        part.group.spawn_operation(Operation(), trio.sleep_forever, name=f"{SECRET}-operation")
+        part.lanes.start_thread(thread, name=f"{SECRET}-thread")
+        processes = part.lanes.processes(f"{SECRET}-processes", policy)
+        key = context.budget.key(f"{SECRET}-key")
+        queue: BudgetedQueue[str] = BudgetedQueue(key.budget.child(f"{SECRET}-queue"))
+        queue.try_push(f"{SECRET}-item")
+        schedules = part.schedules(f"{SECRET}-schedules")
+        schedules.add(Schedule(f"{SECRET}-schedule", trio.lowlevel.checkpoint, FixedRate(60)))
+        store = Store()
+        writer = MetadataWriter.of(part, f"{SECRET}-writer", store=store)  # not running, so the write stays pending
+        writer.submit_next(f"{SECRET}-resource", tmp_path / f"{SECRET}-file", SECRET.encode())
+        service = ServiceLifecycle()
+        service.degrade(f"{SECRET}-dependency")
+        service.mark_failed(f"{SECRET}-failure")
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(lambda: part.lanes.cpu.run(gate, name=f"{SECRET}-running"))
+            await gate.until_began()
+            nursery.start_soon(lambda: part.lanes.cpu.run(len, "", name=f"{SECRET}-queued"))
+            await eventually(lambda: part.lanes.cpu.snapshot().queued == 1, within=LONG)
+            sources = DiagnosticsSources.of(context, schedules=(schedules,), metadata=(writer,), service=service)
+            options = DiagnosticsOptions(scan_budget=1000, max_details=1000)
+            pages = [
+                DiagnosticsSampler(each, chosen, sources).page()[2].decode()
+                for each in (context, part)
+                for chosen in (options, DiagnosticsOptions())
+            ]
+            pages.append(DiagnosticsSampler(context).page()[2].decode())
+            metrics = RuntimeMetrics(lambda: diagnose(context, options, sources))
+            pages += [repr(diagnose(part, options, sources)), metrics.render()[1].decode()]
+            shown = diagnose(context, attrs.evolve(options, names=True), sources).to_json()
+            gate.go.set()
+        for page in pages:
+            assert SECRET not in page
+            assert str(tmp_path) not in page
+        for what in ("part", "operation", "thread", "processes", "key", "queue", "schedule", "resource", "running"):
+            assert f"{SECRET}-{what}" in shown  # proves that there were names to redact
+        assert processes.pids == ()
+        key.close()
+        queue.clear()
+        writer.give_up()
+
+
 # ---------------------------------------------------------------- scopes and sections
 
 
@@ -121,6 +179,12 @@ async def test_sections_state_their_scope_and_unmeasured_ones_are_absent(tmp_pat
         }
         found = json.loads(full.to_json())
         assert all(found[name]["scope"] in ("local", "subtree", "process") for name in scopes)
+
+        sources = DiagnosticsSources.of(context, metadata=(MetadataWriter.of(part, "writer"),), service=service)
+        root = diagnose(context, sources=sources)
+        del scopes["schedules"]
+        assert {name: getattr(root, name).scope for name in scopes} == scopes
+        assert root.metadata.writers == 1
 
 
 @pytest.mark.row("runtime:R131")
@@ -169,9 +233,16 @@ async def test_scan_budget_limits_details_but_not_totals() -> None:
 async def test_empty_groups_count_against_the_scan_budget() -> None:
     async with open_runtime() as context:
         part = context.component("part")
-        children = [part.component("child") for _ in range(4096)]
-        details = part.diagnostics(DiagnosticsOptions(scan_budget=4, max_details=4)).details
-        assert (details.group_entries_scanned, details.details_scanned, details.truncated) == (4, 0, True)
+
+        def scan(budget: int, most: int) -> tuple[int, int, bool]:
+            details = part.diagnostics(DiagnosticsOptions(scan_budget=budget, max_details=most)).details
+            return details.group_entries_scanned, details.details_scanned, details.truncated
+
+        assert scan(0, 0) == scan(0, 5) == (0, 0, True)
+        children = [part.component("child") for _ in range(scaled(256, 4096))]
+        assert scan(0, 0) == (0, 0, True)
+        assert scan(4, 4) == (4, 0, True)
+        assert scan(len(children), 0) == (len(children), 0, False)
         assert part.diagnostics().tasks.groups == len(children) + 1
 
 

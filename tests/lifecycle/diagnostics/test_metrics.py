@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import random
 import sys
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import attrs
@@ -14,11 +16,13 @@ from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.parser import text_string_to_metric_families
 
 from lifecycle import (
+    DiagnosticsOptions,
     DiagnosticsSampler,
     DiagnosticsSnapshot,
     DiagnosticsSources,
     FixedRate,
     Histogram,
+    MetadataWriter,
     MetricsUnavailable,
     OperationalError,
     RuntimeConfig,
@@ -30,6 +34,8 @@ from lifecycle import (
     open_runtime,
 )
 from lifecycle._diagnostics._metric_definitions import MAX_SERIES, METRICS
+from tests._scale import scaled
+from tests.lifecycle._metadata import Store
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -72,6 +78,35 @@ async def test_label_values_are_enumerated_and_series_are_unique() -> None:
     assert len(plain) <= MAX_SERIES < 250
     assert ending["tenure_runtime_shutdown", (("reason", "other"),)] == 1
     assert not any(name == "tenure_runtime_shutdown" for name, _ in found)
+
+
+@pytest.mark.row("runtime:R135")
+async def test_resource_names_add_no_metric_series() -> None:
+    async with open_runtime(RuntimeConfig(signals=False)) as context:
+        store, service = Store(), ServiceLifecycle()
+        writer = MetadataWriter.of(context, "writer", store=store)
+        sources = DiagnosticsSources.of(context, schedules=(), metadata=(writer,), service=service)
+        metrics = RuntimeMetrics(lambda: diagnose(context, DiagnosticsOptions(names=True), sources))
+        before = parsed(metrics).keys()
+        count = scaled(50, 500)
+        rng = random.Random(1)
+        for number in range(count):
+            name = f"name-{rng.randrange(1 << 60)}-{number}"
+            writer.submit_next(name, Path("/nowhere", name), b"")
+            context.budget.key(name)
+            context.lanes.isolated(name, context.lanes.cpu.policy)
+            context.group.spawn(trio.lowlevel.checkpoint, kind=name, name=name)  # type: ignore[arg-type]
+            await context.lanes.cpu.run(len, "", name=name)
+            service.degrade(name)
+            service.restore(name)
+            if number == count // 2:
+                assert parsed(metrics).keys() == before
+        assert parsed(metrics).keys() == before
+        service.mark_failed("name-of-a-failure")
+        context.runtime.request_shutdown("name-of-a-reason")
+        added = parsed(metrics).keys() - before
+        assert added == {("tenure_runtime_shutdown", (("reason", "other"),))}
+        writer.give_up()
 
 
 ENDS = ("_total", "_bucket", "_count", "_sum")

@@ -6,12 +6,13 @@ import threading
 from collections.abc import AsyncGenerator, Callable
 from contextlib import asynccontextmanager
 from math import inf
-from typing import cast
+from typing import Any
 
 import attrs
 import pytest
 import trio
 import trio.testing
+from trio.testing import wait_all_tasks_blocked
 
 from actors.testing import eventually
 from lifecycle import (
@@ -34,9 +35,11 @@ from lifecycle import (
     open_runtime,
 )
 from lifecycle._lanes._admission import LaneAdmission, LaneRule, LaneTicket
+from tests.lifecycle._task_functions import BlockedCall
 
 LONG = 60.0
 ONE = LanePolicy(max_concurrency=1, max_queue=8, queue_timeout=LONG, task_timeout=LONG)
+CONFIG = RuntimeConfig(signals=False, lanes=LaneSettings.uniform(ONE, 3), memory_limit=1 << 20, shutdown_within=LONG)
 
 
 class BlockedCalls:
@@ -87,8 +90,7 @@ async def lanes(
     gates: BlockedCalls, settings: LaneSettings
 ) -> AsyncGenerator[tuple[ServiceContext, trio.Nursery], None]:
     """Yield a runtime and a nursery for callers. Always release blocked calls on exit."""
-    config = RuntimeConfig(signals=False, lanes=settings, memory_limit=1 << 20, shutdown_within=LONG)
-    async with open_runtime(config) as context:
+    async with open_runtime(attrs.evolve(CONFIG, lanes=settings)) as context:
         try:
             async with trio.open_nursery() as nursery:
                 yield context, nursery
@@ -99,6 +101,16 @@ async def lanes(
 
 def settings(capacity: int = 3, **policies: LanePolicy) -> LaneSettings:
     return attrs.evolve(LaneSettings.uniform(ONE, capacity), **policies)  # type: ignore[arg-type]
+
+
+@asynccontextmanager
+async def gated(gate: BlockedCall) -> AsyncGenerator[tuple[ServiceContext, trio.Nursery], None]:
+    """Like `lanes`, for a test with a single blocked call."""
+    async with lanes(BlockedCalls(), settings()) as opened:
+        try:
+            yield opened
+        finally:
+            gate.go.set()
 
 
 async def queued(lane: Lane, count: int) -> None:
@@ -228,31 +240,38 @@ def test_slot_granted_to_a_departed_waiter_passes_to_the_next() -> None:
 
 
 @pytest.mark.row("runtime:R78")
-async def test_slot_granted_to_a_departed_caller_is_reassigned() -> None:
-    gates = BlockedCalls()
-    async with lanes(gates, settings()) as (context, nursery):
-        lane = context.lanes.storage_io
-        nursery.start_soon(lane.run, gates.closure("held"))
-        await gates.until("held")
+@pytest.mark.parametrize("how", ["cancel", "close"])
+async def test_unclaimed_slot_passes_to_the_next_waiter(gate: BlockedCall, how: str) -> None:
+    ran: list[str] = []
+    async with gated(gate) as (context, nursery):
+        lane, part = context.lanes.storage_io, context.component("part")
         scope = trio.CancelScope()
 
-        async def goes() -> None:
+        async def gone() -> None:
             with scope:
-                await lane.run(gates.closure("gone"))
+                try:
+                    await part.lanes.storage_io.run(ran.append, "gone")
+                except LaneClosed:
+                    ran.append("refused")
 
-        nursery.start_soon(goes)
+        nursery.start_soon(lane.run, gate)
+        await gate.until_began()
+        nursery.start_soon(gone)
         await queued(lane, 1)
-        nursery.start_soon(lane.run, gates.closure("next"))
+        nursery.start_soon(lane.run, ran.append, "next")
         await queued(lane, 2)
-        gates.release("held")
-        # A freed slot is granted synchronously, so cancel before the recipient is scheduled.
-        await eventually(lambda: lane.snapshot().queued < 2 or scope.cancel_called, within=LONG)
-        scope.cancel()
-        gates.release("gone")
-        await gates.until("next")
-        gates.release_all()
+        holder, first, _ = tuple(lane._pool.calls)
+        lane._pool.release(holder)  # as when the thread has returned, in one step with what follows
+        assert first.ticket_state == "holding"
+        if how == "cancel":
+            scope.cancel()
+        else:
+            part.group.cancel()
+        await eventually(lambda: "next" in ran, within=LONG)
+        gate.go.set()
         await eventually(lambda: lane.snapshot().lane_running == 0, within=LONG)
-    assert context.lanes.shared.snapshot().running == 0
+        assert ran == (["next"] if how == "cancel" else ["refused", "next"])
+        assert context.lanes.shared.snapshot().running == 0
 
 
 @pytest.mark.row("runtime:R79")
@@ -347,37 +366,49 @@ async def test_a_long_running_call_is_refused_and_leaves_no_record() -> None:
             with pytest.raises(LongRunningRefused):
                 await lane.run(gates.closure("loop"), kind="long_running")
             assert (lane.snapshot().tasks, lane.snapshot().rejected) == ((), 1)
+        lane, isolated = context.lanes.cpu, context.lanes.isolated("own", ONE)
+        lease = lane.drain_lease(inf, 1)
+        for run in (isolated.run, lease.run):
+            with pytest.raises(LongRunningRefused):
+                await run(gates.closure("loop"), kind="long_running")
+        with pytest.raises(LongRunningRefused):
+            await trio.to_thread.run_sync(lambda: lane.call_from_thread(gates.closure("loop"), kind="long_running"))
+        assert (lease.left, lane.snapshot().rejected, isolated.snapshot().rejected) == (1, 3, 1)
+        assert context.lanes.shared.blocking() == ()
     assert gates.began == []
 
 
 @pytest.mark.row("runtime:R83")
-async def test_exception_reaches_the_caller_and_lane_stays_usable() -> None:
+@pytest.mark.parametrize("kind", [ValueError, SystemExit, KeyboardInterrupt, GeneratorExit])
+async def test_exception_reaches_the_caller_and_lane_stays_usable(kind: type[BaseException]) -> None:
     def fail() -> None:
-        raise ValueError("planted")
+        raise kind("planted")
 
     async with lanes(BlockedCalls(), settings()) as (context, _):
         lane = context.lanes.storage_io
         for _ in range(3):
-            with pytest.raises(ValueError, match="planted"):
+            with pytest.raises(kind, match="planted"):
                 await lane.run(fail)
-            assert lane.snapshot().lane_running == 0
+            assert (lane.snapshot().lane_running, lane.snapshot().tasks) == (0, ())
         assert await lane.run(lambda: 7) == 7
-        assert (lane.snapshot().failed, lane.snapshot().completed) == (3, 1)
+        assert (lane.snapshot().failed, lane.snapshot().completed) == (3 if kind is ValueError else 0, 1)
 
 
 # ---------------------------------------------------------------- scopes
 
 
 @pytest.mark.row("runtime:R84")
-async def test_closing_a_scope_rejects_its_calls_and_waiters_and_spares_siblings() -> None:
+@pytest.mark.parametrize("waiter", ["/one", "/one/below"])
+async def test_closing_a_scope_rejects_its_calls_and_waiters_and_spares_siblings(waiter: str) -> None:
     gates = BlockedCalls()
     async with lanes(gates, settings()) as (context, nursery):
         one, two = context.component("one"), context.component("two")
+        scope = one if waiter == "/one" else one.component("below")
         refused: list[LaneClosed] = []
 
         async def waits() -> None:
             with pytest.raises(LaneClosed) as caught:
-                await one.lanes.storage_io.run(gates.closure("never"))
+                await scope.lanes.storage_io.run(gates.closure("never"))
             refused.append(caught.value)
 
         nursery.start_soon(one.lanes.storage_io.run, gates.closure("held"))
@@ -388,7 +419,7 @@ async def test_closing_a_scope_rejects_its_calls_and_waiters_and_spares_siblings
         await queued(one.lanes.storage_io, 2)
         one.group.close()
         await eventually(lambda: len(refused) == 1, within=5)  # long before its timeout
-        assert refused[0].scope == "/one"
+        assert refused[0].scope == waiter
         with pytest.raises(LaneClosed):
             await one.lanes.storage_io.run(gates.closure("never"))
         assert gates.active == 1  # the running call continues
@@ -460,13 +491,11 @@ async def test_drain_lease_survives_scope_stop_but_not_isolated_lane_shutdown() 
 
 
 @pytest.mark.row("runtime:R86")
-async def test_cross_thread_call_runs_only_while_the_owning_trio_run_is_alive() -> None:
+async def test_cross_thread_calls_are_counted_by_the_owning_runtime() -> None:
     gates = BlockedCalls()
-    left: list[Lane] = []
     threads: list[int] = []
     async with lanes(gates, settings()) as (context, _):
         lane = context.lanes.storage_io
-        left.append(lane)
 
         def from_thread() -> int:
             return lane.call_from_thread(lambda: threads.append(threading.get_ident()) or 5)
@@ -479,27 +508,83 @@ async def test_cross_thread_call_runs_only_while_the_owning_trio_run_is_alive() 
         assert lane.snapshot().completed == 2  # counted by the owning runtime
         with pytest.raises(LaneMisused, match="await run"):
             lane.call_from_thread(lambda: 0)
+
+
+@pytest.mark.row("runtime:R86")
+async def test_cross_thread_calls_use_the_slots_of_the_owning_runtime(gate: BlockedCall) -> None:
+    order: list[str] = []
+    async with gated(gate) as (context, nursery):
+        lane = context.lanes.storage_io
+
+        async def elsewhere() -> str:
+            return await lane.run(gate, name="foreign")
+
+        nursery.start_soon(trio.to_thread.run_sync, trio.run, elsewhere)
+        await gate.until_began()
+        now = lane.snapshot()
+        assert [(task.name, task.state) for task in now.tasks] == [("foreign", "running")]
+        assert (now.lane_running, context.group.task_count) == (1, 1)  # a task of the scope that the lane is bound to
+        nursery.start_soon(trio.to_thread.run_sync, lambda: lane.call_from_thread(order.append, "thread"))
+        await queued(lane, 1)
+        nursery.start_soon(lane.run, order.append, "own")
+        await queued(lane, 2)
+        assert order == []
+        gate.go.set()
+        await eventually(lambda: len(order) == 2, within=LONG)
+    assert order == ["thread", "own"]
+
+
+@pytest.mark.row("runtime:R86")
+async def test_cross_thread_calls_are_rejected_after_the_owning_trio_run_ends() -> None:
+    left: list[Any] = []
     ran: list[int] = []
 
-    async def too_late() -> None:
-        await left[0].run(lambda: ran.append(1))
-
-    def program() -> None:
-        trio.run(too_late)
-
-    owner_gone: list[Exception] = []
-
     async def owner() -> None:
-        async with lanes(BlockedCalls(), settings()) as (context, _):
-            left.append(context.lanes.storage_io)
+        async with open_runtime(CONFIG) as context:
+            lane = context.lanes.storage_io
+            left.extend([lane, lane.drain_lease(inf, 1), context.lanes.isolated("own", ONE)])
 
     await trio.to_thread.run_sync(trio.run, owner)
-    for call in (lambda: left[1].call_from_thread(lambda: ran.append(2)), program):
+    lane, lease, isolated = left
+    for each in (lane, lease, isolated):
+        with pytest.raises(LanesGone):  # from this Trio run
+            await each.run(ran.append, 1)
+    for each in (lane, isolated):
+        with pytest.raises(LanesGone):
+            await trio.to_thread.run_sync(lambda each=each: each.call_from_thread(ran.append, 1))
+    assert lane.snapshot().tasks == ()
+    assert (lease.left, ran) == (1, [])
+
+
+@pytest.mark.row("runtime:R86")
+async def test_queued_call_never_runs_after_its_owner_exits(gate: BlockedCall) -> None:
+    ran: list[int] = []
+    ends: list[Exception] = []
+    lanes: list[Lane] = []
+    leave = threading.Event()
+
+    async def owner() -> None:
+        async with open_runtime(CONFIG) as context:
+            lanes.append(context.lanes.storage_io)
+            context.group.spawn(context.lanes.storage_io.run, gate)
+            await trio.to_thread.run_sync(leave.wait, LONG)
+
+    def foreign() -> None:
         try:
-            await trio.to_thread.run_sync(cast("Callable[[], None]", call))
-        except (LanesGone, LaneClosed) as exc:
-            owner_gone.append(exc)
-    assert len(owner_gone) == 2
+            lanes[0].call_from_thread(ran.append, 1)
+        except LaneClosed as exc:
+            ends.append(exc)
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(trio.to_thread.run_sync, trio.run, owner)
+        await gate.until_began()
+        nursery.start_soon(trio.to_thread.run_sync, foreign)
+        await queued(lanes[0], 1)
+        leave.set()
+        await eventually(lambda: len(ends) == 1, within=LONG)  # although the slot is still busy
+        gate.go.set()
+    with pytest.raises(LanesGone):
+        await lanes[0].run(ran.append, 2)
     assert ran == []
 
 
@@ -529,7 +614,38 @@ async def test_isolated_lane_shutdown_wakes_waiters_and_can_be_awaited_repeatedl
         gates.release("held")
         second = await lane.shutdown(trio.current_time() + LONG)
         assert (second.completed, second.pending) == (True, 0)
-        with pytest.raises(LaneManaged):
-            context.lanes.storage_io.stop_admission()
-        assert await context.lanes.storage_io.run(lambda: 1) == 1
+        for shared in (context.lanes.storage_io, context.lanes.metadata_io, context.lanes.cpu) * 2:
+            with pytest.raises(LaneManaged):
+                shared.stop_admission()
+            assert not hasattr(shared, "shutdown")
+            assert await shared.run(lambda: 1) == 1
     assert gates.began == ["held"]
+
+
+@pytest.mark.row("runtime:R87")
+async def test_isolated_lane_shutdown_waits_for_the_thread_and_is_repeatable(gate: BlockedCall) -> None:
+    ends: list[bool] = []
+    async with gated(gate) as (context, nursery):
+        lane = context.lanes.isolated("own", ONE)
+        scope = trio.CancelScope()
+
+        async def call() -> None:
+            with scope:
+                await lane.run(gate)
+
+        async def shut() -> None:
+            ends.append((await lane.shutdown(inf)).completed)
+
+        nursery.start_soon(call)
+        await gate.until_began()
+        scope.cancel()  # the caller leaves while the thread keeps running
+        for _ in range(2):
+            nursery.start_soon(shut)
+        await wait_all_tasks_blocked(0.05)
+        assert (ends, lane.snapshot().timed_out_still_running) == ([], 1)
+        gate.go.set()
+        await eventually(lambda: len(ends) == 2, within=LONG)
+        assert ends == [True, True]
+        again = await lane.shutdown(-inf)
+        assert (again.completed, again.pending, again.snapshot.lane_running) == (True, 0, 0)
+    assert gate.runs == 1

@@ -12,7 +12,6 @@ import pytest
 import trio
 
 from lifecycle import LanePolicy, open_runtime
-from tests.lifecycle.runtime.test_signals import Child
 
 ONE = LanePolicy(max_concurrency=1)
 
@@ -25,10 +24,10 @@ async def test_programs_get_default_signal_handling(number):
 
 
 @pytest.mark.parametrize("without_setsig", [False, True])
-def test_busy_worker_and_its_programs_end_with_a_killed_parent(tmp_path, without_setsig):
+def test_busy_worker_and_its_programs_end_with_a_killed_parent(program, tmp_path, without_setsig):
     if without_setsig:
         (tmp_path / "sitecustomize.py").write_text("import fcntl; vars(fcntl).pop('F_SETSIG', None)")
-    child = Child(f"""
+    child = program(f"""
         import os
         from lifecycle import LanePolicy
         os.environ["PYTHONPATH"] = {str(tmp_path)!r}
@@ -38,8 +37,9 @@ def test_busy_worker_and_its_programs_end_with_a_killed_parent(tmp_path, without
         run(main)
     """)
     child.expect("busy")
-    child.send(signal.SIGKILL)
-    assert child.finish()[0] == -signal.SIGKILL  # returns only when every process has closed the shared stdout
+    child.signal(signal.SIGKILL)
+    # This returns only when every process has closed the shared stdout, and gives up before `sleep` would end.
+    assert child.finish(timeout=30)[0] == -signal.SIGKILL
 
 
 def has_exited(pid):

@@ -20,6 +20,8 @@ from lifecycle import (
     Durable,
     FailedBeforeCommit,
     LaneClosed,
+    LanePolicy,
+    LaneSettings,
     LoadedMetadata,
     MetadataAlreadyRunning,
     MetadataClosed,
@@ -41,6 +43,7 @@ from tests.lifecycle._metadata import (
     write,
     writer,
 )
+from tests.lifecycle._task_functions import LONG
 
 # -- writes that outlive their timeout
 
@@ -122,6 +125,41 @@ async def test_write_that_fails_after_its_timeout_settles_with_the_real_outcome(
         store.let_go()
         assert await receipt.observe() == Settled(1, FailedBeforeCommit(1, "write_temporary"))
         assert await other.durable() == 1
+
+
+@pytest.mark.row("runtime:R116")
+async def test_write_abandoned_by_a_runtime_lane_keeps_its_resources(mock_clock) -> None:
+    policy = LanePolicy(max_concurrency=2, max_queue=8, queue_timeout=LONG, task_timeout=0.05)
+    lanes = LaneSettings.uniform(policy, 6)
+    store = Store()
+    store.hold("a")
+    async with open_runtime(RuntimeConfig(signals=False, lanes=lanes, shutdown_within=LONG)) as context:
+        part = context.component("part")
+        one = MetadataWriter.of(part, "one", store=store)
+        other = MetadataWriter.of(part, "other", store=store)
+        try:
+            one.start(part.group)
+            other.start(part.group)
+            receipt = accepted(one.submit(write("a", 1, b"12345")))
+            while not store.begun:  # the clock stands still, so that no write times out before its thread starts
+                await wait_all_tasks_blocked(0.01)
+            mock_clock.rate = 1
+            lane = context.lanes.metadata_io
+            await eventually(lambda: lane.snapshot().timed_out_still_running == 1, within=LONG)
+            assert await receipt.observe(trio.current_time() + 0.01) == Unobserved(1)
+            newer = accepted(one.submit(write("a", 2, b"67")))
+            await wait_all_tasks_blocked(0.05)
+            snapshot = one.snapshot()
+            assert (snapshot.pending_operations, snapshot.pending_bytes) == (2, 7)
+            assert (context.budget.snapshot().current_count, context.budget.snapshot().current_bytes) == (2, 7)
+            assert isinstance(other.submit(write("a", 3)), TargetConflict)
+            assert (receipt.outcome, newer.outcome, store.begun) == (None, None, [("a", 1)])
+        finally:
+            mock_clock.rate = 0
+            store.let_go()
+        assert (await receipt.durable(), await newer.durable()) == (1, 2)
+        assert context.budget.snapshot().current_bytes == 0
+    assert store.most_of_one == 1
 
 
 async def test_restarting_a_cancelled_writer_loses_no_writes() -> None:
@@ -223,17 +261,22 @@ async def test_concurrent_writer_runs_are_rejected() -> None:
 
 
 @pytest.mark.row("runtime:R117")
-async def test_cancelling_the_group_stops_admission_and_drains_accepted_writes() -> None:
+@pytest.mark.parametrize("how", ["cancel", "close", "shutdown"])
+async def test_cancelling_the_group_stops_admission_and_drains_accepted_writes(how: str) -> None:
     store = Store()
     store.hold("a")
     one = writer(store)
-    async with open_runtime(RuntimeConfig(signals=False)) as context:
+    async with open_runtime(RuntimeConfig(signals=False)) as context, trio.open_nursery() as nursery:
         child = context.component("metadata")
         handle = one.start(child.group)
         receipts = [accepted(one.submit(write(name, 1))) for name in "ab"]
         await store.until_begun("a", 1)
         receipts.append(accepted(one.submit(write("a", 2))))
-        child.group.cancel()
+        if how == "shutdown":
+            nursery.start_soon(child.group.shutdown, LONG)
+            await wait_all_tasks_blocked()
+        else:
+            getattr(child.group, how)()
         with pytest.raises(MetadataClosed):
             one.submit(write("a", 3))
         with pytest.raises(MetadataClosed):

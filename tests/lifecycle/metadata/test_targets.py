@@ -19,8 +19,11 @@ from lifecycle import (
     MetadataTargetsFull,
     MetadataTargetTaken,
     MetadataWrite,
+    MetadataWriter,
+    RuntimeConfig,
     Settled,
     TargetConflict,
+    open_runtime,
     read_envelope,
 )
 from tests.lifecycle._metadata import (
@@ -91,6 +94,26 @@ async def test_targets_are_bound_across_the_writers_of_a_registry() -> None:
         assert accepted(other.submit(write("a", 1))).outcome == Durable(1)
         assert await accepted(other.submit(write("a", 2))).durable() == 2
         assert store.begun == [("a", 1), ("a", 2)]
+
+
+@pytest.mark.row("runtime:R114")
+async def test_target_conflicts_are_scoped_to_one_runtime() -> None:
+    store = Store()
+    async with (
+        open_runtime(RuntimeConfig(signals=False)) as context,
+        open_runtime(RuntimeConfig(signals=False)) as stranger,
+    ):
+        one = MetadataWriter.of(context.component("one"), "one", store=store)
+        other = MetadataWriter.of(context.component("other"), "other", store=store)
+        foreign = MetadataWriter.of(stranger, "foreign", store=store)
+        accepted(one.submit(write("a", 1)))
+        for request in (write("a", 2), write("b", 1, at=target("a"))):
+            answer = other.submit(request)
+            assert isinstance(answer, TargetConflict)
+            assert answer.request is request
+        accepted(foreign.submit(write("a", 2)))
+        one.give_up()
+        foreign.give_up()
 
 
 async def test_path_aliases_resolve_to_one_target(tmp_path: Path) -> None:

@@ -97,6 +97,28 @@ def test_overload_keeps_depth_and_bytes_bounded_and_retains_old_items() -> None:
     assert tight.snapshot().rejected_count == 2
 
 
+@pytest.mark.row("runtime:R99")
+@pytest.mark.parametrize("policy", ["reject", "wait"])
+async def test_full_queue_keeps_items_older_than_the_budget_max_age(autojump_clock: MockClock, policy: Any) -> None:
+    budget = Budget.root("root", count=2, max_age=5)
+    queue: BudgetedQueue[object] = BudgetedQueue(budget, policy=policy)
+    old = [object(), object()]
+    for item in old:
+        assert queue.try_push(item)
+    await trio.sleep(100)
+    late = object()
+    refused = queue.try_push(late)
+    assert isinstance(refused, Rejected)
+    assert refused.item is late
+    assert [queue.try_recv(), queue.try_recv(), queue.try_recv()] == [*old, None]
+    stale: BudgetedQueue[object] = BudgetedQueue(budget, policy=drop_stale())  # the same load with an age limit
+    for item in old:
+        assert stale.try_push(item)
+    await trio.sleep(100)
+    assert stale.try_push(late)
+    assert (stale.try_recv(), stale.try_recv()) == (late, None)
+
+
 @pytest.mark.parametrize("policy", POLICIES)
 async def test_queue_is_fifo(policy: Any) -> None:
     queue = queue_of(Budget.root("root", clock=Clock()), policy)

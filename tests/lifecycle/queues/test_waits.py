@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from math import inf
 from typing import Any
 
 import pytest
@@ -10,6 +11,7 @@ from trio.testing import MockClock, wait_all_tasks_blocked
 
 from lifecycle import (
     Budget,
+    BudgetClosed,
     BudgetedQueue,
     BudgetExhausted,
     BudgetRefusal,
@@ -199,6 +201,49 @@ async def test_cancelled_push_is_neither_accepted_nor_counted(autojump_clock: Mo
     assert pop_all(queue) == ["a"]
     assert held(budget) == (0, 0)
     assert budget.snapshot().admitted_count == 1
+
+
+@pytest.mark.row("runtime:R100")
+@pytest.mark.parametrize("why", ["never fits", "rate", "expired", "closed", "key closed", "key closes", "closes"])
+async def test_failed_blocking_push_returns_the_same_item(autojump_clock: MockClock, why: str) -> None:
+    root = Budget.root("root", count=3)
+    key = root.key("tenant")
+    limits: dict[str, Any] = {"rate": Rate(0.001, 1)} if why == "rate" else {"count": 1}
+    policy: Any = Wait(rate=False) if why == "rate" else "wait"
+    nbytes = iter([1, 99 if why == "never fits" else 1])
+    queue: BudgetedQueue[object] = BudgetedQueue(
+        key.budget.child("queue", bytes=9, **limits), policy=policy, size=lambda _: next(nbytes)
+    )
+    assert await queue.push(object())
+    if why == "closed":
+        queue.close()
+    if why == "key closed":
+        key.close()
+    item = object()
+    errors: list[BudgetRefusal] = []
+
+    async def push() -> None:
+        with pytest.raises(BudgetRefusal) as caught:
+            await queue.push(item, deadline=5.0 if why == "expired" else inf)
+        errors.append(caught.value)
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(push)
+        await wait_all_tasks_blocked()
+        waits = why in ("expired", "key closes", "closes")
+        assert bool(errors) is not waits
+        assert queue.snapshot().waiters == waits
+        if why == "key closes":
+            key.close()
+        elif why == "closes":
+            queue.close()
+    (error,) = errors
+    assert error.item is item
+    assert trio.current_time() == (5 if why == "expired" else 0)
+    expected = {"expired": WaitExpired, "closed": QueueClosed, "closes": QueueClosed}
+    expected |= {"key closed": BudgetClosed, "key closes": BudgetClosed}
+    assert isinstance(error, expected.get(why, BudgetExhausted))
+    assert len(queue) == 1
 
 
 @pytest.mark.row("runtime:R101")

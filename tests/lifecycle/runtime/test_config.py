@@ -17,7 +17,9 @@ from lifecycle import (
     GroupClosed,
     GroupPoisoned,
     LifecycleError,
+    MemoryVariableInvalid,
     OperationalError,
+    Runtime,
     RuntimeConfig,
     RuntimePlan,
 )
@@ -117,6 +119,31 @@ def test_error_hierarchies_are_disjoint_and_messages_omit_config_values() -> Non
     assert secret not in repr(violation)
     operational = GroupPoisoned("/a", ValueError(secret))
     assert secret not in str(operational)
+
+
+@pytest.mark.row("runtime:R10")
+@pytest.mark.parametrize("field", [field.name for field in attrs.fields(RuntimeConfig)])
+def test_config_errors_omit_field_values(field: str) -> None:
+    wrong: Any = {"name": ["hunter2"]}.get(field, "hunter2")
+    with pytest.raises(ConfigInvalid) as caught:
+        Runtime.plan(RuntimeConfig(**{field: wrong}))
+    assert field in str(caught.value)
+    for text in (str(caught.value), repr(caught.value), str(caught.value.__cause__), str(caught.value.__context__)):
+        assert "hunter2" not in text
+
+
+@pytest.mark.row("runtime:R10")
+def test_operational_errors_omit_environment_values(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setenv("TENURE_PROCESS_MEMORY_LIMIT_BYTES", "hunter2")
+    with pytest.raises(MemoryVariableInvalid) as caught:
+        Runtime.plan(RuntimeConfig()).build()
+    assert isinstance(caught.value, OperationalError)
+    assert not isinstance(caught.value, ContractViolation)
+    assert "hunter2" not in str(caught.value) + repr(caught.value)
+    assert not issubclass(ContractViolation, OperationalError)
+    assert not issubclass(OperationalError, ContractViolation)
 
 
 @pytest.mark.parametrize("error", [AlreadyRun("x"), GroupClosed("/a", "closing"), ConfigInvalid(("a", "b"))])

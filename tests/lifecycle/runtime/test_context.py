@@ -16,10 +16,7 @@ from lifecycle import (
     ServiceContext,
     open_runtime,
 )
-
-
-async def until_stopping(context: ServiceContext) -> None:
-    await context.stopping.wait()
+from tests.lifecycle._task_functions import until_stopping
 
 
 async def test_context_exposes_its_name_and_path() -> None:

@@ -94,16 +94,20 @@ def test_boundary_resource_config_is_accepted(capacity: int) -> None:
 
 
 @pytest.mark.row("runtime:R3")
-def test_a_plan_detects_nothing_and_starts_nothing() -> None:
+def test_a_plan_detects_nothing_and_starts_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
     detector = Detector()
-    threads = threading.active_count()
+    begun: list[str] = []
+    monkeypatch.setattr(trio, "run", lambda *_, **__: begun.append("trio"))
+    monkeypatch.setattr(threading.Thread, "start", lambda _: begun.append("thread"))
     with pytest.raises(ConfigInvalid) as caught:
         Runtime.plan(attrs.evolve(QUIET, name="", parallelism=0, detect_memory=detector))
     assert len(caught.value.mistakes) == 2
     plan = Runtime.plan(attrs.evolve(QUIET, detect_memory=detector))
-    assert (detector.calls, threading.active_count()) == (0, threads)
-    assert not trio.lowlevel.in_trio_run()
-    plan.build().run(nothing)
+    assert (detector.calls, begun) == (0, [])
+    runtime = plan.build()
+    assert (detector.calls, begun) == (1, [])
+    monkeypatch.undo()
+    runtime.run(nothing)
     assert detector.calls == 1
 
 
@@ -154,6 +158,34 @@ async def test_all_contexts_share_the_runtime_resources() -> None:
         with child.reserve():
             assert context.budget.snapshot().current_count == 1
         assert context.resources.targets is leaf.resources.targets
+
+
+@pytest.mark.row("runtime:R14")
+async def test_components_share_the_slots_of_one_lane() -> None:
+    policy = LanePolicy(max_concurrency=1, max_queue=4, queue_timeout=60, task_timeout=60)
+    config = attrs.evolve(QUIET, lanes=LaneSettings.uniform(policy, 3), memory_limit=1 << 20, shutdown_within=60)
+    gate, began, order = threading.Event(), threading.Event(), list[str]()
+
+    def hold() -> None:
+        began.set()
+        gate.wait(60)
+        order.append("leaf")
+
+    async with open_runtime(config) as context:
+        leaf = context.component("part").component("leaf")
+        try:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(leaf.lanes.cpu.run, hold)
+                await eventually(began.is_set, within=60)
+                nursery.start_soon(context.lanes.cpu.run, order.append, "root")
+                await eventually(lambda: context.lanes.cpu.snapshot().queued == 1, within=60)
+                for part in (context, leaf):
+                    now = part.lanes.cpu.snapshot()
+                    assert (now.global_running, now.lane_running, now.queued) == (1, 1, 1)
+                gate.set()
+        finally:
+            gate.set()
+    assert order == ["leaf", "root"]
 
 
 async def test_a_thread_may_be_the_first_to_use_a_lane() -> None:

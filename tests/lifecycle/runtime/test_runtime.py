@@ -27,6 +27,7 @@ from lifecycle import (
     SignalsUnavailable,
     open_runtime,
 )
+from tests.lifecycle._task_functions import fail, ignore_cancel, report_of, until_stopping
 
 QUIET = RuntimeConfig(signals=False, on_overrun="wait", shutdown_within=10)
 
@@ -35,12 +36,6 @@ def built(**changes: object) -> Runtime:
     """Build a runtime with a virtual clock that neither handles signals nor exits the process."""
     config = attrs.evolve(QUIET, **changes)  # type: ignore[arg-type]
     return Runtime.plan(config).build(clock=trio.testing.MockClock(autojump_threshold=0))
-
-
-def report_of(context: ServiceContext) -> ShutdownReport:
-    report = context.runtime.report
-    assert report is not None
-    return report
 
 
 def report_at(exc: BaseException) -> ShutdownReport:
@@ -62,19 +57,6 @@ async def test_tightening_the_deadline_does_not_request_shutdown(
         context.runtime.request_shutdown("asked", within=1000)
         assert (context.deadline.reason, context.deadline.end) == ("asked", begun + 120)
     assert report_of(context).reason == "asked"
-
-
-async def until_stopping(context: ServiceContext) -> None:
-    await context.stopping.wait()
-
-
-async def ignore_cancel(seconds: float) -> None:
-    with trio.CancelScope(shield=True):
-        await trio.sleep(seconds)
-
-
-async def fail(message: str = "planted") -> None:
-    raise ValueError(message)
 
 
 # -- running
@@ -133,27 +115,39 @@ async def test_run_inside_trio_is_rejected_and_reported_as_never_run(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     async def main(context: ServiceContext) -> None:
-        raise AssertionError
+        pass
 
-    runtime = Runtime.plan(QUIET).build()
+    reports: list[ShutdownReport] = []
+    runtime = built(report_sink=reports.append)
     with pytest.raises(AlreadyInTrio):
         runtime.run(main)
+    assert reports == []
     del runtime
     gc.collect()
+    assert [(report.reason, report.outcome) for report in reports] == [("dropped", "never run")]
     assert [record.getMessage() for record in caplog.records if "never run" in record.getMessage()]
+
+    runtime = built(report_sink=reports.append)
+    with pytest.raises(AlreadyInTrio):
+        runtime.run(main)
+    report = await trio.to_thread.run_sync(runtime.run, main)  # It can still run outside Trio.
+    del runtime
+    gc.collect()
+    assert reports[1:] == [report]
 
 
 @pytest.mark.row("runtime:R8")
-def test_a_runtime_that_is_never_run_or_left_by_an_exception_logs_one_report() -> None:
+def test_a_runtime_that_is_never_run_or_left_by_an_exception_logs_one_report(caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level("INFO", "tenure.lifecycle")
     reports: list[ShutdownReport] = []
     contexts: list[ServiceContext] = []
 
     async def main(context: ServiceContext) -> None:
-        contexts.append(context)
+        await fine(context)
         await fail()
 
     async def fine(context: ServiceContext) -> None:
-        pass
+        contexts.extend((context, context.component("part")))
 
     config = attrs.evolve(QUIET, report_sink=reports.append)
     Runtime.plan(config).build()
@@ -164,12 +158,17 @@ def test_a_runtime_that_is_never_run_or_left_by_an_exception_logs_one_report() -
         Runtime.plan(config).build().run(main)
     gc.collect()
     assert [report.outcome for report in reports] == ["failed"]
-    with pytest.raises(GroupClosed):
-        contexts[0].group.spawn_service(trio.sleep, 0)
     reports.clear()
     Runtime.plan(config).build().run(fine)
     gc.collect()
     assert [report.outcome for report in reports] == ["completed"]
+    logged = [record.outcome for record in caplog.records if hasattr(record, "outcome")]
+    assert logged == ["never run", "failed", "completed"]
+    assert len(contexts) == 4
+    for group in (context.group for context in contexts):
+        for spawn in (group.start_soon, group.spawn, group.spawn_service, group.spawn_cancellable):
+            with pytest.raises(GroupClosed):
+                spawn(trio.sleep, 0)
 
 
 # -- exception propagation

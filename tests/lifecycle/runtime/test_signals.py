@@ -13,8 +13,7 @@ import trio
 from lifecycle import ServiceLifecycle, ShutdownReport, SignalsUnavailable, open_runtime
 from lifecycle._runtime._signals import SignalPolicy
 from tests._subprocess import TIMEOUT
-
-from ._program import final_report
+from tests.lifecycle._program import final_report
 
 
 @pytest.mark.row("runtime:R128")

@@ -10,8 +10,7 @@ import pytest
 
 from lifecycle import Runtime, RuntimeConfig, ShutdownReport
 from tests._subprocess import TIMEOUT, collect, start
-
-from ._program import PROGRAM, final_report
+from tests.lifecycle._program import PROGRAM, final_report
 
 # SQLite's busy wait never returns to the interpreter, so Python signal handlers do not run during it.
 LOCKED_DATABASE = """

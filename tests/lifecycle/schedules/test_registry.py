@@ -8,6 +8,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 import trio
+from trio.testing import MockClock
 
 from lifecycle import (
     FixedDelay,
@@ -26,6 +27,7 @@ from lifecycle import (
     TooManySchedules,
 )
 from tests.lifecycle._schedules import Job, component, fails, virtual
+from tests.lifecycle._task_functions import open_component
 
 
 @asynccontextmanager
@@ -117,6 +119,28 @@ async def test_closed_group_registers_no_schedule() -> None:
             schedules.add(schedule, operation=operation)
         assert len(schedules) == 0
         assert schedules.add(schedule) == "scheduled"  # it can still be used
+
+
+@pytest.mark.row("runtime:R69")
+async def test_rolled_back_schedule_is_hidden_from_observers_and_frees_capacity(autojump_clock: MockClock) -> None:
+    async with open_component() as part:
+        schedules = Schedules(part.group, capacity=1)
+        observer = schedules.observer(["job"])
+        operation = Operation()
+        operation.close_admission()
+        schedule = Schedule("job", trio.lowlevel.checkpoint, FixedRate(1))
+        for _ in range(3):
+            with pytest.raises(Exception, match="closed"):
+                schedules.add(schedule, operation=operation)
+            assert (len(schedules), observer.snapshot(), part.group.task_count) == (0, (), 0)
+            assert schedule.state == "idle"
+        assert schedules.add(schedule) == "scheduled"
+        part.group.close()
+        await part.group.wait_over()
+        late = Schedules(part.group)
+        with pytest.raises(GroupClosed):
+            late.add(Schedule("job", trio.lowlevel.checkpoint, FixedRate(1)))
+        assert (late.snapshot(), late.clear_completed()) == ((), 0)
 
 
 @pytest.mark.row("runtime:R68")

@@ -26,6 +26,7 @@ from lifecycle import (
     spawn_critical_service,
     spawn_monitor,
 )
+from tests.lifecycle._task_functions import until_stopping
 
 DEGRADE = RuntimeConfig(signals=False, on_poison="degrade")
 
@@ -50,10 +51,6 @@ async def fail() -> None:
 
 async def nothing() -> None:
     pass
-
-
-async def until_stopping(context: ServiceContext) -> None:
-    await context.stopping.wait()
 
 
 # -- failure classification

@@ -12,6 +12,7 @@ import pytest
 import trio
 import trio.testing
 from hypothesis import given, strategies as st
+from trio.testing import MockClock
 
 from lifecycle import (
     ConfigInvalid,
@@ -31,6 +32,7 @@ from lifecycle import (
     TransitionRefused,
     open_runtime,
 )
+from tests.lifecycle._task_functions import until_stopping
 
 QUIET = RuntimeConfig(signals=False, shutdown_within=10)
 
@@ -80,10 +82,6 @@ async def runtime(config: RuntimeConfig = QUIET) -> AsyncGenerator[ServiceContex
             yield context
     except* InjectedError:
         pass
-
-
-async def until_stopping(context: ServiceContext) -> None:
-    await context.stopping.wait()
 
 
 def tasks_under(context: ServiceContext) -> list[str]:
@@ -178,6 +176,36 @@ def test_observer_sees_a_contiguous_sequence_of_transitions(calls: list[str]) ->
     assert all(step.previous != step.next for step in seen)
     assert way[-1][1] == service.state
     assert [step.next for step in seen[:-1] if step.next in ("stopped", "failed")] == []
+
+
+@pytest.mark.row("runtime:R122")
+@pytest.mark.parametrize("state_", ["starting", "ready", "maintenance", "draining", "stopped", "failed"])
+async def test_service_can_start_only_before_draining(autojump_clock: MockClock, state_: str) -> None:
+    calls: dict[str, list[str]] = {
+        "starting": [],
+        "ready": ["mark_ready"],
+        "maintenance": ["mark_ready", "begin_maintenance"],
+        "draining": ["request_shutdown"],
+        "stopped": ["mark_stopped"],
+        "failed": ["mark_failed"],
+    }
+    async with open_runtime(QUIET) as context:
+        service = ServiceLifecycle()
+        for call in calls[state_]:
+            getattr(service, call)()
+        entered = dict(service.entered)
+        if state_ in ("draining", "stopped", "failed"):
+            with pytest.raises(TransitionRefused) as refused:
+                await service.start(context)
+            assert (refused.value.call, refused.value.state) == ("start", state_)
+            assert context.group.component_count == context.group.task_count == 0
+        else:
+            await service.start(context)
+        # Calls that are not transitions never change the state.
+        service.degrade("store")
+        service.restore("store")
+        service.record_progress()
+        assert (service.state, dict(service.entered)) == (state_, entered)
 
 
 # -- shutdown requests

@@ -6,7 +6,7 @@ import gc
 import random
 import tracemalloc
 import weakref
-from collections.abc import AsyncGenerator, Awaitable, Callable
+from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 
 import attrs
@@ -14,6 +14,7 @@ import pytest
 import trio
 import trio.testing
 from hypothesis import given, settings, strategies as st
+from trio.testing import MockClock, wait_all_tasks_blocked
 
 from lifecycle import (
     GroupClosed,
@@ -28,21 +29,14 @@ from lifecycle import (
     TaskHandle,
     open_runtime,
 )
+from tests.lifecycle._schedules import run_on_virtual_clock
+from tests.lifecycle._task_functions import fail, ignore_cancel, open_component, report_of
 
 DEGRADE = RuntimeConfig(signals=False, on_poison="degrade")
 
 
 async def until_stopping(group: TaskGroup) -> None:
     await group.stopping.wait()
-
-
-async def ignore_cancel(seconds: float) -> None:
-    with trio.CancelScope(shield=True):
-        await trio.sleep(seconds)
-
-
-async def fail(message: str = "planted") -> None:
-    raise ValueError(message)
 
 
 @asynccontextmanager
@@ -53,17 +47,6 @@ async def runtime(config: RuntimeConfig | None = None) -> AsyncGenerator[Service
             yield context
     except* ValueError:
         pass
-
-
-def report_of(context: ServiceContext) -> ShutdownReport:
-    report = context.runtime.report
-    assert report is not None
-    return report
-
-
-def run_on_virtual_clock(simulated: Callable[[], Awaitable[None]]) -> None:
-    """Run one property test example in a new Trio run with a virtual clock."""
-    trio.run(simulated, clock=trio.testing.MockClock(autojump_threshold=0))
 
 
 # -- outcomes
@@ -189,7 +172,7 @@ async def test_task_ignoring_cancellation_is_reported_as_leaked_with_its_stack(
     assert not report.is_healthy()
     (task,) = report.still_running()
     assert task.path == "/part/ignore_cancel"
-    assert any("test_group.py" in line and line.endswith("in ignore_cancel") for line in task.stack)
+    assert any("_task_functions.py" in line and line.endswith("in ignore_cancel") for line in task.stack)
 
 
 @pytest.mark.row("runtime:R36")
@@ -369,6 +352,11 @@ async def test_a_failure_while_closing_does_not_poison(autojump_clock: trio.test
         part = context.component("part")
         handle = part.group.spawn_service(fails_when_told, part.group)
         other = part.group.spawn_service(ignore_cancel, 1)
+        part.group.close()
+        await handle.wait()
+        assert (part.group.state, part.group.cause, other.outcome) == ("closed", None, None)
+        with pytest.raises(GroupClosed):  # and not GroupPoisoned
+            part.group.spawn(trio.sleep_forever)
         shut = await part.group.shutdown(5)
         assert other.outcome == "cancelled"
         assert handle.outcome == "panicked"
@@ -398,14 +386,20 @@ async def test_a_shutdown_whose_wait_was_cancelled_can_be_resumed(autojump_clock
     async with runtime() as context:
         part = context.component("part")
         part.group.spawn_service(ignore_cancel, 3)
-        with trio.move_on_after(1) as scope:
-            await part.group.shutdown(10)
-        assert scope.cancelled_caught
+        part.component("below").group.spawn(ignore_cancel, 3)
+        for _ in range(2):
+            with trio.move_on_after(1) as scope:
+                await part.group.shutdown(10)
+            assert scope.cancelled_caught
+            assert part.group.state == "closed"
         with pytest.raises(GroupClosed):
             part.group.spawn_service(trio.sleep, 0)
         report = await part.group.shutdown(10)
         assert report.is_healthy()
-        assert report.totals() == Outcomes(cancelled=1)
+        assert report.totals() == Outcomes(cancelled=2)
+        assert report.remaining == ()
+        assert (part.group.state, part.group.over, part.group.component_count) == ("completed", True, 0)
+        assert await part.group.shutdown(0) is report
         assert trio.current_time() == pytest.approx(3)
 
 
@@ -437,6 +431,19 @@ async def test_stuck_children_share_one_deadline(autojump_clock: trio.testing.Mo
     assert report_of(context).totals() == Outcomes(aborted=20, timed_out=20)
 
 
+@pytest.mark.row("runtime:R34")
+async def test_children_that_cannot_be_cancelled_share_one_deadline(autojump_clock: MockClock) -> None:
+    async with open_component() as part:
+        for number in range(20):
+            part.component(f"child {number}").group.spawn(ignore_cancel, 10)
+        await wait_all_tasks_blocked()
+        began = trio.current_time()
+        report = await part.group.shutdown(0.05)
+        assert trio.current_time() - began == pytest.approx(0.05)
+        assert report.totals() == Outcomes(leaked=20, timed_out=20)
+        await trio.sleep(20)
+
+
 @pytest.mark.row("runtime:R30")
 async def test_root_shutdown_tightens_all_component_deadlines_and_wakes_waiters(
     autojump_clock: trio.testing.MockClock,
@@ -464,6 +471,35 @@ async def test_root_shutdown_tightens_all_component_deadlines_and_wakes_waiters(
         with trio.CancelScope(shield=True):
             await trio.sleep(100)
     assert times == [6.0]
+
+
+@pytest.mark.row("runtime:R30")
+async def test_subtree_shutdown_wakes_descendants_and_cannot_be_extended(
+    autojump_clock: MockClock,
+) -> None:
+    async with open_component() as part:
+        leaf = part.component("middle").component("leaf")
+        sibling = part.component("sibling")
+        leaf.group.spawn(ignore_cancel, 50)
+        began = trio.current_time()
+        ended: list[float] = []
+
+        async def shuts(group: TaskGroup, within: float) -> None:
+            await group.shutdown(within)
+            ended.append(trio.current_time() - began)
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(shuts, leaf.group, 1000)
+            await trio.sleep(1)
+            nursery.start_soon(shuts, part.group, 4)
+            await wait_all_tasks_blocked()
+            assert leaf.deadline.end == sibling.deadline.end == began + 5
+            nursery.start_soon(shuts, part.group, 500)
+            nursery.start_soon(shuts, leaf.group, 500)
+            await wait_all_tasks_blocked()
+            assert leaf.deadline.end == began + 5
+        assert ended == [5, 5, 5, 5]
+        await trio.sleep(60)
 
 
 async def test_component_deadline_is_capped_by_its_parent(

@@ -12,10 +12,12 @@ from typing import Literal
 import pytest
 import trio
 import trio.testing
+from trio.testing import MockClock, wait_all_tasks_blocked
 
 from lifecycle import (
     ContractViolation,
     GroupClosed,
+    GroupPoisoned,
     ObserverRefused,
     Operation,
     OperationBound,
@@ -30,7 +32,7 @@ from lifecycle import (
     TaskKind,
     open_runtime,
 )
-from tests.lifecycle._task_functions import forever, ignore_cancel
+from tests.lifecycle._task_functions import fail, forever, ignore_cancel, open_component
 
 Style = Literal["service", "cancellable", "operation", "draining"]
 Event = Literal["owner cancel", "operation cancel", "deadline", "shutdown"]
@@ -162,6 +164,31 @@ async def test_stopping_group_runs_only_draining_tasks() -> None:
         assert [await task.wait(), await draining.wait()] == ["cancelled", "completed"]
     assert ran == ["draining"]
     assert operation.outcomes == OperationOutcomes(owner_cancelled=1, completed=1)
+
+
+@pytest.mark.row("runtime:R41")
+@pytest.mark.parametrize("event", ["owner cancel", "operation cancel", "deadline", "shutdown"])
+@pytest.mark.parametrize("style", ["spawn", "start_soon"])
+async def test_a_plain_task_is_ended_by_a_shutdown_only(style: str, event: str, autojump_clock: MockClock) -> None:
+    async with open_component() as part:
+        group, operation = part.group, Operation(trio.current_time() + 5)
+        (group.spawn if style == "spawn" else group.start_soon)(forever)
+        bound = group.spawn_draining_operation(operation, forever)
+        await wait_all_tasks_blocked()
+        began = trio.current_time()
+        if event == "owner cancel":
+            group.cancel()
+        elif event == "operation cancel":
+            operation.cancel()
+        elif event == "shutdown":
+            report = await group.shutdown(10)
+            assert trio.current_time() - began == 5 + 4  # the work deadline
+            assert report.totals() == Outcomes(aborted=1, cancelled=1, timed_out=1)
+            return
+        await bound.wait()
+        await trio.sleep(20)
+        assert [record.name for record in group.records()] == ["forever"]
+        assert group.outcomes == Outcomes(cancelled=1)
 
 
 async def test_cancel_reaches_running_tasks_after_others_have_finished() -> None:
@@ -334,6 +361,34 @@ async def test_rejected_submissions_change_no_counters(autojump_clock: trio.test
             closed.spawn_operation(operation, forever)
         assert operation.outcomes.total == operation.active == 0
         assert (group.task_count, group.outcomes.total, seen) == (0, 0, [])
+
+
+@pytest.mark.row("runtime:R44")
+async def test_submissions_rejected_by_a_poisoned_or_foreign_group_change_no_counters(
+    autojump_clock: MockClock,
+) -> None:
+    seen: list[object] = []
+    async with open_component() as part:
+        other = part.component("other").group
+        operation, late = Operation(), Operation()
+        for each in (operation, late):
+            each.observe(lambda kind, outcome: seen.append((kind, outcome)))
+        task = part.group.spawn_operation(operation, trio.sleep, 1)
+        for start in (other.spawn_operation, other.spawn_draining_operation):
+            with pytest.raises(OperationBound):
+                start(operation, forever)
+        assert (operation.active, operation.outcomes, other.task_count) == (1, OperationOutcomes(), 0)
+        await part.group.spawn(fail).wait()
+        for start in (part.group.spawn_operation, part.group.spawn_draining_operation):
+            for each in (operation, late):
+                with pytest.raises(GroupPoisoned):
+                    start(each, forever)
+        assert (operation.active, late.active) == (1, 0)
+        await task.wait()
+        assert operation.outcomes == OperationOutcomes(completed=1)
+        assert late.outcomes == OperationOutcomes()
+        assert other.outcomes == Outcomes()
+    assert seen == [("operation", "completed")]
 
 
 async def test_nan_deadline_is_rejected() -> None:
@@ -636,6 +691,15 @@ async def test_policy_wait_distinguishes_its_three_outcomes(autojump_clock: trio
             "completed"
         )
         assert trio.current_time() == now + 1.5
+
+        now = trio.current_time()
+        early = Operation()
+        tasks = [group.spawn_operation(early, ignore_cancel, 30) for _ in range(2)]
+        assert await early.close_and_wait(group, now + 9, now + 1) == OperationEnd("unconfirmed", 2)
+        assert trio.current_time() == now + 1
+        assert all(map(group.contains, tasks))
+        assert await early.wait(group, 60)
+        assert early.outcomes == OperationOutcomes(aborted=2)
         assert await stuck.wait(group, 60)
 
 

@@ -9,6 +9,7 @@ from contextvars import ContextVar
 import pytest
 import trio
 import trio.testing
+from trio.testing import MockClock, wait_all_tasks_blocked
 
 from lifecycle import (
     GroupClosed,
@@ -27,13 +28,9 @@ from lifecycle import (
     TaskSpawner,
     open_runtime,
 )
-from tests.lifecycle._task_functions import forever, ignore_cancel
+from tests.lifecycle._task_functions import fail, forever, ignore_cancel, open_component
 
 DEGRADE = RuntimeConfig(signals=False, on_poison="degrade", shutdown_within=10)
-
-
-async def fail() -> None:
-    raise ValueError("planted")
 
 
 async def answer(value: int) -> int:
@@ -79,6 +76,22 @@ async def test_context_alias_shares_the_stop_token_and_a_child_has_its_own() -> 
         assert not context.stopping.is_set()
         task = sibling.group.spawn_cancellable(trio.lowlevel.checkpoint)
         assert await task.wait() == "completed"
+
+
+@pytest.mark.row("runtime:R11")
+async def test_cancelling_a_child_leaves_parent_and_sibling_tasks_running() -> None:
+    async with open_runtime() as context:
+        parent = context.component("parent")
+        child, sibling = parent.component("child"), parent.component("sibling")
+        tasks = [part.group.spawn_cancellable(forever) for part in (parent, child, sibling)]
+        await wait_all_tasks_blocked()
+        child.group.cancel()
+        assert await tasks[1].wait() == "cancelled"
+        await wait_all_tasks_blocked()
+        assert [task.outcome for task in tasks] == [None, "cancelled", None]
+        parent.group.cancel()
+        assert [await task.wait() for task in tasks] == ["cancelled"] * 3
+        assert not context.stopping.is_set()
 
 
 @pytest.mark.row("runtime:R13")
@@ -219,6 +232,44 @@ async def test_task_is_released_and_unregistered_before_waiters_wake() -> None:
     assert seen == [(False, True, 0, Outcomes(aborted=1))] * 3
 
 
+@pytest.mark.row("runtime:R23")
+@pytest.mark.parametrize("end", ["completed", "aborted", "panicked"])
+@pytest.mark.parametrize("style", ["plain", "cancellable", "operation"])
+async def test_wait_task_returns_after_permits_are_freed_and_the_record_is_gone(end: str, style: str) -> None:
+    async with open_component() as part:
+        group, budget, done = part.group, part.budget.child("mine", count=1), trio.Event()
+
+        async def holds() -> None:
+            with budget.reserve():
+                await done.wait()
+                if end == "panicked":
+                    await fail()
+
+        operation = Operation()
+        task: TaskHandle[None]
+        if style == "operation":
+            task = group.spawn_operation(operation, holds)
+        else:
+            task = (group.spawn if style == "plain" else group.spawn_cancellable)(holds)
+        seen: list[object] = []
+
+        async def look() -> None:
+            assert await group.wait_task(task, 60)
+            seen.append((budget.snapshot().current_count, group.contains(task), group.task_count, operation.active))
+            seen.append((task.outcome, group.outcomes.total))
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(look)
+            nursery.start_soon(look)
+            await wait_all_tasks_blocked()
+            assert budget.snapshot().current_count == 1
+            if end == "aborted":
+                task.cancel()
+            else:
+                done.set()
+        assert seen == [(0, False, 0, 0), (end, 1)] * 2
+
+
 @pytest.mark.row("runtime:R24")
 async def test_the_record_of_a_task_is_kept_while_it_cleans_up(autojump_clock: trio.testing.MockClock) -> None:
     async def cleans_up() -> None:
@@ -305,6 +356,25 @@ async def test_shutdown_closes_admission_and_cancel_does_not() -> None:
         await group.shutdown(1)
         with pytest.raises(GroupClosed):
             group.spawn_service(forever)
+
+
+@pytest.mark.row("runtime:R29")
+async def test_immediately_cancelled_shutdown_still_closes_admission(autojump_clock: MockClock) -> None:
+    async with open_component() as part:
+        below = part.component("below").group
+        part.group.spawn(ignore_cancel, 3)
+        await wait_all_tasks_blocked()
+        part.group.cancel()
+        below.spawn(trio.lowlevel.checkpoint)
+        with trio.CancelScope() as scope:
+            scope.cancel()
+            await part.group.shutdown(10)
+        assert scope.cancelled_caught
+        assert part.group.state == "closed"
+        assert not part.group.over
+        for closed in (part.group, below):
+            with pytest.raises(GroupClosed):
+                closed.spawn(forever)
 
 
 @pytest.mark.row("runtime:R35")

@@ -1,4 +1,4 @@
-"""The common part of the programs that the signal and watchdog tests run."""
+"""The common part of the programs that tests run to check signals and process exit."""
 
 from __future__ import annotations
 

@@ -1,0 +1,10 @@
+from __future__ import annotations
+
+import pytest
+
+from tests.leases._certificates import Certificates
+
+
+@pytest.fixture(scope="session")
+def certificates() -> Certificates:
+    return Certificates()
