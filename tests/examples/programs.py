@@ -13,6 +13,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from tests import _fork_server
 from tests._ports import free_port
 from tests._subprocess import TIMEOUT, collect, environment, start
 from tools.conformance import ROOT
@@ -46,7 +47,7 @@ def run(*command: str | Path) -> tuple[int, str, str]:
 
 def python(*arguments: str | Path, folder: Path = ROOT) -> tuple[int, str, str]:
     """Run `python ARGUMENTS` to completion."""
-    return collect(start(*arguments, cwd=folder))
+    return _fork_server.python(*arguments, cwd=folder)
 
 
 def demo(*arguments: str | Path) -> tuple[int, str, str]:

@@ -13,6 +13,7 @@ import trio.testing
 
 from leases import Election, LeaseHandle, LeasesError, MemberInfo, Mutex, join
 from leases.memory import FaultKind, MemoryStore, Operation
+from tests._scale import scaled
 
 from ._claimants import TTL, Process, keys, process
 from .claims.test_faults import CancelAtStep
@@ -126,14 +127,16 @@ CASES: list[tuple[Kind, bool]] = [
 @pytest.mark.parametrize(("kind", "shares"), CASES)
 def test_cancelled_at_every_step_with_every_fault(kind: Kind, shares: bool, leave: bool) -> None:
     assert set(get_args(FaultKind)) - set(FAULTS) == {"short_answer"}  # specific to keepalives
-    for fault, operation in product(FAULTS, OPERATIONS):
+    for number, (fault, operation) in enumerate(product(FAULTS, OPERATIONS)):
         delay = 1.5 if fault in LASTING else 0.0
         if (operation == "watch" and fault not in WATCHES) or (fault is None and operation != "get"):
             continue
         run = partial(
             cancelled_at, kind=kind, leave=leave, shares=shares, fault=fault, operation=operation, delay=delay
         )
-        for step in (NEVER, *range(1, 80)):
+        # A short run tries every step without a fault, and with each fault a different fifth of the steps.
+        stride = 1 if fault is None else scaled(5, 1)
+        for step in (NEVER, *range(1 + number % stride, 80, stride)):
             over, met, wrong = trio.run(partial(run, step), clock=trio.testing.MockClock(autojump_threshold=0))
             assert wrong == [], f"{fault} of {operation}, {delay:g} s, cancelled at step {step}"
             if (step == NEVER and not met) or (step != NEVER and over):

@@ -77,13 +77,13 @@ def test_exported_name_is_documented(package: str, name: str) -> None:
     if inspect.isclass(value) or inspect.isroutine(value):
         assert value.__doc__, f"{package}.{name} has no docstring"
     else:
-        assert name in documented_assignments(package), f"{package}.{name} has no attribute docstring"
+        assert name in documented_assignments(package.partition(".")[0]), f"{package}.{name} has no attribute docstring"
 
 
 @cache
 def documented_assignments(package: str) -> frozenset[str]:
     """Return the module-level names in a package that have an attribute docstring."""
-    origin = inspect.getsourcefile(importlib.import_module(package.partition(".")[0]))
+    origin = inspect.getsourcefile(importlib.import_module(package))
     assert origin is not None
     found: set[str] = set()
     for path in Path(origin).parent.rglob("*.py"):

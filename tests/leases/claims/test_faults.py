@@ -16,6 +16,7 @@ from hypothesis import event, given, settings, strategies as st
 
 from leases import NO_LEASE, ClaimLost, ClaimTaken, HoldingError, Put, StoreError
 from leases.memory import MemoryClient, MemoryFaults, MemoryStore
+from tests._scale import FULL, scaled
 from tests.leases._claimants import TTL, Process, keys, process
 
 if TYPE_CHECKING:
@@ -96,7 +97,11 @@ def test_cancellation_at_any_step_leaks_nothing(
         assert store.state().leases == ()
         return acquired
 
-    acquired = [trio.run(main, step, clock=trio.testing.MockClock(autojump_threshold=0)) for step in range(1, 40)]
+    acquired: list[bool] = []
+    for step in range(1, 40):
+        acquired.append(trio.run(main, step, clock=trio.testing.MockClock(autojump_threshold=0)))
+        if acquired[-2:] == [True, True] and not FULL:  # later steps also come after the acquisition
+            break
     assert acquired[-1]
     assert acquired.count(False) >= (2 if way == "free" else 3)
     assert acquired == sorted(acquired)
@@ -369,7 +374,7 @@ class ClaimSimulation:
         await trio.sleep(length)
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=scaled(6, 60), deadline=None)
 @given(st.integers(0, 2**32), TROUBLES)
 def test_mutual_exclusion_under_random_faults(seed: int, troubles: list[tuple[str, int, float]]) -> None:
     async def main() -> None:

@@ -11,7 +11,6 @@ import pytest
 import trio
 import trio.testing
 
-from actors.testing import eventually
 from leases import _errors
 from leases._net._credentials import Credentials
 from leases._net._endpoint import Endpoint
@@ -22,6 +21,7 @@ from leases.etcd._protocol import HttpStatusError, SentUnanswered
 from leases.etcd._rpc_client import RpcClient
 from leases.etcd._watch import ClusterIdTracker, WatchRange, open_watch
 from tests.leases._etcd import EtcdServer
+from tests.leases._etcd_queries import EtcdFailed
 
 from ._fake_server import b64, refusal
 
@@ -340,9 +340,9 @@ async def test_login_reply_without_a_valid_token_is_an_error(
 
 
 @pytest.fixture(params=["default", "alternate"])
-def short_lived(request: pytest.FixtureRequest) -> Iterator[EtcdServer]:
-    """A server whose tokens live for two seconds after their last use."""
-    with EtcdServer(request.param, "--auth-token-ttl", "2") as server:
+def own_etcd(request: pytest.FixtureRequest) -> Iterator[EtcdServer]:
+    """A server on which the test may enable authentication."""
+    with EtcdServer(request.param) as server:
         yield server
 
 
@@ -365,36 +365,33 @@ async def put(calls: RpcClient, key: bytes) -> bytes:
     return await calls.invoke("/v3/kv/put", body, kind="write", operation=f"put {key.decode()!r}")
 
 
-async def test_token_authentication_against_a_real_server(short_lived: EtcdServer, tmp_path: Path) -> None:
-    server = short_lived
+async def test_token_authentication_against_a_real_server(own_etcd: EtcdServer, tmp_path: Path) -> None:
+    server = own_etcd
     await server.enable_auth("root's")
     root = await server.log_in("root", "root's")
     await server.add_user("app", SECRET, b64(b"p/"), b64(b"p0"), token=root)
+
+    async def invalidate_token() -> None:
+        """Make etcd forget the token, as it does on expiry, by setting the password again."""
+        token = await calls.login.token()
+        await server.call("/v3/auth/user/changepw", {"name": "app", "password": SECRET}, token=root)
+        with pytest.raises(EtcdFailed, match="invalid auth token"):
+            await server.call("/v3/kv/range", {"key": b64(b"p/a")}, token=str(token))
+
     async with logged_in(server, SECRET, tmp_path) as calls:
         assert calls.login is not None
         await put(calls, b"p/a")
-        token = await calls.login.token()
         with pytest.raises(_errors.PermissionRefused) as caught:
             await put(calls, b"q/a")
         assert caught.value.user == "app"
         async with open_watch(calls, WatchRange(b"p/", b"p0", 2, "p/", 0), ClusterIdTracker()) as watch:
             await watch.receive()
-
-            async def expired() -> bool:
-                try:
-                    await server.call("/v3/kv/range", {"key": b64(b"p/a")}, token=str(token))
-                except Exception:
-                    return True
-                await trio.sleep(3)  # each use would extend the token
-                return False
-
-            await eventually(expired, within=30)
+            await invalidate_token()
             await put(calls, b"p/b")
             assert calls.login.logins == 2
             assert (await watch.receive()).changes[0].key == "b"  # the open watch is unaffected
         # Opening a watch needs a valid token, which the preceding read refreshes.
-        token = await calls.login.token()
-        await eventually(expired, within=30)
+        await invalidate_token()
         async with open_watch(calls, WatchRange(b"p/", b"p0", 2, "p/", 0), ClusterIdTracker()) as watch:
             await watch.receive()
         assert calls.login.logins == 3

@@ -22,6 +22,7 @@ from leases._net._errors import NotSent
 from leases.etcd import _etcd3py, _etcd3py_session
 from leases.etcd._etcd3py import Etcd3Py
 from leases.etcd._protocol import HttpStatusError, SentUnanswered
+from tests._scale import scaled
 from tests.leases._certificates import Certificates
 from tests.leases._etcd import EtcdServer
 
@@ -281,7 +282,7 @@ async def test_a_server_that_hangs_takes_no_thread_from_other_calls() -> None:
             granted = json.loads(await talker.call("/v3/lease/grant", b'{"TTL":60}', kind="write"))
             keepalive = partial(talker.call, "/v3/lease/keepalive", b'{"ID":"%s"}' % granted["ID"].encode())
             server.pause()
-            for _ in range(30):
+            for _ in range(scaled(5, 30)):
                 async with trio.open_nursery() as nursery:
                     for _ in range(2):
                         nursery.start_soon(partial(keepalive, kind="keepalive"))

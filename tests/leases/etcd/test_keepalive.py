@@ -23,6 +23,7 @@ from leases.etcd import CallSettings
 from leases.etcd._gateway import Gateway
 from leases.etcd._keepalive import BODY_LIMIT, MAX_IN_FLIGHT, bodies, keep_alive
 from leases.etcd._rpc_client import RpcClient
+from tests._scale import scaled
 from tests.leases._etcd import EtcdCluster, EtcdServer
 
 from ._fake_server import Peer, Request, answer, b64, calls_to, chunked, header
@@ -361,7 +362,7 @@ async def test_open_and_close_leak_nothing(etcd_default: EtcdServer) -> None:
 
     await once()
     files, threads = len(os.listdir("/proc/self/fd")), threading.active_count()
-    for _ in range(100):
+    for _ in range(scaled(10, 100)):
         await once()
     assert len(os.listdir("/proc/self/fd")) <= files
     assert threading.active_count() <= threads

@@ -27,6 +27,7 @@ from leases import (
 )
 from leases.etcd._protocol import SentUnanswered
 from leases.etcd._rpc_client import RpcClient
+from tests._scale import scaled
 from tests.leases._etcd import EtcdServer
 
 if TYPE_CHECKING:
@@ -211,7 +212,7 @@ async def test_canceled_reads_do_not_crash_the_server() -> None:
     ]
 
     async def give_up(store: EtcdStore, call: Call) -> None:
-        for number in range(120):
+        for number in range(scaled(34, 120)):
             with trio.move_on_after(0.0004 * (number % 17)):
                 await call(store)
 

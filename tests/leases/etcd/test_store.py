@@ -34,6 +34,7 @@ from leases import (
 )
 from leases.etcd._rpc_client import RpcClient
 from tests._ports import free_port
+from tests._scale import FULL, scaled
 from tests.leases._certificates import Certificates
 from tests.leases._etcd import EtcdCluster, EtcdServer, store_url
 
@@ -157,7 +158,7 @@ async def test_store_authenticates_with_a_password(rpc: str | None, guarded: Etc
     await refused(url("other", good), PermissionRefused)
     async with open_etcd(url("app", good)) as store:
         lease = await store.grant(60)
-        for number in range(6):  # longer than a token lasts
+        for number in range(6 if FULL or rpc is None else 1):  # six rounds take longer than a token lasts
             revision = await store.put("a", b"%d" % number, lease=lease.id)
             assert await store.keep_alive([lease.id]) == {lease.id: 60}
             async with store.watch("", after=revision - 1) as watch:
@@ -179,7 +180,7 @@ async def test_open_and_close_leak_nothing(rpc: str | None, etcd_default: EtcdSe
 
     await once()
     before = open_resources()
-    for _ in range(10):
+    for _ in range(scaled(5, 10)):
         await once()
     await assert_no_leaks(before)
 
@@ -191,7 +192,7 @@ async def test_canceled_calls_leak_nothing(rpc: str | None) -> None:
             lease = await store.grant(60)
             before = open_resources()
             server.pause()
-            for _ in range(3):
+            for _ in range(scaled(2, 3)):
                 with trio.move_on_after(0.3):
                     async with trio.open_nursery() as nursery:
                         for _ in range(10):

@@ -268,7 +268,7 @@ async def test_open_and_close_leak_nothing(transport: Transport) -> None:
         for _ in range(3):
             await once(endpoint)
         files, threads = len(os.listdir("/proc/self/fd")), threading.active_count()
-        for _ in range(scaled(20, 100)):
+        for _ in range(scaled(10, 100)):
             await once(endpoint)
         assert len(os.listdir("/proc/self/fd")) <= files
         assert threading.active_count() <= threads

@@ -21,6 +21,7 @@ from leases.etcd import CallSettings, _watch
 from leases.etcd._gateway import Gateway
 from leases.etcd._rpc_client import RpcClient
 from leases.etcd._watch import ClusterIdTracker, WatchRange, open_watch
+from tests._scale import scaled
 from tests.leases._etcd import EtcdCluster, EtcdServer
 from tests.leases._proxy import open_proxy
 
@@ -148,7 +149,7 @@ async def test_old_events_are_not_redelivered(autojump_clock: object) -> None:
 
 
 @hypothesis.given(st.lists(st.integers(1, 40), max_size=40), st.sampled_from([b"\n", b""]))
-@hypothesis.settings(max_examples=50)
+@hypothesis.settings(max_examples=scaled(10, 50))
 def test_messages_are_found_wherever_the_chunks_end(cuts: list[int], seam: bytes) -> None:
     data = seam.join(
         part.strip()
@@ -487,7 +488,7 @@ async def test_open_and_close_leak_nothing(etcd_default: EtcdServer) -> None:
 
     await once()
     files, threads = len(os.listdir("/proc/self/fd")), threading.active_count()
-    for _ in range(100):
+    for _ in range(scaled(10, 100)):
         await once()
     assert len(os.listdir("/proc/self/fd")) <= files
     assert threading.active_count() <= threads

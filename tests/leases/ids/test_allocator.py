@@ -31,6 +31,8 @@ from leases import (
 )
 from leases._ids._allocator import MAX_ATTEMPTS, MAX_IDS, MAX_READ_BACKS
 from leases.memory import MemoryFaults, MemoryStore
+from tests._scale import scaled
+from tests.leases._backends import MEMORY, Backend
 from tests.leases._recording import StoreLog
 
 if TYPE_CHECKING:
@@ -57,9 +59,12 @@ async def ended(store: CoordinationStore, lease: int) -> bool:
 
 
 @pytest.mark.row("channels:A85")
-async def test_permanent_counter_survives_lease_expiry(store: CoordinationStore, store_factory: Factory) -> None:
+async def test_permanent_counter_survives_lease_expiry(
+    backend: Backend, store: CoordinationStore, store_factory: Factory
+) -> None:
     last = 0
-    for life in range(2):
+    lives = 2 if backend.name in MEMORY else scaled(1, 2)  # the others wait in real time
+    for life in range(lives):
         async with store_factory(f"life {life}") as client, IdAllocator(client, "channels", block=1 + life) as ids:
             given = await ids.take(3)
             assert min(given) > last
@@ -75,10 +80,11 @@ async def test_permanent_counter_survives_lease_expiry(store: CoordinationStore,
 
 @pytest.mark.row("channels:A86")
 async def test_concurrent_tasks_get_unique_ids(store: CoordinationStore, store_factory: Factory) -> None:
+    each = scaled(10, 100)
     given: dict[int, list[int]] = {number: [] for number in range(4)}
 
     async def take(ids: IdAllocator, mine: list[int]) -> None:
-        taken = [await ids.next() for _ in range(100)]
+        taken = [await ids.next() for _ in range(each)]
         assert taken == sorted(taken)
         mine.extend(taken)
 
@@ -88,7 +94,7 @@ async def test_concurrent_tasks_get_unique_ids(store: CoordinationStore, store_f
         async with trio.open_nursery() as nursery:
             for number in range(64):
                 nursery.start_soon(take, allocators[number % 4], given[number % 4])
-    assert len({*itertools.chain(*given.values())}) == 6400
+    assert len({*itertools.chain(*given.values())}) == 64 * each
     (item,) = (await store.range("")).items
     assert (item.key, item.lease) == ("ids/orders", NO_LEASE)
 
@@ -390,7 +396,7 @@ class AllocatorSimulation:
             await trio.sleep(self.random.uniform(0.0, 0.5))
 
 
-@settings(max_examples=15)
+@settings(max_examples=scaled(4, 15))
 @given(st.integers(0, 2**32))
 def test_ids_are_unique_under_random_faults(seed: int) -> None:
     async def main() -> None:

@@ -13,6 +13,7 @@ from hypothesis import HealthCheck, event, given, settings, strategies as st
 from leases import ArgumentRefused, IdCounterBound, IdCounterDamaged, IdRewind, IdsExhausted, KeyValue, NewerFormat
 from leases._ids._block import AllocatorState, CachedIds, IdBlock
 from leases._ids._counter import COUNTER_FORMAT, MAX_ID, MAX_NONCES, CounterLocation, IdCounter, counter_key
+from tests._scale import scaled
 from tools.conformance import ROOT
 
 if TYPE_CHECKING:
@@ -363,7 +364,7 @@ def max_nonces(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) 
 
 
 whatever_happens = settings(
-    max_examples=200, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow]
+    max_examples=scaled(30, 200), suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow]
 )
 
 

@@ -30,6 +30,7 @@ from leases._store._lease_table import LeaseTable
 from leases.memory import Retention
 from leases.memory._engine import Engine
 from leases.memory._key_index import KeyIndex
+from tests._scale import scaled
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -298,7 +299,7 @@ class Run:
         assert sorted(map(repr, changes)) == sorted(map(repr, expected))
 
 
-@settings(max_examples=150)
+@settings(max_examples=scaled(30, 150))
 @given(st.lists(steps, max_size=40))
 def test_engine_matches_the_model(script: list[tuple[object, ...]]) -> None:
     run = Run()

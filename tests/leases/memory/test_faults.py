@@ -22,6 +22,7 @@ from leases import (
     WatchLost,
 )
 from leases.memory import MemoryFaults, MemoryStore
+from tests._scale import scaled
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -341,7 +342,7 @@ def test_clear_removes_faults_and_rates_replace_each_other() -> None:
     assert len(faults.injected) == 1000
 
 
-@settings(max_examples=25)
+@settings(max_examples=scaled(5, 25))
 @given(seed=st.integers(0, 2**32))
 def test_errors_accurately_report_write_outcomes(seed: int) -> None:
     """StoreUnavailable means no effect, and success means a write at the reported revision."""

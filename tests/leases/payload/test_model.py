@@ -10,6 +10,7 @@ from hypothesis import HealthCheck, given, settings, strategies as st
 
 from leases import LeaseNotFound, MemoryStore, PayloadUsage
 from leases.payload import CoordinatedPayloads, MemoryPayloads, RedisPayloads
+from tests._scale import scaled
 
 if TYPE_CHECKING:
     from leases import PayloadStore
@@ -96,7 +97,7 @@ def test_in_process_stores_match_the_model(script: list[tuple[str, int, Any]]) -
         trio.run(compare, payloads, script, clock=trio.testing.MockClock(autojump_threshold=0))
 
 
-@settings(max_examples=60, deadline=None, suppress_health_check=[HealthCheck.too_slow])
+@settings(max_examples=scaled(12, 60), deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(script=SCRIPTS)
 def test_redis_matches_the_model(redis_server: RedisServer, script: list[tuple[str, int, Any]]) -> None:
     async def main() -> None:

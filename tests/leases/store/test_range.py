@@ -8,6 +8,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings, strategies as st
 
 from leases import NO_LEASE, Compacted, KeyRefused, Page, Put, RevisionNotReached
+from tests._scale import scaled
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -220,7 +221,7 @@ def ordered(keys: Iterable[str], prefix: str) -> list[str]:
     return sorted((key for key in keys if key.startswith(prefix)), key=str.encode)
 
 
-@settings(max_examples=12, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow])
+@settings(max_examples=scaled(4, 12), suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow])
 @given(keys=st.sets(KEYS, max_size=30), prefix=st.one_of(st.just(""), KEYS), limit=st.integers(1, 7))
 async def test_pages_cover_the_whole_prefix(backend: Backend, keys: set[str], prefix: str, limit: int) -> None:
     # Opened here, because Trio fixtures last for only one example.

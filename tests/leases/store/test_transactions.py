@@ -26,6 +26,7 @@ from leases import (
     ValueRefused,
     ValueTooLarge,
 )
+from tests._scale import scaled
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -301,7 +302,7 @@ async def test_bad_parts_are_refused_and_nothing_is_done(
 
 
 async def test_compare_and_swap_by_fifty_tasks_loses_no_increment(store: CoordinationStore) -> None:
-    tries = 0
+    tasks, tries = scaled(12, 50), 0
 
     async def increment() -> None:
         nonlocal tries
@@ -322,12 +323,12 @@ async def test_compare_and_swap_by_fifty_tasks_loses_no_increment(store: Coordin
 
     with trio.fail_after(60):
         async with trio.open_nursery() as nursery:
-            for _ in range(50):
+            for _ in range(tasks):
                 nursery.start_soon(increment)
     item = await store.get("counter")
     assert item is not None
-    assert (item.value, item.version) == (b"50", 50)
-    assert tries > 50, "the test produced no contention"
+    assert (item.value, item.version) == (b"%d" % tasks, tasks)
+    assert tries > tasks, "the test produced no contention"
 
 
 async def test_of_fifty_creates_one_succeeds(store: CoordinationStore) -> None:

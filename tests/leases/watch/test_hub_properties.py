@@ -8,6 +8,7 @@ import trio.testing
 from hypothesis import given, settings, strategies as st
 
 from leases import Changed, HubSettings, KeyValue, PrefixView, Removed, Resynced
+from tests._scale import scaled
 from tests.leases._simulated_processes import SimulatedProcess, simulated_process
 
 KEYS = st.sampled_from(["p/a", "p/b", "p/c", "q/x"])
@@ -157,7 +158,7 @@ async def play(steps: list[tuple[str, object]], pace: float, size: int) -> None:
         assert process.store.state().watches == 0
 
 
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=scaled(30, 150), deadline=None)
 @given(st.lists(STEP, max_size=40), st.sampled_from([0.0, 0.0, 0.5]), st.sampled_from([1, 3, 1000]))
 def test_view_converges_and_reports_only_real_changes(steps: list[tuple[str, object]], pace: float, size: int) -> None:
     trio.run(play, steps, pace, size, clock=trio.testing.MockClock(autojump_threshold=0))

@@ -211,18 +211,19 @@ async def test_shutdown_section_has_an_enumerated_reason_and_remaining_time(
 
 @pytest.mark.row("runtime:R132")
 async def test_scan_budget_limits_details_but_not_totals() -> None:
+    count = scaled(256, 4096)
     async with open_runtime() as context:
         part = context.component("part")
-        for _ in range(4096):
+        for _ in range(count):
             part.group.spawn_cancellable(forever)
         shown = part.diagnostics(DiagnosticsOptions(scan_budget=7, max_details=3))
         assert (shown.details.details_scanned, len(shown.details.entries), shown.details.truncated) == (7, 3, True)
-        assert (shown.tasks.total, shown.tasks.local, shown.tasks.kinds["service"].active) == (4096, 4096, 4096)
+        assert (shown.tasks.total, shown.tasks.local, shown.tasks.kinds["service"].active) == (count, count, count)
         nothing = part.diagnostics(DiagnosticsOptions(scan_budget=0, max_details=0))
         assert (nothing.details.details_scanned, nothing.details.entries, nothing.details.truncated) == (0, (), True)
-        assert nothing.tasks.total == 4096
+        assert nothing.tasks.total == count
         some = part.diagnostics(DiagnosticsOptions(scan_budget=10_000, max_details=10_000))
-        assert (len(some.details.entries), some.details.truncated) == (4096, False)
+        assert (len(some.details.entries), some.details.truncated) == (count, False)
         part.group.close("kill")
         await part.group.wait_over()
         after = part.diagnostics(DiagnosticsOptions(scan_budget=7, max_details=3))
@@ -375,7 +376,7 @@ async def test_label_cardinality_stays_fixed_with_10_000_names() -> None:
         metrics = RuntimeMetrics(lambda: diagnose(context, NAMED, sources))
         before = series(metrics.render()[1].decode())
         rng = random.Random(1)
-        for number in range(10_000):
+        for number in range(scaled(1000, 10_000)):
             name = f"name-{rng.randrange(1 << 60)}-{number}"
             context.component(name).group.start_soon(trio.lowlevel.checkpoint, name=name)
             if number % 10 == 0:

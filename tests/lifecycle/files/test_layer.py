@@ -14,6 +14,7 @@ from hypothesis import given, settings, strategies as st
 
 from actors.testing import PowerCut
 from lifecycle import FileLayer, LocalFiles
+from tests._scale import scaled
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -147,7 +148,7 @@ STEP = st.one_of(
 )
 
 
-@settings(max_examples=150)
+@settings(max_examples=scaled(30, 150))
 @given(st.lists(STEP, max_size=20))
 def test_in_memory_file_layer_matches_the_real_file_system(steps: list[tuple[str, str, object]]) -> None:
     with tempfile.TemporaryDirectory() as name:

@@ -27,6 +27,7 @@ from lifecycle import (
     SignalsUnavailable,
     open_runtime,
 )
+from tests._scale import scaled
 from tests.lifecycle._task_functions import fail, ignore_cancel, report_of, until_stopping
 
 QUIET = RuntimeConfig(signals=False, on_overrun="wait", shutdown_within=10)
@@ -307,15 +308,17 @@ def test_main_and_task_failures_are_raised_in_one_group() -> None:
 
 
 def test_thousands_of_failures_are_counted_and_a_bounded_number_is_kept() -> None:
+    count = scaled(200, 1000)
+
     async def main(context: ServiceContext) -> None:
-        for number in range(1000):
+        for number in range(count):
             await context.component("part").group.spawn_service(fail, str(number)).wait()
 
     with pytest.RaisesGroup(*[ValueError] * 64) as caught:
         built(on_poison="degrade").run(main)
-    assert caught.value.__notes__ == ["and 936 more task failures; see the log"]
+    assert caught.value.__notes__ == [f"and {count - 64} more task failures; see the log"]
     report = report_at(caught.value)
-    assert report.totals() == Outcomes(panicked=1000)
+    assert report.totals() == Outcomes(panicked=count)
     assert len(report.annotations) == 65
 
 

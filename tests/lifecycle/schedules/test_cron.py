@@ -22,13 +22,21 @@ from lifecycle import (
     Schedule,
     bounded_catch_up,
 )
+from lifecycle._schedules import _cron
 from lifecycle._schedules._cron import MAX_TICKS_PER_POLL
 from lifecycle._schedules._trigger import Now, TriggerState
+from tests._scale import scaled
 from tests.lifecycle._schedules import FakeWallClock, Job, running_schedule, utc, virtual
 
 BERLIN = ZoneInfo("Europe/Berlin")
 HOUR = 3600.0
 DAY = 24 * HOUR
+
+
+@pytest.fixture
+def rare_polls(monkeypatch: pytest.MonkeyPatch) -> None:
+    """In a short run, read the wall clock less often, because each read during days of virtual time has a cost."""
+    monkeypatch.setattr(_cron, "MAX_POLL_INTERVAL", scaled(1000.0, _cron.MAX_POLL_INTERVAL))
 
 
 async def runs_of(cron: Cron, start: datetime, seconds: float, **options: Any) -> list[str]:
@@ -44,6 +52,7 @@ async def runs_of(cron: Cron, start: datetime, seconds: float, **options: Any) -
 
 
 @pytest.mark.row("runtime:R73")
+@pytest.mark.usefixtures("rare_polls")
 @virtual
 async def test_a_schedule_runs_at_the_times_of_its_expression() -> None:
     times = await runs_of(Cron("15 9,17 * * MON-FRI"), utc(2026, 7, 3, 12), 4 * DAY)  # from a Friday
@@ -53,6 +62,7 @@ async def test_a_schedule_runs_at_the_times_of_its_expression() -> None:
 
 
 @pytest.mark.row("runtime:R73")
+@pytest.mark.usefixtures("rare_polls")
 @virtual
 async def test_cron_uses_the_configured_time_zone() -> None:
     tokyo = ZoneInfo("Asia/Tokyo")
@@ -105,6 +115,7 @@ async def test_naive_wall_clock_is_rejected() -> None:
 
 
 @pytest.mark.row("runtime:R73")
+@pytest.mark.usefixtures("rare_polls")
 @virtual
 async def test_fixed_time_skipped_by_dst_runs_after_the_gap() -> None:
     start = datetime(2026, 3, 28, 1, tzinfo=BERLIN)
@@ -119,6 +130,7 @@ async def test_fixed_time_skipped_by_dst_runs_after_the_gap() -> None:
 
 
 @pytest.mark.row("runtime:R73")
+@pytest.mark.usefixtures("rare_polls")
 @virtual
 async def test_fixed_time_repeated_by_dst_runs_at_its_first_occurrence() -> None:
     start = datetime(2026, 10, 24, 12, tzinfo=BERLIN)
@@ -182,7 +194,7 @@ fields = st.tuples(
 
 
 @pytest.mark.row("runtime:R73")
-@settings(max_examples=60)
+@settings(max_examples=scaled(12, 60))
 @given(place=zones, expression=fields, minute=st.integers(0, 1439))
 def test_ticks_around_dst_transitions_match_the_reference_model(
     place: tuple[str, datetime], expression: tuple[str, str], minute: int
@@ -266,6 +278,7 @@ async def test_forward_clock_jump_of_years_causes_no_burst_of_runs() -> None:
 
 @pytest.mark.row("runtime:R73")
 @pytest.mark.parametrize("back", [{"seconds": 10}, {"minutes": 50}, {"hours": 2, "minutes": 59}])
+@pytest.mark.usefixtures("rare_polls")
 @virtual
 async def test_backward_clock_jump_does_not_repeat_a_fixed_time(back: dict[str, float]) -> None:
     wall = FakeWallClock(utc(2026, 7, 3, 2, 59))
@@ -278,6 +291,7 @@ async def test_backward_clock_jump_does_not_repeat_a_fixed_time(back: dict[str, 
 
 
 @pytest.mark.row("runtime:R73")
+@pytest.mark.usefixtures("rare_polls")
 @virtual
 async def test_large_backward_clock_jump_reschedules_from_the_new_time() -> None:
     wall = FakeWallClock(utc(2027, 7, 3, 2, 59))
@@ -305,7 +319,7 @@ async def test_interval_job_resynchronizes_after_a_backward_clock_jump() -> None
 
 
 @pytest.mark.row("runtime:R73")
-@settings(max_examples=50)
+@settings(max_examples=scaled(10, 50))
 @given(steps=st.lists(st.tuples(st.floats(0, 7200), st.floats(-5, 5)), max_size=60))
 def test_clock_slew_runs_each_tick_once(steps: list[tuple[float, float]]) -> None:
     cron = Cron("*/10 * * * *")

@@ -21,6 +21,7 @@ from lifecycle import (
     bounded_catch_up,
     leaves,
 )
+from tests._scale import scaled
 from tests.lifecycle._schedules import Job, fails, jump, running_schedule, virtual
 
 # -- fixed delay
@@ -86,11 +87,11 @@ async def test_fixed_rate_stays_aligned_after_an_event_loop_stall() -> None:
 @pytest.mark.row("runtime:R60")
 @virtual
 async def test_fixed_rate_does_not_accumulate_floating_point_drift() -> None:
-    job = Job(0)
+    job, periods = Job(0), scaled(1000, 10_000)
     async with running_schedule(Schedule("job", job, FixedRate(0.1))):
-        await trio.sleep(1000.05)
-    assert len(job.starts) == 10_001
-    assert job.starts[-1] == 10_000 * 0.1
+        await trio.sleep(periods / 10 + 0.05)
+    assert len(job.starts) == periods + 1
+    assert job.starts[-1] == periods * 0.1
 
 
 @pytest.mark.row("runtime:R61")

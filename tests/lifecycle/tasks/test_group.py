@@ -29,10 +29,12 @@ from lifecycle import (
     TaskHandle,
     open_runtime,
 )
+from tests._scale import scaled
 from tests.lifecycle._schedules import run_on_virtual_clock
 from tests.lifecycle._task_functions import fail, ignore_cancel, open_component, report_of
 
 DEGRADE = RuntimeConfig(signals=False, on_poison="degrade")
+DEPTH = scaled(1100, 4096)  # above the recursion limit
 
 
 async def until_stopping(group: TaskGroup) -> None:
@@ -248,7 +250,7 @@ steps = st.lists(
 )
 
 
-@settings(max_examples=150)
+@settings(max_examples=scaled(30, 150))
 @given(steps, st.integers(min_value=0, max_value=12))
 def test_under_random_spawns_failures_cancels_and_stops_each_accepted_task_is_counted_once(
     program: list[tuple[str, int]], within: int
@@ -610,7 +612,7 @@ async def test_shutdown_finds_tasks_of_dropped_contexts(
 async def test_a_tree_4096_deep_with_a_task_at_each_level_ends_in_one_shutdown(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
-    depth = 4096
+    depth = DEPTH
     async with runtime() as context:
         part = context
         for _ in range(depth):
@@ -627,7 +629,7 @@ async def test_a_tree_4096_deep_with_a_task_at_each_level_ends_in_one_shutdown(
 async def test_a_tree_4096_deep_that_does_not_stop_is_cancelled_at_the_work_deadline(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
-    depth = 4096
+    depth = DEPTH
     async with runtime(RuntimeConfig(signals=False, shutdown_within=10)) as context:
         part = context
         for _ in range(depth):
@@ -650,24 +652,25 @@ async def test_100_000_short_lived_children_are_not_retained() -> None:
                 part.group.close()
             await trio.testing.wait_all_tasks_blocked()
 
+    waves, rest = scaled((2, 0), (10, 80))
     async with open_runtime() as context:
-        await churn(context, 10)
+        await churn(context, waves)
         gc.collect()
         tracemalloc.start()
         try:
             before = tracemalloc.get_traced_memory()[0]
-            await churn(context, 10)
+            await churn(context, waves)
             gc.collect()
             grown = tracemalloc.get_traced_memory()[0] - before
         finally:
             tracemalloc.stop()
-        # Retaining a record per child would take megabytes.
-        assert grown < 100_000
-        await churn(context, 80)
+        # Retaining a record per child would take far more than 10 bytes each.
+        assert grown < 10_000 * waves
+        await churn(context, rest)
         assert context.group.component_count == 0
         assert context.group.task_count == 0
     report = report_of(context)
-    assert report.totals().total == 10_000
+    assert report.totals().total == 100 * (2 * waves + rest)
     assert len(list(report.walk())) == 1
 
 

@@ -32,6 +32,7 @@ from lifecycle import (
     TaskKind,
     open_runtime,
 )
+from tests._scale import scaled
 from tests.lifecycle._task_functions import fail, forever, ignore_cancel, open_component
 
 Style = Literal["service", "cancellable", "operation", "draining"]
@@ -440,7 +441,7 @@ async def test_deadline_tightens_for_running_tasks_and_never_extends(
 
 
 @pytest.mark.row("runtime:R46")
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", range(scaled(3, 8)))
 async def test_outcome_counts_sum_to_accepted_tasks(seed: int, autojump_clock: trio.testing.MockClock) -> None:
     rng = random.Random(seed)
     accepted = 0

@@ -28,6 +28,7 @@ from lifecycle import (
     TaskSpawner,
     open_runtime,
 )
+from tests._scale import scaled
 from tests.lifecycle._task_functions import fail, forever, ignore_cancel, open_component
 
 DEGRADE = RuntimeConfig(signals=False, on_poison="degrade", shutdown_within=10)
@@ -440,11 +441,12 @@ def test_blocking_call_in_any_descendant_makes_the_report_unhealthy() -> None:
 async def test_a_tree_4096_levels_deep_is_cancelled_reported_and_shut_down(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
+    depth = scaled(1100, 4096)  # above the recursion limit
     before = alive(TaskGroup)
     async with open_runtime(RuntimeConfig(signals=False, shutdown_within=60)) as context:
         top = deep = context.component("top")
         tasks = [top.group.spawn_service(deep.stopping.wait)]
-        for _ in range(4096):
+        for _ in range(depth):
             deep = deep.component("level")
         tasks.append(deep.group.spawn_cancellable(forever))
         tasks.append(deep.group.spawn_service(deep.stopping.wait))
@@ -452,7 +454,7 @@ async def test_a_tree_4096_levels_deep_is_cancelled_reported_and_shut_down(
         await trio.testing.wait_all_tasks_blocked()
         now = top.group.report()
         assert now.totals().leaked == 4
-        assert sum(1 for _ in now.walk()) == 4097
+        assert sum(1 for _ in now.walk()) == depth + 1
         assert ShutdownReport.from_json(now.to_json()) == now
         top.group.cancel()
         assert [await task.wait() for task in tasks] == ["cancelled"] * 3
@@ -460,7 +462,7 @@ async def test_a_tree_4096_levels_deep_is_cancelled_reported_and_shut_down(
         assert report.is_healthy()
         assert report.totals().total == 4
         later = context.component("later")
-        for _ in range(4096):
+        for _ in range(depth):
             later = later.component("level")
         snapshot = context.diagnostics()
         assert snapshot.to_json()

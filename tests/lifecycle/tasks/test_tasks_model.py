@@ -21,6 +21,7 @@ from lifecycle import (
     TaskDidNotComplete,
     open_runtime,
 )
+from tests._scale import scaled
 
 if TYPE_CHECKING:
     from lifecycle import ServiceContext, TaskGroup, TaskHandle, TaskKind
@@ -253,7 +254,7 @@ def random_program(rng: random.Random) -> list[Step]:
 
 @pytest.mark.row("runtime:R17")
 @pytest.mark.row("runtime:R46")
-@pytest.mark.parametrize("seed", range(40))
+@pytest.mark.parametrize("seed", range(scaled(10, 40)))
 def test_each_accepted_task_is_counted_once_throughout_long_programs(seed: int) -> None:
     rng = random.Random(seed)
     program = random_program(rng)
@@ -263,7 +264,7 @@ def test_each_accepted_task_is_counted_once_throughout_long_programs(seed: int) 
 
 @pytest.mark.row("runtime:R17")
 @pytest.mark.row("runtime:R46")
-@settings(max_examples=150)
+@settings(max_examples=scaled(30, 150))
 @given(steps, st.integers(0, 12), st.one_of(st.none(), st.integers(0, 12)))
 def test_each_accepted_task_is_counted_once_at_every_step(program: list[Step], within: int, host: int | None) -> None:
     trio.run(simulated, program, within, host, clock=trio.testing.MockClock(autojump_threshold=0))

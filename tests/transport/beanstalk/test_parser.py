@@ -7,6 +7,7 @@ import tracemalloc
 import pytest
 from hypothesis import example, given, strategies as st
 
+from tests._scale import scaled
 from transport.beanstalk import (
     LONGEST_LINE,
     MAX_JOB_SIZE,
@@ -51,7 +52,7 @@ def test_line_requires_crlf() -> None:
     assert parse(b"stats\r\r\nstats\r\n") == [BAD, Stats()]
 
 
-@pytest.mark.parametrize("size", range(200, 471))
+@pytest.mark.parametrize("size", scaled([200, *range(220, 228), *range(444, 452), 470], range(200, 471)))
 def test_overlong_line_gives_one_error(size: int) -> None:
     """The next command parses correctly for any line length and chunk boundary."""
     for letter in (b"x", b"\r"):

@@ -17,6 +17,7 @@ from hypothesis import example, given, settings, strategies as st
 from actors.testing import eventually
 from lifecycle import ContractViolation
 from lifecycle._util._accept import AcceptPolicy
+from tests._scale import scaled
 from tests.transport.http._client import Reply, ask, connect, read_all, request, talk
 from transport import AcceptFailed, HttpRequest, HttpSettings, HttpSettingsInvalid, HttpSurface, NotBound
 from transport._http._request import HttpExchange, HttpGone, HttpRefused
@@ -289,7 +290,7 @@ def test_a_request_may_have_2048_bytes_and_no_more(cut: int) -> None:
     assert feed_chunks([body + b"x" * 1999]) == 413
 
 
-@settings(max_examples=40)
+@settings(max_examples=scaled(8, 40))
 @given(
     st.lists(st.one_of(st.binary(min_size=1, max_size=4000), mutated_requests()), min_size=1, max_size=5), st.booleans()
 )
