@@ -16,6 +16,7 @@ from actors._supervision._child import Child
 from actors.entities._errors import rejected_by_store
 
 from ._activation import Activation, EntityActor
+from ._wakeup import Wakeup
 
 if TYPE_CHECKING:
     from actors._core._cell import Cell
@@ -63,6 +64,7 @@ class ActivationTable:
         """Activations that have no actor yet, because `max_active` entities are busy."""
         self._idle: OrderedDict[Activation, float] = OrderedDict()
         """The time at which each became idle, oldest first."""
+        self._has_idle = Wakeup()
         partitions.on_closed.append(self._start_waiting)
 
     def submit(self, call: Call, /) -> str | Exception | None:
@@ -87,6 +89,7 @@ class ActivationTable:
     def became_idle(self, activation: Activation) -> None:
         if activation.partition.state != "closed":
             self._idle[activation] = trio.current_time()
+            self._has_idle.set()
             if len(self._activations) > self.context.settings.max_active:
                 self._start_waiting()
 
@@ -94,6 +97,8 @@ class ActivationTable:
         """Passivate idle entities."""
         timeout = self.context.settings.idle_timeout
         while True:
+            if not self._idle:
+                await self._has_idle.wait()
             await trio.sleep_until(next(iter(self._idle.values()), trio.current_time()) + timeout)
             for _ in range(min(PASSIVATIONS_PER_STEP, len(self._idle))):
                 activation, since = next(iter(self._idle.items()))

@@ -81,15 +81,24 @@ class Dispatcher:
 
     async def run(self) -> None:
         async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._poll)
             while True:
                 delay = POLL_INTERVAL
                 try:
-                    delay = min(delay, await self._dispatch_page(nursery) - self._context.clock.now())
+                    delay = await self._dispatch_page(nursery) - self._context.clock.now()
                 except StoreError as error:
                     self._context.store_failed("read reminders and outbox messages", error)
                 # The minimum keeps rounding errors between the two clocks from causing a busy loop.
                 with trio.move_on_after(max(delay, 0.001)):
                     await self._wakeup.wait()
+
+    async def _poll(self) -> None:
+        """Look for messages that other processes have added, and for those that are due later than `notice` sees."""
+        seen = -1
+        while True:
+            seen = await self._context.store.wait_for_change(seen)
+            await trio.sleep(POLL_INTERVAL)
+            self.wake()
 
     async def _dispatch_page(self, nursery: trio.Nursery) -> float:
         """Start the next deliveries, and return the wall-clock time at which to look again."""
@@ -115,7 +124,9 @@ class Dispatcher:
                 self._backlogged[entity] = message.partition
         for name, calls in outgoing.items():
             self._relay.start(nursery, serving[name], calls)
-        return -inf if len(messages) >= PAGE_SIZE else next_due
+        if len(messages) >= PAGE_SIZE:
+            return -inf
+        return min(next_due, context.clock.now() + POLL_INTERVAL) if self._backlogged else next_due
 
     def _partitions_to_read(self, names: list[str]) -> list[str]:
         """Include the partition of a busy, backlogged recipient only once per poll interval.

@@ -20,11 +20,16 @@ MAX_BACKLOG_COUNT: Final = 100_000
 async def maintain(context: EntityContext) -> None:
     """Run until cancelled. Every process may do this, because it changes nothing that a turn can see."""
     store, counters = context.store, context.counters
+    seen = -1
     while True:
         purged = 0
+        seen = await store.wait_for_change(seen)
         try:
             counters.due, counters.dead_letters = await store.backlog(context.clock.now(), MAX_BACKLOG_COUNT)
             purged = await store.purge_replies(PURGE_BATCH)
         except StoreError as error:
             context.store_failed("maintain the entity store", error)
+            seen = -1
+        if purged or counters.due:
+            seen = -1
         await trio.sleep(INTERVAL if purged < PURGE_BATCH else 0)

@@ -27,6 +27,25 @@ T = TypeVar("T")
 
 
 @final
+class Changes:
+    """A counter of commits that tasks can wait for."""
+
+    def __init__(self) -> None:
+        self._count = 0
+        self._changed = trio.Event()
+
+    def notify(self) -> None:
+        self._count += 1
+        self._changed.set()
+        self._changed = trio.Event()
+
+    async def wait(self, seen: int) -> int:
+        if seen == self._count:
+            await self._changed.wait()
+        return self._count
+
+
+@final
 class MemoryEntityStore:
     """An entity store in memory, for tests.
 
@@ -36,6 +55,7 @@ class MemoryEntityStore:
     """
 
     def __init__(self) -> None:
+        self.changes_: Changes = Changes()
         self._tables = MemoryTables()
         self._metadata_row: Sequence[object] | None = None
         self._clock: trio.abc.Clock | None = None
@@ -101,9 +121,14 @@ class MemoryEntityClient:
     async def commit(self, epochs: Mapping[str, int], batch: WriteBatch) -> Collection[str]:
         epochs = dict(epochs)
         batch = WriteBatch({**batch.states}, {**batch.replies}, {**batch.added}, {**batch.failed}, [*batch.consumed])
-        return await self._call(
-            "commit", lambda: self._tables.commit(epochs, batch, self._store._now()), write=not is_empty(batch)
-        )
+        is_write = not is_empty(batch)
+
+        def commit() -> list[str]:
+            if is_write:
+                self._store.changes_.notify()
+            return self._tables.commit(epochs, batch, self._store._now())
+
+        return await self._call("commit", commit, write=is_write)
 
     async def due(
         self, partitions: Sequence[str], now: float, limit: int, skip: Collection[EntityId]
@@ -113,6 +138,9 @@ class MemoryEntityClient:
 
     async def purge_replies(self, limit: int) -> int:
         return await self._call("purge", lambda: self._tables.purge_replies(limit, self._store._now()), write=True)
+
+    async def wait_for_change(self, seen: int) -> int:
+        return await self._store.changes_.wait(seen)
 
     async def backlog(self, now: float, limit: int) -> tuple[int, int]:
         return await self._call("backlog", lambda: self._tables.backlog(now, limit))

@@ -144,6 +144,13 @@ class EntityStore(Protocol):
         """Count the due messages and the dead letters of all partitions, each up to `limit`."""
         ...
 
+    async def wait_for_change(self, seen: int) -> int:
+        """Wait until polling may find something new, and return the value to pass next time. Pass -1 at first.
+
+        Only the in-memory store knows when that is. It keeps idle hours of virtual time free. Others return at once.
+        """
+        ...
+
 
 class AdminTransaction(Protocol):
     """A blocking transaction of `tenure entities`. The SQL backends have the same tables, and `?` marks a parameter."""

@@ -117,6 +117,9 @@ class PostgresEntityStore:
     async def purge_replies(self, limit: int) -> int:
         return (await self._pool.run("purge", _queries.PURGE.format(limit), None, write=True)).command_tuples or 0
 
+    async def wait_for_change(self, seen: int) -> int:
+        return seen
+
     async def backlog(self, now: float, limit: int) -> tuple[int, int]:
         [(pending, dead)] = decode_rows(await self._pool.run("backlog", _queries.BACKLOG, [double(now), bigint(limit)]))
         return pending, dead

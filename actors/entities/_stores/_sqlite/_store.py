@@ -75,5 +75,8 @@ class SqliteEntityStore:
     async def purge_replies(self, limit: int) -> int:
         return await self._file.run_sql_("purge", _queries.purge_replies, limit, write=True)
 
+    async def wait_for_change(self, seen: int) -> int:
+        return seen
+
     async def backlog(self, now: float, limit: int) -> tuple[int, int]:
         return await self._file.run_sql_("backlog", _queries.backlog, now, limit)
