@@ -28,11 +28,15 @@ MARK = (
     "actor_system(seed=0, inline=True, shutdown_within=5.0, unread_failures=False, unhealthy=False, "
     "real_clock=False): configure the actor_system fixture"
 )
+SIMULATION_MARK = (
+    "tenure_simulation(seeds=10, time_limit=3600, unread_failures=False, check_replay=True): "
+    "configure the simulation fixture"
+)
 
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", MARK)
-    config.addinivalue_line("markers", "tenure_simulation(seeds=10, time_limit=3600): configure the simulation fixture")
+    config.addinivalue_line("markers", SIMULATION_MARK)
 
 
 def fault_numbers(text: str) -> list[int]:
@@ -177,7 +181,7 @@ async def actor_system_both(request: pytest.FixtureRequest, inline_dispatch: boo
 def simulation(request: pytest.FixtureRequest) -> None:
     """Run an async test once per seed, each time with a new `actors.testing.Simulation` as this argument.
 
-    Set `seeds` and `time_limit` with `@pytest.mark.tenure_simulation(...)`. See `actors.testing.run_simulation`.
+    Set options with `@pytest.mark.tenure_simulation(...)`. See `actors.testing.run_simulation`.
     """
     with explain_shadowing():
         from actors.testing._simulation._pytest import simulate_test

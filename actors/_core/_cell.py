@@ -28,6 +28,7 @@ from actors._mailbox._queue import (
     uncharge,
 )
 from lifecycle import TaskRecord
+from lifecycle._util._error_observers import report_received
 
 from ._asks import PendingAsks
 from ._cell_extras import CellExtras
@@ -500,7 +501,9 @@ class Cell(TaskRecord):
         self.inline_error = exc
         self.box.wake()
         if not stashed:
-            message, _, _ = item
+            message, sender, _ = item
+            if sender is INLINE:  # a remote message may be a tell
+                report_received(exc)
             raise ActorCrashed(self.path, message, exc) from exc
 
     def raise_inline_error(self) -> None:

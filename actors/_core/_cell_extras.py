@@ -27,6 +27,7 @@ from actors._errors import (
     describe_error,
 )
 from actors._mailbox._queue import INLINE, NO_ITEM, BudgetedEnvelope, SystemEnvelope, is_abandoned, uncharge
+from lifecycle._util._error_observers import report_received
 
 from ._actor import Actor
 from ._cell_state import STOP_SEVERITY
@@ -385,10 +386,9 @@ class CellExtras:
 
 
 def _notice(ended: Cell, message: object) -> object:
-    if message is not None:
-        return message
     assert ended.exit is not None
-    return Terminated(ended.ref, ended.exit)
+    report_received(ended.exit.cause)
+    return Terminated(ended.ref, ended.exit) if message is None else message
 
 
 def declare_needs(cell: Cell, needs: tuple[Cell, ...]) -> None:

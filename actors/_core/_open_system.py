@@ -10,6 +10,7 @@ import trio
 
 from lifecycle import RuntimeConfig, open_runtime
 from lifecycle._util._durations import to_seconds
+from lifecycle._util._error_observers import report_received
 from lifecycle._util._event_loop import require_trio
 
 from ._system import System
@@ -145,6 +146,7 @@ async def open_system(
     if leaving is not None:
         stray = leaving.failure(stray)
     if stray is not None:
+        report_received(stray)
         before = stray.__context__
         try:
             raise stray

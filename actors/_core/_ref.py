@@ -11,6 +11,7 @@ from trio.lowlevel import checkpoint, checkpoint_if_cancelled, current_task, res
 
 from actors._errors import ActorStopped, AskCycle, WouldDeadlock, WrongThread
 from actors._mailbox._queue import INLINE
+from lifecycle._util._error_observers import report_received
 
 from ._ask_timeouts import check_timeout, raise_timeout
 from ._current import current_cell
@@ -242,7 +243,9 @@ class Ref(Generic[M_contra]):
         This is a checkpoint; cancelling it does not affect the actor. Raises `WouldDeadlock` like `stop`.
         """
         self._refuse_deadlock("wait_stopped()")
-        return await self._wait_ended("wait_stopped()")
+        exit_ = await self._wait_ended("wait_stopped()")
+        report_received(exit_.cause)
+        return exit_
 
     async def _wait_ended(self, operation: str) -> Exit:
         cell = self.box_.cell

@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar, final
 
 from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
 
-from actors._errors import AlreadyReplied
+from actors._errors import ActorCrashed, AlreadyReplied
+from lifecycle._util._error_observers import report_received
 
 from ._ask_timeouts import raise_timeout
 from ._deadline import deadline_of, record_deadline
@@ -75,6 +76,8 @@ class Ask:
                 self.task = None
             self.done = True
             self.error = error
+            if not self.abandoned:
+                report_received(error.cause if isinstance(error, ActorCrashed) else error)
 
     def deadline(self) -> float:
         """Return the caller's deadline on Trio's clock, or `inf`. Computed on demand to keep asks cheap."""

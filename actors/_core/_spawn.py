@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 import trio
 
 from actors._errors import ActorStopped, StartFailed, SystemStopped
+from lifecycle._util._error_observers import report_received
 
 from ._body import body_of, mailbox_of
 from ._cell import Cell
@@ -61,6 +62,7 @@ def _begin_early(cell: Cell, needs: Iterable[AnyRef], group: TaskGroup) -> None:
         begin(cell)
     except Exception as exc:
         cell.system.count_crash(cell, exc)
+        report_received(exc)
         raise StartFailed(cell.path, exc) from exc
     _enter_tree(cell, needs, group)
     if not cell.body.may_await_on_entry(cell, fresh=True):
@@ -96,6 +98,7 @@ async def await_ready(cell: Cell) -> None:
     if not cell.is_ready:
         assert cell.exit is not None
         cause = cell.exit.cause
+        report_received(cause)
         if isinstance(cause, StartFailed | SystemStopped):
             raise cause  # a child's failed start: do not wrap it again at each level
         if cause is None:

@@ -17,6 +17,7 @@ from actors._mailbox._dead_letters import DeadLetters
 from lifecycle import leaves, scope_until
 from lifecycle._util._durations import to_optional_seconds, to_seconds
 from lifecycle._util._environment import new_random, simulated_environment
+from lifecycle._util._error_observers import report_caught
 from lifecycle._util._exceptions import interrupted_error
 
 from ._asks import CancellationQueue
@@ -198,6 +199,7 @@ class System(Spawner):
 
     def count_crash(self, cell: Cell, exc: Exception, event: str = "crashed") -> None:
         """Count and log an unhandled exception. Every exception from the code of an actor is reported here."""
+        report_caught(exc, cell.path, self)
         self.crashes += 1
         if self.census is not None:
             self.census.crashed(cell)
@@ -216,6 +218,7 @@ class System(Spawner):
             if isinstance(member, trio.Cancelled):
                 member.__context__ = None  # or the task group would report it again
         for error in errors.values():
+            report_caught(error, cell.path, self)
             self.interrupted_errors += 1
             if self.census is not None:
                 self.census.interrupted_error(cell)

@@ -11,6 +11,7 @@ from actors._supervision._child import Child
 from actors._supervision._policy import one_for_one
 from actors.page import LivePage, PageSettings, PageSources
 from lifecycle import ServiceLifecycle
+from lifecycle._util._environment import PerProcess
 from transport import HttpAnswer, HttpSurface
 
 from ._asgi import AsgiSocket, read_body, request_of, respond
@@ -40,7 +41,7 @@ class AdminApp:
         self, *, admin_token_file: str | os.PathLike[str] | None = None, hosts: Collection[str] = (), viewers: int = 16
     ) -> None:
         self._settings = PageSettings(admin_token_file=admin_token_file, hosts=hosts, viewers=viewers)
-        self._attached: tuple[System, HttpSurface] | None = None
+        self._attached: PerProcess[tuple[System, HttpSurface]] = PerProcess()
 
     async def start(
         self, system: System, sources: PageSources | None = None, pages: Mapping[str, HttpPage] | None = None
@@ -58,7 +59,7 @@ class AdminApp:
 
     async def _start(self, system: System, sources: PageSources, pages: Mapping[str, HttpPage]) -> ServiceLifecycle:
         def attach(surface: HttpSurface) -> None:
-            self._attached = system, surface
+            self._attached.set((system, surface))
 
         service = sources.service
         if service is None:
@@ -73,9 +74,9 @@ class AdminApp:
         return service
 
     def _surface(self) -> HttpSurface | None:
-        if self._attached is None:
+        if (attached := self._attached.get()) is None:
             return None
-        system, surface = self._attached
+        system, surface = attached
         return surface if system.report is None else None
 
     async def __call__(self, scope: Message, receive: Receive, send: Send) -> None:

@@ -9,6 +9,8 @@ from typing import TYPE_CHECKING, Final, Generic, TypeVar, final
 import outcome
 import trio
 
+from lifecycle._util._environment import simulated_environment
+
 from ._guest import host_loop
 from ._to_trio import check_awaitable, discard
 
@@ -28,13 +30,15 @@ async def call_asyncio(coroutine: Awaitable[T], /) -> T:
     all its calls share one loop in a worker thread, which stops when Trio exits. On asyncio, this simply awaits it.
 
     Cancelling the caller cancels the task and waits for it. If the task completes anyway, its result is returned.
-    Raises `RuntimeError` if something else cancels the task.
+    Raises `RuntimeError` if something else cancels the task, and on a simulated host.
     """
     check_awaitable(coroutine, "call_asyncio")
     if not trio.lowlevel.in_trio_task():
         return await coroutine
     try:
         await trio.lowlevel.checkpoint_if_cancelled()
+        if (environment := simulated_environment()) is not None:
+            environment.refuse("asyncio (aio.call_asyncio)")
         task = _AsyncioTask(host_loop() or _thread_loop(), coroutine)
     except BaseException:
         discard(coroutine)

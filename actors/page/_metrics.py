@@ -10,7 +10,7 @@ import trio
 
 from actors import ActorMetrics
 from lifecycle import DiagnosticsSources, RuntimeMetrics, diagnose, metrics_page
-from lifecycle._metrics._discovery import OBSERVER
+from lifecycle._metrics._discovery import observer_variable
 from lifecycle._metrics._merged import MergedMetrics
 
 if TYPE_CHECKING:
@@ -31,7 +31,7 @@ def start_metrics(system: System, service: ServiceLifecycle | None) -> HttpPage:
     Raises `MetricsUnavailable` if prometheus-client is not installed.
     """
     components = _Components(system, service)
-    OBSERVER.set(components.observe)
+    observer_variable().set(components.observe)
     system.service.group.spawn_cancellable(components.run, name="metrics")
     return metrics_page(RuntimeMetrics(components.diagnostics), ActorMetrics(system), components.merged)
 

@@ -6,25 +6,38 @@ from typing import TYPE_CHECKING
 
 import attrs
 
+from ._assertions import assertion_in
+
 if TYPE_CHECKING:
     from lifecycle import ShutdownReport
+
+UNSEEN_ASSERTION = "No asker or watcher received it. If it is intended, pass unread_failures=True."
 
 
 @attrs.define(eq=False)
 class UncleanSystem(AssertionError):
-    """A test system had an unhealthy shutdown or an unobserved actor failure."""
+    """A test system had an unhealthy shutdown or an unobserved failure, or its shutdown interrupted the test."""
 
     report: ShutdownReport | None
     """The shutdown report if it is unhealthy, otherwise None."""
     unread: tuple[tuple[str, BaseException], ...]
-    """The path and cause of each permanent failure that was not observed."""
+    """The path and cause of each permanent failure and each failed assertion that was not observed."""
+    interrupted_at: str | None = None
+    """The file and line at which the system's shutdown ended the test's block, if it did."""
 
     def __str__(self) -> str:
         parts = [
-            f"Actor {path} failed permanently with {cause!r}, and the failure was not observed. Watch it or "
+            f"An assertion failed in {path}: {cause!r}. {UNSEEN_ASSERTION}"
+            if assertion_in(cause) is cause
+            else f"Actor {path} failed permanently with {cause!r}, and the failure was not observed. Watch it or "
             "await `wait_stopped()` before it fails, or pass unread_failures=True."
             for path, cause in self.unread
         ]
+        if self.interrupted_at is not None:
+            parts.append(
+                f"The system shut down and ended the test's block at {self.interrupted_at}, so the rest of it did not "
+                "run. If the shutdown is intended, move the rest after the block, or pass interrupted=True."
+            )
         if self.report is not None:
             if self.report.totals().leaked:
                 parts.append("Tasks leaked: they were still running after the shutdown deadline. See the report.")

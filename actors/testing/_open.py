@@ -11,7 +11,9 @@ import trio
 from actors import open_system
 from lifecycle._util._durations import to_seconds
 
+from ._assertions import UnseenAssertions, assertion_in
 from ._errors import UncleanSystem
+from ._source import interruption_site
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
@@ -36,14 +38,16 @@ async def open_test_system(
     tracer: Tracer | None = None,
     unread_failures: bool = False,
     unhealthy: bool = False,
+    interrupted: bool = False,
 ) -> AsyncGenerator[System]:
     """Open a seeded system with count-based time slices, and check it on exit. See `open_system`.
 
-    If the block exits normally, `UncleanSystem` is raised in these cases:
+    Unless the block raises an exception of its own, `UncleanSystem` is raised in these cases:
 
     - The shutdown report is unhealthy, because something failed, timed out or leaked. `unhealthy=True` allows this.
-    - A supervised actor failed permanently while nothing watched it or waited for it. `unread_failures=True` allows
-      this.
+    - A supervised actor failed permanently while nothing watched it or waited for it, or an assertion failed in an
+      actor, worker, schedule or callback and no asker or watcher received it. `unread_failures=True` allows both.
+    - The system shut down and ended the block before its last line. `interrupted=True` allows this.
 
     Other failures propagate as from `open_system`. Tasks that outlive the shutdown deadline are unshielded, so a leak
     fails the test instead of hanging it.
@@ -52,25 +56,43 @@ async def open_test_system(
     """
     shutdown_within = to_seconds(shutdown_within)
     caught: BaseException | None = None
+    interrupted_at: str | None = None
+    assertions = UnseenAssertions()
     async with trio.open_nursery() as nursery:
         try:
-            async with open_system(
-                name=name, shutdown_within=shutdown_within, inline=inline, slices="count", seed=seed, tracer=tracer
-            ) as system:
-                nursery.start_soon(_end_leaked_tasks, system)  # noqa: ASYNC111 (must run while the system closes)
-                yield system
-            unread = () if unread_failures else tuple(system.unseen_failures)
+            with assertions.observing():
+                async with open_system(
+                    name=name, shutdown_within=shutdown_within, inline=inline, slices="count", seed=seed, tracer=tracer
+                ) as system:
+                    assertions.system = system
+                    nursery.start_soon(_end_leaked_tasks, system)  # noqa: ASYNC111 (must run while the system closes)
+                    try:
+                        yield system
+                    except BaseException as exc:
+                        # `open_system` absorbs its own cancellation, and `SystemStopped` from a late spawn.
+                        if system.stopping.is_set() and not interrupted:
+                            interrupted_at = interruption_site(exc)
+                        raise
+            unread = () if unread_failures else _unread_failures(system, assertions)
             report = None if unhealthy or system.report is None or system.report.is_healthy() else system.report
-            if unread or report is not None:
-                raise UncleanSystem(report, unread)
+            if unread or report is not None or interrupted_at is not None:
+                raise UncleanSystem(report, unread, interrupted_at) from unread[0][1] if unread else None
         except BaseException as exc:  # noqa: ASYNC103 (raised below, outside the nursery, which would wrap it)
             caught = exc
+            if isinstance(exc, Exception) and not isinstance(exc, UncleanSystem):
+                assertions.explain(exc)
         nursery.cancel_scope.cancel()
     if caught is not None:
         try:
             raise caught
         finally:
             del caught  # avoid a reference cycle between the frame and the exception
+
+
+def _unread_failures(system: System, assertions: UnseenAssertions) -> tuple[tuple[str, BaseException], ...]:
+    permanent = tuple(system.unseen_failures)
+    listed = {id(assertion_in(cause)) for _, cause in permanent}
+    return (*permanent, *((place, error) for place, error in assertions.unseen() if id(error) not in listed))
 
 
 async def _end_leaked_tasks(system: System) -> None:

@@ -28,6 +28,7 @@ def simulated(
     shutdown_within: float | timedelta = SHUTDOWN_WITHIN,
     unread_failures: bool = False,
     unhealthy: bool = False,
+    interrupted: bool = False,
 ) -> Callable[[Callable[Concatenate[System, P], Awaitable[object]]], Callable[P, None]]:
     """Turn `async def test(system, ...)` into a synchronous test that runs `examples` times.
 
@@ -58,7 +59,12 @@ def simulated(
         hide_first_parameter(run, test)
         return run
 
-    options = {"shutdown_within": shutdown_within, "unread_failures": unread_failures, "unhealthy": unhealthy}
+    options = {
+        "shutdown_within": shutdown_within,
+        "unread_failures": unread_failures,
+        "unhealthy": unhealthy,
+        "interrupted": interrupted,
+    }
     return decorate
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Generic, TypeVar
 
 from actors._core._actor import Actor
-from lifecycle._metrics._discovery import OBSERVER, observed
+from lifecycle._metrics._discovery import observed, observer_variable
 
 if TYPE_CHECKING:
     from actors._core._message import Exit
@@ -47,7 +47,7 @@ class ServerBase(Actor[M_contra], Generic[M_contra]):
                     await helper.wait()  # noqa: ASYNC102 (cleanup() is shielded and has a deadline)
                 await self._end()  # noqa: ASYNC102 (cleanup() is shielded and has a deadline)
             raise
-        if OBSERVER.get() is not None and (addresses := self._listening_addresses()):
+        if observer_variable().get() is not None and (addresses := self._listening_addresses()):
             self.context.start_soon(_poll_metrics, addresses[0])
 
     async def stopping(self, reason: Exit) -> None:

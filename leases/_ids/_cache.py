@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, TypeVar
 import trio
 
 from lifecycle._util._durations import to_seconds
-from lifecycle._util._environment import new_random, run_in_thread
+from lifecycle._util._environment import new_random
 from lifecycle._util._rate_limited_log import RateLimitedLog
 
 from ._block import CachedIds
@@ -109,7 +109,7 @@ class BlockCache:
         give_up = trio.current_time() + self._lock_timeout
         while True:
             try:
-                done = await run_in_thread(work, layer, limiter=self._limiter)
+                done = await trio.to_thread.run_sync(work, layer, limiter=self._limiter)
             except (OSError, LifecycleError) as error:
                 self._problem = error
             else:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Literal
 import attrs
 
 from leases._errors import StoreClosed
+from lifecycle._util._error_observers import report_caught
 
 from ._registry_heaps import DeadlineHeap, DueHeap
 
@@ -155,7 +156,8 @@ def call_safely(callback: Callable[[], None]) -> None:
     """Run a user callback, logging any exception."""
     try:
         callback()
-    except Exception:
+    except Exception as error:
+        report_caught(error, "an on_lost callback")
         _log.exception("An on_lost callback for a lease raised an exception")
 
 

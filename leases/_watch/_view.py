@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Protocol
 import trio
 
 from leases._store._values import Change
+from lifecycle._util._error_observers import report_caught
 
 from ._view_queue import ChangeQueue, Resynced
 
@@ -156,7 +157,8 @@ class PrefixView:
         for listener in tuple(self._listeners):
             try:
                 listener(changes, resynced)
-            except Exception:
+            except Exception as error:
+                report_caught(error, "a view listener")
                 _log.exception(
                     "A listener on the view of %r raised an exception", self.prefix, extra={"prefix": self.prefix}
                 )

@@ -21,6 +21,8 @@ if TYPE_CHECKING:
     from types import TracebackType
     from typing import Self
 
+    from lifecycle._util._environment import Environment
+
 FileData: TypeAlias = bytes | bytearray | memoryview
 """A bytes-like object that can be written to a file."""
 
@@ -179,23 +181,35 @@ class FileLayer(Protocol):
 
 @final
 class LocalFiles:
-    """The `FileLayer` for the local file system. It is stateless, so instances can be shared."""
+    """The `FileLayer` for the local file system. Instances can be shared.
 
-    def __new__(cls) -> Self:
-        """Return the real file system, or the host's disk on a simulated host."""
-        environment = simulated_environment()
-        layer: Self = super().__new__(cls) if environment is None else environment.files
-        return layer
+    On a simulated host, every call goes to that host's disk, wherever the instance was created.
+    """
+
+    _origin: Environment | None = None
+
+    def __init__(self) -> None:
+        # A real thread that the host starts has no environment of its own.
+        if (environment := simulated_environment()) is not None:
+            self._origin = environment
+
+    def _simulated(self) -> FileLayer | None:
+        environment = simulated_environment() or self._origin
+        return None if environment is None else environment.files
 
     def __repr__(self) -> str:
         return "LocalFiles()"
 
     def create(self, path: Path, mode: int = 0o666) -> OpenFile:
         """See `FileLayer.create`."""
+        if (disk := self._simulated()) is not None:
+            return disk.create(path, mode)
         return _LocalFile(path, os.open(path, _WRITE | os.O_CREAT | os.O_EXCL, mode))
 
     def open(self, path: Path, *, write: bool = False) -> OpenFile:
         """See `FileLayer.open`."""
+        if (disk := self._simulated()) is not None:
+            return disk.open(path, write=write)
         descriptor = os.open(path, _WRITE if write else _READ)
         mode = os.fstat(descriptor).st_mode
         if not stat.S_ISREG(mode):
@@ -206,6 +220,8 @@ class LocalFiles:
 
     def status(self, path: Path) -> FileStatus | None:
         """See `FileLayer.status`."""
+        if (disk := self._simulated()) is not None:
+            return disk.status(path)
         try:
             return _status(os.lstat(path))
         except FileNotFoundError:
@@ -213,30 +229,49 @@ class LocalFiles:
 
     def names(self, directory: Path) -> tuple[str, ...]:
         """See `FileLayer.names`."""
+        if (disk := self._simulated()) is not None:
+            return disk.names(directory)
         return tuple(sorted(os.listdir(directory)))
 
     def resolve(self, path: Path) -> Path:
         """See `FileLayer.resolve`."""
+        if (disk := self._simulated()) is not None:
+            return disk.resolve(path)
         return Path(os.path.realpath(path))
 
     def rename(self, source: Path, target: Path) -> None:
         """See `FileLayer.rename`."""
-        os.rename(source, target)
+        if (disk := self._simulated()) is not None:
+            disk.rename(source, target)
+        else:
+            os.rename(source, target)
 
     def remove(self, path: Path) -> None:
         """See `FileLayer.remove`."""
-        os.unlink(path)
+        if (disk := self._simulated()) is not None:
+            disk.remove(path)
+        else:
+            os.unlink(path)
 
     def make_directory(self, path: Path) -> None:
         """See `FileLayer.make_directory`."""
-        os.mkdir(path)
+        if (disk := self._simulated()) is not None:
+            disk.make_directory(path)
+        else:
+            os.mkdir(path)
 
     def remove_directory(self, path: Path) -> None:
         """See `FileLayer.remove_directory`."""
-        os.rmdir(path)
+        if (disk := self._simulated()) is not None:
+            disk.remove_directory(path)
+        else:
+            os.rmdir(path)
 
     def sync_directory(self, path: Path) -> None:
         """See `FileLayer.sync_directory`. Raises OSError (EINVAL) on a file system that cannot do it."""
+        if (disk := self._simulated()) is not None:
+            disk.sync_directory(path)
+            return
         descriptor = os.open(path, _READ | os.O_DIRECTORY)
         try:
             _sync(descriptor)

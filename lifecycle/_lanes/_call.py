@@ -19,6 +19,7 @@ from lifecycle._report._report import BlockingState, BlockingTask
 from lifecycle._tasks._stack import thread_frames
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._environment import simulated_environment
+from lifecycle._util._error_observers import report_caught
 
 from ._admission import LaneTicket
 from ._errors import LaneMisused, LongRunningRefused
@@ -212,6 +213,7 @@ class Call(LaneTicket, Generic[T]):
 
     def _log_late_failure(self, error: BaseException) -> None:
         self.late_failure = True
+        report_caught(error, f"the abandoned lane call {self.name}")
         text = "lane %s: %s failed after its caller had stopped waiting"
         _log.warning(text, self.counters.name, self.name, exc_info=error)
 

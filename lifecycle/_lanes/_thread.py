@@ -11,6 +11,7 @@ import trio
 
 from lifecycle._tasks._task import StopMode, TaskHandle
 from lifecycle._util._durations import to_optional_seconds
+from lifecycle._util._error_observers import report_caught
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -111,5 +112,6 @@ class DedicatedThread(TaskHandle[T]):
         if self._wake is not None:
             try:
                 self._wake()
-            except Exception:
+            except Exception as error:
+                report_caught(error, f"the wake callback of {self.path}")
                 _log.exception("the wake callback of dedicated thread %s failed", self.path)

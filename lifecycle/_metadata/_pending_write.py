@@ -15,6 +15,8 @@ import logging
 from collections.abc import Callable
 from typing import TYPE_CHECKING, final
 
+from lifecycle._util._error_observers import report_caught
+
 from ._errors import MetadataWaitersFull
 
 if TYPE_CHECKING:
@@ -139,5 +141,6 @@ class PendingWrite:
                     self.waiter_count.waiters -= 1
                     try:
                         on_done(outcome)
-                    except Exception:  # the other waiters and the writer must go on
+                    except Exception as error:  # the other waiters and the writer must go on
+                        report_caught(error, "a receipt callback")
                         _log.exception("receipt callback for metadata resource %r failed", self.resource)

@@ -15,7 +15,6 @@ from lifecycle._files._errors import EnvelopeCorrupt, EnvelopeUnreadable
 from lifecycle._lanes._draining import DrainingLane
 from lifecycle._metrics._discovery import observed
 from lifecycle._tasks._task import WatchedTask
-from lifecycle._util._environment import run_in_thread
 
 from ._blocking_write import BlockingWrite
 from ._errors import (
@@ -67,7 +66,7 @@ class RunBlocking(Protocol):
 
 async def in_a_thread(fn: Callable[[*Ts], T], /, *args: *Ts) -> T:
     """Run `fn` in a Trio worker thread, abandoning the thread on cancellation."""
-    return await run_in_thread(fn, *args, abandon_on_cancel=True)
+    return await trio.to_thread.run_sync(fn, *args, abandon_on_cancel=True)
 
 
 @final

@@ -8,6 +8,8 @@ import sys
 from contextlib import suppress
 from typing import TYPE_CHECKING, NoReturn
 
+from lifecycle._util._error_observers import report_caught
+
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -34,7 +36,8 @@ def publish(report: ShutdownReport, sink: Callable[[ShutdownReport], None] | Non
     if sink is not None:
         try:
             sink(report)
-        except Exception:
+        except Exception as error:
+            report_caught(error, "a report sink")
             _log.exception("the report sink of runtime %s failed; the report is in the log", report.name)
 
 

@@ -28,6 +28,7 @@ from lifecycle._tasks._shared_state import TaskTreeState
 from lifecycle._tasks._stack import task_stack
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._environment import simulated_environment
+from lifecycle._util._error_observers import report_received
 from lifecycle._util._exceptions import leaves, split_cancelled
 from lifecycle._util._logs import place
 
@@ -290,6 +291,7 @@ class RuntimeCoordinator:
             stray = exc
         leaving = self._exit_exception(stray)
         if leaving is not None:
+            report_received(leaving)
             raise leaving
 
     def _body_raised(self, exc: BaseException) -> BaseException | None:

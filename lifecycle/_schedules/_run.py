@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, final
 
 import trio
 
+from lifecycle._util._error_observers import report_caught
 from lifecycle._util._exceptions import interrupted_error, split_cancelled
 from lifecycle._util._logs import current_trace_id
 
@@ -68,6 +69,7 @@ class ScheduledRun:
                     self.stop = await self._job() is ScheduleControl.STOP
                 except BaseException as exc:
                     if (error := interrupted_error(exc)) is not None:
+                        report_caught(error, f"schedule {self.name}")
                         text = "run of schedule %s was cancelled while handling %r"
                         _log.warning(text, self.name, error, exc_info=error, extra=self._log_fields())
                     raise
@@ -118,6 +120,7 @@ class ScheduledRun:
 
     def log_failure(self) -> None:
         """Log the exception that the job raised."""
+        report_caught(self.failure, f"schedule {self.name}")
         _log.error(
             "run of schedule %s failed: %r", self.name, self.failure, exc_info=self.failure, extra=self._log_fields()
         )

@@ -15,6 +15,7 @@ from lifecycle._metrics._discovery import observed
 from lifecycle._tasks._task import TaskHandle, WatchedTask, enclosing_tasks
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._environment import wall_time
+from lifecycle._util._error_observers import report_caught
 
 from ._backlog import MissedTicks, RunBacklog, RunNowAnswer
 from ._errors import InvalidSchedule, ScheduleInUse, ScheduleNotRunning
@@ -251,6 +252,7 @@ class Schedule:
 
     def _log_unraised_failure(self) -> None:
         if (failure := self._failure) is not None:
+            report_caught(failure, f"schedule {self.name}")
             _log.error("schedule %s failed: %r", self.name, failure, exc_info=failure, extra={"schedule": self.name})
 
     async def _drive(self, start: Start) -> None:

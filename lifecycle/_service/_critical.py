@@ -11,6 +11,7 @@ import trio
 from lifecycle._errors import ContractViolation
 from lifecycle._tasks._group import name_of
 from lifecycle._tasks._task import TaskHandle, WatchedTask
+from lifecycle._util._error_observers import report_caught
 from lifecycle._util._logs import place
 
 from ._errors import MonitorMisplaced, SubscribersExhausted
@@ -90,6 +91,7 @@ class CriticalFailures:
         """Record a failure of the task at path `task`. Never blocks or raises."""
         self._sequence += 1
         failure = CriticalFailure(task, kind, exception, trio.current_time(), self._sequence)
+        report_caught(exception, task)
         _log.error("critical task %s: %s", task, kind, exc_info=exception, extra=place(task))
         if self._pending is None:
             self._pending = failure

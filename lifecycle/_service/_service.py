@@ -17,6 +17,7 @@ from lifecycle._runtime._config import RuntimeConfig
 from lifecycle._runtime._signals import take_signals
 from lifecycle._runtime._watchdog import DeadlineWatchdog
 from lifecycle._util._durations import to_optional_seconds
+from lifecycle._util._error_observers import report_caught
 
 from ._errors import ServiceObserverRefused, ServiceStarted
 from ._settings import ServiceSettings
@@ -230,7 +231,8 @@ class ServiceLifecycle:
                 if self._observer is not None:
                     try:
                         self._observer(transition)
-                    except Exception:
+                    except Exception as error:
+                        report_caught(error, "a service observer")
                         _log.exception("the service observer failed on the transition to %s", transition.next)
         finally:
             self._notifying = False

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from math import inf, isnan
 
 from lifecycle._errors import ContractViolation
+from lifecycle._util._error_observers import report_caught
 
 MAX_CLEANUP_SECONDS = 1.0
 """Maximum seconds reserved for cleanup after the work deadline."""
@@ -134,7 +135,8 @@ class ShutdownDeadline:
         for callback in tuple(self._subscribers.values()):
             try:
                 callback()
-            except Exception:  # the remaining subscribers enforce the deadline
+            except Exception as error:  # the remaining subscribers enforce the deadline
+                report_caught(error, "a shutdown deadline subscriber")
                 _log.exception("shutdown deadline subscriber %r failed", callback)
         return True
 

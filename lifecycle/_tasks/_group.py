@@ -19,6 +19,7 @@ import trio
 from lifecycle._errors import ContractViolation, GroupClosed, GroupPoisoned
 from lifecycle._report._outcomes import Outcome, Outcomes
 from lifecycle._util._durations import to_seconds
+from lifecycle._util._error_observers import report_caught
 from lifecycle._util._logs import place
 
 from ._deadline import ShutdownDeadline
@@ -424,6 +425,7 @@ class TaskGroup:
 
     def poison(self, record: TaskRecord, cause: Exception) -> None:
         """Handle an unsupervised task's exception: log it, reject new tasks, and notify the runtime."""
+        report_caught(cause, record.path)
         _log.error("task %s failed: %r", record.path, cause, exc_info=cause, extra=place(self.path))
         if self.state == "open":
             self.state = "poisoned"

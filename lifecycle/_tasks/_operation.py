@@ -15,6 +15,7 @@ import trio
 
 from lifecycle._errors import ContractViolation, ObserverRefused, OperationBound, OperationClosed
 from lifecycle._util._durations import to_seconds
+from lifecycle._util._error_observers import report_caught
 from lifecycle._util._logs import place
 
 from ._task import StopMode, TaskHandle, TaskKind, enclosing_tasks
@@ -133,7 +134,8 @@ class _OperationHandle(TaskHandle[T]):
         if state.observer is not None:
             try:
                 state.observer(self.kind, how)
-            except Exception:  # the task must still be counted
+            except Exception as error:  # the task must still be counted
+                report_caught(error, "an operation observer")
                 text = "the observer of the operation (%s) failed at the end of task %s"
                 _log.exception(text, self.kind, self.path, extra=place(self.group.path))
         return outcome

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, final
 
 import trio
 
+from lifecycle._util._error_observers import report_caught
 from lifecycle._util._exceptions import interrupted_error
 from lifecycle._util._logs import place
 
@@ -63,6 +64,7 @@ class TaskTreeState:
         error = interrupted_error(cancelled)
         if error is not None:
             self.interrupted_errors += 1
+            report_caught(error, task.path)
             text = "task %s was cancelled while handling %r"
             _log.warning(text, task.path, error, exc_info=error, extra=place(task.path))
 

@@ -1,7 +1,9 @@
 """The seam between Tenure and the machine: randomness, the wall clock, threads, signals, files and stores.
 
 In production, `simulated_environment()` is None and the functions here use the operating system. A simulation sets
-`ENVIRONMENT` for the tasks of each host. The network needs no seam, because Trio's socket factory is replaceable.
+`ENVIRONMENT` for the tasks of each host. The network and `trio.to_thread` need no seam: it replaces them in Trio.
+
+Look the environment up on each use. An object may be a module global, which all hosts and seeds share.
 """
 
 from __future__ import annotations
@@ -9,9 +11,7 @@ from __future__ import annotations
 import time
 from contextvars import ContextVar
 from random import Random, SystemRandom
-from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar, TypeVarTuple
-
-import trio
+from typing import TYPE_CHECKING, Any, Final, Generic, NoReturn, Protocol, TypeVar, final
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -20,7 +20,6 @@ if TYPE_CHECKING:
     from outcome import Outcome
 
 T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 
 
 class StoreConnection(Protocol):
@@ -60,15 +59,24 @@ class Environment(Protocol):
     name: str
     """The host name and process number, as `HOST:NUMBER`."""
     random: Random
-    files: Any
-    """The host's `FileLayer`."""
+    state: dict[object, Any]
+    """The values of `PerProcess` variables."""
+
+    @property
+    def files(self) -> Any:
+        """The host's `FileLayer`."""
+        ...
 
     def time(self) -> float:
         """Return the host's wall-clock time in seconds since the epoch."""
         ...
 
     def start_thread(self, work: Callable[[], T], deliver: Callable[[Outcome[T]], object], name: str, /) -> None:
-        """Replace `trio.lowlevel.start_thread_soon`."""
+        """Replace `trio.lowlevel.start_thread_soon` for a lane call."""
+        ...
+
+    def refuse(self, feature: str) -> NoReturn:
+        """Fail the run because it uses `feature`, which cannot be simulated, and raise `RuntimeError`."""
         ...
 
     def open_signal_receiver(self, *signals: int) -> AbstractContextManager[AsyncIterator[int]]:
@@ -109,16 +117,19 @@ def wall_time() -> float:
     return time.time() if environment is None else environment.time()
 
 
-async def run_in_thread(
-    fn: Callable[[*Ts], T], /, *args: *Ts, abandon_on_cancel: bool = False, limiter: trio.CapacityLimiter | None = None
-) -> T:
-    """Call `trio.to_thread.run_sync`, or its simulated equivalent."""
-    environment = simulated_environment()
-    if environment is None:
-        return await trio.to_thread.run_sync(fn, *args, abandon_on_cancel=abandon_on_cancel, limiter=limiter)
-    await trio.lowlevel.checkpoint_if_cancelled()
-    send, receive = trio.open_memory_channel["Outcome[T]"](1)
-    environment.start_thread(lambda: fn(*args), send.send_nowait, "worker")
-    with trio.CancelScope(shield=not abandon_on_cancel):
-        return (await receive.receive()).unwrap()
-    raise AssertionError("nothing cancels this scope")
+@final
+class PerProcess(Generic[T]):
+    """A variable, initially None, of an object that may be a module global. Each simulated process has its own."""
+
+    def __init__(self) -> None:
+        self._state: dict[object, Any] = {}
+
+    def get(self) -> T | None:
+        return self._current().get(self)
+
+    def set(self, value: T) -> None:
+        self._current()[self] = value
+
+    def _current(self) -> dict[object, Any]:
+        environment = simulated_environment()
+        return self._state if environment is None else environment.state

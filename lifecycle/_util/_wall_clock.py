@@ -9,7 +9,7 @@ import trio
 
 from lifecycle._util._environment import simulated_environment
 
-_RESYNC_INTERVAL = 30.0
+RESYNC_INTERVAL = 30.0
 _MAX_DRIFT = 1.0
 _CLOCK = trio.lowlevel.RunVar["WallClock | None"]("tenure_wall_clock", default=None)
 
@@ -43,7 +43,7 @@ class WallClock:
     def now(self) -> float:
         """Return the current time in seconds since the epoch."""
         ticks = self._ticks()
-        if ticks - self._asked > _RESYNC_INTERVAL:
+        if ticks - self._asked > RESYNC_INTERVAL:
             real = monotonic()
             if self._environment is not None:
                 self._offset = self._environment.time() - ticks

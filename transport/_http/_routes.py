@@ -6,6 +6,8 @@ import logging
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, final
 
+from lifecycle._util._error_observers import report_caught
+
 from ._request import HttpAnswer, HttpRequest, error_response
 
 if TYPE_CHECKING:
@@ -51,6 +53,7 @@ class HttpRoutes:
             render = getattr(page, "render_async_", None)
             status, content_type, body = page() if render is None else await render()
             return HttpAnswer(status, content_type, body)
-        except Exception:
+        except Exception as error:
+            report_caught(error, f"the HTTP handler for {path}")
             _log.exception("HTTP handler for %s failed", path)
             return error_response(500)

@@ -13,6 +13,7 @@ import trio
 
 from lifecycle import ContractViolation
 from lifecycle._util._accept import AcceptPolicy
+from lifecycle._util._error_observers import report_caught
 from transport._errors import AcceptFailed, ListenFailed, NotBound, SocketClosed
 
 from ._admin_token import AdminToken
@@ -190,7 +191,8 @@ class HttpSurface:
                 code, reason = 1001, "server shutting down"
         except SocketClosed as exc:
             code, reason = exc.code, exc.reason
-        except Exception:
+        except Exception as error:
+            report_caught(error, "a WebSocket handler")
             _log.exception("HTTP server %r: WebSocket handler failed", self._name)
             code, reason = 1011, "internal server error"
         await socket.close(code, reason)

@@ -14,6 +14,7 @@ import attrs
 import trio
 
 from lifecycle._util._address import is_ip_address
+from lifecycle._util._error_observers import report_caught
 
 from ._request import HttpAnswer, HttpRequest, error_response
 from ._settings import without_brackets
@@ -158,7 +159,8 @@ async def _call_handler(view: HttpView, request: HttpRequest) -> HttpAnswer:
     try:
         with trio.move_on_after(VIEW_TIMEOUT):
             return await view(request)
-    except Exception:
+    except Exception as error:
+        report_caught(error, f"the HTTP handler for {request.path}")
         _log.exception("HTTP handler for %s failed", request.path)
         return error_response(500)
     return error_response(503)

@@ -13,6 +13,7 @@ import trio
 
 from lifecycle._util._accept import AcceptPolicy
 from lifecycle._util._durations import to_seconds
+from lifecycle._util._error_observers import report_caught
 
 from .._errors import AcceptFailed, ListenFailed
 from ._address import TcpAddress, UnixAddress, check_protection, encrypted, listen
@@ -142,7 +143,8 @@ class Acceptor:
         except HandshakeFailed as exc:
             self.refused[exc.code] += 1
             _log.info("%s", exc)
-        except Exception:
+        except Exception as error:
+            report_caught(error, "a link handler")
             _log.exception("Unexpected error on a connection from %s", source)
         finally:
             self._open[source] -= 1

@@ -8,6 +8,8 @@ from typing import TYPE_CHECKING, Final, final
 
 import trio
 
+from lifecycle._util._error_observers import report_caught
+
 from ..wire import BundleRefused
 from ._errors import AlreadyLinked, HandshakeFailed, HandshakeTimedOut, PeerGarbled, TlsFailed, Why
 from ._handshake import refusal_error
@@ -206,6 +208,7 @@ class LinkDriver:
         self._link_state.end(why, detail, code=code)
 
     def _failed(self, error: Exception) -> None:
+        report_caught(error, "a link handler")
         _log.error("Closing the connection to %s after an unexpected error", self._address, exc_info=error)
         self._end(Why.FAILED, type(error).__name__, code=1011)
 

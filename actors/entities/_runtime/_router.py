@@ -12,10 +12,11 @@ import trio
 from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
 
 from actors._core._timer_queue import TimerEntry
-from actors._errors import ActorStopped, MailboxFull
+from actors._errors import ActorCrashed, ActorStopped, MailboxFull
 from actors.entities._errors import TooManyRequests, path_of
 from actors.node import DeliveryUnknown, NotDelivered
 from lifecycle._util._backoff import backoff_delay
+from lifecycle._util._error_observers import report_received
 from lifecycle._util._struct import Struct
 
 from ._wakeup import Wakeup
@@ -125,6 +126,8 @@ class Router:
             return result
         if isinstance(result, trio.TooSlowError):
             self._context.counters.timeouts += 1
+        elif isinstance(result, ActorCrashed):
+            report_received(result.cause)
         try:
             raise result
         finally:

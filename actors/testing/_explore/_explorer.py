@@ -51,6 +51,7 @@ def explore(
     shutdown_within: float | timedelta = SHUTDOWN_WITHIN,
     unread_failures: bool = False,
     unhealthy: bool = False,
+    interrupted: bool = False,
 ) -> int:
     """Run `async def test(system)` under many task interleavings, and return the number of distinct ones.
 
@@ -76,7 +77,12 @@ def explore(
     shutdown_within = to_seconds(shutdown_within)
     if schedules < 1 or patience < 1 or longest < 1:
         raise ValueError("schedules, patience and longest must be integers of at least 1")
-    options = {"shutdown_within": shutdown_within, "unread_failures": unread_failures, "unhealthy": unhealthy}
+    options = {
+        "shutdown_within": shutdown_within,
+        "unread_failures": unread_failures,
+        "unhealthy": unhealthy,
+        "interrupted": interrupted,
+    }
     runner = ScheduleRunner(test, patience, longest, options)
     ways = (True, False) if inline == "both" else (inline,)
     if replay is not None:
@@ -107,6 +113,7 @@ def explored(
     shutdown_within: float | timedelta = SHUTDOWN_WITHIN,
     unread_failures: bool = False,
     unhealthy: bool = False,
+    interrupted: bool = False,
 ) -> Callable[[Callable[Concatenate[System, P], Awaitable[object]]], Callable[P, None]]:
     """Turn `async def test(system, ...)` into a synchronous test that calls `explore` with these arguments.
 
@@ -127,6 +134,7 @@ def explored(
             explore(
                 with_parameters, schedules=schedules, seed=seed, inline=inline, replay=replay, patience=patience,
                 longest=longest, shutdown_within=shutdown_within, unread_failures=unread_failures, unhealthy=unhealthy,
+                interrupted=interrupted,
             )  # fmt: skip
 
         hide_first_parameter(run, test)

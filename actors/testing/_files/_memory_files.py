@@ -17,6 +17,7 @@ from ._memory_changes import ROOT, ModeSet, NameChanged, Synced, Wrote
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
+    from contextlib import AbstractContextManager
     from types import TracebackType
     from typing import Self
 
@@ -53,7 +54,7 @@ class MemoryFiles:
         directories: tuple[Path, ...],
         on_change: Callable[[Change, str], object] = lambda change, call: None,
     ) -> None:
-        self.lock = threading.RLock()
+        self.lock: AbstractContextManager[object, None] = threading.RLock()
         self._nodes = ROOT
         self.generation = 0
         self.on_change: Callable[[Change, str], object] = lambda change, call: None

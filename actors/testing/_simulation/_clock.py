@@ -9,6 +9,8 @@ from typing import TYPE_CHECKING, Any, final
 
 import trio
 
+from lifecycle._util._environment import simulated_environment
+
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -21,6 +23,8 @@ class VirtualClock(trio.abc.Clock):
         self.now: float = 0.0
         self.runner: Any = None
         """Trio's private run state, set by the scheduler."""
+        self.ahead: dict[object, float] = {}
+        """The later time that a process has reached by blocking. See `Process.sleep`."""
         self._timers: list[tuple[float, int, Callable[[], object]]] = []
         self._order = count()
 
@@ -28,7 +32,7 @@ class VirtualClock(trio.abc.Clock):
         pass
 
     def current_time(self) -> float:
-        return self.now
+        return max(self.now, self.ahead.get(simulated_environment(), 0.0)) if self.ahead else self.now
 
     def deadline_to_sleep_time(self, deadline: float) -> float:
         # Trio completes `wait_all_tasks_blocked` only if it would otherwise sleep.

@@ -2,15 +2,21 @@
 
 from __future__ import annotations
 
+import threading
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, final
 
 from actors.testing._files._crash_point import CrashPoint
 from actors.testing._files._disk import Disk
 from actors.testing._files._memory_files import MemoryFiles
+from lifecycle._util._environment import simulated_environment
+
+from ._process import Process
 
 if TYPE_CHECKING:
     from random import Random
+
+    from actors.testing._files._memory_changes import Change
 
 BLOCK: Final = 512
 
@@ -22,7 +28,25 @@ class HostDisk:
     def __init__(self, files: MemoryFiles | None = None) -> None:
         self.files = files or MemoryFiles({}, (Path("/data"),))
         self._durable = Disk(*self.files.nodes(), BLOCK)
-        self.files.on_change = self._durable.apply
+        self._lock, self._depth, self._has_changed = threading.RLock(), 0, False
+        self.files.on_change, self.files.lock = self._on_change, self
+
+    def _on_change(self, change: Change, call: str) -> None:
+        self._durable.apply(change, call)
+        self._has_changed = True
+
+    def __enter__(self) -> None:
+        self._lock.acquire()
+        self._depth += 1
+
+    def __exit__(self, *_: object) -> None:
+        """End an operation of the file system. A fault may strike once it is complete and the lock is free."""
+        self._depth -= 1
+        is_write = self._has_changed and not self._depth
+        self._has_changed &= not is_write
+        self._lock.release()
+        if is_write and isinstance(process := simulated_environment(), Process):
+            process.after_disk_write()
 
     def after_power_loss(self, random: Random) -> tuple[HostDisk, tuple[str, ...]]:
         """Return a disk in one of the states that a power loss could leave, and descriptions of the lost changes."""

@@ -13,12 +13,15 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from actors import InvalidSetting
+from actors.testing._assertions import assertion_in
 from lifecycle import leaves
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._environment import ENVIRONMENT
+from lifecycle._util._wall_clock import RESYNC_INTERVAL
 
 from ._disk import HostDisk
-from ._world import Process
+from ._process import Process
+from ._unwinding import unwinding_errors
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -62,7 +65,7 @@ class SimulatedHost:
 
     @property
     def files(self) -> FileLayer:
-        """The host's disk, which `LocalFiles()` returns on the host. A power loss replaces this object."""
+        """The host's disk, which `LocalFiles` uses on the host. A power loss replaces this object."""
         return self._disk.files
 
     def crash(self, *, power_loss: bool = True) -> None:
@@ -114,14 +117,14 @@ class SimulatedHost:
         if self._state == "running":
             self._state = "paused"
             self._world.record("paused", self._name)
-            self._world.scheduler.suspend(self._process)
+            self._world.scheduler.suspend(self._process, "paused")
 
     def resume(self) -> None:
         """Continue the program if it is paused."""
         if self._state == "paused":
             self._state = "running"
             self._world.record("resumed", self._name)
-            self._world.scheduler.resume(self._process)
+            self._world.scheduler.resume(self._process, "paused")
 
     def reset_connections(self) -> None:
         """Reset the host's TCP connections and store watches. Data in flight is lost."""
@@ -138,6 +141,8 @@ class SimulatedHost:
             raise InvalidSetting(f"Clock skew must be a finite number of seconds (got {seconds!r})")
         self._world.record(f"clock skew {seconds:+g} s", self._name)
         self._world.skew[self._name] = seconds
+        for delay in (0.0, RESYNC_INTERVAL):
+            self._world.clock.call_at(self._world.clock.now + delay, self._world.stores.wake_entity_hosts)
 
     def _start(self) -> Process:
         world = self._world
@@ -161,11 +166,30 @@ class SimulatedHost:
         self._end()
         if error is None or (isinstance(error, SystemExit) and not error.code):
             return
-        if all(isinstance(leaf, self._restart_on) for leaf in leaves(error)):
+        if (failure := self._failure_in(error)) is None:
             world.clock.call_at(trio.current_time() + RESTART_DELAY, lambda: self._restart_after(process))
         else:
-            error.add_note(f"raised on the simulated host {self._name!r}")
-            world.finish(error)
+            world.finish(failure)
+
+    def _failure_in(self, error: BaseException) -> BaseException | None:
+        """Return what fails the test when the program raises `error`, or None if it is restarted."""
+        failure: BaseException | None = error
+        if all(isinstance(leaf, self._restart_on) for leaf in leaves(error)):
+            is_expected = any(issubclass(kind, AssertionError) for kind in self._restart_on)
+            failure = None if is_expected or not self._world.checks_assertions else assertion_in(error)
+        if failure is not None:
+            failure.add_note(f"raised on the simulated host {self._name!r}")
+        return failure
+
+    def unwinding_failure_(self) -> BaseException | None:
+        """Return an exception that would fail the test once the cleanup of a program of this host had finished."""
+        for process in self._world.processes:
+            if process.host == self._name and process.task is not None:
+                for error, ends_host in unwinding_errors(process.task):
+                    if (ends_host or self._world.checks_assertions) and (failure := self._failure_in(error)):
+                        failure.add_note("Its cleanup was still running when the test or the host ended.")
+                        return failure
+        return None
 
     def _restart_after(self, process: Process) -> None:
         if self._wanted and self._process is process and not self._world.finished.is_set():
@@ -174,7 +198,7 @@ class SimulatedHost:
     def _end(self) -> None:
         """Release what the operating system releases when a process dies."""
         self._state = "down"
-        self._world.scheduler.suspend(self._process)
+        self._world.scheduler.suspend(self._process, "down")
         self._disk.files.kill()
         for socket in self._world.sockets.of_host(self._name):
             socket.close()

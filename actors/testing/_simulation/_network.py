@@ -10,9 +10,15 @@ if TYPE_CHECKING:
     from random import Random
 
     from ._clock import VirtualClock
+    from ._io_points import IoPoints
 
 STORE: Final = "store"
-"""The name of the store servers in partitions."""
+"""The name of all store servers in partitions."""
+
+ETCD: Final = "store:etcd"
+REDIS: Final = "store:redis"
+POSTGRESQL: Final = "store:postgresql"
+SERVERS: Final = (ETCD, REDIS, POSTGRESQL)
 
 DEFAULT_LATENCY: Final = (0.0002, 0.002)
 LOCAL_LATENCY: Final = 0.00005
@@ -22,8 +28,9 @@ LOCAL_LATENCY: Final = 0.00005
 class Network:
     """The network between hosts, which are identified by name."""
 
-    def __init__(self, clock: VirtualClock, random: Random) -> None:
+    def __init__(self, clock: VirtualClock, random: Random, io_points: IoPoints) -> None:
         self.clock = clock
+        self.io_points = io_points
         self.latency: tuple[float, float] = DEFAULT_LATENCY
         self.partitions: list[frozenset[tuple[str, str]]] = []
         """The blocked `(source, target)` pairs of each active partition."""
@@ -59,7 +66,7 @@ class Route:
 
     def send(self, deliver: Callable[[], object]) -> None:
         """Call `deliver` when the packet arrives."""
-        arrival = self._network.clock.now + self._network.delay(self.source, self.target)
+        arrival = self._network.clock.current_time() + self._network.delay(self.source, self.target)
         self._packets.append((arrival, deliver))
         self._network.clock.call_at(arrival, self.flush)
 

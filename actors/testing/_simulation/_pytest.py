@@ -10,6 +10,8 @@ import pytest
 from ._run import run_simulation
 from ._trace import SimulationFailed
 
+OPTIONS = ("seeds", "time_limit", "unread_failures", "check_replay")
+
 
 def simulate_test(request: Any) -> None:
     """Make pytest-trio run the requesting test through `run_simulation`."""
@@ -18,8 +20,8 @@ def simulate_test(request: Any) -> None:
         pytest.fail("The simulation fixture needs pytest-trio: pip install pytest-trio", pytrace=False)
     options: dict[str, Any] = {}
     for mark in item.iter_markers("tenure_simulation"):
-        if mark.args or not set(mark.kwargs) <= {"seeds", "time_limit"}:
-            pytest.fail("The tenure_simulation marker accepts only seeds= and time_limit=", pytrace=False)
+        if mark.args or not set(mark.kwargs) <= set(OPTIONS):
+            pytest.fail(f"The tenure_simulation marker accepts only {'=, '.join(OPTIONS)}=", pytrace=False)
         options = {**mark.kwargs, **options}
     first, count = config.getoption("tenure_seed"), config.getoption("tenure_seeds")
     if first is not None or count is not None:

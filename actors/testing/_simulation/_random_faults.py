@@ -27,6 +27,10 @@ KINDS: Final[tuple[FaultKind, ...]] = get_args(FaultKind)
 _LONGEST: Final = (2.0, 15.0, 40.0)
 """Upper bounds for a fault's length in seconds, on both sides of the default lease TTLs and link timeouts."""
 
+_AT_IO: Final = ("crash", "kill", "pause")
+_MAX_IO_POINTS: Final = 32
+_MAX_IO_WAIT: Final = 60.0
+
 
 @attrs.frozen
 class RandomFault:
@@ -77,24 +81,47 @@ class FaultInjector:
         self._world = world
         self._active: set[str] = set()
 
-    async def inject(self, number: int, fault: RandomFault) -> None:
-        """Apply `fault` at its time and then repair it. Skip it if it cannot apply or is already in effect."""
+    async def inject(self, number: int, fault: RandomFault, duration: float) -> None:
+        """Apply `fault` at its time, and repair it within `duration`. Skip it if it cannot apply or is in effect."""
+        world, end = self._world, trio.current_time() + duration
         await trio.sleep(fault.delay)
         # Checked after the sleep, so that disabling a fault does not change the run before that fault's time.
-        if self._world.enabled is not None and number not in self._world.enabled:
+        if world.enabled is not None and number not in world.enabled:
             return
-        is_crash = fault.kind in ("crash", "kill")
-        if fault.subject in self._active or ((is_crash or fault.kind == "pause") and fault.host.state != "running"):
-            return
-        length = "" if fault.kind == "reset" else f" for {fault.length:.1f} s"
-        self._world.faults[number] = f"at {trio.current_time():.3f} s: {fault.subject}{length}"
-        self._active.add(fault.subject)
-        repair = self._apply(fault)
+        is_crash, has_fired = fault.kind in ("crash", "kill"), trio.Event()
+        repair_at: float | None = None
+        repair: Callable[[], None] | None = None
+
+        def fire(where: str = "") -> None:
+            nonlocal repair_at, repair
+            if has_fired.is_set():
+                return
+            has_fired.set()
+            if fault.subject in self._active or (fault.kind in _AT_IO and fault.host.state != "running"):
+                return
+            now = world.clock.now
+            repair_at = now if fault.kind == "reset" else min(now + fault.length, end)
+            length = "" if fault.kind == "reset" else f" for {repair_at - now:.1f} s"
+            world.faults[number] = f"at {now:.3f} s: {fault.subject}{where}{length}"
+            self._active.add(fault.subject)
+            repair = self._apply(fault)
+
         try:
-            await trio.sleep(fault.length if length else 0)
+            random = world.random(f"fault {number}")
+            if fault.kind in _AT_IO and random.random() < 0.5:
+                # The count is log-uniform, to reach both the start and the middle of a burst of operations.
+                count, patience = int(_MAX_IO_POINTS ** random.random()), (end - trio.current_time()) / 2
+                with (
+                    world.io_points.armed(fault.host.name, count, partial(fire, " during I/O")),
+                    trio.move_on_after(max(0.0, min(patience, _MAX_IO_WAIT))),
+                ):
+                    await has_fired.wait()
+            fire()
+            await trio.sleep_until(repair_at or 0.0)
         finally:
-            self._active.remove(fault.subject)
-            if not self._world.finished.is_set():
+            if repair_at is not None:
+                self._active.remove(fault.subject)
+            if repair_at is not None and not world.finished.is_set():
                 if repair is not None:
                     repair()
                 elif is_crash and fault.host.state == "down":

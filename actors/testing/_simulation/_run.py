@@ -5,15 +5,19 @@ from __future__ import annotations
 import gc
 import logging
 import random
+import warnings
 from contextlib import ExitStack
+from contextvars import Context
 from datetime import timedelta
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Final, NamedTuple, final
+from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn, final
 
 import trio
 
 from actors import InvalidSetting
+from actors.testing._assertions import UnseenAssertions
+from actors.testing._errors import UNSEEN_ASSERTION
 from actors.testing._explore._ready_list import ready_list
 from actors.testing._open import unshield
 from actors.testing._scheduler import seeded_scheduler
@@ -24,20 +28,31 @@ from lifecycle._util._durations import to_seconds
 from lifecycle._util._environment import ENVIRONMENT
 
 from ._disk import HostDisk
+from ._patches import simulated_machine
+from ._process import Process
 from ._scheduler import Scheduler
 from ._simulation import Simulation
 from ._trace import SimulationFailed, SimulationTrace
-from ._world import TEST, Process, TimelineHandler, World
+from ._world import TEST, TimelineHandler, World
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Collection, Iterable
 
+    from ._escapes import Escape
+
 MAX_REDUCTION_RUNS: Final = 100
+
+
+NOT_REPLAYED: Final = (
+    "Seed {} does not replay exactly{}. Check for state shared between runs, such as module globals, and for real "
+    "threads, real I/O and iteration over sets."
+)
 
 
 class _Result(NamedTuple):
     trace: SimulationTrace
     error: BaseException | None
+    escapes: dict[str, Escape]
 
 
 def run_simulation(
@@ -46,21 +61,29 @@ def run_simulation(
     seeds: int | Iterable[int] = 10,
     faults: Collection[int] | None = None,
     time_limit: float | timedelta = 3600.0,
+    unread_failures: bool = False,
+    check_replay: bool = True,
 ) -> list[SimulationTrace]:
-    """Run `await test(simulation)` once per seed, each in a new Trio run, and return the traces.
+    """Run `await test(simulation)` for each seed, each time in a new Trio run, and return one trace per seed.
 
     Call it outside Trio, in one thread at a time. The test must create all its mutable state itself, because it runs
-    many times. Hosts that are still running when it returns are cancelled, and their errors are ignored.
+    many times. Hosts that are still running when it returns are cancelled, and errors that this causes are ignored.
+
+    A `RuntimeWarning` names each kind of real resource that a host used, such as a file or a thread.
 
     Args:
         test: An async function that takes a `Simulation`.
         seeds: The seeds, or how many to run starting from 0.
         faults: The numbers of the random faults to inject, from a failure report. This turns off fault reduction.
         time_limit: Virtual seconds after which a run fails.
+        unread_failures: Whether to allow failed assertions that a supervisor, worker, schedule or `restart_on` absorbs
+            and that no asker or watcher receives.
+        check_replay: Whether to run the first seed once more at the end, and issue a `RuntimeWarning` if it differs.
 
     Raises:
-        SimulationFailed: The test or a host raised an exception, or the run hung. The seed is first rerun up to 100
-            times to remove the random faults that the failure does not need.
+        SimulationFailed: The test or a host raised an exception, an assertion failed unseen, a host used something
+            that cannot be simulated, or the run hung. The seed is first rerun up to 100 times to remove the random
+            faults that the failure does not need.
         InvalidSetting: There are no seeds, or `time_limit` is not positive and finite.
     """
     __tracebackhide__ = True
@@ -70,26 +93,45 @@ def run_simulation(
         raise InvalidSetting(f"seeds must be at least 1, or a nonempty list (got {seeds!r})")
     if not 0 < time_limit < inf:
         raise InvalidSetting(f"time_limit must be positive and finite (got {time_limit!r})")
+    run = partial(_run_once, test, time_limit, not unread_failures)
     traces: list[SimulationTrace] = []
-    for seed in chosen:
-        run = partial(_run_once, test, seed, time_limit)
-        result = run(faults)
-        if result.error is not None:
-            trace, error = _reduce(run, result) if faults is None else result
-            assert error is not None, "reduction keeps the failure"
-            first = next(iter(leaves(error)))
-            problem = f"{type(first).__name__}: {first}".partition("\n")[0]
-            limit = "" if time_limit == 3600 else f", time_limit={time_limit}"
-            replay = f"run_simulation({name_of(test)}, seeds=[{seed}], faults={list(trace.faults)}{limit})"
-            failure = SimulationFailed(trace, problem, replay)
-            if faults is None and run(trace.faults).trace.digest != trace.digest:
-                failure.add_note(
-                    "This run does not replay exactly. Check for state shared between runs, real threads, "
-                    "real clocks and iteration over sets."
-                )
-            raise failure from error
-        traces.append(result.trace)
+    escapes: dict[str, Escape] = {}
+    with simulated_machine():
+        for seed in chosen:
+            result = run(seed, faults)
+            escapes = result.escapes | escapes
+            if result.error is not None:
+                options = "" if time_limit == 3600 else f", time_limit={time_limit}"
+                options += ", unread_failures=True" if unread_failures else ""
+                _raise_failure(partial(run, seed), result, name_of(test), options, is_replay=faults is not None)
+            traces.append(result.trace)
+        again = run(chosen[0], faults) if check_replay else None
+    for escape in escapes.values():
+        escape.warn()
+    if again is not None and (again.error is not None or again.trace.digest != traces[0].digest):
+        failed = "" if again.error is None else f": a second run failed with {_summarize(again.error)}"
+        warnings.warn(NOT_REPLAYED.format(chosen[0], failed), RuntimeWarning, stacklevel=2)
     return traces
+
+
+def _raise_failure(
+    run: Callable[[Collection[int]], _Result], result: _Result, name: str, options: str, *, is_replay: bool
+) -> NoReturn:
+    __tracebackhide__ = True
+    trace, error, escapes = result if is_replay else _reduce(run, result)
+    assert error is not None, "reduction keeps the failure"
+    replay = f"run_simulation({name}, seeds=[{trace.seed}], faults={list(trace.faults)}{options})"
+    failure = SimulationFailed(trace, _summarize(error), replay)
+    for escape in escapes.values():
+        failure.add_note(str(escape))
+    if not is_replay and ((again := run(trace.faults)).trace.digest != trace.digest or again.error is None):
+        failure.add_note(NOT_REPLAYED.format(trace.seed, ""))
+    raise failure from error
+
+
+def _summarize(error: BaseException) -> str:
+    first = next(iter(leaves(error)))
+    return f"{type(first).__name__}: {first}".partition("\n")[0]
 
 
 def _reduce(run: Callable[[Collection[int]], _Result], best: _Result) -> _Result:
@@ -122,17 +164,26 @@ def _signature(error: BaseException | None) -> set[tuple[type[BaseException], in
 
 
 def _run_once(
-    test: Callable[[Simulation], Awaitable[object]], seed: int, time_limit: float, faults: Collection[int] | None
+    test: Callable[[Simulation], Awaitable[object]],
+    time_limit: float,
+    checks_assertions: bool,
+    seed: int,
+    faults: Collection[int] | None,
 ) -> _Result:
-    scheduler, logger = Scheduler(seed), logging.getLogger("tenure")
+    scheduler, logger, assertions = Scheduler(seed), logging.getLogger("tenure"), UnseenAssertions()
 
     async def run_test(world: World, process: Process) -> None:
         ENVIRONMENT.set(process)
-        world.finish(await process.run(partial(test, Simulation(world))))
+        simulation = Simulation(world)
+        error = await process.run(partial(test, simulation))
+        if error is None and not world.finished.is_set():
+            error = Context().run(_unseen_failure, simulation, assertions.unseen() if checks_assertions else [])
+        world.finish(error)
 
     async def main() -> _Result:
         async with trio.open_nursery() as nursery:
-            world = World(seed, faults, scheduler, nursery)
+            world = World(seed, faults, time_limit, scheduler, nursery)
+            world.checks_assertions = checks_assertions
             logger.addHandler(handler := TimelineHandler(world))
             stack.callback(logger.removeHandler, handler)
             trio.socket.set_custom_socket_factory(world.sockets)
@@ -141,17 +192,19 @@ def _run_once(
             process = Process(world, TEST, 1, HostDisk().files)
             nursery.start_soon(run_test, world, process)
             try:
-                with trio.move_on_after(time_limit):
+                with assertions.observing(), trio.move_on_after(time_limit):
                     await world.finished.wait()
                 place = "" if process.task is None else task_location(process.task)
                 world.finish(TimeoutError(f"The test exceeded time_limit={time_limit:g} virtual seconds. {place}"))
+                if world.error is not None:
+                    assertions.explain(world.error)
                 digest = scheduler.digest.hexdigest()
                 trace = SimulationTrace(seed, trio.current_time(), dict(world.faults), tuple(world.timeline), digest)
             finally:
                 with trio.CancelScope(shield=True):
                     await _tear_down(world)
             nursery.cancel_scope.cancel()
-        return _Result(trace, world.error)
+        return _Result(trace, world.error, world.escapes)
 
     with seeded_scheduler(seed), ready_list(scheduler), ExitStack() as stack:
         stack.callback(random.setstate, random.getstate())
@@ -169,6 +222,14 @@ def _run_once(
     return result
 
 
+def _unseen_failure(simulation: Simulation, assertions: list[tuple[str, BaseException]]) -> BaseException | None:
+    """Return the reason why a test that has returned must fail, if there is one."""
+    for place, error in assertions:
+        error.add_note(f"This assertion failed in {place}. {UNSEEN_ASSERTION}")
+        return error
+    return simulation.unwinding_failure_()
+
+
 def _is_failure(error: BaseException) -> bool:
     """Return False for what must not be rerun: an interrupt, a skipped test, or pytest-timeout's real-time limit."""
     is_pytest_failure = type(error).__name__ == "Failed" and not str(error).startswith("Timeout")
@@ -177,8 +238,7 @@ def _is_failure(error: BaseException) -> bool:
 
 async def _tear_down(world: World) -> None:
     """Unwind all processes, including crashed ones: Trio cannot exit while their tasks exist."""
-    world.finish()
-    world.scheduler.close()
+    world.begin_teardown()
     while running := [(process, process.task) for process in world.processes if process.task is not None]:
         for process, task in running:
             process.scope.cancel()

@@ -1,4 +1,4 @@
-"""A seeded scheduler that advances virtual time and skips the tasks of paused and crashed processes."""
+"""A seeded scheduler that advances virtual time and skips the tasks of crashed, paused and blocked processes."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import hashlib
 import random
 import struct
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias, final, get_args
 
 from lifecycle._util._environment import ENVIRONMENT
 
@@ -17,6 +17,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, MutableSequence
 
     from lifecycle._util._environment import Environment
+
+Reason: TypeAlias = Literal["down", "paused", "blocked"]
 
 MAX_BUSY_BATCHES: Final = 200_000
 """Batches without idle time after which a run counts as a livelock."""
@@ -38,11 +40,12 @@ class Scheduler(random.Random):
         self.on_livelock: Callable[[], object] = lambda: None
         self.digest: Any = hashlib.sha256()
         """A hash of the time and order of every task step."""
+        self.batches: int = 0
         self._suspended: dict[Environment, list[Any]] = {}
+        self._reasons: set[tuple[Environment, Reason]] = set()
         self._first_task = 0
         self._busy_batches = 0
         self._batch: MutableSequence[Any] = []
-        self._batches = 0
         self._closed = False
 
     def shuffle(self, x: MutableSequence[Any]) -> None:
@@ -72,25 +75,36 @@ class Scheduler(random.Random):
             clock.advance_to(clock.now + 1e-6)
             if self._busy_batches == MAX_BUSY_BATCHES:
                 self.on_livelock()
-        self._batches += 1
-        if self._batches % COLLECT_EVERY == 0:
+        self.batches += 1
+        if self.batches % COLLECT_EVERY == 0:
             gc.collect()
 
-    def suspend(self, process: Environment) -> None:
+    def suspend(self, process: Environment, reason: Reason) -> None:
         """Stop running the tasks of `process`, including those that remain in the current batch."""
         if not self._closed:
+            self._reasons.add((process, reason))
             self._suspended.setdefault(process, [])
             self._hold_suspended()
 
-    def resume(self, process: Environment) -> None:
-        for task in self._suspended.pop(process, ()):
-            task._runner.runq.append(task)
+    def is_suspended(self, process: Environment) -> bool:
+        return process in self._suspended
+
+    def resume(self, process: Environment, reason: Reason) -> None:
+        """Run the tasks of `process` again, unless it is also suspended for another reason."""
+        self._reasons.discard((process, reason))
+        if not any((process, each) in self._reasons for each in get_args(Reason)):
+            self._release(process)
 
     def close(self) -> None:
         """Resume all processes permanently, so that their tasks can exit."""
         self._closed = True
+        self.clock.ahead.clear()
         for process in list(self._suspended):
-            self.resume(process)
+            self._release(process)
+
+    def _release(self, process: Environment) -> None:
+        for task in self._suspended.pop(process, ()):
+            task._runner.runq.append(task)
 
     def _hold_suspended(self) -> None:
         runnable: list[Any] = []

@@ -14,7 +14,7 @@ from actors import InvalidSetting
 from lifecycle._util._durations import to_seconds
 
 from ._host import SimulatedHost
-from ._network import STORE
+from ._network import SERVERS, STORE
 from ._random_faults import KINDS, FaultInjector, draw_faults
 from ._world import TEST
 
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 Ts = TypeVarTuple("Ts")
 
-_RESERVED: Final = ("", STORE, TEST, "localhost")
+_RESERVED: Final = ("", STORE, *SERVERS, TEST, "localhost")
 
 
 @final
@@ -61,8 +61,8 @@ class Simulation:
         """Run `main(*args)` on a new host, and return when all tasks are blocked.
 
         `name` is a unique host name or IPv4 address. An exception from `main` fails the test, unless it matches
-        `restart_on`: then `main` runs again after one second, as under a service manager. Cancellation interrupts only
-        the wait.
+        `restart_on`: then `main` runs again after one second, as under a service manager. A failed assertion matches
+        only if `restart_on` names `AssertionError`. Cancellation interrupts only the wait.
         """
         if name in self._hosts or name in _RESERVED:
             raise InvalidSetting(f"The host name {name!r} is reserved or already in use")
@@ -75,16 +75,18 @@ class Simulation:
     def partition(self, *groups: Iterable[SimulatedHost | str], one_way: bool = False) -> None:
         """Block traffic between two or more groups of hosts until `heal`. Partitions accumulate.
 
-        A group holds hosts or their names, where `"store"` is etcd and Redis, and `"test"` is the test function. Hosts
-        in no group are unaffected. With `one_way`, only traffic from an earlier group to a later one is blocked.
+        A group holds hosts or their names, where `"test"` is the test function and `"store"` is all of
+        `"store:etcd"`, `"store:redis"` and `"store:postgresql"`. Hosts in no group are unaffected. With `one_way`, only
+        traffic from an earlier group to a later one is blocked.
         """
         names = [[each if isinstance(each, str) else each.name for each in group] for group in groups]
-        listed = [name for group in names for name in group]
-        if unknown := [name for name in listed if name not in (*self._hosts, STORE, TEST)]:
+        members = [[each for name in group for each in (SERVERS if name == STORE else [name])] for group in names]
+        listed = [name for group in members for name in group]
+        if unknown := [name for name in listed if name not in (*self._hosts, *SERVERS, TEST)]:
             raise InvalidSetting(f"Unknown hosts in partition: {unknown}")
         if len(names) < 2 or not all(names) or len(set(listed)) < len(listed):
             raise InvalidSetting(f"A partition needs at least two nonempty groups with no host in common (got {names})")
-        sides = combinations(names, 2) if one_way else permutations(names, 2)
+        sides = combinations(members, 2) if one_way else permutations(members, 2)
         self._world.network.partitions.append(frozenset(pair for one, other in sides for pair in product(one, other)))
         self.log("partition " + (" -/-> " if one_way else " | ").join(",".join(group) for group in names))
 
@@ -135,7 +137,8 @@ class Simulation:
 
         Faults begin every `interval` seconds on average, last up to 40 seconds and may overlap. `hosts` defaults to all
         hosts. `kinds` defaults to all of `"partition"`, `"one_way_partition"`, `"latency"`, `"reset"`, `"crash"`,
-        `"kill"`, `"pause"`, `"clock_skew"`, `"store_outage"` and `"lost_replies"`.
+        `"kill"`, `"pause"`, `"clock_skew"`, `"store_outage"` and `"lost_replies"`. Half of the crashes, kills and
+        pauses wait for one of the host's next store, disk or socket operations.
         """
         duration, interval = to_seconds(duration), to_seconds(interval)
         targets = sorted(self._hosts.values() if hosts is None else hosts, key=lambda host: host.name)
@@ -148,8 +151,12 @@ class Simulation:
             raise InvalidSetting("inject_faults needs at least one host")
         async with trio.open_nursery() as nursery:
             for fault in draw_faults(self._fault_random, duration, interval, chosen, targets, list(self._hosts)):
-                nursery.start_soon(self._injector.inject, next(self._fault_numbers), fault)
+                nursery.start_soon(self._injector.inject, next(self._fault_numbers), fault, duration)
             await trio.sleep(duration)
+
+    def unwinding_failure_(self) -> BaseException | None:
+        """Return a failure that a host has raised but not yet exited with."""
+        return next(filter(None, (host.unwinding_failure_() for host in self._hosts.values())), None)
 
     def log(self, text: str) -> None:
         """Add a line to the timeline, with the time and the calling host."""

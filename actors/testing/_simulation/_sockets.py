@@ -190,12 +190,14 @@ class SimulatedSocket(trio.socket.SocketType):
         await self._wait(lambda: self._unread < WINDOW)
 
     async def send(self, bytes: Any, flags: int = 0) -> int:
+        await self._sockets.network.io_points.checkpoint(self.host)
         await self.wait_writable()
         if self._sent_eof:
             raise _error(errno.EPIPE)
         data = memoryview(bytes).cast("B")[: WINDOW - self._unread].tobytes()
         self._unread += len(data)
         self._route.send(partial(self._connected()._on_data, data))
+        await self._sockets.network.io_points.checkpoint(self.host)
         return len(data)
 
     async def recv(self, bufsize: int, flags: int = 0, /) -> bytes:

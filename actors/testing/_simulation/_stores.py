@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, TypeVar, final
+from typing import TYPE_CHECKING, Any, Final, TypeVar, final
 
 import attrs
 import outcome
@@ -11,7 +11,7 @@ import trio
 from leases import MemoryStore, StoreLimits
 from lifecycle._util._parse import normalize_url
 
-from ._network import STORE
+from ._network import ETCD, POSTGRESQL, REDIS, SERVERS, STORE
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -40,7 +40,7 @@ class Stores:
         self.reply_loss: float = 0.0
         self.available: bool = True
         self._stores: dict[tuple[str, str, bool], MemoryStore] = {}
-        self._entity_stores: dict[tuple[str, str], object] = {}
+        self._entity_stores: dict[tuple[str, str], Any] = {}
 
     def connect(self, host: str, url: str, limits: StoreLimits | None, payloads: bool) -> Connection:
         """Open a connection. A SQLite file belongs to `host`; server URLs with the same path share one store."""
@@ -54,6 +54,8 @@ class Stores:
         if payloads:
             limits = attrs.evolve(limits, max_transaction=limits.max_transaction + limits.max_value)
         key = server, path, payloads
+        if server == STORE:
+            server = ETCD if scheme == "etcd" else REDIS
         if key not in self._stores:
             self._stores[key] = MemoryStore(limits=limits)
             self.set_available(self.available)
@@ -61,10 +63,15 @@ class Stores:
 
     def connect_entities(self, host: str, name: str, create: Callable[[], object], local: bool) -> EntityConnection:
         """Open a connection to an entity store, which is on `host` if it is `local`."""
-        server = host if local else STORE
+        server = host if local else POSTGRESQL
         if (server, name) not in self._entity_stores:
             self._entity_stores[server, name] = create()
         return EntityConnection(self, self._entity_stores[server, name], host, server)
+
+    def wake_entity_hosts(self) -> None:
+        """Make idle entity hosts read their store again, as they do every second on a real one."""
+        for store in self._entity_stores.values():
+            store.changes_.notify()
 
     def set_available(self, available: bool) -> None:
         self.available = available
@@ -83,11 +90,18 @@ class _NetworkPath:
         self._network = stores.network
         self._host = host
         self._server = server
+        self._is_remote = server in SERVERS
 
     async def round_trip(self, request: Callable[[], T]) -> outcome.Outcome[T] | None:
         await trio.lowlevel.checkpoint_if_cancelled()
+        await self._network.io_points.checkpoint(self._host)
+        reply = await self._exchange(request)
+        await self._network.io_points.checkpoint(self._host)
+        return reply
+
+    async def _exchange(self, request: Callable[[], T]) -> outcome.Outcome[T] | None:
         clock, done = self._network.clock, trio.Event()
-        timeout = clock.now + REQUEST_TIMEOUT
+        timeout = clock.current_time() + REQUEST_TIMEOUT
         replies: list[outcome.Outcome[T]] = []
 
         def arrive() -> None:
@@ -99,14 +113,15 @@ class _NetworkPath:
                     return
             clock.call_at(timeout, done.set)
 
-        clock.call_at(clock.now + self._network.delay(self._host, self._server), arrive)
+        clock.call_at(clock.current_time() + self._network.delay(self._host, self._server), arrive)
         await done.wait()
         return replies.pop() if replies else None
 
     def _reply_delay(self) -> float | None:
         """Draw the seconds that a reply takes, or None if it is lost."""
-        lost = self._server == STORE and (
-            not self._network.reaches(STORE, self._host) or self._stores.random.random() < self._stores.reply_loss
+        stores = self._stores
+        lost = self._is_remote and (
+            not self._network.reaches(self._server, self._host) or stores.random.random() < stores.reply_loss
         )
         return None if lost else self._network.delay(self._server, self._host)
 
@@ -135,14 +150,13 @@ class EntityConnection(_NetworkPath):
 
     @property
     def available(self) -> bool:
-        return self._server != STORE or self._stores.available
+        return not self._is_remote or self._stores.available
 
-    async def round_trip(self, request: Callable[[], T]) -> outcome.Outcome[T] | None:
-        await trio.lowlevel.checkpoint_if_cancelled()
+    async def _exchange(self, request: Callable[[], T]) -> outcome.Outcome[T] | None:
         clock, random = self._network.clock, self._stores.random
-        reachable = self._server == STORE and self._network.reaches(self._host, STORE)
+        reachable = self._is_remote and self._network.reaches(self._host, self._server)
         if not reachable or random.random() >= self._stores.reply_loss * LATE_REQUEST_SHARE:
-            return await super().round_trip(request)
+            return await super()._exchange(request)
         # A database runs a stalled statement even after its client has timed out. The delay is log-uniform, so that
         # the statement can arrive at any step of the client's recovery.
         clock.call_at(clock.now + REQUEST_TIMEOUT * (1 + 10 ** random.uniform(-4, 0)), lambda: outcome.capture(request))

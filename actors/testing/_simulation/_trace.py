@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+import sys
 from typing import TYPE_CHECKING, Final, final
 
 import attrs
@@ -49,5 +51,13 @@ class SimulationFailed(AssertionError):
             f"Timeline{omitted}:",
             *trace.timeline[-SHOWN_EVENTS:],
             f"Replay: {self.replay}",
+            _describe_hash_seed(),
         ]
         return "\n".join(lines)
+
+
+def _describe_hash_seed() -> str:
+    value = "" if sys.flags.ignore_environment else os.environ.get("PYTHONHASHSEED", "")
+    if value.isdecimal():
+        return f"Replay it with PYTHONHASHSEED={value}, which determines the order of sets."
+    return "PYTHONHASHSEED is not set. If the code iterates over a set, another process may not replay this run."

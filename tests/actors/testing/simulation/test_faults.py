@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 from datetime import timedelta
+from functools import partial
 from pathlib import Path
 
 import pytest
 import trio
 
 from actors import InvalidSetting
-from actors.testing import run_simulation
-from leases import NO_LEASE, OutcomeUnknown, StoreUnavailable, open_store
+from actors.testing import SimulationFailed, run_simulation
+from leases import NO_LEASE, OutcomeUnknown, StoreUnavailable, open_payloads, open_store
 from lifecycle import Cron, LocalFiles, RuntimeConfig, Schedule, open_runtime, persist
 
 pytestmark = pytest.mark.tenure_simulation(seeds=2)
@@ -205,3 +206,77 @@ async def test_invalid_arguments_are_rejected(simulation):
         simulation.partition([host])
     with pytest.raises(InvalidSetting, match="kinds"):
         await simulation.inject_faults(1, kinds=["typo"])
+
+
+async def test_a_host_can_lose_one_store(simulation):
+    async with open_store("etcd://store") as etcd, open_payloads("redis://store") as redis:
+        simulation.partition(["test"], ["store:redis"])
+        assert await etcd.get("key") is None
+        with pytest.raises(StoreUnavailable):
+            await redis.get(1, ["key"])
+
+
+async def write_to_a_store(observe):
+    async with open_store("sqlite:shop.db") as store:
+        observe(*[getattr(await store.get(key), "value", None) for key in "ab"])
+        while True:
+            value = b"%f" % trio.current_time()
+            for key in "ab":
+                await store.put(key, value, lease=NO_LEASE)
+            await trio.sleep(1)
+
+
+def append_to_two_files(observe):
+    files = LocalFiles()
+    opened = [(files.create if files.status(path) is None else partial(files.open, write=True))(path) for path in PATHS]
+    observe(*[file.status().size for file in opened])
+    for file in opened:
+        file.append(b"x")
+
+
+async def write_to_disk(observe):
+    while True:
+        append_to_two_files(observe)
+        await trio.sleep(1)
+
+
+async def write_to_disk_in_a_thread(observe):
+    while True:
+        await trio.to_thread.run_sync(append_to_two_files, observe)
+        await trio.sleep(1)
+
+
+async def write_to_a_socket(observe):
+    async with await trio.open_tcp_stream("test", 7) as stream:
+        while True:
+            await stream.send_all(b"a")
+            await stream.send_all(b"b")
+            await trio.sleep(1)
+
+
+PATHS = Path("/data/a"), Path("/data/b")
+
+
+@pytest.mark.parametrize("main", [write_to_a_store, write_to_disk, write_to_disk_in_a_thread, write_to_a_socket])
+def test_random_kills_strike_between_two_writes(main):
+    async def test(simulation):
+        torn = []
+
+        def observe(first, second):
+            if first != second:
+                torn.append(first)
+
+        async def receive(stream):
+            data = b"".join([chunk async for chunk in stream])
+            observe(data.count(b"a"), data.count(b"b"))
+
+        async with trio.open_nursery() as nursery:
+            await nursery.start(trio.serve_tcp, receive, 7)
+            await simulation.start_host("a", main, observe)
+            await simulation.inject_faults(60, kinds=["kill"])
+            await trio.sleep(2)
+            nursery.cancel_scope.cancel()
+        assert not torn, "only one write took effect"
+
+    with pytest.raises(SimulationFailed, match=r"(?s)only one write took effect.*kill a during I/O"):
+        run_simulation(test, seeds=20)

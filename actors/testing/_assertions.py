@@ -1,0 +1,102 @@
+"""Find the failed assertions that no application code has seen.
+
+Supervisors, workers and schedules absorb exceptions by design, and an `AssertionError` is one of them. Each absorbed
+exception that contains one stays pending until an asker, a watcher or the caller of `open_system` receives it. An asker
+that then crashes with what it received makes it pending again.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Final, cast, final
+
+from lifecycle._util._error_observers import ERROR_OBSERVERS
+
+if TYPE_CHECKING:
+    from collections.abc import Generator, Iterator
+
+MAX_PENDING: Final = 100
+
+
+def related_errors(error: BaseException) -> Iterator[BaseException]:
+    """Yield `error`, its members, and everything that its traceback would show as a cause or context."""
+    todo, visited = [error], set[int]()
+    while todo:
+        each = todo.pop()
+        if id(each) in visited:
+            continue
+        visited.add(id(each))
+        yield each
+        if (earlier := each.__cause__ if each.__suppress_context__ else each.__context__) is not None:
+            todo.append(earlier)
+        if isinstance(each, BaseExceptionGroup):
+            todo.extend(reversed(cast("BaseExceptionGroup[BaseException]", each).exceptions))
+
+
+def assertion_in(error: BaseException) -> BaseException | None:
+    """Return the first failed assertion that `error` is, contains or replaced."""
+    for each in related_errors(error):
+        if isinstance(each, AssertionError) or _remote_failure(each)[0] == "AssertionError":
+            return each
+    return None
+
+
+def _remote_failure(error: BaseException) -> tuple[str, str]:
+    """Return the class name and message that a `RemoteFailure` stands for, without importing remoting."""
+    if type(error).__name__ != "RemoteFailure":
+        return "", ""
+    return getattr(error, "kind", ""), getattr(error, "text", "")
+
+
+@final
+class UnseenAssertions:
+    """The `ErrorObserver` of a simulation or a test system."""
+
+    def __init__(self) -> None:
+        self.system: object = None
+        """If set, the actors of other systems are ignored."""
+        self._pending: list[tuple[str, BaseException]] = []
+        # The caller of an inline handler receives its exception before the actor crashes with it.
+        self._received_early: deque[BaseException] = deque(maxlen=MAX_PENDING)
+
+    @contextmanager
+    def observing(self) -> Generator[None]:
+        """Observe the whole Trio run during the block."""
+        ERROR_OBSERVERS.set((*ERROR_OBSERVERS.get(), self))
+        try:
+            yield
+        finally:
+            ERROR_OBSERVERS.set(tuple(each for each in ERROR_OBSERVERS.get() if each is not self))
+
+    def unseen(self) -> list[tuple[str, BaseException]]:
+        """Return the place and exception of each pending assertion, oldest first."""
+        return [(place, assertion_in(error) or error) for place, error in self._pending]
+
+    def explain(self, failure: BaseException) -> None:
+        """Note the first pending assertion on a test's own `failure`, of which it is the likely cause."""
+        for place, error in self.unseen()[:1]:
+            if not any(error is each for each in related_errors(failure)):
+                failure.add_note(f"Earlier, an assertion failed in {place}: {error!r}")
+
+    def caught(self, error: BaseException, place: str, system: object) -> None:
+        is_foreign = system is not None and self.system is not None and system is not self.system
+        if is_foreign or assertion_in(error) is None or any(error is each for each in self._received_early):
+            return
+        if len(self._pending) < MAX_PENDING and not any(error is each for _, each in self._pending):
+            self._pending.append((place, error))
+
+    def received(self, error: BaseException) -> None:
+        before = len(self._pending)
+        for each in related_errors(error) if before else ():
+            kind, text = _remote_failure(each)
+            for index, (_, pending) in enumerate(self._pending):
+                if pending is each or (type(pending).__qualname__ == kind and _has_text(pending, text)):
+                    del self._pending[index]
+                    break
+        if len(self._pending) == before and assertion_in(error) is not None:
+            self._received_early.append(error)
+
+
+def _has_text(error: BaseException, text: str) -> bool:
+    return str(error).encode(errors="backslashreplace").decode().startswith(text)

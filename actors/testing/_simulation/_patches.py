@@ -1,0 +1,239 @@
+"""Redirect the standard library's clocks, entropy and sleeps, and Trio's threads, to the calling host.
+
+The replacements are installed only while `run_simulation` runs, and behave like the originals outside the tasks and
+threads of a host. The standard library itself keeps the real `time.monotonic` and `time.sleep`, because it combines
+them with real waits, as in `subprocess` and `asyncio`.
+"""
+
+from __future__ import annotations
+
+import concurrent.futures
+import datetime
+import os
+import random
+import sys
+import threading
+import time
+from contextlib import ExitStack, contextmanager
+from types import BuiltinFunctionType, ModuleType
+from typing import TYPE_CHECKING, Any, Final, NoReturn, final
+
+import trio
+
+from actors.testing._source import KIT, module_of
+from lifecycle._util._environment import simulated_environment
+
+from ._escapes import FILE, SOCKET, THREAD, current_stack, install_audit_hook, is_tooling, report_escape
+from ._process import Process
+from ._threads import ReplyQueue, current_thread, start_simulated_thread
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Generator
+
+UPTIME: Final = 100_000.0
+"""The reading of `time.monotonic` at which a run starts."""
+
+_real_sleep: Final = time.sleep
+_real_urandom: Final = os.urandom
+
+_TIME_MACHINE_TARGETS: Final = (
+    "clock_gettime",
+    "clock_gettime_ns",
+    "gmtime",
+    "localtime",
+    "strftime",
+    "time",
+    "time_ns",
+)
+
+
+def _calling_process() -> Process | None:
+    """Return the process of the calling task or simulated thread. A real thread may have inherited its context."""
+    process = simulated_environment()
+    if isinstance(process, Process) and (current_thread() is not None or threading.get_ident() == process.world.thread):
+        return process
+    return None
+
+
+def _in_stdlib(module: str) -> bool:
+    return module.partition(".")[0] in sys.stdlib_module_names
+
+
+def _has_real_concurrency(process: Process) -> bool:
+    return not process.world.escapes.keys() <= {FILE, SOCKET}
+
+
+@final
+class _Redirected:
+    """A built-in function that hosts get simulated. It is not a Python function, which would bind as a method."""
+
+    def __init__(self, real: Callable[..., Any], simulated: Callable[..., Any], *, for_stdlib: bool = False) -> None:
+        self.__wrapped__ = real
+        self.__name__ = self.__qualname__ = getattr(real, "__name__", "mock")
+        self._simulated = simulated
+        self._for_stdlib = for_stdlib
+
+    def __call__(self, *arguments: Any) -> Any:
+        process = _calling_process()
+        if process is None or (not self._for_stdlib and _in_stdlib(module_of(sys._getframe(1)))):
+            return self.__wrapped__(*arguments)
+        return self._simulated(process, *arguments)
+
+
+def _monotonic(process: Process) -> float:
+    return UPTIME + process.elapsed()
+
+
+def _sleep(process: Process, seconds: float) -> None:
+    if not seconds >= 0:
+        _real_sleep(seconds)  # raises the usual error
+    if _has_real_concurrency(process):  # The caller may be waiting for a real thread or process.
+        _real_sleep(min(seconds, 1.0))
+    process.sleep(seconds)
+
+
+def _urandom(process: Process, size: int) -> bytes:
+    # An import happens only in the first run, so it must not use up that run's entropy.
+    return _real_urandom(size) if size < 0 or is_tooling(current_stack()) else process.entropy.randbytes(size)
+
+
+def _by_original(*replacements: _Redirected) -> dict[object, _Redirected]:
+    return {each.__wrapped__: each for each in replacements}
+
+
+_REPLACEMENTS: Final = _by_original(
+    _Redirected(time.monotonic, _monotonic),
+    _Redirected(time.perf_counter, _monotonic),
+    _Redirected(time.monotonic_ns, lambda process: round(_monotonic(process) * 1e9)),
+    _Redirected(time.perf_counter_ns, lambda process: round(_monotonic(process) * 1e9)),
+    _Redirected(time.sleep, _sleep),
+    _Redirected(os.urandom, _urandom, for_stdlib=True),
+)
+_WALL_CLOCK: Final = _by_original(
+    _Redirected(time.time, Process.time, for_stdlib=True),
+    _Redirected(time.time_ns, lambda process: round(process.time() * 1e9), for_stdlib=True),
+)
+
+
+@contextmanager
+def simulated_machine() -> Generator[None]:
+    """Install the replacements for the block."""
+    install_audit_hook()
+    with ExitStack() as stack:
+        has_wall_clock = stack.enter_context(_simulated_datetime())
+        replacements = _REPLACEMENTS if has_wall_clock else _REPLACEMENTS | _WALL_CLOCK
+        # This also reaches `from time import sleep`. What the test has mocked is left alone.
+        for module_name, module in list(sys.modules.items()):
+            is_exempt = _in_stdlib(module_name) or module_name.startswith((KIT, "trio.", "_pytest", "time_machine"))
+            if type(module) is ModuleType and (module in (time, os, random) or not is_exempt):
+                for name, value in list(vars(module).items()):
+                    if type(value) is BuiltinFunctionType and value in replacements:
+                        _replace(stack, module, name, replacements[value])
+        for owner, name, wrap in _WRAPPERS:
+            _replace(stack, owner, name, wrap(getattr(owner, name)))
+        yield
+
+
+@contextmanager
+def _simulated_datetime() -> Generator[bool]:
+    """Redirect the C functions behind `time.time` and `datetime.now`. Yield False without time-machine."""
+    try:
+        import time_machine
+    except ImportError:
+        yield False
+        return
+    is_mocked = not all(type(getattr(time, name)) is BuiltinFunctionType for name in _TIME_MACHINE_TARGETS)
+    if is_mocked or datetime.datetime is not type(datetime.datetime.min) or time_machine.escape_hatch.is_travelling():
+        yield not is_mocked  # The test controls the wall clock itself.
+        return
+
+    def time_ns() -> int:
+        process = _calling_process()
+        return time_machine.escape_hatch.time.time_ns() if process is None else round(process.time() * 1e9)
+
+    originals = [(time, name, getattr(time, name)) for name in _TIME_MACHINE_TARGETS]
+    originals.append((datetime, "datetime", datetime.datetime))
+    travel = time_machine.travel(0)
+    traveller: Any = travel.start()
+    # Its public API sets one time for all threads, and would need a call before every task step.
+    traveller.time_ns = time_ns
+    try:
+        yield True
+    finally:
+        with ExitStack() as stack:  # It crashes the interpreter if it finds a mock in place of a built-in.
+            for owner, name, original in originals:
+                _replace(stack, owner, name, original)
+            travel.stop()
+
+
+def _replace(stack: ExitStack, owner: object, name: str, value: object) -> None:
+    stack.callback(setattr, owner, name, getattr(owner, name))
+    setattr(owner, name, value)
+
+
+def _wrap_seed(real: Callable[..., None]) -> Callable[..., None]:
+    def seed(self: random.Random, a: object = None, version: int = 2) -> None:
+        real(self, os.urandom(16) if a is None and _calling_process() is not None else a, version)
+
+    return seed
+
+
+def _wrap_start_thread(real: Callable[..., None]) -> Callable[..., None]:
+    def start_thread_soon(fn: Callable[[], Any], deliver: Callable[[Any], object], name: str | None = None) -> None:
+        if (process := _calling_process()) is None or current_thread() is not None:
+            real(fn, deliver, name)
+        else:
+            start_simulated_thread(process, fn, deliver, name)
+
+    return start_thread_soon
+
+
+def _wrap_from_thread(real: Callable[..., Any]) -> Callable[..., Any]:
+    def send_message_to_trio(token: object, message: object) -> Any:
+        if (thread := current_thread()) is not None:
+            object.__setattr__(message, "queue", ReplyQueue(thread))
+        return real(token, message)
+
+    return send_message_to_trio
+
+
+def _wrap_event_wait(real: Callable[..., bool]) -> Callable[..., bool]:
+    def wait(self: threading.Event, timeout: float | None = None) -> bool:
+        thread, process = current_thread(), _calling_process()
+        if thread is None or process is None or _has_real_concurrency(process):
+            return real(self, timeout)
+        return real(self, timeout) if _in_stdlib(module_of(sys._getframe(1))) else thread.wait_for_event(self, timeout)
+
+    return wait
+
+
+def _wrap_real_thread(real: Callable[[Any], None]) -> Callable[[Any], None]:
+    def reported(self: object) -> None:
+        if (process := _calling_process()) is not None:
+            report_escape(process, THREAD, f"{type(self).__module__}.{type(self).__qualname__}")
+        real(self)
+
+    return reported
+
+
+def _wrap_open_process(real: Callable[..., Any]) -> Callable[..., Any]:
+    async def refuse(process: Process) -> NoReturn:
+        process.refuse("a subprocess (trio.run_process, a process lane or an actor process)")
+
+    def open_process(*arguments: Any, **options: Any) -> Any:
+        return real(*arguments, **options) if (process := _calling_process()) is None else refuse(process)
+
+    return open_process
+
+
+_WRAPPERS: Final[tuple[tuple[object, str, Callable[[Any], object]], ...]] = (
+    (random.Random, "seed", _wrap_seed),
+    (threading.Event, "wait", _wrap_event_wait),
+    (threading.Thread, "start", _wrap_real_thread),
+    (concurrent.futures.Future, "__init__", _wrap_real_thread),  # An executor may have started its threads earlier.
+    (trio.lowlevel, "start_thread_soon", _wrap_start_thread),
+    (trio.lowlevel, "open_process", _wrap_open_process),
+    (sys.modules["trio._threads"], "start_thread_soon", _wrap_start_thread),
+    (sys.modules["trio._threads"], "_send_message_to_trio", _wrap_from_thread),
+    (sys.modules["trio._subprocess"], "_open_process", _wrap_open_process),
+)
