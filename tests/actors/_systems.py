@@ -70,6 +70,18 @@ class BreakSlowly(Request[int]):
     n: int = 0
 
 
+@attrs.frozen
+class Base(Request[int]):
+    """A request with a subclass."""
+
+    n: int
+
+
+@attrs.frozen
+class Derived(Base):
+    """A request that is handled as its base class."""
+
+
 Said = Note | Urgent | Ask | AskSlowly | Hold | Break | BreakSlowly
 
 

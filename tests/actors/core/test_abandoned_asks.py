@@ -5,17 +5,11 @@ from __future__ import annotations
 from typing import Any
 
 import attrs
-import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
 from actors import Actor, Inbox, Mailbox, Ref, Request, System, handles
 from tests.actors._systems import Ask, AskSlowly, Do, Doer, DoNow, Hold, Note, Recorder, busy, cell_of
-
-
-@pytest.fixture
-def system(actor_system_both: System) -> System:
-    return actor_system_both
 
 
 async def ask_with_timeout(ref: Ref[Any], message: Any, after: float = 0.5) -> None:

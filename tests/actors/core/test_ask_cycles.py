@@ -16,11 +16,6 @@ if TYPE_CHECKING:
     from actors import Ref
 
 
-@pytest.fixture
-def system(actor_system_both: System) -> System:
-    return actor_system_both
-
-
 def ask(ref: Ref[Any], message: Any) -> Do:
     """Let an actor ask another one, and return the outcome."""
     return Do(lambda _: outcome_of(ref.ask, message))

@@ -10,6 +10,7 @@ from hypothesis import given, settings, strategies as st
 
 from actors import AskCycle, Mailbox, open_system
 from actors.testing import run_virtual
+from tests._scale import scaled
 from tests.actors._systems import Do, Doer, DoNow, cell_of, outcome_of
 
 ACTORS = 4
@@ -44,7 +45,7 @@ def nest(links: list[Call]) -> Call:
 CALLS = st.lists(LINK, min_size=1, max_size=6).map(nest) | st.lists(LINK, min_size=4, max_size=6).map(nest)
 
 
-@settings(max_examples=300)
+@settings(max_examples=scaled(25, 300))
 @given(st.lists(CALLS, min_size=1, max_size=6), st.integers(1, 2), st.booleans(), st.integers(0, 3))
 def test_asks_among_actors_never_hang(roots: list[Call], limit: int, inline: bool, seed: int) -> None:
     run_virtual(lambda: follow(roots, limit, inline), seed=seed)

@@ -36,11 +36,6 @@ from tests.actors._systems import (
 )
 
 
-@pytest.fixture
-def system(actor_system_both: System) -> System:
-    return actor_system_both
-
-
 async def answerer(inbox: Inbox[Ask], how: Any) -> None:
     async for msg in inbox:
         how(inbox, msg)

@@ -15,11 +15,6 @@ from tests.actors._systems import Ask, AskSlowly, Note, Recorder, cell_of, outco
 SLICE = 64
 
 
-@pytest.fixture
-def system(actor_system_both: System) -> System:
-    return actor_system_both
-
-
 async def numbers(inbox: Inbox[Note | Ask], log: list[int]) -> None:
     async for msg in inbox:
         log.append(msg.n)

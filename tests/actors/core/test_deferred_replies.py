@@ -33,11 +33,6 @@ from tests.actors._systems import (
 )
 
 
-@pytest.fixture
-def system(actor_system_both: System) -> System:
-    return actor_system_both
-
-
 class DeferringActor(Actor[Ask | Note | DoNow]):
     """An actor that defers asks and answers the oldest with the number in each `Note`."""
 

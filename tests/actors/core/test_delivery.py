@@ -41,11 +41,6 @@ from tests.actors._systems import (
 )
 
 
-@pytest.fixture
-def system(actor_system_both: System) -> System:
-    return actor_system_both
-
-
 async def test_delivery_is_at_most_once(system: System) -> None:
     log: list[int] = []
     target = await supervised(system, Recorder, log)

@@ -33,6 +33,7 @@ from actors import (
     open_system,
 )
 from actors.testing import run_virtual
+from tests._scale import scaled
 from tests.actors._outcome_recorder import (
     KINDS,
     Crashing,
@@ -224,7 +225,7 @@ def check_order(plan: Plan, world: RunRecord) -> None:
         assert aside == sorted(aside), (sender, aside)
 
 
-@settings(max_examples=300)
+@settings(max_examples=scaled(30, 300))
 @given(PLANS)
 def test_every_message_has_exactly_one_outcome(plan: Plan) -> None:
     async def main() -> None:

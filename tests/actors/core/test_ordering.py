@@ -5,17 +5,24 @@ from __future__ import annotations
 from typing import Any
 
 import attrs
-import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from actors import Actor, Inbox, Mailbox, Ref, Request, System, handles
-from tests.actors._systems import Ask, AskSlowly, Break, Do, Doer, Note, Recorder, Urgent, busy, supervised
-
-
-@pytest.fixture
-def system(actor_system_both: System) -> System:
-    return actor_system_both
+from actors import Actor, Inbox, Mailbox, Ref, System, handles
+from tests.actors._systems import (
+    Ask,
+    AskSlowly,
+    Base,
+    Break,
+    Derived,
+    Do,
+    Doer,
+    Note,
+    Recorder,
+    Urgent,
+    busy,
+    supervised,
+)
 
 
 async def mixed(target: Ref[Any], first: int, count: int) -> None:
@@ -114,16 +121,6 @@ async def test_control_messages_have_priority_over_data(system: System) -> None:
     release.set()
     await wait_all_tasks_blocked()
     assert log == [100, 101, 102, 103, 104, 0, 1, 2, 3, 4]
-
-
-@attrs.frozen
-class Base(Request[int]):
-    n: int
-
-
-@attrs.frozen
-class Derived(Base):
-    pass
 
 
 @attrs.frozen

@@ -24,11 +24,6 @@ from actors import (
 from tests.actors._systems import Ask, Break, Crash, Do, Doer, DoNow, Hold, Note, outcome_of, supervised
 
 
-@pytest.fixture
-def system(actor_system_both: System) -> System:
-    return actor_system_both
-
-
 class StashingActor(Actor[Ask | Note | DoNow | Break | Hold]):
     """An actor that stashes asks and notes until it is opened."""
 

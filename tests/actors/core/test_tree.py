@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import gc
+import sys
 from typing import TYPE_CHECKING, Any
 
 import pytest
 import trio
 
 from actors import Actor, Child, Ref, Request, System, handles, one_for_one
+from tests._scale import scaled
 from tests.actors._systems import Crash, Do, Doer, cell_of, outcome_of, supervised
 from tests.actors._trees import (
     Member,
@@ -88,14 +90,15 @@ async def test_trees_may_be_4096_levels_deep(end: str) -> None:
 @virtual
 async def test_failure_escalates_through_4096_levels() -> None:
     error = Crash()
+    depth = scaled(sys.getrecursionlimit() + 100, DEPTH)
     with pytest.raises(ExceptionGroup) as raised:
         async with small_system() as system:
-            refs = await dig(system, DEPTH)
+            refs = await dig(system, depth)
             doer = await cell_of(refs[-1]).context.spawn(Doer)
             doer.tell(raises(error))
             await trio.sleep_forever()
     assert raised.value.exceptions == (error,)
-    assert system.report.totals().total == DEPTH + 1
+    assert system.report.totals().total == depth + 1
 
 
 @virtual
@@ -128,7 +131,7 @@ async def spread(width: int) -> None:
 
 
 def test_trees_may_be_wide() -> None:
-    virtual(spread)(width=20_000)
+    virtual(spread)(width=scaled(2000, 20_000))
 
 
 @pytest.mark.slow
@@ -138,7 +141,7 @@ def test_trees_may_be_100_000_wide() -> None:
 
 @virtual
 async def test_a_supervisor_may_have_many_children() -> None:
-    width = 5000
+    width = scaled(500, 5000)
     async with small_system() as system:
         supervision = await system.supervise(one_for_one(), *(Child(Level) for _ in range(width)))
         assert len(supervision.children()) == width

@@ -13,11 +13,6 @@ from actors import Actor, Exit, HandlerMissing, Inbox, MessageRefused, Ref, Syst
 from tests.actors._systems import Break, Crash, Do, Doer, DoNow, Note, Recorder, busy, cell_of, outcome_of, supervised
 
 
-@pytest.fixture
-def system(actor_system_both: System) -> System:
-    return actor_system_both
-
-
 @attrs.frozen
 class Gone:
     n: int

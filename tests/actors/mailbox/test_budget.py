@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Any
 
-import attrs
 import pytest
 import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
@@ -30,8 +29,10 @@ from lifecycle import Budget, BudgetClosed, BudgetExhausted, Rate, Reserve
 from tests.actors._systems import (
     Ask,
     AskSlowly,
+    Base,
     Break,
     BreakSlowly,
+    Derived,
     Do,
     Doer,
     DoNow,
@@ -42,16 +43,7 @@ from tests.actors._systems import (
     cell_of,
     outcome_of,
 )
-
-
-@pytest.fixture
-def system(actor_system_both: System) -> System:
-    return actor_system_both
-
-
-def held(budget: Budget) -> tuple[int, int]:
-    shot = budget.snapshot()
-    return shot.current_count, shot.current_bytes
+from tests.lifecycle._budgets import held
 
 
 def size(message: Any) -> int:
@@ -541,16 +533,6 @@ async def test_function_actor_releases_the_permit_on_crash_or_kill(system: Syste
         await trio.sleep(10)
     await target.kill()
     assert nothing_left(budget)
-
-
-@attrs.frozen
-class Base(Request[int]):
-    n: int
-
-
-@attrs.frozen
-class Derived(Base):
-    pass
 
 
 async def test_messages_of_derived_classes_and_unknown_ones_leave_no_charge(system: System) -> None:

@@ -12,11 +12,6 @@ from actors import Actor, DeadLetter, Inbox, Mailbox, System, handles
 from tests.actors._systems import Ask, Break, Crash, Doer, DoNow, Hold, Note, Recorder, busy, outcome_of, supervised
 
 
-@pytest.fixture
-def system(actor_system_both: System) -> System:
-    return actor_system_both
-
-
 async def listen(inbox: Inbox[DeadLetter], letters: list[DeadLetter]) -> None:
     async for letter in inbox:
         letters.append(letter)  # noqa: PERF401 (they are wanted as they come)

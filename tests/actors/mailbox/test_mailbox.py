@@ -36,12 +36,6 @@ from tests.actors._systems import (
     supervised,
 )
 
-
-@pytest.fixture
-def system(actor_system_both: System) -> System:
-    return actor_system_both
-
-
 DROPPING: list[Any] = ["drop_newest", "drop_oldest", coalesce(lambda msg: msg.n), drop_stale(1000)]
 
 

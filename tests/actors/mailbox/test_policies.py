@@ -24,12 +24,6 @@ from actors import (
 )
 from tests.actors._systems import Ask, Note, Recorder, Urgent, busy, cell_of, outcome_of
 
-
-@pytest.fixture
-def system(actor_system_both: System) -> System:
-    return actor_system_both
-
-
 DROPPING: list[Any] = ["drop_newest", "drop_oldest", coalesce(lambda msg: msg.n), drop_stale(1000)]
 
 

@@ -12,6 +12,7 @@ from trio.testing import wait_all_tasks_blocked
 
 from actors import Actor, Mailbox, MailboxFull, MessageDropped, Request, coalesce, drop_stale, handles, open_system
 from actors.testing import run_virtual
+from tests._scale import scaled
 from tests.actors._systems import Hold, cell_of
 
 AGE = 2.0
@@ -146,7 +147,7 @@ STEPS = (
 
 
 @pytest.mark.parametrize("policy", POLICIES)
-@settings(max_examples=150)
+@settings(max_examples=scaled(25, 150))
 @given(st.integers(1, 4), st.lists(KEY, max_size=4), st.lists(STEPS, max_size=40))
 def test_a_mailbox_agrees_with_its_model(
     policy: str, limit: int, early: list[int], steps: list[tuple[str, Any]]

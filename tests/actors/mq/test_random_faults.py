@@ -12,6 +12,7 @@ import trio
 from actors.mq import ChannelClosed, ChannelError, DeliveryOver, open_kv_client
 from actors.testing import run_virtual
 from leases import LeasesError, MemoryPayloads, MemoryStore, StoreLimits
+from tests._scale import scaled
 from tests.leases.payload._faults import FaultyPayloads
 
 if TYPE_CHECKING:
@@ -105,7 +106,7 @@ class FaultScenario:
                 pass
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", scaled([1], range(3)))
 def test_random_faults_lose_no_message(seed: int) -> None:
     async def main() -> None:
         all_ = FaultScenario(seed)

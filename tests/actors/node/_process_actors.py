@@ -180,3 +180,8 @@ def main() -> None:
 
 if __name__ == "__main__":
     main()
+
+
+def lines(log: Path) -> list[str]:
+    """Return the lines that a worker has logged so far."""
+    return log.read_text().splitlines() if log.exists() else []

@@ -14,11 +14,6 @@ from actors import Backoff, Group, Mailbox, NoMembers, Ref, System, Topic, one_f
 from tests.actors._systems import Ask, AskSlowly, Break, Doer, DoNow, Note, Recorder, Said, busy, outcome_of, supervised
 
 
-@pytest.fixture
-def system(actor_system_both: System) -> System:
-    return actor_system_both
-
-
 async def members(system: System, count: int, **options: Any) -> tuple[Group[Said], list[Ref[Said]], list[list[int]]]:
     """A group of recorders."""
     group: Group[Said] = Group("workers")

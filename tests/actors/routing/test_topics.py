@@ -12,11 +12,6 @@ from actors import Actor, Lagged, Mailbox, Ref, System, Topic, coalesce, handles
 from tests.actors._systems import Break, Crash, Doer, DoNow, Hold, Note, Recorder, busy, cell_of, outcome_of, supervised
 
 
-@pytest.fixture
-def system(actor_system_both: System) -> System:
-    return actor_system_both
-
-
 class Reader(Actor[Note | Lagged | Hold]):
     def __init__(self, log: list[Any]) -> None:
         self.log = log

@@ -22,6 +22,7 @@ from actors import (
     rest_for_one,
 )
 from actors.testing import explored
+from tests._scale import scaled
 from tests.actors._systems import Crash
 
 if TYPE_CHECKING:
@@ -103,7 +104,7 @@ STRATEGIES = {
 
 
 @pytest.mark.parametrize("strategy", STRATEGIES)
-@explored(schedules=40, unhealthy=True)
+@explored(schedules=scaled(8, 40), unhealthy=True)
 async def test_concurrent_failures_leave_children_running_and_asks_answered(system: System, strategy: str) -> None:
     make, together = STRATEGIES[strategy]
     lives = IncarnationLog()
@@ -126,7 +127,7 @@ async def test_concurrent_failures_leave_children_running_and_asks_answered(syst
 
 @pytest.mark.parametrize("end", ["stop", "drain", "kill"])
 @pytest.mark.parametrize("strategy", STRATEGIES)
-@explored(schedules=16, unhealthy=True, unread_failures=True)
+@explored(schedules=scaled(8, 16), unhealthy=True, unread_failures=True)
 async def test_stop_during_restart_leaks_nothing(system: System, strategy: str, end: str) -> None:
     make, together = STRATEGIES[strategy]
     if end == "drain":
@@ -149,7 +150,7 @@ async def test_stop_during_restart_leaks_nothing(system: System, strategy: str, 
     assert not any(ref.alive for ref in refs)
 
 
-@explored(schedules=40, unhealthy=True)
+@explored(schedules=scaled(8, 40), unhealthy=True)
 async def test_wait_stopped_observes_the_failure(system: System) -> None:
     """Otherwise the failure would be in `unseen_failures`, and the test system would raise."""
     lives = IncarnationLog()

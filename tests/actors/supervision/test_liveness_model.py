@@ -21,6 +21,7 @@ from actors import (
     rest_for_one,
 )
 from actors.testing import run_virtual
+from tests._scale import scaled
 from tests.actors._systems import Crash, Doer
 from tests.actors._trees import calls, raises, sleeps, small_system
 
@@ -106,7 +107,7 @@ async def run(strategy, script, settle):
             assert child.ref.name in reported
 
 
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=scaled(30, 200), deadline=None)
 @example(rest_for_one, 100, Backoff(5), [("crash", 0, 1), ("add", 0, 0.1), ("add", 0, 0.1), ("crash", 2, 1)], True, 0)
 @given(
     st.sampled_from([one_for_one, one_for_all, rest_for_one]),

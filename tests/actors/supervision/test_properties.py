@@ -31,6 +31,7 @@ from actors import (
 from actors._core._cell import Cell
 from actors.testing import run_virtual
 from lifecycle import TaskGroup
+from tests._scale import scaled
 from tests.actors._systems import Crash, Do, Doer, cell_of
 from tests.actors._trees import Member, calls, raises, settled, sleeps, small_system, supervises
 
@@ -105,7 +106,7 @@ events = st.tuples(
 )
 
 
-@settings(max_examples=150)
+@settings(max_examples=scaled(25, 150))
 @given(
     kind=st.sampled_from(list(STRATEGIES)),
     most=st.integers(0, 4),
@@ -264,7 +265,7 @@ actions = st.tuples(
 )
 
 
-@settings(max_examples=150)
+@settings(max_examples=scaled(25, 150))
 @given(
     script=st.lists(actions, max_size=30),
     end=st.sampled_from(["leave", "raise", "cancel", "stop", "kill"]),

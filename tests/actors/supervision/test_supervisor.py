@@ -26,6 +26,7 @@ from actors import (
     rest_for_one,
 )
 from actors.testing import run_virtual
+from tests._scale import scaled
 from tests.actors._systems import Ask, Crash, Doer, Recorder, cell_of, outcome_of, supervised
 from tests.actors._trees import (
     Member,
@@ -274,7 +275,7 @@ async def test_resume_keeps_state_children_and_timers(actor_system: System) -> N
     assert journal == ["started child", "started grandchild", "tick"]
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", range(scaled(2, 8)))
 def test_a_child_that_fails_while_its_parent_is_resumed_fails_it(seed: int) -> None:
     async def main() -> None:
         async with small_system() as system:

@@ -17,6 +17,7 @@ from actors.mq import ChannelClosed, ClientClosed, CloseFailed, open_kv_client
 from actors.mq._channel._endpoint_registry import EndpointRegistry
 from actors.testing import run_virtual
 from leases import MemoryPayloads, MemoryStore, StoreClosed
+from tests._scale import scaled
 from tests.leases._recording import StoreLog
 
 from .._clients import own_lease
@@ -329,7 +330,7 @@ async def test_concurrent_close_does_not_hide_a_failure(shared: SharedStores, a:
 
 
 @pytest.mark.row("channels:B10")
-@pytest.mark.parametrize("seed", range(25))
+@pytest.mark.parametrize("seed", range(scaled(4, 25)))
 def test_endpoint_closes_once_in_any_close_order(seed: int) -> None:
     """The close is started by the client, by the application, or by a task that is then cancelled."""
     random = Random(seed)

@@ -8,6 +8,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 from actors.mq._channel._records import DeliveryOptions, PayloadRef
 from actors.mq._consumer._backlog import Backlog, BacklogLimits
 from actors.mq._consumer._progress import UnackedMessage
+from tests._scale import scaled
 
 from ._fake_subchannel import FakeSubChannel, Name, Written, name_of
 
@@ -338,4 +339,4 @@ class Machine(RuleBasedStateMachine):
 
 
 TestBacklog = Machine.TestCase
-TestBacklog.settings = settings(max_examples=200, stateful_step_count=50, report_multiple_bugs=False)
+TestBacklog.settings = settings(max_examples=scaled(20, 200), stateful_step_count=50, report_multiple_bugs=False)

@@ -11,6 +11,7 @@ import trio
 
 from actors.mq import MPSC, ConsumerPresent
 from leases import Changed
+from tests._scale import scaled
 
 from .._clients import consume, is_empty, keys_of, numbers, own_lease, take
 
@@ -415,7 +416,7 @@ async def test_second_consumer_triggers_a_rebalance(shared: SharedStores, a: Pro
 
 
 @pytest.mark.row("channels:A68")
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", range(scaled(1, 4)))
 async def test_rebalancing_converges(shared: SharedStores, a: Process, b: Process, seed: int) -> None:
     """After any sequence of joins, closes and dropped handles, the shares become even and stable."""
     random = Random(seed)

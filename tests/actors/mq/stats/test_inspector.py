@@ -30,6 +30,7 @@ from actors.mq._payload._codec import pack
 from actors.mq._stats._log_range import LogRange, read_log
 from actors.mq._stats._revision_reader import RevisionReader
 from leases import NO_LEASE, MemoryPayloads, MemoryStore
+from tests._scale import scaled
 from tests.leases._recording import StoreLog
 
 if TYPE_CHECKING:
@@ -131,7 +132,7 @@ STEPS = st.tuples(
 
 
 @pytest.mark.row("channels:A112")
-@settings(max_examples=60)
+@settings(max_examples=scaled(12, 60))
 @given(steps=st.lists(STEPS, max_size=25))
 @example(steps=[("put", 0, 1), ("put", 0, 1), ("get", 0, 2), ("nack", 0, 1), ("ack", 0, 1)])  # out-of-order ack
 def test_snapshot_matches_a_reference_model(steps: list[tuple[str, int, int]]) -> None:

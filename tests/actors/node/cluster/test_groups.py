@@ -18,12 +18,7 @@ from tests.actors.node.cluster._virtual import ClusterEnvironment, Member
 from transport.link import Why
 
 if TYPE_CHECKING:
-    from pathlib import Path
-
-
-@pytest.fixture
-def place(tmp_path: Path) -> ClusterEnvironment:
-    return ClusterEnvironment(tmp_path)
+    pass
 
 
 @attrs.frozen

@@ -19,12 +19,7 @@ from tests.actors.node.cluster._virtual import TTL, ClusterEnvironment
 from transport.link import Acceptor
 
 if TYPE_CHECKING:
-    from pathlib import Path
-
-
-@pytest.fixture
-def place(tmp_path: Path) -> ClusterEnvironment:
-    return ClusterEnvironment(tmp_path)
+    pass
 
 
 async def crash() -> None:

@@ -27,6 +27,7 @@ from tests.actors.node._process_actors import (
     echo,
     has_ended,
     late,
+    lines,
 )
 from tests.actors.tubes.server._programs import children_of
 
@@ -41,10 +42,6 @@ async def supervised(system: System, log: Path | str = "/dev/null", **options: A
     strategy = one_for_one(max_restarts=10, within=LONG)
     child = Child(in_process(Worker, **options), str(log), name="worker", restart="transient")
     return (await system.supervise(strategy, child)).child("worker", Worker)
-
-
-def lines(log: Path) -> list[str]:
-    return log.read_text().splitlines() if log.exists() else []
 
 
 async def test_an_actor_in_a_process_is_asked_found_and_stopped_like_any_other(tmp_path: Path) -> None:

@@ -16,14 +16,10 @@ import trio
 from actors import open_system
 from actors.node import in_process
 from actors.testing import eventually
-from tests.actors.node._process_actors import Note, Sleep, Spin, Square, WhoAreYou, Worker, echo, has_ended
+from tests.actors.node._process_actors import Note, Sleep, Spin, Square, WhoAreYou, Worker, echo, has_ended, lines
 from tools.conformance import ROOT
 
 LONG = 60.0
-
-
-def lines(log: Path) -> list[str]:
-    return log.read_text().splitlines() if log.exists() else []
 
 
 async def test_child_report_is_nested_in_actor_report(tmp_path: Path) -> None:

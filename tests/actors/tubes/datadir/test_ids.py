@@ -16,6 +16,7 @@ from actors.tubes._datadir._ids import ID_BLOCK_SIZE, RETRY_INTERVAL, IdSequence
 from actors.tubes._datadir._ids_file import IdsFile
 from actors.tubes._datadir._topology import new_topology
 from actors.tubes._errors import JobIdsExhausted
+from tests.lifecycle._metadata import run_inline
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -27,11 +28,6 @@ TOPOLOGY = new_topology(1, partitions=1)
 FEW = 10
 BLOCK = 256
 """A block size in bytes that lets a torn write split a page's content."""
-
-
-async def run_inline(fn: Callable[..., Any], /, *args: Any) -> Any:
-    await trio.lowlevel.checkpoint()
-    return fn(*args)
 
 
 def ids(files: FileLayer) -> IdsFile:

@@ -9,7 +9,8 @@ import trio
 from hypothesis import given, reject
 
 from actors.testing import open_test_system
-from tests.actors.tubes._oracle import Beanstalkd, require_beanstalkd
+from tests._scale import scaled
+from tests.actors.tubes._oracle import Beanstalkd
 
 from ._compare import MOST_TRIES, TooSlow, converse
 from ._conversations import listen_to_all
@@ -23,10 +24,7 @@ if TYPE_CHECKING:
     from ._conversations import Step
 
 
-@pytest.fixture(autouse=True, scope="module")
-def program() -> None:
-    """Locate beanstalkd once for all examples."""
-    require_beanstalkd()
+pytestmark = pytest.mark.usefixtures("beanstalkd_program")
 
 
 async def hold(script: Sequence[Step]) -> None:
@@ -44,14 +42,14 @@ async def hold(script: Sequence[Step]) -> None:
 @pytest.mark.row("tubes:H3")
 @pytest.mark.row("tubes:H8")
 @given(meetings(clients=4))
-@examples(40)
+@examples(scaled(6, 40))
 def test_random_sessions_match_beanstalkd(script: list[Step]) -> None:
     trio.run(hold, script)
 
 
 @pytest.mark.row("tubes:H7")
 @given(meetings(clients=4, timed=True))
-@examples(5)
+@examples(scaled(1, 5))
 def test_timed_sessions_match_beanstalkd(script: list[Step]) -> None:
     difference = None
     for _ in range(MOST_TRIES):
@@ -66,7 +64,7 @@ def test_timed_sessions_match_beanstalkd(script: list[Step]) -> None:
 
 
 @given(streams)
-@examples(25)
+@examples(scaled(6, 25))
 def test_replies_to_arbitrary_bytes_match_beanstalkd(pieces: tuple[bytes, ...]) -> None:
     async def main() -> None:
         with Beanstalkd() as oracle:

@@ -105,12 +105,14 @@ async def test_expiry(server: Server, kind: str) -> None:
         client = await server.client()
         await client.put(b"", ttr=1)
         await client.reserve()
-    await trio.sleep(1.2)
     if kind == "beanstalkd":
-        await trio.sleep(1)
+        # The server's own timer shows that every reservation is overdue.
+        await observer.watch("empty")
+        await observer.ignore("default")
+        assert await observer.exchange(b"reserve-with-timeout 2\r\n") == [b"TIMED_OUT\r\n"]
         assert (await observer.stats())["current-jobs-reserved"] != 0
     else:
-        await eventually(lambda: _are_back(observer))
+        await eventually(lambda: _are_back(observer), within=60)
 
 
 async def _are_back(observer: TubeClient) -> bool:

@@ -10,6 +10,7 @@ from hypothesis import given, strategies as st
 
 from actors.testing import eventually, open_test_system
 from actors.tubes import TubeClient, TubeTimedOut
+from tests._scale import scaled
 
 from ._examples import examples
 from ._scripts import streams
@@ -85,7 +86,7 @@ def nobody_is_left(served: Served) -> bool:
 
 @pytest.mark.row("tubes:H15")
 @given(attacks(), st.booleans(), st.sampled_from([1, 4]))
-@examples(60)
+@examples(scaled(10, 60))
 def test_garbage_input_does_not_affect_other_clients(streams: list[tuple[bytes, ...]], reads: bool, slots: int) -> None:
     async def main() -> None:
         async with open_test_system() as system, listening(system, slots) as (server, served):

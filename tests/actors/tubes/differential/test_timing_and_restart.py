@@ -8,31 +8,49 @@ from typing import TYPE_CHECKING
 
 import pytest
 import trio
+from trio.testing import MockClock
 
-from actors.testing import eventually
+from actors.testing import eventually, simulated
 from actors.tubes import TubeClient, TubeDeadlineSoon, TubeDraining, TubeJobTooBig, TubeNotFound, TubeTimedOut
+from tests.actors.tubes.server._servers import serving
 
 from ._servers import running
 
 if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from actors import System
+
     from ._servers import Server
 
-AT_MOST = 3.0
-"""The tolerance in seconds for a loaded machine."""
+    Connect = Callable[[], Awaitable[TubeClient]]
 
 
 # ---------------------------------------------------------------- time
 
 
 async def test_timed_behavior(server: Server) -> None:
-    """The cases run concurrently, each in its own tube."""
+    """No timer is early. A loaded machine can make one late by any amount."""
+    await run_timed_cases(server.client)
+
+
+@pytest.mark.parametrize("slots", [1, 4])
+@simulated()
+async def test_timed_behavior_is_exact_in_virtual_time(system: System, slots: int) -> None:
+    async with serving(system, slots) as served:
+        await run_timed_cases(served.connect)
+        served.check()
+
+
+async def run_timed_cases(connect: Connect) -> None:
+    """Run the cases concurrently, each in its own tube."""
     async with trio.open_nursery() as nursery:
         for story in (a_delay, a_pause, a_timeout, a_worker_who_is_late, a_warning):
-            nursery.start_soon(story, server)
+            nursery.start_soon(story, connect)
 
 
-async def worker(server: Server, tube: str) -> TubeClient:
-    client = await server.client()
+async def worker(connect: Connect, tube: str) -> TubeClient:
+    client = await connect()
     await client.use(tube)
     await client.watch(tube)
     await client.ignore("default")
@@ -40,12 +58,14 @@ async def worker(server: Server, tube: str) -> TubeClient:
 
 
 def assert_took(seconds: float, since: float) -> None:
-    # beanstalkd's clock is read a little earlier than ours.
-    assert seconds - 0.01 <= trio.current_time() - since < seconds + AT_MOST
+    elapsed = trio.current_time() - since
+    assert elapsed >= seconds - 0.01  # beanstalkd's clock is read a little earlier than ours
+    if isinstance(trio.lowlevel.current_clock(), MockClock):
+        assert elapsed <= seconds + 0.01
 
 
-async def a_delay(server: Server) -> None:
-    client = await worker(server, "delay")
+async def a_delay(connect: Connect) -> None:
+    client = await worker(connect, "delay")
     start = trio.current_time()
     job = await client.put(b"", delay=1)
     assert (await client.stats_tube("delay"))["current-jobs-delayed"] == 1
@@ -53,8 +73,8 @@ async def a_delay(server: Server) -> None:
     assert_took(1, start)
 
 
-async def a_pause(server: Server) -> None:
-    client = await worker(server, "pause")
+async def a_pause(connect: Connect) -> None:
+    client = await worker(connect, "pause")
     await client.put(b"")
     start = trio.current_time()
     await client.pause_tube("pause", 1)
@@ -62,9 +82,9 @@ async def a_pause(server: Server) -> None:
     assert_took(1, start)
 
 
-async def a_timeout(server: Server) -> None:
+async def a_timeout(connect: Connect) -> None:
     """Of two waiters, one gets the job and the other times out."""
-    first, second = await worker(server, "timeout"), await worker(server, "timeout")
+    first, second = await worker(connect, "timeout"), await worker(connect, "timeout")
     start = trio.current_time()
     outcomes: list[object] = []
 
@@ -78,12 +98,12 @@ async def a_timeout(server: Server) -> None:
     async with trio.open_nursery() as nursery:
         nursery.start_soon(reserve, first)
         nursery.start_soon(reserve, second)
-        await (await worker(server, "timeout")).put(b"")
+        await (await worker(connect, "timeout")).put(b"")
     assert sorted(type(outcome).__name__ for outcome in outcomes) == ["TubeJob", "TubeTimedOut"]
 
 
-async def a_worker_who_is_late(server: Server) -> None:
-    late, other = await worker(server, "late"), await worker(server, "late")
+async def a_worker_who_is_late(connect: Connect) -> None:
+    late, other = await worker(connect, "late"), await worker(connect, "late")
     start = trio.current_time()
     job = await late.put(b"", ttr=1)
     await late.reserve()
@@ -104,9 +124,9 @@ async def remind(client: TubeClient) -> None:
             await client.list_tube_used()
 
 
-async def a_warning(server: Server) -> None:
+async def a_warning(connect: Connect) -> None:
     """A waiter gets DEADLINE_SOON one second before expiry, and touch postpones it."""
-    client = await worker(server, "warning")
+    client = await worker(connect, "warning")
     job = await client.put(b"", ttr=2)
     start = trio.current_time()
     await client.reserve()

@@ -6,22 +6,19 @@ import pytest
 import trio
 from hypothesis import given, settings
 
-from tests.actors.tubes._oracle import Beanstalkd, require_beanstalkd
+from tests._scale import scaled
+from tests.actors.tubes._oracle import Beanstalkd
 from tests.actors.tubes.differential._compare import converse
 from tests.actors.tubes.differential._conversations import Say, listen_to_all
 from tests.actors.tubes.differential._scripts import scripts, streams
 
 from ._minimal_server import MinimalServer
 
-
-@pytest.fixture(autouse=True, scope="module")
-def program() -> None:
-    """Locate beanstalkd once for all examples."""
-    require_beanstalkd()
+pytestmark = pytest.mark.usefixtures("beanstalkd_program")
 
 
 @given(scripts(clients=3))
-@settings(max_examples=40)
+@settings(max_examples=scaled(8, 40))
 def test_job_store_sessions_match_beanstalkd(script: list[Say]) -> None:
     async def main() -> None:
         async with trio.open_nursery() as nursery:
@@ -32,7 +29,7 @@ def test_job_store_sessions_match_beanstalkd(script: list[Say]) -> None:
 
 
 @given(streams)
-@settings(max_examples=40)
+@settings(max_examples=scaled(8, 40))
 def test_job_store_replies_to_arbitrary_bytes_match_beanstalkd(pieces: tuple[bytes, ...]) -> None:
     async def main() -> None:
         async with trio.open_nursery() as nursery:

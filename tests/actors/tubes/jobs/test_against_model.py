@@ -11,6 +11,7 @@ from hypothesis import settings, strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule
 
 from actors.tubes._jobs._job import ID_BITS, ID_MASK
+from tests._scale import scaled
 
 from ._harness import MemoryJournal, StoreHarness
 from ._model import Model
@@ -281,7 +282,7 @@ class Machine(RuleBasedStateMachine):
 
 
 TestAgainstModel = Machine.TestCase
-TestAgainstModel.settings = settings(stateful_step_count=40, max_examples=25)
+TestAgainstModel.settings = settings(stateful_step_count=40, max_examples=scaled(5, 25))
 
 
 # ---------------------------------------------------------------- long random sequences
@@ -302,7 +303,7 @@ CHOICES: dict[str, Sequence[object]] = {
 }  # fmt: skip
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", range(scaled(3, 20)))
 def test_long_random_command_sequences(seed: int) -> None:
     random = Random(seed)
     machine = Machine()

@@ -2,19 +2,9 @@
 
 from __future__ import annotations
 
-import pytest
-
 from ._harness import MemoryJournal, StoreHarness
 
 INSERTED = [b"INSERTED %d\r\n" % number for number in range(20)]
-
-
-@pytest.fixture
-def harness() -> StoreHarness:
-    """A producer and two workers, all on `default`."""
-    harness = StoreHarness()
-    harness.arrive("producer", "worker", "other")
-    return harness
 
 
 def reserved(number: int, body: bytes = b"") -> bytes:

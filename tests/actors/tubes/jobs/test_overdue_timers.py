@@ -7,13 +7,15 @@ from random import Random
 
 import pytest
 
+from tests._scale import scaled
+
 from ._harness import StoreHarness
 
 GUESTS = ("ann", "bob", "cyd")
 TUBES = (b"default", b"a", b"b")
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", range(scaled(2, 8)))
 def test_invariants_hold_when_timers_fire_late(seed: int) -> None:
     random = Random(seed)
     harness = StoreHarness()

@@ -17,13 +17,6 @@ if TYPE_CHECKING:
 NOT_FOUND = b"NOT_FOUND\r\n"
 
 
-@pytest.fixture
-def harness() -> StoreHarness:
-    harness = StoreHarness()
-    harness.arrive("producer", "worker", "other")
-    return harness
-
-
 # ---------------------------------------------------------------- tube lifetime
 
 

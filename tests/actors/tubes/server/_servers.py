@@ -180,6 +180,10 @@ async def serving(
     await served.ref.stop()
 
 
+class CrashingConnect(Connect):
+    """A `Connect` request that crashes the frontend."""
+
+
 class FakeSession:
     """A session that records the replies of an owner."""
 

@@ -13,6 +13,7 @@ from trio.testing import lockstep_stream_pair, memory_stream_pair, wait_all_task
 
 from actors.testing import simulated
 from actors.tubes import Connect, GetAddresses, TubeClient, TubeDisconnected, TubeJob, TubeJobTooBig, TubeNotFound
+from tests._scale import scaled
 
 from ._servers import outcome, serving, waiting
 
@@ -101,7 +102,7 @@ async def test_a_client_that_vanishes_while_it_waits_gets_no_job(served: Served,
 @pytest.mark.parametrize("slots", [1, 4])
 @pytest.mark.parametrize("count", [1, 3])
 @pytest.mark.parametrize("is_half", [True, False], ids=["half", "whole"])
-@simulated(examples=3)
+@simulated(examples=scaled(1, 3))
 async def test_put_racing_with_a_disconnect_is_not_lost(system: System, slots: int, count: int, is_half: bool) -> None:
     async with serving(system, slots) as served:
         tubes = served.apart(count)
@@ -150,22 +151,26 @@ async def test_a_thousand_clients_wait_and_each_job_wakes_one(served: Served) ->
     one, two = served.apart(2)
     producer = await served.connect()
     streams: list[trio.abc.Stream] = []
-    for _ in range(1000):
+    clients = scaled(100, 1000)
+    for _ in range(clients):
         ours, theirs = memory_stream_pair()
         await served.ref.ask(Connect(theirs))
         await ours.send_all(f"watch {one}\r\nwatch {two}\r\nreserve-with-timeout 60\r\n".encode())
         streams.append(ours)
         if len(streams) % 100 == 0:
             await wait_all_tasks_blocked()
-    assert (await producer.stats())["current-waiting"] == 1000
+    assert (await producer.stats())["current-waiting"] == clients
     for number in range(10):
         await producer.use((one, two)[number % 2])
         await producer.put(b"", ttr=1000)
         await wait_all_tasks_blocked()
-        assert (await producer.stats())["current-waiting"] == 999 - number
+        assert (await producer.stats())["current-waiting"] == clients - 1 - number
     await trio.sleep(61)
     answers = [bytes(await stream.receive_some()).removeprefix(b"WATCHING 2\r\nWATCHING 3\r\n") for stream in streams]
-    assert Counter(answers) == {b"TIMED_OUT\r\n": 990, **{b"RESERVED %d 0\r\n\r\n" % job: 1 for job in range(1, 11)}}
+    assert Counter(answers) == {
+        b"TIMED_OUT\r\n": clients - 10,
+        **{b"RESERVED %d 0\r\n\r\n" % job: 1 for job in range(1, 11)},
+    }
     for stream in streams:
         await stream.aclose()
     await producer.aclose()
@@ -208,7 +213,8 @@ async def test_slow_reader_does_not_block_other_clients(served: Served) -> None:
     await other.watch(tube)
     for _ in range(3):
         await other.put(body, ttr=10)
-    await slow.exchange(b"reserve-job 1\r\n" + 2000 * b"peek 2\r\n", 0)
+    peeks = scaled(200, 2000)
+    await slow.exchange(b"reserve-job 1\r\n" + peeks * b"peek 2\r\n", 0)
     await wait_all_tasks_blocked()
     assert any(served.state.counters.commands.values())
     counted = sum(served.state.counters.commands.values())
@@ -220,9 +226,9 @@ async def test_slow_reader_does_not_block_other_clients(served: Served) -> None:
     assert (await other.stats_job(1))["timeouts"] == 1
     assert sum(served.state.counters.commands.values()) < counted + 50
 
-    replies = await slow.exchange(b"list-tube-used\r\n", 2002)
+    replies = await slow.exchange(b"list-tube-used\r\n", peeks + 2)
     assert replies[0] == b"RESERVED 1 60000\r\n" + body + b"\r\n"
-    assert replies[1:-1] == [b"FOUND 2 60000\r\n" + body + b"\r\n"] * 2000
+    assert replies[1:-1] == [b"FOUND 2 60000\r\n" + body + b"\r\n"] * peeks
     assert replies[-1] == b"USING default\r\n"
 
 

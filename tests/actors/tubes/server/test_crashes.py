@@ -10,11 +10,12 @@ import trio
 from trio.testing import lockstep_stream_pair, memory_stream_pair, wait_all_tasks_blocked
 
 from actors.testing import FaultPlan, eventually, simulated
-from actors.tubes import Connect, TubeDisconnected, TubeJob, TubeNotFound, TubeTimedOut
+from actors.tubes import TubeDisconnected, TubeJob, TubeNotFound, TubeTimedOut
 from actors.tubes._owner._messages import AddWaiter, ClaimJob, Execute, FindBest, RemoveWaiter, StopUsing
+from tests._scale import scaled
 from transport.beanstalk import Put, Use, Watch
 
-from ._servers import FakeSession, outcome, serving, waiting
+from ._servers import CrashingConnect, FakeSession, outcome, serving, waiting
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -125,7 +126,7 @@ async def test_reserve_keeps_waiting_across_an_owner_crash(served: Served) -> No
 
 @pytest.mark.row("tubes:H11")
 @pytest.mark.parametrize("slots", [1, 4])
-@simulated(examples=8)
+@simulated(examples=scaled(2, 8))
 async def test_reserve_timeout_survives_an_owner_crash(system: System, slots: int) -> None:
     async with serving(system, slots) as served:
         tube = served.apart(1)[0]
@@ -204,7 +205,7 @@ async def test_job_lookup_waits_for_a_restarting_owner(served: Served) -> None:
 
 @pytest.mark.row("tubes:H2")
 @pytest.mark.parametrize("slots", [1, 4])
-@simulated(examples=5)
+@simulated(examples=scaled(1, 5))
 async def test_slow_owners_still_give_correct_replies(system: System, slots: int) -> None:
     async with serving(system, slots, owners=FaultPlan(slots, delay=0.5, longest=30)) as served:
         producer, stranger = await served.connect(), await served.connect()
@@ -249,10 +250,6 @@ async def test_frontend_crash_releases_its_clients_state(actor_system: System, s
         assert (await client.reserve_job(3)).id == 3
 
 
-class CrashingConnect(Connect):
-    """A `Connect` request that crashes the frontend."""
-
-
 @pytest.mark.row("tubes:A7")
 @pytest.mark.row("tubes:H10")
 @pytest.mark.row("tubes:H11")
@@ -292,7 +289,7 @@ async def test_session_registration_is_idempotent(served: Served) -> None:
 
 @pytest.mark.row("tubes:T4")
 @pytest.mark.parametrize("slots", [1, 4])
-@simulated(examples=5)
+@simulated(examples=scaled(1, 5))
 async def test_use_acquires_the_new_tube_before_releasing_the_old(system: System, slots: int) -> None:
     async with serving(system, slots, owners=FaultPlan(7, delay=1, longest=1)) as served:
         one, two = served.apart(2)
@@ -325,7 +322,7 @@ async def test_use_acquires_the_new_tube_before_releasing_the_old(system: System
 @pytest.mark.row("tubes:H10")
 @pytest.mark.parametrize("slots", [1, 4])
 @pytest.mark.parametrize("what", ["owners", "sessions", "frontends"])
-@pytest.mark.parametrize("seed", range(2))
+@pytest.mark.parametrize("seed", range(scaled(1, 2)))
 def test_crashes_lose_no_jobs_and_leak_no_references(slots: int, what: str, seed: int) -> None:
     odds = {"owners": 0.01, "sessions": 0.5, "frontends": 0.1}
     plan = FaultPlan(seed, crash=odds[what], limit=None if what == "sessions" else 9)  # within the restart limit

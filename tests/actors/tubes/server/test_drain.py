@@ -8,9 +8,10 @@ import pytest
 import trio
 
 from actors.testing import FaultPlan, simulated
-from actors.tubes import Connect, TubeDisconnected, TubeDraining, TubeJob, TubeJobTooBig
+from actors.tubes import TubeDisconnected, TubeDraining, TubeJob, TubeJobTooBig
+from tests._scale import scaled
 
-from ._servers import outcome, serving, waiting
+from ._servers import CrashingConnect, outcome, serving, waiting
 
 if TYPE_CHECKING:
     from actors import System
@@ -58,7 +59,7 @@ async def test_put_queued_before_drain_is_refused(served: Served) -> None:
 @pytest.mark.row("tubes:H12")
 @pytest.mark.parametrize("slots", [1, 4])
 @pytest.mark.parametrize("is_slow", [False, True], ids=["quick", "slow"])
-@simulated(examples=3)
+@simulated(examples=scaled(1, 3))
 async def test_no_put_succeeds_after_draining_is_visible(system: System, slots: int, is_slow: bool) -> None:
     async with serving(system, slots, owners=FaultPlan(1, delay=0.5, longest=0.05) if is_slow else None) as served:
         has_seen = False
@@ -85,14 +86,10 @@ async def test_no_put_succeeds_after_draining_is_visible(system: System, slots: 
                 nursery.start_soon(put, tube)
             for _ in range(3):
                 nursery.start_soon(look, await served.connect())
-            await trio.sleep(0.6)
+            await trio.sleep(scaled(0.15, 0.6))
             await served.drain()
         assert len(answers) > 10
         assert served.jobs().keys() == {answer for answer in answers if isinstance(answer, int)}
-
-
-class CrashingConnect(Connect):
-    """A `Connect` request that crashes the frontend."""
 
 
 @pytest.mark.row("tubes:H12")

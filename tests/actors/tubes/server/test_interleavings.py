@@ -10,6 +10,7 @@ from trio.testing import wait_all_tasks_blocked
 
 from actors.testing import explored
 from actors.tubes import TubeJob
+from tests._scale import scaled
 
 from ._servers import serving, waiting
 from .test_races import producer_of, worker_of
@@ -19,7 +20,7 @@ if TYPE_CHECKING:
     from actors.tubes import TubeClient
 
 
-@explored(schedules=30)
+@explored(schedules=scaled(6, 30))
 async def test_workers_with_tubes_in_common_get_all_jobs_once(system: System) -> None:
     async with serving(system, 3) as served:
         one, two, three = served.apart(3)
@@ -53,7 +54,7 @@ async def test_workers_with_tubes_in_common_get_all_jobs_once(system: System) ->
 
 
 @pytest.mark.parametrize("leaves", ["time", "connection"])
-@explored(schedules=24)
+@explored(schedules=scaled(6, 24))
 async def test_job_passes_to_the_next_waiter_when_the_first_gives_up(system: System, leaves: str) -> None:
     async with serving(system, 2) as served:
         one, two = served.apart(2)

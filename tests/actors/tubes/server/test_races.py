@@ -12,6 +12,7 @@ from trio.testing import wait_all_tasks_blocked
 
 from actors.testing import FaultPlan, simulated
 from actors.tubes import TubeJob, TubeTimedOut
+from tests._scale import scaled
 
 from ._servers import outcome, serving, waiting
 
@@ -47,14 +48,14 @@ async def producer_of(served: Served, tube: str) -> TubeClient:
 @pytest.mark.row("tubes:H4")
 @pytest.mark.parametrize("slots", [1, 4])
 @pytest.mark.parametrize("is_slow", [False, True], ids=["quick", "slow"])
-@simulated(examples=5)
+@simulated(examples=scaled(1, 5))
 async def test_simultaneous_offers_reserve_only_one_job(system: System, slots: int, is_slow: bool) -> None:
     plan = FaultPlan(len(system.name) + slots, **SLOW) if is_slow else None
     async with serving(system, slots, owners=plan) as served:
         one, two = served.apart(2)
         worker = await worker_of(served, one, two)
         producers = [await producer_of(served, tube) for tube in (one, two)]
-        for _ in range(20):
+        for _ in range(scaled(8, 20)):
             ids: list[int] = []
 
             async def put(producer: TubeClient) -> None:
@@ -78,14 +79,14 @@ async def test_simultaneous_offers_reserve_only_one_job(system: System, slots: i
 @pytest.mark.row("tubes:H4")
 @pytest.mark.parametrize("slots", [1, 4])
 @pytest.mark.parametrize("is_slow", [False, True], ids=["quick", "slow"])
-@simulated(examples=5)
+@simulated(examples=scaled(1, 5))
 async def test_declined_offer_goes_to_the_next_waiter(system: System, slots: int, is_slow: bool) -> None:
     plan = FaultPlan(len(system.name) + slots, **SLOW) if is_slow else None
     async with serving(system, slots, owners=plan) as served:
         one, two = served.apart(2)
         first, second = await worker_of(served, one, two), await worker_of(served, one)
         producers = [await producer_of(served, tube) for tube in (two, one)]
-        for _ in range(20):
+        for _ in range(scaled(8, 20)):
             start = trio.current_time()
             async with (
                 waiting(first.reserve()) as wait,
@@ -107,7 +108,7 @@ async def test_declined_offer_goes_to_the_next_waiter(system: System, slots: int
 
 
 @pytest.mark.parametrize("slots", [1, 4])
-@simulated(examples=3)
+@simulated(examples=scaled(1, 3))
 async def test_nonblocking_reserve_can_take_an_offered_job(system: System, slots: int) -> None:
     """Two jobs are ready, and the competing client can take only one."""
     async with serving(system, slots, sessions=FaultPlan(0, delay=1, longest=1)) as served:
@@ -130,7 +131,7 @@ async def test_nonblocking_reserve_can_take_an_offered_job(system: System, slots
 @pytest.mark.row("tubes:H5")
 @pytest.mark.parametrize("slots", [1, 4])
 @pytest.mark.parametrize("count", [1, 2])
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", range(scaled(1, 3)))
 def test_reserve_never_both_succeeds_and_times_out(slots: int, count: int, seed: int) -> None:
     plan = FaultPlan(seed, delay=0.7, longest=2.0)
 
@@ -141,7 +142,7 @@ def test_reserve_never_both_succeeds_and_times_out(slots: int, count: int, seed:
         async with serving(system, slots, owners=plan) as served:
             tubes = served.apart(count)
             worker, producer = await worker_of(served, *tubes), await producer_of(served, tubes[0])
-            for _ in range(150):
+            for _ in range(scaled(25, 150)):
                 async with waiting(worker.reserve(1)) as wait:
                     await trio.sleep(draw.uniform(0, 2 * count))
                     job = await producer.put(b"", ttr=3600)
@@ -165,7 +166,7 @@ def test_reserve_never_both_succeeds_and_times_out(slots: int, count: int, seed:
 
 @pytest.mark.row("tubes:H1")
 @pytest.mark.parametrize("slots", [1, 4])
-@simulated(examples=3)
+@simulated(examples=scaled(1, 3))
 async def test_ids_are_unique_and_consecutive_across_tubes(system: System, slots: int) -> None:
     async with serving(system, slots, owners=FaultPlan(slots, **SLOW)) as served:
         first = await served.connect()
@@ -202,7 +203,7 @@ def test_every_job_is_finished_once_by_a_client_that_had_it(slots: int, seed: in
         unsure: set[int] = set()
         async with serving(system, slots, owners=plan if seed % 2 else None) as served:
             tubes = served.apart(6)
-            expected = 250
+            expected = scaled(50, 250)
 
             async def produce(number: int) -> None:
                 producer = await producer_of(served, tubes[number])

@@ -10,6 +10,7 @@ from trio.testing import memory_stream_pair, wait_all_tasks_blocked
 
 from actors.testing import simulated
 from actors.tubes import TubeNotFound, TubeNotIgnored
+from tests._scale import scaled
 
 from ._servers import outcome, serving, waiting
 
@@ -163,7 +164,7 @@ async def test_default_tube_is_shared_by_all_clients(served: Served) -> None:
 @pytest.mark.row("tubes:S1")
 @pytest.mark.row("tubes:A2")
 @pytest.mark.parametrize("slots", [1, 4])
-@simulated(examples=4)
+@simulated(examples=scaled(1, 4))
 async def test_concurrent_creation_yields_one_tube(system: System, slots: int) -> None:
     async with serving(system, slots) as served:
         users = [await served.connect() for _ in range(8)]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Iterable, Mapping
+from collections.abc import AsyncIterator, Iterable, Mapping
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
@@ -19,6 +19,7 @@ from actors.tubes._wal._log import SlotLog
 from actors.tubes._wal._open import open_log
 from actors.tubes._wal._settings import LogLabel, LogSettings
 from lifecycle import FileLayer, RunBlocking
+from tests.lifecycle._metadata import run_inline
 
 DIRECTORY = Path("/data")
 LABEL = LogLabel(b"topology" * 4, 3)
@@ -27,12 +28,6 @@ WALL = 1_750_000_000.0
 
 Kept = tuple[Any, ...]
 """The job fields that recovery must preserve."""
-
-
-async def run_inline(fn: Callable[..., Any], *args: Any) -> Any:
-    """Run blocking work inline, for a deterministic order."""
-    await trio.lowlevel.checkpoint()
-    return fn(*args)
 
 
 def kept(job: SavedJob) -> Kept:

@@ -15,8 +15,9 @@ from actors.tubes._jobs._tube import ClientState
 from actors.tubes._wal._records import JOB_SIZE
 from actors.tubes._wal._settings import LogSettings
 from lifecycle import LocalFiles
+from tests.lifecycle._metadata import run_inline
 
-from ._logs import DIRECTORY, all_kept, open_at, playing, run_inline
+from ._logs import DIRECTORY, all_kept, open_at, playing
 from ._small_disk import SmallDisk
 
 

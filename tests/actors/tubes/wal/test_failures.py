@@ -11,8 +11,9 @@ import trio
 from actors.testing import FailingFiles, PowerCut
 from actors.tubes import LogFailed
 from actors.tubes._wal._settings import LogSettings
+from tests.lifecycle._metadata import run_inline
 
-from ._logs import LogHarness, open_at, playing, run_inline
+from ._logs import LogHarness, open_at, playing
 from .test_power_cut import recover, work
 
 SETTINGS = LogSettings("always", 4096)

@@ -10,6 +10,7 @@ import trio
 
 from actors.testing import PowerCut
 from actors.tubes._wal._settings import LogSettings
+from tests._scale import scaled
 
 from ._logs import DIRECTORY, LogHarness, all_kept, open_at, playing
 from ._small_disk import SmallDisk
@@ -86,7 +87,7 @@ async def test_change_is_refused_without_log_space(autojump_clock: trio.abc.Cloc
 
 
 @pytest.mark.row("tubes:H13")
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", range(scaled(2, 6)))
 async def test_random_work_on_a_small_disk(seed: int, autojump_clock: trio.abc.Clock) -> None:
     dice = Random(seed)
     disk = SmallDisk(PowerCut().layer(), DIRECTORY, 80_000)

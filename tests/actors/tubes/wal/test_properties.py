@@ -10,6 +10,7 @@ from hypothesis import given, settings, strategies as st
 from actors.testing import PowerCut
 from actors.tubes._jobs._saved_job import in_order, save
 from actors.tubes._wal._settings import LogSettings
+from tests._scale import scaled
 
 from ._logs import LogHarness, all_kept, open_at, playing
 
@@ -57,7 +58,7 @@ async def step(harness: LogHarness, action: str, number: int, data: bytes) -> No
     policy=st.sampled_from(["always", "never", 0.5]),
     size=st.sampled_from([4096, 9000]),
 )
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=scaled(12, 60), deadline=None)
 def test_replayed_log_matches_the_store(
     lives: list[tuple[list[tuple[str, int, bytes]], bool]], policy: float, size: int
 ) -> None:

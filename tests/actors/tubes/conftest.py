@@ -1,0 +1,13 @@
+"""Fixtures for the tests that compare with beanstalkd."""
+
+from __future__ import annotations
+
+import pytest
+
+from ._oracle import require_beanstalkd
+
+
+@pytest.fixture(scope="module")
+def beanstalkd_program() -> None:
+    """Locate beanstalkd once for all Hypothesis examples."""
+    require_beanstalkd()
