@@ -10,10 +10,11 @@ from actors import ActorCrashed, InvalidSetting, one_for_one, open_system
 from actors.entities import InvalidState, open_entities
 from actors.node import Cluster, Node, NodeSettings, RemoteFailure
 from leases import Leases, open_store
+from tests._scale import scaled
 
 from ._journal import Journal, Read, Script, Write, in_order, read
 
-pytestmark = pytest.mark.tenure_simulation(seeds=3)
+pytestmark = pytest.mark.tenure_simulation(seeds=scaled(1, 3))
 
 TTL = 6
 KEYS = [f"key{number}" for number in range(24)]

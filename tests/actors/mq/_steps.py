@@ -39,12 +39,13 @@ class Steps(trio.abc.Instrument):
                 self.act()
 
 
-def at_each_step(main: Callable[[Steps], Awaitable[None]]) -> int:
-    """Rerun a program in virtual time, acting one step later each time, until it finishes first.
+def at_each_step(main: Callable[[Steps], Awaitable[None]], stride: int = 1) -> int:
+    """Rerun a program in virtual time, acting `stride` steps later each time, until it finishes first.
 
-    Return the step count.
+    Return the last step at which it acted.
     """
-    for step in range(1, MOST):
+    last = 0
+    for step in range(1, MOST, stride):
         steps = Steps(step)
 
         async def run(steps: Steps = steps) -> None:
@@ -56,5 +57,6 @@ def at_each_step(main: Callable[[Steps], Awaitable[None]]) -> int:
             error.add_note(f"at step {step}")
             raise
         if not steps.has_acted:
-            return step - 1
+            return last
+        last = step
     raise AssertionError("it does not come to an end")

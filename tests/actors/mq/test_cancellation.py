@@ -16,13 +16,14 @@ import trio.testing
 from actors.mq import ChannelError, PutInterrupted, open_kv_client
 from actors.testing import run_virtual
 from leases import LeasesError, MemoryPayloads, MemoryStore, StoreLimits
+from tests._scale import scaled
 from tests.leases.payload._faults import CallName, FaultyPayloads
 
 from ._clients import consume, is_empty, numbers, take
 from ._steps import Steps, at_each_step
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Awaitable, Callable
+    from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
 
     from actors.mq import Consumer, KvClient, Message, Producer
     from leases.memory import FaultKind, MemoryClient
@@ -301,14 +302,22 @@ def test_cancellation_at_every_step(scenario: Scenario, slow: FaultKind | None) 
         async with world(disturb) as here:
             await scenario(here)
 
-    assert at_each_step(main) >= (1 if slow else 0)  # a small put to an embedded store takes no step
+    assert at_each_step(main, stride=scaled(7, 1)) >= (
+        1 if slow else 0
+    )  # a small put to an embedded store takes no step
 
 
 FAULTS: tuple[FaultKind, ...] = ("error", "lost_request", "lost_reply", "late", "partition", "restart", "lost_watch")
 
 
-@scenarios
-@pytest.mark.parametrize("fault", FAULTS)
+def fault_cases() -> Iterator[object]:
+    """Pair each scenario with every kind of fault or, in a short run, with the next kind."""
+    for number, (name, scenario) in enumerate(SCENARIOS.items()):
+        for fault in scaled([FAULTS[number % len(FAULTS)]], FAULTS):
+            yield pytest.param(scenario, fault, id=f"{fault}-{name.replace(' ', '-')}")
+
+
+@pytest.mark.parametrize(("scenario", "fault"), list(fault_cases()))
 def test_control_store_fault_at_every_call(scenario: Scenario, fault: FaultKind) -> None:
     met = True
     calls = 0
@@ -358,7 +367,7 @@ USES_PAYLOADS = {
 @pytest.mark.parametrize("name", USES_PAYLOADS)
 def test_payload_store_fault_at_every_call(name: str, after: bool) -> None:
     met: set[str] = set()
-    for call in get_args(CallName):
+    for call in scaled(sorted(USES_PAYLOADS[name]), get_args(CallName)):
 
         async def main(call: CallName = call) -> None:
             def disturb(here: World) -> None:

@@ -9,12 +9,13 @@ import attrs
 import pytest
 
 from actors.mq import Message, Producer
+from tests._scale import scaled
 
 from .model._faults import RemotePayloads
 from .model._simulation import Scenario, Simulation
 
 
-@pytest.mark.parametrize("seed", [0, 1, 2, pytest.param(3, marks=pytest.mark.slow), 4, 5, 6, 7])
+@pytest.mark.parametrize("seed", [0, pytest.param(3, marks=pytest.mark.slow), 5, 6, *scaled([], [1, 2, 4, 7])])
 def test_channel_matches_model(seed):
     simulation = Simulation(Scenario.from_seed(seed)).run()
     assert simulation.violations == {}

@@ -7,13 +7,16 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
+from tests._scale import scaled
 from tests._temp_dirs import quick_place
 
 from .model._simulation import Scenario
 from .model._sqlite import SqliteSimulation
 
 
-@pytest.mark.parametrize("seed", [0, 4, *(pytest.param(seed, marks=pytest.mark.slow) for seed in (1, 2, 3, 5, 6, 7))])
+@pytest.mark.parametrize(
+    "seed", [0, *scaled([], [4]), *(pytest.param(seed, marks=pytest.mark.slow) for seed in (1, 2, 3, 5, 6, 7))]
+)
 def test_channel_on_sqlite_matches_model(seed):
     with TemporaryDirectory(dir=quick_place()) as directory:
         simulation = SqliteSimulation(Scenario.from_seed(seed), Path(directory, "state.db")).run()

@@ -412,4 +412,4 @@ def test_client_close_at_every_step_of_an_open(how: Literal["made", "joined"], r
         assert [item.key for item in (await store.range("")).items if not item.key.startswith("ids/")] == []
         assert store.state().leases == ()
 
-    assert at_each_step(main) > 10
+    assert at_each_step(main, stride=scaled(6, 1)) > 10

@@ -10,6 +10,7 @@ import trio
 
 from actors.mq import MPSC, ChannelBroken, ChannelClosed, ChannelNotFound, open_kv_client
 from leases import MemoryPayloads, StoreUnavailable
+from tests._scale import scaled
 from tests.leases._recording import Deleted, StoreLog, Written
 
 from .._clients import consume, keys_of, lease_of_payloads, numbers, own_lease
@@ -19,7 +20,7 @@ if TYPE_CHECKING:
 
     from .._clients import Process, SharedStores
 
-FOR_LONG = 4000.0
+FOR_LONG = scaled(400.0, 4000.0)
 """Seconds; longer than the TTL of any channel lease."""
 
 roles = pytest.mark.parametrize("role", ["producer", "consumer", "reader"])

@@ -9,6 +9,7 @@ import pytest
 import trio
 
 from actors.mq import ChannelClosed, Consumer, Message, Outgoing, SettingRefused
+from tests._scale import scaled
 
 from .._clients import all_payload_modes, consume, is_empty, numbers, own_lease, payloads_of, take
 
@@ -36,10 +37,11 @@ async def test_delivery_is_proportional_to_producer_weight(a: Process, b: Proces
         b.kv.producer("frames", weight=3) as heavy,
         b.kv.consumer("frames") as frames,
     ):
+        each = scaled(600, 3000)
         for producer in (light, heavy):
-            await producer.put_many([producer.member.encode()] * 3000)
+            await producer.put_many([producer.member.encode()] * each)
         got: list[object] = []
-        while len(got) < 4000:
+        while len(got) < each * 4 // 3:
             got += await consume_slowly(frames, 100)
             # The ratio holds throughout, so the low-weight producer is never starved.
             assert got.count(heavy.member.encode()) == pytest.approx(len(got) * 3 / 4, abs=20)

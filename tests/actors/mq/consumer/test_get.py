@@ -9,6 +9,7 @@ import pytest
 import trio
 
 from actors.mq import MPSC, ChannelClosed, NoMessage
+from tests._scale import scaled
 
 from .._clients import all_payload_modes, consume, is_empty, numbers, payloads_of, take
 
@@ -27,7 +28,8 @@ if TYPE_CHECKING:
 @pytest.mark.row("channels:A21")
 async def test_messages_arrive_once_in_producer_order(shared: SharedStores, a: Process, b: Process) -> None:
     got: list[bytes] = []
-    each = 200 if shared.way == "fetched" else 1000  # that store records every call, which is slow
+    # The fetched store records every call, which is slow.
+    each = scaled(50, 200) if shared.way == "fetched" else scaled(150, 1000)
     async with b.kv.consumer("frames", window=100) as frames, trio.open_nursery() as nursery:
 
         async def produce(name: int) -> None:
@@ -140,18 +142,19 @@ async def test_get_nowait_returns_available_messages(shared: SharedStores, a: Pr
 async def test_cancelled_get_takes_no_message(shared: SharedStores, a: Process, delivery: Delivery) -> None:
     random, step, cancelled = Random(1), 0.001, 0
     got: list[object] = []
-    for nth in range(1, 4000):
+    count = scaled(100, 1000)
+    for nth in range(1, 4 * count):
         shared.faulty.delay("get", nth, seconds=random.randrange(3) * step)
 
     async def produce() -> None:
         async with a.kv.producer("frames") as producer:
-            for payload in numbers(1000):
+            for payload in numbers(count):
                 await trio.sleep(random.randrange(4) * step)
                 await producer.put(payload)
 
     async with a.kv.consumer("frames", delivery=delivery) as frames, trio.open_nursery() as nursery:
         nursery.start_soon(produce)
-        while len(got) < 1000 or cancelled < 1000:
+        while len(got) < count or cancelled < count:
             with trio.move_on_after(random.randrange(6) * step) as scope:
                 message = await frames.get()
                 got.append(message.payload)
@@ -159,7 +162,7 @@ async def test_cancelled_get_takes_no_message(shared: SharedStores, a: Process, 
                 if delivery == "at-least-once":
                     await message.ack()
             cancelled += scope.cancelled_caught
-        assert got == numbers(1000)
+        assert got == numbers(count)
     async with a.kv.consumer("frames") as frames:
         assert await is_empty(frames)
 
@@ -374,7 +377,7 @@ async def test_put_back_wakes_a_blocked_get(a: Process) -> None:
 @pytest.mark.row("channels:A44")
 async def test_delivery_resumes_after_a_broken_watch(shared: SharedStores, a: Process, b: Process) -> None:
     async with a.kv.consumer("frames") as frames:
-        for number in range(20):
+        for number in range(scaled(6, 20)):
             producer = await b.kv.open_producer("frames")
             a.store.faults.next("receive", "lost_watch")
             await producer.put_many(numbers(2, first=number))

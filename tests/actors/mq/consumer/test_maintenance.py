@@ -10,6 +10,7 @@ import trio
 from actors.mq import ChannelClosed, DeliveryOver
 from actors.mq._consumer._work_sharing import WorkSharing
 from leases import StoreUnavailable
+from tests._scale import scaled
 
 from .._clients import all_payload_modes, consume, is_empty, keys_of, lease_of_payloads, numbers, take
 
@@ -68,9 +69,10 @@ async def test_corrupt_dead_letter_does_not_block_maintenance(shared: SharedStor
 
 async def test_slow_consumer_is_not_evicted(a: Process, b: Process) -> None:
     async with a.kv.producer("frames") as producer, b.kv.consumer("frames") as slow:
-        await producer.put_many(numbers(10))
+        payloads = numbers(scaled(3, 10))
+        await producer.put_many(payloads)
         async with a.kv.consumer("frames", stall_after=300) as idle:
-            for payload in numbers(10):
+            for payload in payloads:
                 (message,) = await take(slow, 1)
                 await trio.sleep(250)
                 assert message.payload == payload
@@ -80,14 +82,15 @@ async def test_slow_consumer_is_not_evicted(a: Process, b: Process) -> None:
 
 @pytest.mark.parametrize("why", ["nothing is there", "it is delayed", "it is tried again later"])
 async def test_idle_consumer_is_not_evicted(a: Process, b: Process, why: str) -> None:
+    delay = scaled(800, 3000)
     async with a.kv.producer("frames") as producer, b.kv.consumer("frames") as first:
         if why == "it is delayed":
-            await producer.put(b"0", delay=3000)
+            await producer.put(b"0", delay=delay)
         elif why == "it is tried again later":
             await producer.put(b"0")
-            await (await first.get()).nack(3000)
+            await (await first.get()).nack(delay)
         async with a.kv.consumer("frames", stall_after=300) as second:
-            await trio.sleep(2900)
+            await trio.sleep(delay - 100)
             assert {one.member for one in (await a.kv.channel("frames")).consumers} == {first.member, second.member}
             if why != "nothing is there":
                 assert await consume(first, 1, within=200) == [b"0"]
@@ -112,16 +115,17 @@ async def test_surplus_sub_channel_is_removed(shared: SharedStores, a: Process, 
                 got.append(message.payload)
                 await message.ack()
 
+        payloads = numbers(scaled(600, 2000))
         b.store.faults.rate("commit", "slow", 1.0, delay=(0.45, 0.45))
         async with trio.open_nursery() as nursery:
             nursery.start_soon(eat)
-            for payload in numbers(2000):
+            for payload in payloads:
                 await producer.put(payload)
                 await trio.sleep(0.25)
             assert len(await shared.keys(keys.sub(""))) < 4
             await trio.sleep(A_WHILE)
             nursery.cancel_scope.cancel()
-        assert sorted(map(str, got)) == sorted(map(str, numbers(2000)))
+        assert sorted(map(str, got)) == sorted(map(str, payloads))
         assert await shared.keys(keys.sub("")) == [keys.sub("1")]
         assert await shared.keys(keys.owner("")) == [keys.owner("1")]
         assert await shared.keys(keys.log("").rstrip("/")) == []

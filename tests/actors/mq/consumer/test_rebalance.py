@@ -424,7 +424,7 @@ async def test_rebalancing_converges(shared: SharedStores, a: Process, b: Proces
     here: list[Consumer] = [await c.kv.open_consumer("frames")]
     async with c.kv.producer("frames") as producer:
         await producer.put_many(numbers(1000))
-        for _ in range(25):
+        for _ in range(scaled(12, 25)):
             if random.random() < 0.6 or len(here) < 2:
                 here.append(await random.choice([a, b, c]).kv.open_consumer("frames"))
             else:
@@ -441,7 +441,7 @@ async def test_rebalancing_converges(shared: SharedStores, a: Process, b: Proces
         assert set(shares) == {one.member for one in here}
         assert max(shares.values()) - min(shares.values()) <= 1
         moved = [item.mod_revision for item in (await shared.store.range(keys_of(producer).roster)).items]
-        await trio.sleep(1000)
+        await trio.sleep(scaled(300, 1000))
         assert moved == [item.mod_revision for item in (await shared.store.range(keys_of(producer).roster)).items]
         got = [payload for one in here for payload in await _rest(one)]
         assert Counter(got) == Counter(numbers(1000))

@@ -11,6 +11,7 @@ import trio
 
 from actors.mq import Outgoing, open_kv_client
 from leases import MemoryStore, StoreLimits
+from tests._scale import scaled
 
 from .._clients import all_payload_modes, consume, is_empty, keys_of, numbers, take
 
@@ -110,7 +111,8 @@ async def test_consumer_memory_does_not_grow_with_the_backlog(a):
             finally:
                 tracemalloc.stop()
 
-    assert await memory_with(100_000) - await memory_with(10_000) < 250_000
+    more = scaled(20_000, 90_000)
+    assert await memory_with(10_000 + more) - await memory_with(10_000) < 250_000 * more / 90_000
 
 
 @pytest.mark.parametrize("count", [1, 3000])

@@ -12,6 +12,7 @@ import trio.testing
 from actors.mq import CHANNEL_KEYS, ChannelClosed, open_kv_client
 from actors.testing import eventually
 from leases import MemoryPayloads, MemoryStore
+from tests._scale import scaled
 from tests.leases._etcd import EtcdServer
 from tests.leases._recording import StoreLog
 
@@ -56,6 +57,7 @@ async def test_producers_of_one_client_share_transactions(shared: SharedStores, 
 @remote
 @pytest.mark.row("channels:A46")
 async def test_capacity_is_exact_with_contention_and_crashes(shared: SharedStores, a: Process) -> None:
+    capacity = scaled(1000, 3000)
     taken: list[bytes] = []
     async with trio.open_nursery() as nursery:
 
@@ -70,19 +72,19 @@ async def test_capacity_is_exact_with_contention_and_crashes(shared: SharedStore
             process.store.faults.rate("commit", "slow", 0.5, delay=(0.0, 0.01))
             process.store.faults.rate("commit", "lost_reply", 0.02)
             for name in range(4):
-                nursery.start_soon(produce, process, name, await process.kv.open_producer("frames", capacity=3000))
-        await trio.sleep(0.3)
+                nursery.start_soon(produce, process, name, await process.kv.open_producer("frames", capacity=capacity))
+        await trio.sleep(scaled(0.1, 0.3))
         await processes[0].kill()
         await trio.sleep(60)
         channel = await a.kv.channel("frames")
         keys = keys_of(await a.kv.open_producer("frames"))
         assert any(CHANNEL_KEYS.find(key).layout.endswith("spare/{place}") for key in await shared.keys(keys.room))
-        assert channel.messages == sum(sub.messages for sub in channel.subs) == 3000
-        assert 3000 - 4 <= len(taken) <= 3000  # the killed client's last puts have unknown outcomes
+        assert channel.messages == sum(sub.messages for sub in channel.subs) == capacity
+        assert capacity - 4 <= len(taken) <= capacity  # the killed client's last puts have unknown outcomes
         nursery.cancel_scope.cancel()
     async with a.kv.consumer("frames") as frames:
-        got = {str(one) for one in await consume(frames, 3000, within=100)}
-        assert len(got) == 3000
+        got = {str(one) for one in await consume(frames, capacity, within=100)}
+        assert len(got) == capacity
         assert {str(one) for one in taken} <= got
         assert await is_empty(frames)
 
@@ -116,7 +118,7 @@ def test_closing_one_producer_loses_no_messages_of_others(ends: str) -> None:
                 assert await is_empty(frames)
             assert (await kv.channel("frames")).messages == 0
 
-    assert at_each_step(main) > 20
+    assert at_each_step(main, stride=scaled(5, 1)) > 20
 
 
 # ---------------------------------------------------------------- etcd
@@ -129,7 +131,7 @@ def etcd() -> Iterator[EtcdServer]:
 
 
 @pytest.mark.row("channels:A46")
-@pytest.mark.parametrize("capacity", [10, 2000])
+@pytest.mark.parametrize("capacity", [10, scaled(400, 2000)])
 async def test_backpressure_on_etcd(etcd: EtcdServer, capacity: int) -> None:
     """Four clients with ten producers each overfill the channel before a consumer joins."""
     taken: list[bytes] = []

@@ -9,6 +9,7 @@ import trio
 
 from actors.mq import ChannelClosed, Outgoing, PayloadRefused, PayloadTooLarge, PutInterrupted
 from leases import PermissionRefused
+from tests._scale import scaled
 
 from .._clients import all_payload_modes, consume, is_empty, keys_of, lease_of_payloads, numbers, own_lease, take
 
@@ -40,15 +41,16 @@ async def test_message_is_visible_only_after_commit(shared: SharedStores, a: Pro
 @pytest.mark.parametrize("kind", ["error", "lost_request", "lost_reply", "late", "partition", "restart"])
 async def test_retried_put_stores_one_message(a: Process, b: Process, kind: FaultKind) -> None:
     # Double counting would soon exhaust the capacity.
+    puts = scaled(6, 20)
     async with a.kv.producer("frames", capacity=3) as producer, b.kv.consumer("frames") as frames:
-        for number in range(20):
+        for number in range(puts):
             a.store.faults.next("commit", kind, delay=0.05 * (number % 4), times=1 + number % 3)
             with trio.fail_after(10):
                 await producer.put(b"%d" % number)
             if number % 2:  # otherwise the next put finds the batch still stored
                 assert await consume(frames, 2) == numbers(2, first=number - 1)
-        assert producer.snapshot().put == 20
-        assert [fault.kind for fault in a.store.faults.injected if fault.operation == "commit"].count(kind) >= 20
+        assert producer.snapshot().put == puts
+        assert [fault.kind for fault in a.store.faults.injected if fault.operation == "commit"].count(kind) >= puts
         assert await is_empty(frames, lasting=5)
 
 

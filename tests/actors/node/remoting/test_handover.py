@@ -8,9 +8,10 @@ import pytest
 import trio
 
 from actors.node import DeliveryUnknown, NotDelivered
+from tests._scale import scaled
 from tests.actors.node._pair import Recorder, Slowly, open_pair
 
-pytestmark = pytest.mark.tenure_simulation(seeds=8)
+pytestmark = pytest.mark.tenure_simulation(seeds=scaled(3, 8))
 
 
 async def connect(pair, logs):
@@ -62,7 +63,7 @@ async def test_request_can_be_cancelled_after_a_handover(simulation):
     assert log == [1, -1]
 
 
-@pytest.mark.tenure_simulation(seeds=15)
+@pytest.mark.tenure_simulation(seeds=scaled(4, 15))
 async def test_nodes_that_dial_each_other_agree_on_a_session(simulation):
     async with open_pair(plugged=False) as pair:
         pair.a.export(await pair.here.spawn(Recorder, []), "recorder")

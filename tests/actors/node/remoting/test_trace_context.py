@@ -6,11 +6,11 @@ from contextlib import contextmanager
 
 import attrs
 import pytest
-import trio
 from opentelemetry import baggage, context, trace
 from opentelemetry.sdk.trace import TracerProvider
 
 from actors import Actor, Inbox, Request, handles
+from actors.testing import eventually
 from actors.tracing import OpenTelemetryTracer
 from tests.actors.node._pair import open_pair
 
@@ -75,7 +75,7 @@ async def test_trace_context_and_baggage_follow_the_message(body, remote):
         ref.tell(Record())
         with request("larger than the send queue", 3):
             await ref.send(Record(bytes(5 << 20)))
-        await trio.sleep(1)
+        await eventually(lambda: len(seen) == 4, within=60)
     assert seen == [("asker", 2, "x"), ("no span, ü", 0, None), (None, 0, None), ("larger than the send queue", 3, "x")]
 
 

@@ -7,6 +7,7 @@ import shutil
 import signal
 import subprocess
 import sys
+from itertools import count
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -28,6 +29,7 @@ from actors.tubes._datadir._directory import DataDirectory, inspect_directory, l
 from actors.tubes._datadir._topology import Topology, new_topology
 from actors.tubes._datadir._topology_file import encode_topology
 from lifecycle import FileLayer, LocalFiles
+from tests._scale import scaled
 from tools.conformance import ROOT
 
 if TYPE_CHECKING:
@@ -388,7 +390,12 @@ def test_initialization_tolerates_repeated_power_loss() -> None:
     wanted = new_topology(2, partitions=8)
     cut = PowerCut(block=4096)
     start(cut.layer(), wanted)
-    cut.check(lambda files: start(files, wanted), lambda state, found: found == wanted.fingerprint, limit=120, again=4)
+    cut.check(
+        lambda files: start(files, wanted),
+        lambda state, found: found == wanted.fingerprint,
+        limit=scaled(30, 120),
+        again=4,
+    )
 
 
 @pytest.mark.row("tubes:C6")
@@ -399,7 +406,7 @@ def test_reopening_makes_an_interrupted_initialization_durable() -> None:
     def die(_: object) -> None:
         raise Killed
 
-    for number in range(1, 100, 2):
+    for number in range(1, 100, scaled(6, 2)):
         cut = PowerCut(block=4096)
         try:
             start_small(FailingFiles(cut.layer(), number, times=None, action=die))
@@ -435,9 +442,8 @@ def test_missing_fsync_in_initialization_is_detected(mistake: str) -> None:
 
 @pytest.mark.parametrize("when", ["before", "torn", "after"])
 def test_failed_initialization_can_be_retried(tmp_path: Path, when: Any) -> None:
-    number = 0
-    while True:
-        number += 1
+    stride = scaled(3, 1)
+    for number in count(1 + len(when) % stride, stride):  # each kind of failure starts at a different operation
         path = tmp_path / f"{when}-{number}"
         path.mkdir()
         failing = FailingFiles(at=number, when=when)

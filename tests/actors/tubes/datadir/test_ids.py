@@ -16,6 +16,7 @@ from actors.tubes._datadir._ids import ID_BLOCK_SIZE, RETRY_INTERVAL, IdSequence
 from actors.tubes._datadir._ids_file import IdsFile
 from actors.tubes._datadir._topology import new_topology
 from actors.tubes._errors import JobIdsExhausted
+from tests._scale import scaled
 from tests.lifecycle._metadata import run_inline
 
 if TYPE_CHECKING:
@@ -219,7 +220,7 @@ async def test_ids_file_is_replaced_after_a_write_failure(operation: Any, when: 
     assert after is not None
     assert after.identity != before.identity
     mark.release()
-    cut.check(next_id, is_new, limit=500)
+    cut.check(next_id, is_new, limit=scaled(100, 500))
 
 
 def test_reserve_after_finalize_is_ignored() -> None:

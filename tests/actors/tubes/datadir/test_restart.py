@@ -15,6 +15,7 @@ from actors.tubes import TubeClient
 from actors.tubes._datadir._directory import inspect_directory
 from actors.tubes._datadir._ids import ID_BLOCK_SIZE
 from lifecycle import LocalFiles
+from tests._scale import scaled
 from tools.conformance import ROOT
 
 if TYPE_CHECKING:
@@ -82,7 +83,8 @@ async def test_another_process_has_every_tube_in_the_same_slot(place: Path) -> N
 async def test_ids_continue_after_restart_even_without_jobs(place: Path) -> None:
     last = 0
     most = 0  # IDs that may be skipped
-    for end in (signal.SIGTERM, signal.SIGTERM, signal.SIGKILL, signal.SIGKILL, signal.SIGTERM, signal.SIGTERM):
+    term, kill = signal.SIGTERM, signal.SIGKILL
+    for end in scaled((term, kill, term), (term, term, kill, kill, term, term)):
         async with serving(place, end) as client:
             for name in ("a", "b", "c", "d"):
                 await client.use(name)

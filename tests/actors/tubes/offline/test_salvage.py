@@ -21,6 +21,7 @@ from actors.tubes._offline._salvage import salvage
 from actors.tubes._wal._records import DELETE, DELETE_SIZE, HEADER_SIZE, pack_delete
 from actors.tubes._wal._settings import LogSettings
 from lifecycle import LocalFiles
+from tests._scale import scaled
 from tests.actors.tubes.datadir.test_directory import everything
 from tests.actors.tubes.wal._logs import playing
 
@@ -175,7 +176,8 @@ def test_a_changed_byte_stops_the_server_and_costs_at_most_one_job(imported: Pat
     good = log.read_bytes()
     used = len(good.rstrip(b"\0"))
     stopped = 0
-    for place in random.Random(2).sample(range(used), 25):
+    places = scaled(5, 25)
+    for place in random.Random(2).sample(range(used), places):
         damaged(log, {place: 0x55})
         found = check_directory(FILES, imported)
         slot = found.slots[0]
@@ -187,7 +189,7 @@ def test_a_changed_byte_stops_the_server_and_costs_at_most_one_job(imported: Pat
         assert damage.offset <= place < damage.offset + 500
         stopped += found.problem is not None
         log.write_bytes(good)
-    assert stopped > 20  # corruption of the last write looks like a torn write
+    assert stopped > 0.8 * places  # corruption of the last write looks like a torn write
     assert check_directory(FILES, imported).problem is None
 
 

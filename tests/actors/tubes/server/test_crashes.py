@@ -316,6 +316,8 @@ async def test_use_acquires_the_new_tube_before_releasing_the_old(system: System
 
 # ---------------------------------------------------------------- random crashes
 
+WORKLOAD_SECONDS = scaled(4, 10)
+
 
 @pytest.mark.row("tubes:T4")
 @pytest.mark.row("tubes:H4")
@@ -334,7 +336,7 @@ def test_crashes_lose_no_jobs_and_leak_no_references(slots: int, what: str, seed
             async with trio.open_nursery() as nursery:
                 for number in range(8):
                     nursery.start_soon(story.client, number)
-                for _ in range(20):
+                for _ in range(2 * WORKLOAD_SECONDS):
                     await trio.sleep(0.5)
                     served.check()
             await trio.sleep(5)
@@ -362,7 +364,7 @@ class ClientHistory:
 
     async def client(self, number: int) -> None:
         draw = random.Random(f"{self.seed} {number}")
-        end = trio.current_time() + 10
+        end = trio.current_time() + WORKLOAD_SECONDS
         while trio.current_time() < end:
             try:
                 client = await self.served.connect()

@@ -14,6 +14,7 @@ import trio
 from actors import StartFailed
 from actors.testing import eventually, open_test_system
 from actors.tubes import TubeDisconnected, TubeJob, TubeNotFound, TubesError
+from tests._scale import scaled
 
 from ._programs import running
 from ._servers import outcome, serving, waiting
@@ -182,7 +183,7 @@ async def test_acknowledged_jobs_survive_sigkill(tmp_path: Path, slots: int, pol
         async with trio.open_nursery() as nursery:
             for number, client in enumerate(clients):
                 nursery.start_soon(outcome, work(client, number))
-            await eventually(lambda: len(put) >= 300, within=60)
+            await eventually(lambda: len(put) >= scaled(60, 300), within=60)
             assert (await program.end(SIGKILL))[0] == -SIGKILL
 
     async with running(*arguments) as program, await program.connect() as client:  # type: ignore[arg-type]

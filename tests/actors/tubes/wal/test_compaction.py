@@ -15,6 +15,7 @@ from actors.tubes._jobs._tube import ClientState
 from actors.tubes._wal._records import JOB_SIZE
 from actors.tubes._wal._settings import LogSettings
 from lifecycle import LocalFiles
+from tests._scale import scaled
 from tests.lifecycle._metadata import run_inline
 
 from ._logs import DIRECTORY, all_kept, open_at, playing
@@ -23,7 +24,8 @@ from ._small_disk import SmallDisk
 
 @pytest.mark.row("tubes:H13")
 async def test_a_loop_of_releases_does_not_fill_the_disk(autojump_clock: trio.abc.Clock) -> None:
-    """Reserve and release 1,000 jobs with a delay, 200,000 times in total."""
+    """Reserve and release 1,000 jobs with a delay, many times each."""
+    turns = scaled(30, 200)
     settings = LogSettings(0.05, 65_536)
     disk = SmallDisk(PowerCut().layer(), DIRECTORY, 1 << 30)
     most = 0
@@ -35,7 +37,7 @@ async def test_a_loop_of_releases_does_not_fill_the_disk(autojump_clock: trio.ab
         for _ in range(1000):
             assert await log.wait_for_space(101)
             store.put(store.get_or_create(b"a"), 5, 0, 60, b"x" * 100)
-        for turn in range(200):
+        for turn in range(turns):
             store.advance(2.0 * turn)
             while (job := store.reserve(guest)) is not None:
                 assert await log.wait_for_space(0)
@@ -44,9 +46,9 @@ async def test_a_loop_of_releases_does_not_fill_the_disk(autojump_clock: trio.ab
             most = max(most, disk.used)
         await log.close()
     live = 1000 * (JOB_SIZE + 101)
-    assert log.position == 201_000
+    assert log.position == 1000 * (turns + 1)
     assert most < 4 * live + 2 * settings.file_size
-    assert log.stats.moved < 200_000
+    assert log.stats.moved < 1000 * turns
     log, saved = open_at(disk.layer(), settings)
     log._close_files()
     assert all_kept(saved) == all_kept(map(save, store.jobs.values()))

@@ -15,6 +15,7 @@ from actors.tubes._jobs._saved_job import SavedJob
 from actors.tubes._wal._records import END_SIZE, FLOOR_SIZE, HEADER_SIZE, LogHeader, read_header
 from actors.tubes._wal._settings import LogLabel, LogSettings
 from lifecycle import LocalFiles
+from tests._scale import sample
 
 from ._logs import LABEL, LogHarness, all_kept, open_at, playing
 
@@ -68,7 +69,7 @@ async def test_every_corrupted_log_byte_is_detected(tmp_path: Path, close: bool)
         # The last write may be torn, because no later MARK record shows that it was fsynced.
         end = used.get(number, 0) - (250 if number == last.number and not close else 0)
         places = [*range(0, min(end, HEADER_SIZE + 30), 3), *(dice.randrange(end) for _ in range(50 if end > 0 else 0))]
-        for place in places:
+        for place in sample(places, 20):
             bad = bytearray(good)
             bad[place] ^= 1 << dice.randrange(8)
             path.write_bytes(bad)

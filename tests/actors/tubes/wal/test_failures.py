@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+from itertools import count
 from typing import Literal
 
 import pytest
@@ -11,6 +12,7 @@ import trio
 from actors.testing import FailingFiles, PowerCut
 from actors.tubes import LogFailed
 from actors.tubes._wal._settings import LogSettings
+from tests._scale import scaled
 from tests.lifecycle._metadata import run_inline
 
 from ._logs import LogHarness, open_at, playing
@@ -42,9 +44,9 @@ async def play_until_failure(cut: PowerCut, layer: FailingFiles, plays: list[Log
 async def test_committed_changes_survive_any_io_failure(
     code: int, when: Literal["before", "torn", "after"], autojump_clock: trio.abc.Clock
 ) -> None:
-    failed = number = 0
-    while True:
-        number += 1
+    failed = 0
+    stride = scaled(3, 1)
+    for number in count(1 + code % stride, stride):  # the two error codes start at different operations
         cut = PowerCut()
         layer = FailingFiles(cut.layer(), number, errno=code, when=when)
         plays: list[LogHarness] = []
@@ -60,9 +62,9 @@ async def test_committed_changes_survive_any_io_failure(
         assert found in recorder.history[recorder.promised :]
         # The next owner serves the recovered jobs, so they must now survive a power loss.
         recorder.promise(max(place for place, jobs in enumerate(recorder.history) if jobs == found))
-        cut.check(recover, recorder.rule, limit=40, seed=number)
+        cut.check(recover, recorder.rule, limit=scaled(8, 40), seed=number)
     assert number > 40
-    assert failed > 20
+    assert failed > 20 // stride
 
 
 @pytest.mark.row("tubes:H13")

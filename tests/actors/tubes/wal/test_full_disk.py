@@ -38,7 +38,7 @@ def check(disk: SmallDisk, harness: LogHarness) -> None:
 
 
 @pytest.mark.row("tubes:H13")
-@pytest.mark.parametrize("size", [0, 100, 1000, 3000, 7000, 30_000])
+@pytest.mark.parametrize("size", scaled([100, 7000, 30_000], [0, 100, 1000, 3000, 7000, 30_000]))
 async def test_a_full_disk(size: int, autojump_clock: trio.abc.Clock) -> None:
     disk = SmallDisk(PowerCut().layer(), DIRECTORY, 200_000)
     async with playing(disk.layer(), SETTINGS) as harness:
@@ -87,12 +87,12 @@ async def test_change_is_refused_without_log_space(autojump_clock: trio.abc.Cloc
 
 
 @pytest.mark.row("tubes:H13")
-@pytest.mark.parametrize("seed", range(scaled(2, 6)))
+@pytest.mark.parametrize("seed", range(scaled(1, 6)))
 async def test_random_work_on_a_small_disk(seed: int, autojump_clock: trio.abc.Clock) -> None:
     dice = Random(seed)
     disk = SmallDisk(PowerCut().layer(), DIRECTORY, 80_000)
     refused = accepted = 0
-    for _ in range(4):
+    for _ in range(scaled(2, 4)):
         async with playing(disk.layer(), SETTINGS) as harness:
             store, guest = harness.store, harness.guest
             for _ in range(3000):

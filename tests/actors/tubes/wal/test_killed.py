@@ -11,6 +11,7 @@ import pytest
 from actors.tubes._wal._open import open_log
 from actors.tubes._wal._settings import LogSettings
 from lifecycle import LocalFiles
+from tests._scale import scaled
 from tools.conformance import ROOT
 
 from ._writer import LABEL
@@ -21,7 +22,7 @@ from ._writer import LABEL
 def test_acknowledged_changes_survive_sigkill(tmp_path: Path, policy: str) -> None:
     kept: set[int] = set()  # put, and never to be deleted
     gone: set[int] = set()
-    for lines in (1, 40, 700, 3000):
+    for lines in scaled((40, 700), (1, 40, 700, 3000)):
         command = [sys.executable, "-m", "tests.actors.tubes.wal._writer", str(tmp_path), policy]
         with subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, text=True) as writer:
             assert writer.stdout is not None
@@ -42,4 +43,4 @@ def test_acknowledged_changes_survive_sigkill(tmp_path: Path, policy: str) -> No
         assert kept <= found
         assert not gone & found
         assert log.highest >= max(kept | gone)
-    assert len(gone) > 500
+    assert len(gone) > scaled(100, 500)

@@ -11,6 +11,7 @@ from actors.testing import PowerCut, PowerCutFailed
 from actors.tubes._wal._log import SlotLog
 from actors.tubes._wal._settings import LogSettings
 from lifecycle import FileLayer
+from tests._scale import scaled
 from tests.lifecycle._layers import without
 
 from ._logs import Kept, LogHarness, all_kept, open_at, playing
@@ -76,8 +77,8 @@ async def test_power_loss_respects_the_fsync_policy(policy: str, autojump_clock:
     harness = await run(cut, policy)
     assert recover(cut.layer()) == harness.recorder.history[-1]
     assert harness.log.stats.oldest > 1  # segments were deleted
-    report = cut.check(recover, harness.recorder.rule, limit=1200, again=1)
-    assert report.states > 800
+    report = cut.check(recover, harness.recorder.rule, limit=scaled(120, 1200), again=1)
+    assert report.states > scaled(80, 800)
 
 
 @pytest.mark.row("tubes:H13")
