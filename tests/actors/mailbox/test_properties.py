@@ -147,7 +147,7 @@ STEPS = (
 
 
 @pytest.mark.parametrize("policy", POLICIES)
-@settings(max_examples=scaled(25, 150))
+@settings(max_examples=scaled(15, 150))
 @given(st.integers(1, 4), st.lists(KEY, max_size=4), st.lists(STEPS, max_size=40))
 def test_a_mailbox_agrees_with_its_model(
     policy: str, limit: int, early: list[int], steps: list[tuple[str, Any]]

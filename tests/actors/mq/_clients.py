@@ -12,6 +12,7 @@ import trio
 from actors.mq import open_kv_client
 from actors.mq._channel._keys import ChannelKeys
 from leases import MemoryPayloads, MemoryStore
+from tests._scale import scaled
 from tests.leases.payload._faults import FaultyPayloads
 
 if TYPE_CHECKING:
@@ -30,6 +31,11 @@ asynchronous too.
 
 all_payload_modes = pytest.mark.parametrize("shared", get_args(PayloadMode), indirect=True)
 """Runs a test once for each payload mode."""
+
+main_payload_modes = pytest.mark.parametrize(
+    "shared", scaled(("inline", "fetched"), get_args(PayloadMode)), indirect=True
+)
+"""Like `all_payload_modes`, for expensive tests: a short run has one synchronous and one asynchronous mode."""
 
 EXPIRY_WAIT = 2000.0
 """Seconds until every unrenewed lease has expired."""

@@ -22,7 +22,7 @@ from actors.mq import (
 )
 from leases import MemoryStore
 
-from ._clients import all_payload_modes, consume, is_empty, numbers, take
+from ._clients import consume, is_empty, main_payload_modes, numbers, take
 
 
 class SyncProducer(ProducerActor):
@@ -95,7 +95,7 @@ async def test_handler_can_be_called_from_another_behavior(a, monkeypatch):
         assert await consume(consumer, 1) == [b"job"]
 
 
-@all_payload_modes
+@main_payload_modes
 @pytest.mark.parametrize("end", ["drain", "aclose"])
 async def test_told_messages_are_put_in_order_before_the_producer_ends(actor_classes, a, end):
     async with a.kv.producer("jobs") as producer, a.kv.consumer("jobs") as consumer:

@@ -9,7 +9,7 @@ from actors.mq import DeliveryOver, open_kv_client
 from actors.testing import simulated
 from leases import MemoryStore, PermissionRefused, ServerError, StoreFull, StoreLimits
 
-from ._clients import Remote, all_payload_modes, consume, is_empty, numbers, take
+from ._clients import Remote, consume, is_empty, main_payload_modes, numbers, take
 
 
 @pytest.mark.parametrize("error", [ServerError("store", "commit", 9, "broken"), StoreFull("store", "commit")])
@@ -34,7 +34,7 @@ async def test_refused_put_raises_the_store_error_and_the_producer_stays_usable(
         assert (await a.kv.channel("jobs")).messages == 1
 
 
-@all_payload_modes
+@main_payload_modes
 async def test_members_of_a_retained_channel_rejoin_and_keep_the_order(a):
     async with a.kv.producer("jobs", retention=1000) as producer, a.kv.consumer("jobs") as consumer:
         await producer.put_many(numbers(5))

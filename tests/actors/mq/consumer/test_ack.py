@@ -15,6 +15,7 @@ from .._clients import (
     is_empty,
     keys_of,
     lease_of_payloads,
+    main_payload_modes,
     numbers,
     own_lease,
     payloads_of,
@@ -250,7 +251,7 @@ async def test_at_most_once_acks_before_delivery(a: Process, b: Process, count: 
             assert await is_empty(frames)
 
 
-@all_payload_modes
+@main_payload_modes
 async def test_at_most_once_does_not_deliver_without_a_stored_ack(a: Process, b: Process) -> None:
     """The ack cannot be written, and the consumer then loses its sub-channel."""
     async with b.kv.producer("frames") as producer:
@@ -291,7 +292,7 @@ async def test_at_most_once_keeps_messages_of_a_cancelled_get_many(a: Process) -
 # ---------------------------------------------------------------- flush
 
 
-@all_payload_modes
+@main_payload_modes
 async def test_flush_makes_acks_durable(a: Process, b: Process) -> None:
     """The acks span several transactions, and the store fails repeatedly."""
     async with b.kv.producer("frames") as producer, b.kv.producer("frames") as other:

@@ -11,7 +11,7 @@ import trio
 from actors.mq import ChannelClosed, Consumer, Message, Outgoing, SettingRefused
 from tests._scale import scaled
 
-from .._clients import all_payload_modes, consume, is_empty, numbers, own_lease, payloads_of, take
+from .._clients import all_payload_modes, consume, is_empty, main_payload_modes, numbers, own_lease, payloads_of, take
 
 if TYPE_CHECKING:
     from .._clients import Process, SharedStores
@@ -29,7 +29,7 @@ async def consume_slowly(frames: Consumer, count: int) -> list[object]:
     return got
 
 
-@all_payload_modes
+@main_payload_modes
 @pytest.mark.row("channels:A8")
 async def test_delivery_is_proportional_to_producer_weight(a: Process, b: Process) -> None:
     async with (
@@ -62,7 +62,7 @@ async def test_weights_hold_for_a_consumer_that_is_faster_than_the_store(a: Proc
         assert got.count(heavy.member.encode()) == pytest.approx(1500, abs=50)
 
 
-@all_payload_modes
+@main_payload_modes
 @pytest.mark.row("channels:A9")
 async def test_set_weight_applies_to_queued_messages(a: Process, b: Process) -> None:
     async with (

@@ -11,7 +11,7 @@ import trio
 from actors.mq import MPSC, ChannelClosed, NoMessage
 from tests._scale import scaled
 
-from .._clients import all_payload_modes, consume, is_empty, numbers, payloads_of, take
+from .._clients import all_payload_modes, consume, is_empty, main_payload_modes, numbers, payloads_of, take
 
 if TYPE_CHECKING:
     from actors.mq import Message
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 # ---------------------------------------------------------------- ordering
 
 
-@all_payload_modes
+@main_payload_modes
 @pytest.mark.row("channels:A20")
 @pytest.mark.row("channels:A21")
 async def test_messages_arrive_once_in_producer_order(shared: SharedStores, a: Process, b: Process) -> None:
@@ -136,7 +136,7 @@ async def test_get_nowait_returns_available_messages(shared: SharedStores, a: Pr
             frames.get_nowait()
 
 
-@all_payload_modes
+@main_payload_modes
 @pytest.mark.row("channels:A37")
 @pytest.mark.parametrize("delivery", ["at-least-once", "at-most-once"])
 async def test_cancelled_get_takes_no_message(shared: SharedStores, a: Process, delivery: Delivery) -> None:
@@ -388,7 +388,7 @@ async def test_delivery_resumes_after_a_broken_watch(shared: SharedStores, a: Pr
             assert await consume(frames, 2, within=2) == numbers(2, first=number)
 
 
-@all_payload_modes
+@main_payload_modes
 @pytest.mark.row("channels:A43")
 async def test_put_during_the_initial_scan_keeps_its_order(a: Process, b: Process) -> None:
     async with b.kv.producer("frames") as producer:

@@ -12,7 +12,15 @@ from actors.mq._consumer._work_sharing import WorkSharing
 from leases import StoreUnavailable
 from tests._scale import scaled
 
-from .._clients import all_payload_modes, consume, is_empty, keys_of, lease_of_payloads, numbers, take
+from .._clients import (
+    consume,
+    is_empty,
+    keys_of,
+    lease_of_payloads,
+    main_payload_modes,
+    numbers,
+    take,
+)
 
 if TYPE_CHECKING:
     from actors.mq import Consumer, Producer
@@ -156,7 +164,7 @@ async def die_while_putting(shared: SharedStores, process: Process, producer: Pr
         await process.kill()
 
 
-@all_payload_modes
+@main_payload_modes
 @pytest.mark.parametrize("has_put", [False, True])
 @pytest.mark.parametrize("is_seen", [False, True])
 async def test_dead_producer_is_cleaned_up(
@@ -201,7 +209,7 @@ async def test_payload_cleanup_is_retried(shared: SharedStores, a: Process, b: P
 # ---------------------------------------------------------------- dead letters
 
 
-@all_payload_modes
+@main_payload_modes
 @pytest.mark.parametrize("end", ["closes", "dies"])
 async def test_dead_letters_outlive_their_producer_and_consumer(
     shared: SharedStores, a: Process, b: Process, end: str

@@ -13,12 +13,12 @@ from actors.mq import Outgoing, open_kv_client
 from leases import MemoryStore, StoreLimits
 from tests._scale import scaled
 
-from .._clients import all_payload_modes, consume, is_empty, keys_of, numbers, take
+from .._clients import all_payload_modes, consume, is_empty, keys_of, main_payload_modes, numbers, take
 
 embedded_and_remote = pytest.mark.parametrize("shared", ["inline", "inline beside fetched"], indirect=True)
 
 
-@all_payload_modes
+@main_payload_modes
 @pytest.mark.parametrize("scope", ["channel", "sub-channel"])
 async def test_four_consumers_share_a_waiting_backlog(a, scope):
     done = []

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
     from .._clients import Process, SharedStores
 
-remote = pytest.mark.parametrize("shared", ["fetched", "inline beside fetched"], indirect=True)
+remote = pytest.mark.parametrize("shared", [*scaled([], ["fetched"]), "inline beside fetched"], indirect=True)
 """Makes the coordination store asynchronous, like a networked one."""
 
 
@@ -57,7 +57,6 @@ async def test_producers_of_one_client_share_transactions(shared: SharedStores, 
 @remote
 @pytest.mark.row("channels:A46")
 async def test_capacity_is_exact_with_contention_and_crashes(shared: SharedStores, a: Process) -> None:
-    capacity = scaled(1000, 3000)
     taken: list[bytes] = []
     async with trio.open_nursery() as nursery:
 
@@ -72,19 +71,19 @@ async def test_capacity_is_exact_with_contention_and_crashes(shared: SharedStore
             process.store.faults.rate("commit", "slow", 0.5, delay=(0.0, 0.01))
             process.store.faults.rate("commit", "lost_reply", 0.02)
             for name in range(4):
-                nursery.start_soon(produce, process, name, await process.kv.open_producer("frames", capacity=capacity))
-        await trio.sleep(scaled(0.1, 0.3))
+                nursery.start_soon(produce, process, name, await process.kv.open_producer("frames", capacity=3000))
+        await trio.sleep(0.3)
         await processes[0].kill()
         await trio.sleep(60)
         channel = await a.kv.channel("frames")
         keys = keys_of(await a.kv.open_producer("frames"))
         assert any(CHANNEL_KEYS.find(key).layout.endswith("spare/{place}") for key in await shared.keys(keys.room))
-        assert channel.messages == sum(sub.messages for sub in channel.subs) == capacity
-        assert capacity - 4 <= len(taken) <= capacity  # the killed client's last puts have unknown outcomes
+        assert channel.messages == sum(sub.messages for sub in channel.subs) == 3000
+        assert 3000 - 4 <= len(taken) <= 3000  # the killed client's last puts have unknown outcomes
         nursery.cancel_scope.cancel()
     async with a.kv.consumer("frames") as frames:
-        got = {str(one) for one in await consume(frames, capacity, within=100)}
-        assert len(got) == capacity
+        got = {str(one) for one in await consume(frames, 3000, within=100)}
+        assert len(got) == 3000
         assert {str(one) for one in taken} <= got
         assert await is_empty(frames)
 
@@ -131,7 +130,7 @@ def etcd() -> Iterator[EtcdServer]:
 
 
 @pytest.mark.row("channels:A46")
-@pytest.mark.parametrize("capacity", [10, scaled(400, 2000)])
+@pytest.mark.parametrize("capacity", scaled([10], [10, 2000]))
 async def test_backpressure_on_etcd(etcd: EtcdServer, capacity: int) -> None:
     """Four clients with ten producers each overfill the channel before a consumer joins."""
     taken: list[bytes] = []

@@ -11,7 +11,17 @@ from actors.mq import ChannelClosed, Outgoing, PayloadRefused, PayloadTooLarge, 
 from leases import PermissionRefused
 from tests._scale import scaled
 
-from .._clients import all_payload_modes, consume, is_empty, keys_of, lease_of_payloads, numbers, own_lease, take
+from .._clients import (
+    all_payload_modes,
+    consume,
+    is_empty,
+    keys_of,
+    lease_of_payloads,
+    main_payload_modes,
+    numbers,
+    own_lease,
+    take,
+)
 
 if TYPE_CHECKING:
     from leases.memory import FaultKind
@@ -35,7 +45,7 @@ async def test_message_is_visible_only_after_commit(shared: SharedStores, a: Pro
             assert await consume(frames, 1, within=1.1) == [b"x" * 5000]
 
 
-@all_payload_modes
+@main_payload_modes
 @pytest.mark.row("channels:A14")
 @pytest.mark.row("channels:A15")
 @pytest.mark.parametrize("kind", ["error", "lost_request", "lost_reply", "late", "partition", "restart"])

@@ -220,7 +220,7 @@ async def test_ids_file_is_replaced_after_a_write_failure(operation: Any, when: 
     assert after is not None
     assert after.identity != before.identity
     mark.release()
-    cut.check(next_id, is_new, limit=scaled(100, 500))
+    cut.check(next_id, is_new, limit=scaled(50, 500))
 
 
 def test_reserve_after_finalize_is_ignored() -> None:

@@ -14,6 +14,7 @@ from hypothesis import given, strategies as st
 from actors.tubes._datadir import _topology
 from actors.tubes._datadir._topology import Topology, check_hash, difference, new_topology
 from actors.tubes._errors import HashBroken, TopologyRefused
+from tests._scale import scaled
 from tools.conformance import ROOT
 
 from ._vectors import VECTORS, names
@@ -24,7 +25,7 @@ from actors.tubes._datadir._topology import new_topology
 from tests.actors.tubes.datadir._vectors import VECTORS, names
 topology = new_topology(4)
 assert all(topology.partition_of(name) == partition for name, _, partition in VECTORS)
-sys.stdout.write("".join(str(topology.slot_of(name)) for name in names(100_000)))
+sys.stdout.write("".join(str(topology.slot_of(name)) for name in names(int(sys.argv[1]))))
 """
 
 
@@ -53,15 +54,16 @@ def test_slot_follows_the_partition_map() -> None:
 @pytest.mark.row("tubes:A1")
 def test_processes_of_any_locale_agree_on_every_name() -> None:
     found: set[str] = set()
+    count = scaled(5000, 100_000)
     for seed, locale, options in (("0", "C", []), ("1", "C.UTF-8", ["-O"]), ("random", "tr_TR.UTF-8", [])):
         run = subprocess.run(
-            [sys.executable, *options, "-c", PROGRAM],
+            [sys.executable, *options, "-c", PROGRAM, str(count)],
             env={**os.environ, "PYTHONHASHSEED": seed, "LC_ALL": locale},
             cwd=ROOT, capture_output=True, text=True, timeout=60, check=True,
         )  # fmt: skip
         found.add(run.stdout)
     topology = new_topology(4)
-    assert found == {"".join(str(topology.slot_of(name)) for name in names(100_000))}
+    assert found == {"".join(str(topology.slot_of(name)) for name in names(count))}
     assert set(found.pop()) == set("0123")
 
 

@@ -176,7 +176,7 @@ def test_a_changed_byte_stops_the_server_and_costs_at_most_one_job(imported: Pat
     good = log.read_bytes()
     used = len(good.rstrip(b"\0"))
     stopped = 0
-    places = scaled(5, 25)
+    places = scaled(3, 25)
     for place in random.Random(2).sample(range(used), places):
         damaged(log, {place: 0x55})
         found = check_directory(FILES, imported)

@@ -316,7 +316,7 @@ async def test_use_acquires_the_new_tube_before_releasing_the_old(system: System
 
 # ---------------------------------------------------------------- random crashes
 
-WORKLOAD_SECONDS = scaled(4, 10)
+WORKLOAD_SECONDS = scaled(3, 10)
 
 
 @pytest.mark.row("tubes:T4")

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 import trio
+from trio.testing import wait_all_tasks_blocked
 
 from actors import StartFailed
 from actors.testing import eventually, open_test_system
@@ -105,11 +106,12 @@ async def test_an_owner_that_crashes_finds_its_jobs_in_its_log(tmp_path: Path, s
 @pytest.mark.row("tubes:H13")
 async def test_job_is_invisible_until_durable(tmp_path: Path, slots: int, monkeypatch: pytest.MonkeyPatch) -> None:
     """One owner's slow disk also must not delay the others."""
-    sync, gate, slow = os.fdatasync, threading.Event(), "/slots/none/"
+    sync, syncing, gate, slow = os.fdatasync, threading.Event(), threading.Event(), "/slots/none/"
 
     def sync_slowly(descriptor: int) -> None:
         if slow in os.readlink(f"/proc/self/fd/{descriptor}"):
-            assert gate.wait(10)
+            syncing.set()
+            assert gate.wait(60)
         sync(descriptor)
 
     monkeypatch.setattr(os, "fdatasync", sync_slowly)
@@ -124,7 +126,8 @@ async def test_job_is_invisible_until_durable(tmp_path: Path, slots: int, monkey
         async with waiting(calls[0]) as put, waiting(calls[1]) as got, waiting(calls[2]) as stats, waiting(calls[3]):
             if slots > 1:
                 assert await elsewhere.put(b"y") == 2
-            await trio.sleep(0.1)
+            await eventually(syncing.is_set, within=60)
+            await wait_all_tasks_blocked()
             assert 1 in served.jobs()
             assert [wait.is_over for wait in (put, got, stats)] == [False] * 3
             gate.set()
@@ -156,7 +159,11 @@ async def test_mismatched_directory_is_refused_and_unchanged(tmp_path: Path) -> 
 @pytest.mark.row("tubes:H1")
 @pytest.mark.row("tubes:H13")
 @pytest.mark.parametrize(
-    ("slots", "policy"), [(1, ["-f", 0]), (4, ["-f", 50]), (4, ["-F"])], ids=["always", "soon", "never"]
+    ("slots", "policy"),
+    [
+        pytest.param(4, ["-f", 50], id="soon"),
+        *scaled([], [pytest.param(1, ["-f", 0], id="always"), pytest.param(4, ["-F"], id="never")]),
+    ],
 )
 async def test_acknowledged_jobs_survive_sigkill(tmp_path: Path, slots: int, policy: list[object]) -> None:
     put: dict[int, bytes] = {}

@@ -13,6 +13,7 @@ from actors.testing import eventually
 from actors.tubes import TubeClient, TubeDisconnected, TubeDraining, TubeJob, TubeJobTooBig, TubeServer, TubeSettings
 from actors.tubes._program._serve import _run
 from actors.tubes._program._startup import _settings
+from tests._scale import scaled
 
 from ._programs import running
 from ._servers import outcome, waiting
@@ -33,7 +34,7 @@ async def test_client_can_connect_during_startup() -> None:
 async def test_address_can_be_reused_immediately() -> None:
     """A shutdown that waits for the client until its deadline is unclean, and exits with status 1."""
     address = None
-    for number in (SIGTERM, SIGINT, SIGTERM):
+    for number in scaled((SIGTERM, SIGINT), (SIGTERM, SIGINT, SIGTERM)):
         async with running(address=address) as program:
             address = program.address
             async with await program.connect() as client:

@@ -11,14 +11,14 @@ import pytest
 from actors.tubes._wal._open import open_log
 from actors.tubes._wal._settings import LogSettings
 from lifecycle import LocalFiles
-from tests._scale import scaled
+from tests._scale import sample, scaled
 from tools.conformance import ROOT
 
 from ._writer import LABEL
 
 
 @pytest.mark.row("tubes:H13")
-@pytest.mark.parametrize("policy", ["always", "seconds", "never"])
+@pytest.mark.parametrize("policy", sample(["always", "seconds", "never"], 2))
 def test_acknowledged_changes_survive_sigkill(tmp_path: Path, policy: str) -> None:
     kept: set[int] = set()  # put, and never to be deleted
     gone: set[int] = set()

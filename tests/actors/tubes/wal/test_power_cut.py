@@ -77,8 +77,8 @@ async def test_power_loss_respects_the_fsync_policy(policy: str, autojump_clock:
     harness = await run(cut, policy)
     assert recover(cut.layer()) == harness.recorder.history[-1]
     assert harness.log.stats.oldest > 1  # segments were deleted
-    report = cut.check(recover, harness.recorder.rule, limit=scaled(120, 1200), again=1)
-    assert report.states > scaled(80, 800)
+    report = cut.check(recover, harness.recorder.rule, limit=scaled(75, 1200), again=1)
+    assert report.states > scaled(50, 800)
 
 
 @pytest.mark.row("tubes:H13")
