@@ -26,6 +26,7 @@ import trio
 
 from actors.testing import eventually
 from tests._ports import free_ports
+from tests._scale import scaled
 from tests._temp_dirs import quick_place
 
 from ._etcd_queries import EtcdFailed, EtcdQueries
@@ -39,6 +40,9 @@ if TYPE_CHECKING:
 Binary = Literal["default", "alternate"]
 
 READY = 30.0  # server timeout in seconds
+
+# One thread and fewer garbage collections save CPU time, but hide races inside etcd.
+_GO_SETTINGS = scaled({"GOMAXPROCS": "1", "GOGC": "400"}, {})
 
 
 def find_etcd(binary: Binary) -> Path | None:
@@ -166,6 +170,7 @@ class EtcdServer(EtcdQueries):
             shutil.rmtree(self.data, ignore_errors=True)
             if not same_identity:
                 self.token = f"etcd-cluster-{random.randrange(2**32):08x}"
+        inherited = {name: value for name, value in os.environ.items() if not name.startswith("ETCD_")}
         with self.log_file.open("ab") as log:
             log.write(b"---- start\n")
             self._processes[:] = [
@@ -174,7 +179,7 @@ class EtcdServer(EtcdQueries):
                     stdin=subprocess.DEVNULL,
                     stdout=log,
                     stderr=log,
-                    env={name: value for name, value in os.environ.items() if not name.startswith("ETCD_")},
+                    env=_GO_SETTINGS | inherited,
                 )
             ]
         self.paused = False

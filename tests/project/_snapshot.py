@@ -11,6 +11,7 @@ import ast
 import contextlib
 import dis
 import enum
+import gc
 import importlib
 import inspect
 import io
@@ -64,9 +65,16 @@ def private_class_names():
     return {cls.__name__ for cls in classes()} - {name.rpartition(".")[2] for name in exports()}
 
 
+@cache
 def syntax_nodes():
-    for module in modules():
-        yield from ast.walk(ast.parse(Path(module.__file__).read_bytes()))
+    """Return the imports, calls and constants of every module."""
+    trees = (ast.parse(Path(module.__file__).read_bytes()) for module in modules())
+    kinds = (ast.Import, ast.ImportFrom, ast.Call, ast.Constant)
+    gc.disable()  # Collections would take longer than the parsing.
+    try:
+        return [node for tree in trees for node in ast.walk(tree) if isinstance(node, kinds)]
+    finally:
+        gc.enable()
 
 
 def describe_default(value):

@@ -71,13 +71,15 @@ def test_exported_names_are_unique_and_public(package: str) -> None:
     assert [name for name in names if name.startswith("_")] == []
 
 
-@pytest.mark.parametrize(("package", "name"), NAMES)
-def test_exported_name_is_documented(package: str, name: str) -> None:
-    value = getattr(importlib.import_module(package), name)
-    if inspect.isclass(value) or inspect.isroutine(value):
-        assert value.__doc__, f"{package}.{name} has no docstring"
-    else:
-        assert name in documented_assignments(package.partition(".")[0]), f"{package}.{name} has no attribute docstring"
+@pytest.mark.parametrize("package", PACKAGES)
+def test_exported_name_is_documented(package: str) -> None:
+    def is_documented(name: str) -> bool:
+        value = getattr(importlib.import_module(package), name)
+        if inspect.isclass(value) or inspect.isroutine(value):
+            return bool(value.__doc__)
+        return name in documented_assignments(package.partition(".")[0])
+
+    assert [name for name in exported(package) if not is_documented(name)] == []
 
 
 @cache
@@ -112,16 +114,17 @@ def public_members(cls: type[object]) -> Iterator[tuple[str, object]]:
                 yield name, value
 
 
-@pytest.mark.parametrize(("package", "name"), NAMES)
-def test_the_public_methods_of_an_exported_class_are_documented(package: str, name: str) -> None:
-    cls = getattr(importlib.import_module(package), name)
-    if inspect.isclass(cls):
-        bare = [
-            member
-            for member, value in public_members(cls)
-            if not inspect.getdoc(value) and not inspect.getdoc(getattr(cls, member))
-        ]
-        assert bare == []
+@pytest.mark.parametrize("package", PACKAGES)
+def test_the_public_methods_of_an_exported_class_are_documented(package: str) -> None:
+    values = {name: getattr(importlib.import_module(package), name) for name in exported(package)}
+    bare = [
+        f"{name}.{member}"
+        for name, cls in values.items()
+        if inspect.isclass(cls)
+        for member, value in public_members(cls)
+        if not inspect.getdoc(value) and not inspect.getdoc(getattr(cls, member))
+    ]
+    assert bare == []
 
 
 def copy_cache(target: Path) -> Path:

@@ -36,7 +36,9 @@ def test_every_block_is_of_a_known_kind() -> None:
 
 @pytest.mark.parametrize(("program", "output"), list(programs()), ids=["hello", "account", "wallet"])
 def test_readme_program_prints_the_documented_output(program, output, tmp_path) -> None:
-    status, shown, errors = python("-c", f"import os; os.chdir({str(tmp_path)!r})\n{program}")
+    file = tmp_path / "program.py"
+    file.write_text(program)
+    status, shown, errors = python(file, folder=tmp_path)
     assert (status, shown) == (0, output)
     assert ("crashed" in errors) == ("crashed" in program)  # every crash is logged
 

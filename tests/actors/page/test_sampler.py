@@ -11,6 +11,7 @@ from actors.page import _tree_index
 from actors.page._actor_history import MAX_SNAPSHOTS, SNAPSHOT_INTERVAL, ActorHistory
 from actors.page._sampler import BATCH_SIZE, TreeSampler
 from actors.page._tree_index import TreeIndex
+from tests._scale import scaled
 
 from .._systems import Doer, Note, Recorder
 from .._trees import settled, spawns
@@ -155,7 +156,8 @@ async def test_history_reuses_slots_of_stopped_actors(actor_system: System) -> N
 
 async def test_sampling_yields_whenever_its_time_slice_has_expired(actor_system: System, monkeypatch) -> None:
     monkeypatch.setattr("actors.page._tree_index.TIME_SLICE", -1.0)  # Always expired, so no timing is involved.
-    await spawn_tree(actor_system, *[BATCH_SIZE] * 8)
+    batches = scaled(3, 8)
+    await spawn_tree(actor_system, *[BATCH_SIZE] * batches)
     sampler, turns = TreeSampler(actor_system), 0
 
     async def count_turns() -> None:
@@ -167,9 +169,9 @@ async def test_sampling_yields_whenever_its_time_slice_has_expired(actor_system:
     async with trio.open_nursery() as nursery:
         nursery.start_soon(count_turns)
         await sampler.sample()  # Indexes the tree, and may yield after each actor.
-        assert len(sampler.last.tree) == 8 * BATCH_SIZE + 8
-        assert turns >= 8 * BATCH_SIZE
+        assert len(sampler.last.tree) == batches * (BATCH_SIZE + 1)
+        assert turns >= batches * BATCH_SIZE
         turns = 0
         await sampler.sample()  # Reuses the index, and may yield after each batch.
-        assert turns >= 8
+        assert turns >= batches
         nursery.cancel_scope.cancel()

@@ -186,7 +186,8 @@ async def test_open_and_close_leak_nothing(rpc: str | None, etcd_default: EtcdSe
 
 
 @RPC
-async def test_canceled_calls_leak_nothing(rpc: str | None) -> None:
+async def test_canceled_calls_leak_nothing(rpc: str | None, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("trio._core._thread_cache.IDLE_TIMEOUT", 0.2)  # Trio keeps idle threads for 10 s.
     with EtcdServer(name="paused") as server:
         async with open_etcd(server.url("p", **options(rpc))) as store:
             lease = await store.grant(60)

@@ -15,7 +15,7 @@ import pytest
 import trio
 
 from actors.testing import FailingFiles, PowerCut, eventually
-from leases import BlockCache, IdAllocator, IdRewind, LeasesError
+from leases import BlockCache, IdAllocator, IdRewind
 from leases._ids._block import CachedIds, IdBlock
 from leases._ids._cache_file import CACHE_FORMAT, MAX_BLOCKS, cache_path, read_cache, write_cache
 from leases._ids._counter import CounterLocation
@@ -31,6 +31,7 @@ from lifecycle import (
     read_envelope,
     seal_envelope,
 )
+from tests._scale import scaled
 from tests._subprocess import Child
 from tests.leases._etcd import EtcdServer
 from tests.leases._recording import StoreLog
@@ -379,63 +380,39 @@ async def take(child: Child, count: int, given: list[int]) -> None:
         given += ids
 
 
-async def run_child(url: str, directory: str) -> None:
-    """Run the child: print allocated IDs, then an empty list when the request is complete."""
-    from leases.etcd import EtcdStore
-
-    cache = BlockCache(directory)
-    async with EtcdStore(url) as store, trio.lowlevel.FdStream(os.dup(0)) as orders:
-        async for order in orders:
-            left = int(order)
-            while left > 0:
-                try:
-                    async with IdAllocator(store, "orders", block=5, cache=cache) as ids:
-                        for count in (1, 3, 1, 2):
-                            print(json.dumps(await ids.take(count)), flush=True)
-                            left -= count
-                except LeasesError as error:
-                    print(error, file=sys.stderr)
-                    await trio.sleep(0.05)
-            print("[]", flush=True)
-
-
 @pytest.mark.row("channels:A87")
 async def test_processes_that_share_a_cache_never_give_an_id_twice(tmp_path: Path) -> None:
     """Covers a corrupt cache, a stale copy of the cache, and a store restored from a backup."""
     directory, backup = tmp_path / "ids", tmp_path / "backup"
     with EtcdServer("default", name="ids") as server:
-        arguments = ("-m", "tests.leases.ids.test_cache", server.url("shop"), directory)
+        arguments = ("-m", "tests.leases.ids._cache_child", server.url("shop"), directory)
         given: list[int] = []
         with Child(*arguments) as one, Child(*arguments) as two:
 
-            async def both_take(count: int) -> int:
+            async def both_take(count: int = scaled(14, 50)) -> int:
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(take, one, count, given)
                     nursery.start_soon(take, two, count, given)
                 assert len(given) == len({*given})
                 return max(given)
 
-            await both_take(50)
+            await both_take()
             (file,) = directory.glob("*.ids")
             old = file.read_bytes()
-            await both_take(50)
+            await both_take()
             file.write_bytes(b"garbage")
-            await both_take(50)
+            await both_take()
             assert file.with_name(file.name + ".damaged").read_bytes() == b"garbage"
             file.write_bytes(old)
             server.kill()
             shutil.copytree(server.data, backup)
             await server.restart()
-            last = await both_take(50)
+            last = await both_take()
 
             server.kill()
             shutil.rmtree(server.data)
             shutil.copytree(backup, server.data)
             await server.restart()
             given.clear()
-            await both_take(50)
+            await both_take()
             assert min(given) > last
-
-
-if __name__ == "__main__":
-    trio.run(run_child, sys.argv[1], sys.argv[2])

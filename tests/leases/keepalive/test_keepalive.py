@@ -12,6 +12,7 @@ from trio.testing import MockClock
 
 from actors.testing import eventually
 from leases import KeepaliveSettings, LeaseLost
+from tests._scale import scaled
 
 from ._fake_backends import (
     Answers,
@@ -270,7 +271,7 @@ async def test_backoff_leaves_short_leases_time_to_retry(autojump_clock: MockClo
 
 @pytest.mark.row("channels:A77")
 @pytest.mark.parametrize("ttl", [90, 6, 2])
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", range(scaled(1, 5)))
 async def test_a_lease_survives_a_failure_of_half_its_ttl_whenever_it_begins(
     autojump_clock: MockClock, ttl: int, seed: int
 ) -> None:

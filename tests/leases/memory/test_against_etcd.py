@@ -26,6 +26,7 @@ from leases import (
     TransactionRefused,
 )
 from leases.memory import MemoryStore
+from tests._scale import scaled
 from tests.leases._backends import ETCD, MEMORY, Backend
 from tests.leases._etcd import EtcdServer
 
@@ -202,7 +203,7 @@ async def changes(store: CoordinationStore, after: int, last: int) -> list[objec
     return found
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", range(scaled(1, 4)))
 async def test_embedded_store_matches_etcd_on_random_calls(other: Backend, seed: int) -> None:
     limits = StoreLimits(min_ttl=2)
     async with other.open("beside") as store:

@@ -35,6 +35,7 @@ from leases import (
 from leases.payload import REDIS_LIMITS
 from lifecycle._util._background import running
 from tests._ports import free_port
+from tests._scale import scaled
 
 from .._certificates import Certificates
 from ._redis import RedisServer, key
@@ -91,7 +92,7 @@ async def test_hung_server_times_out(own_server: RedisServer, caplog: pytest.Log
         with trio.fail_after(20):
             with pytest.raises(OutcomeUnknown):
                 await payloads.grant(60)
-            for _ in range(3):  # on both pooled and new connections
+            for _ in range(scaled(2, 3)):  # on both pooled and new connections
                 with pytest.raises(StoreUnavailable):
                     await payloads.get(lease_id, ["a"])
                 with pytest.raises(StoreUnavailable):
@@ -130,12 +131,12 @@ async def test_cancellation_never_mixes_up_replies(redis_server: RedisServer) ->
         lease_id = (await payloads.grant(600)).id
         contents = {f"{n}": (bytes([n]) * (1 + n * n * 40),) for n in range(60)}
         await payloads.put(lease_id, contents)
-        cancelled = 0
+        cancelled, rounds = 0, scaled(24, 60)
 
         async def work(seed: int) -> None:
             nonlocal cancelled
             random = Random(seed)
-            for _ in range(60):
+            for _ in range(rounds):
                 name = str(random.randrange(60))
                 with trio.move_on_after(random.choice((0.0002, 0.001, 0.003, 0.02, 5))) as scope:
                     if random.random() < 0.2:
@@ -147,7 +148,7 @@ async def test_cancellation_never_mixes_up_replies(redis_server: RedisServer) ->
         async with trio.open_nursery() as nursery:
             for seed in range(16):
                 nursery.start_soon(work, seed)
-        assert cancelled > 200
+        assert cancelled > rounds * 10 / 3
         assert await payloads.get(lease_id, list(contents)) == contents
 
 

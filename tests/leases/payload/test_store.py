@@ -21,6 +21,7 @@ from leases import (
     ValueRefused,
     ValueTooLarge,
 )
+from tests._scale import scaled
 
 if TYPE_CHECKING:
     from leases import PayloadStore
@@ -239,7 +240,7 @@ async def test_put_does_not_recreate_an_expired_lease(payloads: PayloadStore) ->
 async def test_a_renewed_lease_lives_on(payloads: PayloadStore, payload_backend: Backend) -> None:
     lease_id = (await payloads.grant(payload_backend.ttl)).id
     await payloads.put(lease_id, {"a": (b"1",)})
-    for _ in range(8):
+    for _ in range(scaled(5, 8)):
         await trio.sleep(payload_backend.ttl / 4)
         assert await payloads.keep_alive([lease_id]) == {lease_id: float(payload_backend.ttl)}
     assert plain(await payloads.get(lease_id, ["a"])) == {"a": (b"1",)}
@@ -296,12 +297,12 @@ async def test_cancellation_never_mixes_up_replies(payloads: PayloadStore) -> No
     lease_id, random = await lease(payloads), Random(5)
     contents = {f"v{number}": (bytes([number]) * (1 + 900 * number),) for number in range(100)}
     await payloads.put(lease_id, contents)
-    cancelled = 0
+    cancelled, rounds = 0, scaled(20, 100)
 
     async def work(seed: int) -> None:
         nonlocal cancelled
         mine = Random(seed)
-        for _ in range(100):
+        for _ in range(rounds):
             name = f"v{mine.randrange(100)}"
             with trio.CancelScope() as scope:
                 if mine.random() < 0.5:
@@ -317,7 +318,7 @@ async def test_cancellation_never_mixes_up_replies(payloads: PayloadStore) -> No
     async with trio.open_nursery() as nursery:
         for seed in range(12):
             nursery.start_soon(work, seed)
-    assert cancelled >= 50
+    assert cancelled >= rounds / 2
     assert plain(await payloads.get(lease_id, list(contents))) == contents
 
 

@@ -20,6 +20,7 @@ from leases import (
     WatchLost,
 )
 from tests._ports import free_port
+from tests._scale import scaled
 from tests.leases._proxy import TcpProxy, open_proxy
 
 if TYPE_CHECKING:
@@ -38,10 +39,15 @@ SOON = 20.0  # call timeout in seconds
 
 
 @asynccontextmanager
-async def through_a_proxy(backend: Backend, *more: str) -> AsyncGenerator[tuple[CoordinationStore, TcpProxy], None]:
+async def through_a_proxy(
+    backend: Backend, *more: str, **options: object
+) -> AsyncGenerator[tuple[CoordinationStore, TcpProxy], None]:
     """Yield a store with established connections, and the proxy that carries them."""
     assert backend.server is not None
-    async with open_proxy(backend.server.endpoint) as proxy, backend.open_etcd(proxy.endpoint, *more) as store:
+    async with (
+        open_proxy(backend.server.endpoint) as proxy,
+        backend.open_etcd(proxy.endpoint, *more, **options) as store,
+    ):
         await store.put("there", b"", lease=NO_LEASE)
         yield store, proxy
 
@@ -230,7 +236,7 @@ async def test_call_to_a_hung_peer_times_out(backend: Backend, store: Coordinati
         "status": lambda store: store.status(),
         "keep_alive": lambda store: store.keep_alive([lease]),
     }
-    async with through_a_proxy(backend) as (cut_off, proxy):
+    async with through_a_proxy(backend, **scaled({"timeout": 2}, {})) as (cut_off, proxy):
         proxy.blackhole()
         ends: dict[str, bool] = {}
 

@@ -173,7 +173,7 @@ async def test_histogram_buckets_are_cumulative(autojump_clock: trio.testing.Moc
     assert found[f"{name}_sum", ()] == pytest.approx(5005.605)
 
 
-@given(steps=st.lists(st.tuples(st.integers(0, 20), st.integers(0, 20)), min_size=1, max_size=20))
+@given(steps=st.lists(st.tuples(st.integers(0, 20), st.integers(0, 20)), min_size=1, max_size=scaled(6, 20)))
 def test_counters_and_histograms_are_monotonic_and_keep_increments(steps: list[tuple[int, int]]) -> None:
     async def program() -> None:
         async with open_runtime(RuntimeConfig(signals=False, memory_limit=1 << 20, parallelism=1)) as context:

@@ -20,6 +20,7 @@ from lifecycle import (
     seal_envelope,
     sweep_temporaries,
 )
+from tests._scale import scaled
 from tests.lifecycle._layers import without
 
 if TYPE_CHECKING:
@@ -96,12 +97,12 @@ def test_next_owner_fsyncs_directories_created_by_a_killed_process(number: int) 
         persist(stuck, TARGET.parent / "a" / "b", b"")
     cut.kill()
     recover(cut.layer())
-    write(cut, persist, range(1, 3))
+    write(cut, persist, range(1, scaled(2, 3)))
     assert cut.check(recover, limit=20_000).exhaustive
 
 
 @pytest.mark.row("runtime:R115")
-@pytest.mark.parametrize("when", ["before", "torn", "after"])
+@pytest.mark.parametrize("when", scaled(["torn", "after"], ["before", "torn", "after"]))
 def test_uncommitted_write_never_appears_after_power_loss(
     when: Literal["before", "torn", "after"],
 ) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import signal
 import threading
+from itertools import product
 from pathlib import Path
 
 import pytest
@@ -12,6 +13,7 @@ import trio
 
 from lifecycle import ServiceLifecycle, ShutdownReport, SignalsUnavailable, open_runtime
 from lifecycle._runtime._signals import SignalPolicy
+from tests._scale import sample, scaled
 from tests._subprocess import TIMEOUT
 from tests.lifecycle._program import final_report
 
@@ -45,7 +47,7 @@ def test_a_first_signal_drains_the_tree_and_run_returns_the_report(program, sign
 
 
 @pytest.mark.row("runtime:R128")
-@pytest.mark.parametrize("signum", [signal.SIGINT, signal.SIGTERM])
+@pytest.mark.parametrize("signum", scaled([signal.SIGINT], [signal.SIGINT, signal.SIGTERM]))
 def test_a_second_signal_ends_draining_and_cleanup_at_once(program, signum: signal.Signals) -> None:
     child = program(
         """
@@ -119,8 +121,7 @@ def test_second_signal_ends_a_process_with_an_uncancellable_task(program) -> Non
 
 
 @pytest.mark.row("runtime:R128")
-@pytest.mark.parametrize("signum", [signal.SIGINT, signal.SIGTERM])
-@pytest.mark.parametrize("taken", [True, False])
+@pytest.mark.parametrize(("signum", "taken"), sample(product([signal.SIGINT, signal.SIGTERM], [True, False]), 2))
 def test_waiting_for_a_signal_returns_its_shutdown_request(program, signum: signal.Signals, taken: bool) -> None:
     child = program(
         f"""

@@ -194,7 +194,7 @@ fields = st.tuples(
 
 
 @pytest.mark.row("runtime:R73")
-@settings(max_examples=scaled(12, 60))
+@settings(max_examples=scaled(6, 60))
 @given(place=zones, expression=fields, minute=st.integers(0, 1439))
 def test_ticks_around_dst_transitions_match_the_reference_model(
     place: tuple[str, datetime], expression: tuple[str, str], minute: int
