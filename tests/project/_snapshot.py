@@ -11,7 +11,6 @@ import ast
 import contextlib
 import dis
 import enum
-import gc
 import importlib
 import inspect
 import io
@@ -65,16 +64,12 @@ def private_class_names():
     return {cls.__name__ for cls in classes()} - {name.rpartition(".")[2] for name in exports()}
 
 
-@cache
-def syntax_nodes():
-    """Return the imports, calls and constants of every module."""
-    trees = (ast.parse(Path(module.__file__).read_bytes()) for module in modules())
-    kinds = (ast.Import, ast.ImportFrom, ast.Call, ast.Constant)
-    gc.disable()  # Collections would take longer than the parsing.
-    try:
-        return [node for tree in trees for node in ast.walk(tree) if isinstance(node, kinds)]
-    finally:
-        gc.enable()
+def syntax_nodes(pattern=""):
+    """Yield the syntax nodes of the modules whose source matches `pattern`."""
+    for module in modules():
+        source = Path(module.__file__).read_text(encoding="utf-8")
+        if re.search(pattern, source):
+            yield from ast.walk(ast.parse(source))
 
 
 def describe_default(value):
@@ -165,10 +160,11 @@ def metrics():
     return found
 
 
+@cache
 def displayed_names():
     """Return the names that appear in metric labels, actor paths, spans and logging configuration."""
     loggers, paths = set(), set()
-    for node in syntax_nodes():
+    for node in syntax_nodes(r"(ogger|Log|Child|supervise)\("):
         match node:
             case ast.Call(func=ast.Attribute(attr="getLogger" | "get_logger"), args=[ast.Constant(value=name)]):
                 loggers.add(name)

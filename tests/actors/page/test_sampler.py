@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 
+import pytest
 import trio
 
 from actors import System
@@ -63,6 +64,7 @@ async def test_rates_cover_interval_between_samples(actor_system: System) -> Non
     assert sampler.last.rate == 0  # never negative
 
 
+@pytest.mark.usefixtures("rebuild_cooldown")
 async def test_total_rate_includes_actors_that_start_and_stop_between_samples(
     actor_system: System, monkeypatch
 ) -> None:
