@@ -55,7 +55,7 @@ async def _cluster(simulation: Simulation, *, seconds: float, faults: bool) -> N
 
 def _speed(seed: int, seconds: float) -> float:
     began = time.process_time()
-    run_simulation(partial(_cluster, seconds=seconds, faults=False), seeds=[seed])
+    run_simulation(partial(_cluster, seconds=seconds, faults=False), seeds=[seed], check_replay=False)
     return seconds / (time.process_time() - began)
 
 
@@ -70,7 +70,8 @@ def main(argv: Sequence[str] | None = None) -> int:
     parser.add_argument("--traces", type=int, help=argparse.SUPPRESS)
     options = parser.parse_args(argv)
     if options.traces:
-        for trace in run_simulation(partial(_cluster, seconds=60, faults=True), seeds=options.traces):
+        test = partial(_cluster, seconds=60, faults=True)
+        for trace in run_simulation(test, seeds=options.traces, check_replay=False):
             print(trace.digest, trace.timeline)
         return 0
     rounds, scale = _command.size(options)

@@ -21,7 +21,7 @@ for name in options.scenarios:
     began = time.process_time()
     try:
         for seed in range(options.first, options.first + options.seeds):
-            (trace,) = run_simulation(SCENARIOS[name], seeds=[seed])
+            (trace,) = run_simulation(SCENARIOS[name], seeds=[seed], check_replay=False)
             if options.digests:
                 print(trace.digest)
     except SimulationFailed as failure:
