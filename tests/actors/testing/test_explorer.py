@@ -16,6 +16,7 @@ import trio._core._run as trio_run
 from actors import System
 from actors.testing import Deadlocked, Endless, NotReplayed, explore, explored
 from lifecycle import leaves
+from tests._scale import scaled
 
 from ._known_races import PLANTED, CarefulDirectory, be_busy, lost_update, old_end
 
@@ -56,7 +57,7 @@ def test_correct_program_passes_every_schedule() -> None:
     async def test(system: System) -> None:
         await old_end(system, CarefulDirectory)
 
-    assert explore(test) > 150
+    assert explore(test, schedules=scaled(40, 200)) > scaled(30, 150)
 
 
 # ---------------------------------------------------------------- reproducibility

@@ -22,7 +22,9 @@ if TYPE_CHECKING:
 
 IS_INSTALLED = any(point.name == "tenure" for point in entry_points(group="pytest11"))
 PATHS = {**os.environ, "PYTHONPATH": os.pathsep.join([str(ROOT), *os.environ.get("PYTHONPATH", "").split(os.pathsep)])}
-PLUGIN = () if IS_INSTALLED else ("-p", "actors.testing._plugin")
+# Unrelated plugins take most of a small session's time.
+PLUGIN = ("-pno:anyio", "-pno:hypothesispytest", "-pno:pytest_cov", "-pno:time_machine", "-pno:timeout", "-pno:xdist")
+PLUGIN += () if IS_INSTALLED else ("-p", "actors.testing._plugin")
 
 
 @attrs.frozen

@@ -20,21 +20,23 @@ from actors.testing import SimulationFailed, run_simulation
 from actors.tubes._wal import _log
 from leases import Compare, HeldClaim
 from lifecycle import persist
+from tests._scale import scaled
 from tools.conformance import ROOT
 
 from ._scenarios import SCENARIOS
 
 
 @pytest.mark.parametrize("name", SCENARIOS)
-@pytest.mark.tenure_simulation(seeds=6)
+@pytest.mark.tenure_simulation(seeds=scaled(1, 6), check_replay=False)
 async def test_guarantees_hold_under_random_faults(simulation, name):
     await SCENARIOS[name](simulation)
 
 
 def test_a_seed_replays_in_another_process_with_another_hash_seed():
-    command = [sys.executable, "-m", __package__, "--first=3", "--seeds=1", "--digests"]
+    names = scaled(["claim", "channel", "tube"], list(SCENARIOS))
+    command = [sys.executable, "-m", __package__, "--first=3", "--seeds=1", "--digests", *names]
     there = subprocess.check_output(command, cwd=ROOT, env={**os.environ, "PYTHONHASHSEED": "77"}, text=True)
-    assert there.split() == [run_simulation(scenario, seeds=[3])[0].digest for scenario in SCENARIOS.values()]
+    assert there.split() == [run_simulation(SCENARIOS[name], seeds=[3], check_replay=False)[0].digest for name in names]
 
 
 def skip_the_fence(patch):

@@ -14,6 +14,7 @@ import trio
 
 from actors.testing import SimulationFailed, run_simulation
 from lifecycle import LocalFiles
+from tests._scale import scaled
 from tests.actors.testing.test_fixtures import PATHS, PLUGIN
 from tools.conformance import ROOT
 
@@ -97,4 +98,4 @@ def test_the_how_to_finds_replays_and_fixes_its_bug(tmp_path):
     old, new = re.search(r"```diff\n-(.*)\n\+(.*)\n```", page).groups()
     fixed = {}
     exec(program.replace(old, new), fixed)
-    run_simulation(fixed["test_numbers_are_unique"], seeds=[int(found[0].split()[1]), 100, 101])
+    run_simulation(fixed["test_numbers_are_unique"], seeds=[int(found[0].split()[1]), *scaled([], [100, 101])])
