@@ -27,14 +27,15 @@ PIP := $(BIN)/python -m pip --disable-pip-version-check --no-cache-dir -qq
 SOURCES := lifecycle leases transport actors _tenure examples benchmarks
 ASYNCHRONOUS := $(shell grep -rlwsE --include='*.py' 'async|await|trio|BaseException' $(SOURCES))
 
-.PHONY: help demo servers test test-system test-all check bench soak docs clean
+.PHONY: help demo servers test test-system test-all coverage check bench soak docs clean
 .NOTPARALLEL:
 
 help:
 	@echo "make demo         run the demonstration"
 	@echo "make test         run the tests, with real etcd, Redis, PostgreSQL and beanstalkd"
 	@echo "make test-system  run the browser, network namespace and long real-time tests"
-	@echo "make test-all     run both sets of tests"
+	@echo "make test-all     run both sets of tests, with all seeds, examples and sweep points"
+	@echo "make coverage     measure the branch coverage of make test"
 	@echo "make check        run the linters, the type checkers and the import rules"
 	@echo "make bench        run the benchmarks"
 	@echo "make soak         run the long fault-injection, failover and scale tests"
@@ -48,11 +49,12 @@ servers:
 	@.ci/servers || echo "Tests that need a missing server will be skipped." >&2
 
 test: SELECT := -m "not system"
+coverage: SELECT := -m "not system" --cov --cov-report=term --cov-report=html
 test-system: SELECT := -m system
 test-all: export TENURE_TEST_FULL := 1
-test test-system test-all: export XDG_CACHE_HOME := $(CURDIR)/build/cache
-test test-system test-all: export npm_config_cache := $(CURDIR)/build/cache/npm
-test test-system test-all: $(VENV)/.test servers
+test test-system test-all coverage: export XDG_CACHE_HOME := $(CURDIR)/build/cache
+test test-system test-all coverage: export npm_config_cache := $(CURDIR)/build/cache/npm
+test test-system test-all coverage: $(VENV)/.test servers
 	$(BIN)/python -m pytest --timeout=400 $(SELECT) $(WORKERS) $(ARGS)
 
 check: $(VENV)/.dev $(VENV)/.linted

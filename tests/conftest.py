@@ -4,11 +4,15 @@ from __future__ import annotations
 
 import gc
 import os
+import zlib
+from contextlib import suppress
+from importlib import import_module
 from typing import TYPE_CHECKING
 
 import hypothesis
 import pytest
 
+from actors.testing import seeded_scheduler
 from tests._scale import scaled
 from tools.conformance import COMPLETE, ROOT, MalformedRow, row_of, rows_of
 
@@ -68,6 +72,32 @@ def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "system: runs in `make test-system` instead of `make test`")
 
 
+@pytest.hookimpl(wrapper=True)
+def pytest_collection(session: pytest.Session) -> Generator[None, object, object]:
+    """Make the collection of the whole suite cheaper. Every xdist worker repeats it."""
+    gc.disable()
+    try:
+        if (worker := getattr(session.config, "workerinput", None)) and session.config.args == ["tests"]:
+            # Rewriting assertions is most of a first run's collection. Each worker caches a share for the others.
+            paths = sorted(ROOT.glob("tests/**/test_*.py"))
+            for path in paths[int(worker["workerid"].removeprefix("gw")) :: worker["workercount"]]:
+                with suppress(Exception, pytest.skip.Exception):  # collection imports it again, and reports this
+                    import_module(".".join(path.relative_to(ROOT).with_suffix("").parts))
+        return (yield)
+    finally:
+        # Tests that call `gc.collect()` must not rescan the collected items.
+        gc.collect()
+        gc.freeze()
+        gc.enable()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
+    """Seed Trio's scheduler, so that a test sees the same task order in every run."""
+    with seeded_scheduler(zlib.crc32(f"{os.environ.get('TENURE_TEST_SEED', '')}{item.nodeid}".encode())):
+        return (yield)
+
+
 def pytest_itemcollected(item: pytest.Item) -> None:
     if (
         item.nodeid.startswith(SYSTEM_PATHS)
@@ -95,12 +125,6 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
                 raise pytest.UsageError(f"{item.nodeid}: {error}") from None
     if hasattr(config, "workerinput"):  # start slow tests first; idle xdist workers steal the rest
         items.sort(key=lambda item: item.get_closest_marker("slow") is None)
-
-
-def pytest_collection_finish() -> None:
-    """Freeze the collected test items, so that tests that call `gc.collect()` do not rescan them."""
-    gc.collect()
-    gc.freeze()
 
 
 # A conformance test that skips at run time fails the run if its suite is in COMPLETE or CI is set.
