@@ -1,0 +1,70 @@
+"""Run the long form of the acceptance suite, or selected scenarios of either form."""
+
+from __future__ import annotations
+
+import argparse
+import random
+import shutil
+import sys
+import tempfile
+from collections import defaultdict
+from fnmatch import fnmatch
+from functools import partial
+from pathlib import Path
+
+import trio
+
+from tests.acceptance import _entity_scenarios, _worker_scenarios
+from tests.acceptance._long_scenarios import long_scenarios
+from tests.acceptance._runner import run_all, violations_in
+
+SHOWN_PER_CHECKER = 3
+
+
+def _report(place):
+    """Print the verdict on the directory of one scenario, and return whether it passed."""
+    found = defaultdict(list)
+    for violation in violations_in(place):
+        found[violation.checker].append(violation.text)
+    lines = [f"{'FAILED' if found else 'passed'} {place.name}"]
+    for checker, texts in found.items():
+        lines += [f"    {checker}: {text}" for text in texts[:SHOWN_PER_CHECKER]]
+        lines += [f"    {checker}: {len(texts)} violations in all"] * (len(texts) > SHOWN_PER_CHECKER)
+    print("\n".join(lines), flush=True)
+    return not found
+
+
+def main():
+    parser = argparse.ArgumentParser(prog="python -m tests.acceptance", description=__doc__)
+    parser.add_argument("--scenario", action="append", metavar="PATTERN", help="run only these, such as 'entities-*'")
+    parser.add_argument("--seconds", type=float, default=600, help="duration of each mixture (default: 600)")
+    parser.add_argument("--seed", type=int, default=random.randrange(10**6), help="random seed")
+    parser.add_argument("--jobs", type=int, default=8, help="scenarios to run at a time (default: 8)")
+    parser.add_argument("--list", action="store_true", help="print the names of the scenarios, and exit")
+    parser.add_argument("--keep", action="store_true", help="keep the histories even if all scenarios pass")
+    parser.add_argument("--check", nargs="+", type=Path, metavar="DIRECTORY", help="check kept histories, and exit")
+    given = parser.parse_args()
+    if given.check:
+        return 0 if all([_report(each) for each in given.check]) else 1  # noqa: C419 (report all)
+    scenarios = long_scenarios(given.seconds)
+    if given.scenario:
+        known = [*_worker_scenarios.SCENARIOS, *_entity_scenarios.SCENARIOS, *scenarios]
+        scenarios = [each for each in known if any(fnmatch(each.name, pattern) for pattern in given.scenario)]
+        if not scenarios:
+            parser.error(f"no scenario matches {given.scenario}; --list --scenario '*' prints their names")
+    if given.list:
+        print(*(each.name for each in scenarios), sep="\n")
+        return 0
+    folder, verdicts = Path(tempfile.mkdtemp(prefix="tenure-acceptance-")), []
+    print(f"{len(scenarios)} scenarios, seed {given.seed}. Histories and logs are in {folder}", flush=True)
+    options = {"jobs": given.jobs, "time_limit": given.seconds + 600}
+    on_end = lambda scenario: verdicts.append(_report(folder / scenario.name))  # noqa: E731
+    trio.run(partial(run_all, scenarios, folder, given.seed, on_end=on_end, **options))
+    print(f"{sum(verdicts)} of {len(verdicts)} scenarios passed")
+    if all(verdicts) and not given.keep:
+        shutil.rmtree(folder)
+    return 0 if all(verdicts) else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())

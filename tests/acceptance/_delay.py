@@ -1,0 +1,150 @@
+"""The bounded delay checker."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections import defaultdict
+from itertools import groupby
+from math import ceil, floor, inf
+
+from tests.acceptance._events import CONCURRENCY
+from tests.acceptance._excuses import RECOVERY, START_WITHIN, Excuses
+
+STEP = 0.1
+"""The resolution in seconds at which free slots are sampled."""
+STORED_MESSAGES_PER_TYPE = 512
+FIRST_BACKOFF = 1.2
+
+
+def delay(history):
+    """Ready work starts within 2 s of a free slot, overtaking is bounded, and repeating reminders do not drift."""
+    excuses = Excuses(history)
+    slots = _Slots(history, excuses)
+    for work, caller, ready, end, what in _waits(history, excuses):
+        if end - ready > START_WITHIN:
+            holds = [each for each in excuses.holds(work, caller) if ready <= each.catches]
+            for start, stop in slots.free_periods(work, caller, holds, ready, end):
+                if stop - start > START_WITHIN + history.slack(start, stop):
+                    yield f"{work.id} waited {stop - start:.1f} s for {what} without a reason, from {history.at(start)}"
+                    break
+    yield from _overtaking(history, excuses)
+
+
+def _waits(history, excuses):
+    """Yield the work, the waiting caller if any, the start and end of each wait, and what it was for."""
+    for call in history.calls:
+        work = call.work
+        is_bounded = work.role == "host" or "capacity" not in call.process.config.channel_settings
+        if call.outcome == "ok" and is_bounded:  # `availability` judges the other outcomes.
+            yield work, call.process, call.start, call.end, "its reply"
+    for call in history.accepted("job"):
+        yield from _first_starts(history, excuses, call.work, call.end)
+    for call in history.accepted("transfer"):
+        credit = call.work.derive("credit", "Account", call.work.to)
+        if history.executions_of.get(credit.id):  # `safety` reports a lost one.
+            yield from _first_starts(history, excuses, credit, call.end)
+    oldest_release = min((each.config.release for each in history.processes.values()), default=1)
+    for call in history.accepted("remind"):
+        work = call.work
+        if work.percent != 100 and oldest_release == 1:  # That release refuses it, and the retries are not visible.
+            continue
+        due = history.executions_of[f"{work.id}/schedule"][-1].start + work.after
+        yield from _first_starts(history, excuses, work, max(due, call.end))
+        executions = history.executions_of.get(work.id, ())
+        for earlier, later in zip(executions, executions[1:], strict=False):
+            if work.every and earlier.outcome == "ok" and not excuses.is_interrupted(earlier):
+                tick = due + work.every * (floor((earlier.end - due + STEP) / work.every) + 1)
+                yield work, None, tick, later.start, "its next tick"
+
+
+def _first_starts(history, excuses, work, ready):
+    """Yield the waits for the first start, and for the one after a first crash. Later ones may be isolated."""
+    first, second, *_ = *history.executions_of.get(work.id, ()), None, None
+    if first is not None:  # `safety` reports work that never starts.
+        yield work, None, ready, first.start, "its start"
+    if second is not None and work.is_healthy and first.outcome == "interrupted" and excuses.is_interrupted(first):
+        yield work, None, first.start, second.start - FIRST_BACKOFF, "its restart"
+
+
+class _Slots:
+    """Which processes could have started work at a given time."""
+
+    def __init__(self, history, excuses):
+        self._history = history
+        self._disruptions = excuses.faults + excuses.blocks
+        self._starts, self._ends = defaultdict(list), defaultdict(list)
+        for each in history.executions:
+            work = each.work
+            groups = [(work.target, work.key)] if work.role == "host" else []
+            for group in groups + ([(each.process, work.target)] if work.is_stored else []):
+                self._starts[group].append(each.start)
+                self._ends[group].append(each.end)
+        for times in *self._starts.values(), *self._ends.values():
+            times.sort()
+
+    def free_periods(self, work, caller, holds, start, end):
+        """Yield the periods between two times in which nothing explains why `work` waits."""
+
+        def is_free(step):
+            time = step * STEP
+            if any(each.start <= time <= each.until for each in holds):
+                return False
+            if work.role == "host" and self._running((work.target, work.key), time):
+                return False
+            return caller is not None or any(self._has_slot(each, work, time) for each in processes)
+
+        processes = [each for each in self._history.processes.values() if work.role in each.config.roles]
+        if work.role == "worker" and caller is None:
+            own = [each for each in self._history.executions_of[work.id] if each.start < end]
+            start = max([start, *(each.end for each in own)])
+        for free, steps in groupby(range(ceil(start / STEP), floor(end / STEP) + 1), is_free):
+            if free:
+                period = list(steps)
+                yield period[0] * STEP, period[-1] * STEP
+
+    def _running(self, group, time):
+        return bisect_right(self._starts[group], time) - bisect_right(self._ends[group], time)
+
+    def _has_slot(self, process, work, time):
+        return (
+            process.ready <= time < min(process.terminated, process.exited)
+            and not process.config.script
+            and self._running((process, work.target), time) < CONCURRENCY.get(work.target, STORED_MESSAGES_PER_TYPE)
+            and not any(
+                each.process == process.name
+                and each.affects(work)
+                and each.start <= time <= each.end + (0 if each.kind == "block" else RECOVERY)
+                for each in self._disruptions
+            )
+        )
+
+
+def _overtaking(history, excuses):
+    """In fair queuing, a producer gets a turn in each round, and a round is no longer than the backlog."""
+    queues = defaultdict(list)
+    for call in history.accepted("job"):
+        if executions := history.executions_of.get(call.work.id):
+            queues[call.work.target].append((call, executions[0]))
+    for target, jobs in queues.items():
+        puts, starts = sorted(call.end for call, _ in jobs), sorted(first.start for _, first in jobs)
+        for call, first in jobs:
+            if first.start - call.end <= START_WITHIN or any(
+                call.end <= each.catches and each.start < first.start for each in excuses.holds(call.work)
+            ):
+                continue
+            passed = [(put, run) for put, run in jobs if call.end < run.start < first.start]
+            later = sum(put.start > call.end and run.process is first.process for put, run in passed)
+            rounds = 1 + sum(_producer(put) == _producer(call) for put, _ in jobs if _waits_ahead(put, call, history))
+            times = [call.end, *(time for time in puts if call.end < time < first.start)]
+            backlog = max(bisect_right(puts, time) - bisect_right(starts, time) for time in times)
+            if later > (rounds + 1) * (backlog + 2 * CONCURRENCY[target]):
+                yield f"{call.work.id} was overtaken by {later} later jobs, with at most {backlog} waiting"
+
+
+def _producer(call):
+    return call.work.id if call.work.new_producer else call.process.name
+
+
+def _waits_ahead(other, call, history):
+    started = min((each.start for each in history.executions_of[other.work.id]), default=inf)
+    return other.start < call.start < started

@@ -1,0 +1,148 @@
+"""The application's two entity types, in both releases."""
+
+from __future__ import annotations
+
+from datetime import datetime
+
+import attrs
+
+from actors import Request, handles
+from actors.entities import Entity
+from tests.acceptance._events import Work
+from tests.acceptance._safety import TICKS
+from tests.actors.entities._bank import AccountState, Position, Statement
+
+AMOUNT = 7
+EVENING = datetime.fromisoformat("2030-03-01T20:00:00-05:00")
+"""A value that serialization changes: only the instant is stored."""
+
+
+@attrs.frozen
+class Transfer(Request[Position]):
+    work: Work
+
+
+@attrs.frozen
+class Credit:
+    work: Work
+
+
+@attrs.frozen
+class Read(Request[Position]):
+    work: Work
+
+
+class Account(Entity[Transfer | Credit | Read | Statement, AccountState]):
+    """No handler is idempotent, and each fails only after making its changes."""
+
+    def __init__(self, handlers):
+        self._handlers = handlers
+
+    @handles(Transfer)
+    async def transfer(self, msg):
+        work = msg.work
+        self.state.balance -= AMOUNT
+        self.state.debits.append((work.id, work.to, "direct"))
+        self.tell(Account, work.to, Credit(work.derive("credit", "Account", work.to)))
+        await self._handlers.run(work)
+        return self.state.position(len(self.state.debits))
+
+    @handles(Credit)
+    def credit(self, msg):
+        self.state.balance += AMOUNT
+        self.state.credits.append(msg.work.id.removesuffix("/credit"))
+        self._handlers.run_sync(msg.work)
+
+    @handles(Read)
+    def read(self, msg):
+        self._handlers.run_sync(msg.work)
+        return self.state.position(len(self.state.debits))
+
+    @handles(Statement)
+    def statement(self, msg):
+        return self.state
+
+
+@attrs.frozen
+class Schedule:
+    work: Work
+
+
+@attrs.frozen
+class Remind:
+    work: Work
+
+
+@attrs.frozen
+class RemindV2:
+    stored_name = "Remind"
+    work: Work
+    percent: int = 100
+
+
+@attrs.frozen
+class Stamp:
+    work: Work
+
+
+@attrs.frozen
+class Show(Request[tuple[int, str]]):
+    work: Work
+
+
+@attrs.frozen
+class Fired(Request[list[str]]):
+    pass
+
+
+@attrs.define
+class TimerState:
+    fired: list[str] = attrs.Factory(list)
+    stamps: int = 0
+    stamp: datetime | None = None
+
+
+@attrs.define
+class TimerStateV2(TimerState):
+    label: str = ""
+
+
+def _define_timer(state_type, remind_type):
+    class Timer(Entity[Schedule | remind_type | Stamp | Show | Fired, state_type]):
+        def __init__(self, handlers):
+            self._handlers = handlers
+
+        @handles(Schedule)
+        def schedule(self, msg):
+            work = msg.work
+            self._handlers.run_sync(work.derive("schedule", "Timer", self.key))
+            reminder = RemindV2(work, work.percent) if remind_type is RemindV2 else Remind(work)
+            self.remind(work.id, reminder, after=work.after, every=work.every or None)
+
+        @handles(remind_type)
+        async def fire(self, msg):
+            self.state.fired.append(msg.work.id)
+            if self.state.fired.count(msg.work.id) == TICKS:
+                self.cancel_reminder(msg.work.id)
+            await self._handlers.run(attrs.evolve(msg.work, percent=getattr(msg, "percent", 100)))
+
+        @handles(Stamp)
+        def stamp(self, msg):
+            self.state.stamps += 1
+            self.state.stamp = EVENING
+            self._handlers.run_sync(msg.work)
+
+        @handles(Show)
+        def show(self, msg):
+            self._handlers.run_sync(msg.work)
+            return self.state.stamps, str(self.state.stamp)
+
+        @handles(Fired)
+        def fired(self, msg):
+            return self.state.fired
+
+    return Timer
+
+
+TIMERS = {1: _define_timer(TimerState, Remind), 2: _define_timer(TimerStateV2, RemindV2)}
+REQUESTS = {"transfer": Transfer, "read": Read, "remind": Schedule, "stamp": Stamp, "show": Show}

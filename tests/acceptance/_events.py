@@ -1,0 +1,194 @@
+"""The format of a history: one JSON line per event, stamped with `time.monotonic`, which all processes share."""
+
+from __future__ import annotations
+
+import time
+from typing import Any
+
+import attrs
+import msgspec
+
+from tests.actors.entities._bank import AccountState
+
+CHANNELS = ("images", "reports")
+TUBE = "mails"
+CONCURRENCY = {"images": 4, "reports": 1, TUBE: 2}
+PLANNED_FAILURE = "PlannedFailure"
+
+
+@attrs.frozen
+class Work:
+    """A job or an entity message. It says what its handler does."""
+
+    id: str
+    operation: str
+    """A "job"; "transfer", "credit" or "read" for an Account; "schedule", "remind", "stamp" or "show" for a Timer."""
+    target: str
+    """The name of a channel, the tube or an entity type."""
+    key: str = ""
+    action: str = "return"
+    """One of "return", "await", "block", "raise", "exit", "kill" and "hang"."""
+    seconds: float = 0.0
+    """How long the handler blocks, or awaits before any other action."""
+    times: int = 0
+    """If not 0, only this many executions in each process take the action. Later ones return."""
+    to: str = ""
+    """The recipient of a transfer, or the channel for a follow-up job."""
+    after: float = 0.0
+    every: float = 0.0
+    """The delay and the period of a reminder. A repeating one ends after its third tick."""
+    size: int = 0
+    """The bytes of padding in a job."""
+    percent: int = 100
+    """The value of a reminder's field that only release 2 has."""
+    request_id: bool = False
+    """Whether the caller passes a request ID. It then repeats the call after an unknown outcome or a success."""
+    new_producer: bool = False
+
+    @property
+    def role(self):
+        """The role of the processes that handle it."""
+        return "worker" if self.operation == "job" else "host"
+
+    @property
+    def is_stored(self):
+        return self.operation in ("job", "credit", "remind")
+
+    @property
+    def is_healthy(self):
+        return self.action in ("return", "await", "block")
+
+    def derive(self, operation, target, key=""):
+        """Return the work that this one causes."""
+        return Work(f"{self.id}/{operation}", operation, target, key)
+
+
+@attrs.frozen
+class Config:
+    """What a process runs, and the settings in which it differs from the defaults."""
+
+    roles: tuple[str, ...] = ()
+    """Any of "web" (puts jobs), "tubes" (the tube server), "worker" and "host" (serves and calls entities)."""
+    script: tuple[Work, ...] = ()
+    """If not empty, the process makes these calls and exits."""
+    release: int = 1
+    """Release 2 adds a field with a default to a state and to a reminder."""
+    is_fixed: bool = False
+    """Whether every handler just returns, as after a bug fix."""
+    plain_def: bool = False
+    idle_channels: int = 0
+    channel_settings: dict[str, int] = attrs.Factory(dict)
+    entity_settings: dict[str, int] = attrs.Factory(dict)
+
+
+class Event(msgspec.Struct, tag=True, tag_field="event", kw_only=True, omit_defaults=True):
+    process: str = ""
+    """The name of one run of a program, or "" for all."""
+    time: float = msgspec.field(default_factory=lambda: time.monotonic())
+
+
+class Launched(Event):
+    config: Config
+    deployment: str
+
+
+class Ready(Event):
+    pass
+
+
+class Terminated(Event):
+    """The driver sent SIGTERM."""
+
+
+class Exited(Event):
+    status: int
+
+
+class Invoked(Event):
+    """A call began: a put, a request, or the request that schedules a reminder."""
+
+    number: int
+    work: Work
+
+
+class Returned(Event):
+    number: int
+    outcome: str
+    """One of "ok", "fail" (not applied) and "unknown"."""
+    reply: Any = None
+    error: str = ""
+
+
+class Started(Event):
+    """A handler began. `work` is what it received."""
+
+    number: int
+    work: Work
+
+
+class Ended(Event):
+    number: int
+    outcome: str
+    """Either "ok" or the name of an exception."""
+
+
+class Fault(Event):
+    """A fault lasted from `since` to `time`."""
+
+    kind: str
+    since: float
+    store: str = ""
+    """The affected store, or "" if the process itself failed."""
+
+
+class Stall(Event):
+    """The driver's heartbeat was this late."""
+
+    seconds: float
+
+
+class Logged(Event):
+    level: str
+    text: str
+
+
+class Measured(Event):
+    """The driver measured "idle CPU" (a share of one core), "connections" to PostgreSQL, or "readiness" (0 or 1)."""
+
+    name: str
+    value: float
+
+
+class DeadLetter(Event):
+    id: str
+    cause: str | None
+    """What the store says about the failure. A tube stores nothing."""
+
+
+class Audited(Event):
+    """The contents of the stores."""
+
+    stored_jobs: int = 0
+    accounts: dict[str, AccountState] = {}
+    fired: list[str] = []
+    """The ID of each reminder, once for each tick that took effect."""
+    dead_messages: int = 0
+
+
+encode = msgspec.json.Encoder().encode
+decode = msgspec.json.Decoder(
+    Launched
+    | Ready
+    | Terminated
+    | Exited
+    | Invoked
+    | Returned
+    | Started
+    | Ended
+    | Fault
+    | Stall
+    | Logged
+    | Measured
+    | DeadLetter
+    | Audited
+).decode

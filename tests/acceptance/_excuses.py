@@ -1,0 +1,162 @@
+"""What a fault excuses, and for how long. Each excuse names its test in docs/guarantees.md.
+
+Starts, SIGTERM, scripts, deploys and passivation are not faults. They excuse no repeat and no failed call.
+"""
+
+from __future__ import annotations
+
+from math import inf
+
+import attrs
+
+from tests.acceptance._events import CHANNELS, TUBE, Fault, Stall
+
+START_WITHIN = 2.0
+"""Seconds in which ready work starts if a healthy process has a free slot."""
+COMMIT_WITHIN = 1.0
+STORE_TIMEOUT = 5.0
+RECOVERY = STORE_TIMEOUT + 3.0
+"""Seconds after a fault in which a call can still time out and wait for its next retry."""
+REQUEST_TIMEOUT = 30.0
+WORK_DEADLINE = 29.0
+"""Seconds from SIGTERM until handlers are cancelled."""
+DATA_LOSS = ("lost commits", "deleted log")
+"""The faults that destroy acknowledged writes."""
+
+
+@attrs.frozen
+class Disruption:
+    kind: str
+    start: float
+    end: float
+    process: str = ""
+    store: str = ""
+
+    def affects(self, work):
+        unused = ("postgresql",) if work.target in CHANNELS else ("redis",)
+        return not self.store or (work.target != TUBE and self.store not in unused)
+
+
+@attrs.frozen
+class Hold:
+    """Work that is ready by `catches` may wait from `start` to `until`."""
+
+    start: float
+    catches: float
+    until: float
+
+
+class Excuses:
+    def __init__(self, history):
+        self._history = history
+        self.entity_ttl = 15 if history.deployment == "cluster" else 5
+        self._detection = 1 if history.deployment in ("sqlite", "containers") else 5
+        self.faults = [Disruption(f.kind, f.since, f.time, f.process, f.store) for f in history.all(Fault)]
+        self.faults += [
+            Disruption("pause", each.time - each.seconds, each.time)
+            for each in history.all(Stall)
+            if each.seconds > self.entity_ttl / 2
+        ]
+        self.faults += [
+            Disruption("kill", each.end, each.end, each.process.name)
+            for each in history.executions
+            if each.work.action == "kill" and each.outcome == "interrupted" and each.process.status == -9
+        ]
+        self.blocks = [
+            Disruption("block", each.start, each.end, each.process.name)
+            for each in history.executions
+            if blocks_loop(each) > COMMIT_WITHIN / 2
+        ]
+
+    def fault_of(self, process, work, start, end):
+        """Return a fault of `process`, or of a store that `work` needs, that has an effect between two times."""
+        for fault in self.faults:
+            is_relevant = fault.process in ("", process.name) and fault.affects(work)
+            if is_relevant and fault.start <= end and start <= fault.end + RECOVERY:
+                return fault
+        return None
+
+    def is_interrupted(self, execution):
+        """Return whether something other than its handler may have kept an execution from taking effect."""
+        history, work, process, end = self._history, execution.work, execution.process, execution.end
+        settled = end + COMMIT_WITHIN + history.slack(end, end + 2 * COMMIT_WITHIN)
+        # test_channel_matches_model, test_unknown_outcome_without_id_is_reported_and_fenced
+        fault = self.fault_of(process, work, execution.start, settled)
+        if fault and not (fault.kind == "kill" and work.action == "kill"):
+            return True
+        # test_running_handler_finishes_during_shutdown
+        if end >= process.terminated + WORK_DEADLINE - COMMIT_WITHIN:
+            return True
+        # The caller gave up, which `availability` judges: test_unfinished_turn_leaves_nothing
+        calls = () if work.is_stored else history.calls_of.get(work.id.removesuffix("/schedule"), ())
+        return any(
+            each.outcome == "unknown" and each.start <= execution.start and min(each.end, each.process.exited) < settled
+            for each in calls
+        )
+
+    def is_taken_over(self, execution):
+        """Return whether the process blocked for so long that another host could take its entities.
+
+        Nobody can tell that from a pause: test_failover_takes_at_most_ttl_plus_two_seconds
+        """
+        others = [each for each in self._history.processes.values() if each is not execution.process]
+        return execution.work.role == "host" and any(
+            block.process == execution.process.name
+            and block.end - block.start > self.entity_ttl / 2
+            and block.start <= execution.end + COMMIT_WITHIN
+            and execution.start <= block.end
+            and any("host" in each.config.roles and each.launched < block.end < each.exited for each in others)
+            for block in self.blocks
+        )
+
+    def holds(self, work, caller=None):
+        """Yield the periods in which `work` may wait. With a `caller`, they are those of the call."""
+        is_put = caller is not None and work.role == "worker"
+        for each in self.faults + self.blocks:
+            process = self._history.processes.get(each.process)
+            recovered = each.end + (0 if each.kind == "block" else RECOVERY)
+            if not each.affects(work):
+                continue
+            if process is None or process is caller:
+                # test_worker_outlives_outages. After an outage, a host may have to wait for its own old lease.
+                until = recovered + (self.entity_ttl if work.role == "host" and each.kind != "block" else 0)
+                yield Hold(each.start, until, until)
+            elif work.role in process.config.roles and not is_put:
+                yield self._failover(each, process, work, inf if each.kind == "kill" else recovered)
+            elif work.target == TUBE and "tubes" in process.config.roles:
+                yield Hold(each.start, recovered, recovered)  # test_tube_worker_outlives_a_long_outage
+        for process in self._history.processes.values():
+            if work.role == "host" and "host" in process.config.roles and process.terminated < inf:
+                yield Hold(process.terminated, process.exited, process.exited)  # test_handover_never_overlaps_turns
+
+    def _failover(self, fault, process, work, recovered):
+        if work.target == TUBE:  # test_tube_worker_outlives_a_long_outage
+            until = fault.end if fault.kind == "kill" else recovered
+            return Hold(fault.start, until, until)
+        if work.role == "host":  # test_failover_takes_at_most_ttl_plus_two_seconds
+            until = min(recovered, self._expiry(fault, self.entity_ttl + (STORE_TIMEOUT if fault.store else 0)))
+            return Hold(fault.start, until, until)
+        if fault.store == "redis" or fault.kind == "slow replies":  # The consumer keeps its lease.
+            return Hold(fault.start, recovered, recovered)
+        # test_ttl_detects_a_dead_consumer_despite_infinite_retention. On SQLite, only a death is detected sooner.
+        until = min(recovered, self._expiry(fault, process.config.channel_settings.get("ttl", 90)))
+        if self._detection == 1 and fault.kind != "kill":
+            return Hold(fault.start, until, until)
+        detected = self._expiry(fault, self._detection + 1)
+        return Hold(fault.start, detected + self._history.slack(fault.start, detected), until)
+
+    def _expiry(self, fault, ttl):
+        """Return when a lease that was last renewed at the start of `fault` expires. A store outage renews it."""
+        expiry = fault.start + ttl
+        for outage in sorted(self.faults, key=lambda each: each.start):
+            if not outage.process and outage.start < expiry and fault.start < outage.end:
+                expiry = max(expiry, outage.end + ttl)
+        return expiry
+
+
+def blocks_loop(execution):
+    """Return the seconds for which a handler blocked its event loop. A plain `def` job belongs in a thread."""
+    in_thread = execution.work.role == "worker" and execution.process.config.plain_def
+    if execution.work.action != "block" or in_thread:
+        return 0
+    return min(execution.work.seconds, execution.end - execution.start)

@@ -1,0 +1,64 @@
+"""The body of every handler: do what the message says, and record the execution."""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections import Counter
+from contextlib import contextmanager
+
+import trio
+
+from tests.acceptance._events import Ended, Started
+
+CLEANUP = 1.0
+"""Seconds that a cancelled handler takes to end, as if it closed a connection."""
+
+
+class PlannedFailure(Exception):
+    pass
+
+
+class Handlers:
+    def __init__(self, runtime):
+        self._runtime = runtime
+        self._starts = Counter()
+
+    async def run(self, work, follow_up=None):
+        with self._execution(work) as action:
+            if action not in ("return", "block"):
+                try:
+                    await (trio.sleep_forever() if action == "hang" else trio.sleep(work.seconds))
+                except trio.Cancelled:
+                    with trio.move_on_after(CLEANUP if work.role == "host" else 0, shield=True):
+                        await trio.sleep_forever()
+                    raise
+            if action == "kill":
+                await self._runtime.kill()
+            self._finish(work, action)
+            if follow_up is not None:
+                await follow_up()
+
+    def run_sync(self, work):
+        with self._execution(work) as action:
+            self._finish(work, action)
+
+    def _finish(self, work, action):
+        if action == "block":
+            time.sleep(work.seconds)
+        elif action == "raise":
+            raise PlannedFailure(work.id)
+        elif action == "exit":
+            sys.exit(2)
+
+    @contextmanager
+    def _execution(self, work):
+        runtime, number = self._runtime, next(self._runtime.numbers)
+        self._starts[work.id] += 1
+        runtime.record(Started, number, work)
+        try:
+            yield "return" if runtime.config.is_fixed or 0 < work.times < self._starts[work.id] else work.action
+        except BaseException as error:
+            runtime.record(Ended, number, type(error).__name__)
+            raise
+        runtime.record(Ended, number, "ok")

@@ -1,0 +1,128 @@
+"""The events of one scenario, paired up into processes, calls and handler executions."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from math import inf
+
+import attrs
+
+from tests.acceptance._events import (
+    Config,
+    Ended,
+    Exited,
+    Invoked,
+    Launched,
+    Ready,
+    Returned,
+    Stall,
+    Started,
+    Terminated,
+    Work,
+    decode,
+)
+
+
+@attrs.define(eq=False)
+class Process:
+    """One run of a program. In this module, the time of something that did not happen is infinite."""
+
+    name: str
+    config: Config
+    launched: float
+    ready: float = inf
+    terminated: float = inf
+    exited: float = inf
+    status: int | None = None
+
+
+@attrs.define(eq=False)
+class Call:
+    process: Process
+    work: Work
+    start: float
+    end: float = inf
+    outcome: str = "unknown"
+    reply: object = None
+    error: str = ""
+
+
+@attrs.define(eq=False)
+class Execution:
+    process: Process
+    work: Work
+    start: float
+    ended: float = inf
+    outcome: str = "interrupted"
+
+    @property
+    def end(self):
+        """When the handler or its process ended."""
+        return min(self.ended, self.process.exited)
+
+
+class History:
+    def __init__(self, events=()):
+        self.deployment = ""
+        self.start, self.end = inf, -inf
+        self.processes: dict[str, Process] = {}
+        self.calls: list[Call] = []
+        self.executions: list[Execution] = []
+        self.calls_of: dict[str, list[Call]] = defaultdict(list)
+        self.executions_of: dict[str, list[Execution]] = defaultdict(list)
+        self._events = defaultdict(list)
+        self._open = {}
+        for event in events:
+            self.add(event)
+
+    @classmethod
+    def read(cls, path):
+        return cls(map(decode, path.read_bytes().splitlines()))
+
+    def add(self, event):
+        self._events[type(event)].append(event)
+        self.start, self.end = min(self.start, event.time), max(self.end, event.time)
+        process = self.processes.get(event.process)
+        match event:
+            case Launched():
+                self.processes[event.process] = Process(event.process, event.config, event.time)
+                self.deployment = event.deployment
+            case Ready():
+                process.ready = event.time
+            case Terminated():
+                process.terminated = event.time
+            case Exited():
+                process.exited, process.status = event.time, event.status
+            case Invoked():
+                call = self._open[process, event.number] = Call(process, event.work, event.time)
+                self.calls.append(call)
+                self.calls_of[event.work.id].append(call)
+            case Returned():
+                call = self._open.pop((process, event.number))
+                call.end, call.outcome, call.reply, call.error = event.time, event.outcome, event.reply, event.error
+            case Started():
+                execution = self._open[process, event.number] = Execution(process, event.work, event.time)
+                self.executions.append(execution)
+                self.executions_of[event.work.id].append(execution)
+            case Ended():
+                execution = self._open.pop((process, event.number))
+                execution.ended, execution.outcome = event.time, event.outcome
+
+    def all(self, event_type):
+        return self._events[event_type]
+
+    def accepted(self, operation):
+        """Return the first successful call of each piece of work with this operation."""
+        calls = (each for each in reversed(self.calls) if each.outcome == "ok" and each.work.operation == operation)
+        return list({each.work.id: each for each in calls}.values())[::-1]
+
+    def has_succeeded(self, work):
+        return any(each.outcome == "ok" for each in self.executions_of.get(work.id, ()))
+
+    def slack(self, start, end):
+        """Return the seconds by which machine stalls extend a time limit. A step takes several processes in turn."""
+        return 2 * sum(max(0, min(end, each.time) - max(start, each.time - each.seconds)) for each in self.all(Stall))
+
+    def at(self, time):
+        """Format a time for a report."""
+        return f"{time - self.start:.1f} s"

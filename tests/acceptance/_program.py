@@ -1,0 +1,66 @@
+"""The application as a real process: `tenure run tests.acceptance._program:main`.
+
+After its imports, it prints a line and waits. Standard input then supplies one `Launch` and any number of commands,
+so the time at which a process joins does not depend on how long the imports take on a busy machine.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import signal
+
+import attrs
+import msgspec
+import trio
+
+from tests.acceptance._application import Addresses, Application, Command, LogRecorder, Runtime
+from tests.acceptance._events import Config, encode
+
+
+@attrs.frozen
+class Launch:
+    name: str
+    config: Config
+    addresses: Addresses
+    history: str
+
+
+class _Input:
+    """The commands on standard input."""
+
+    def __init__(self):
+        self._stream, self._buffer = trio.lowlevel.FdStream(os.dup(0)), b""
+
+    async def read(self, cls):
+        while b"\n" not in self._buffer:
+            data = await self._stream.receive_some()
+            if not data:  # The driver has died.
+                await _kill()
+            self._buffer += data
+        line, _, self._buffer = self._buffer.partition(b"\n")
+        return msgspec.json.decode(line, type=cls)
+
+    def __aiter__(self):
+        return self
+
+    async def __anext__(self):
+        return await self.read(Command)
+
+
+async def _kill():
+    os.kill(os.getpid(), signal.SIGKILL)
+
+
+async def main(system):
+    print("imported", flush=True)
+    commands = _Input()
+    launch = await commands.read(Launch)
+    history = os.open(launch.history, os.O_WRONLY | os.O_APPEND)
+
+    def write(event):
+        os.write(history, encode(event) + b"\n")  # A single append is not interleaved with those of other processes.
+
+    runtime = Runtime(launch.name, launch.config, launch.addresses, commands, write, _kill)
+    logging.getLogger().addHandler(LogRecorder(lambda: runtime))
+    await Application(system, runtime).run()

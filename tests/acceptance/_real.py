@@ -1,0 +1,195 @@
+"""The platform of real processes, servers and proxies."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import sys
+import tempfile
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from pathlib import Path
+from subprocess import PIPE
+
+import msgspec
+import trio
+
+from tests._ports import free_port
+from tests._subprocess import ROOT, environment
+from tests._temp_dirs import quick_place
+from tests.acceptance._application import Addresses
+from tests.acceptance._events import decode, encode
+from tests.acceptance._program import Launch
+from tests.acceptance._stores import Stores
+from tests.leases._proxy import open_proxy
+
+TENURE = str(Path(sys.executable).with_name("tenure"))
+SLOW_REPLY = 0.3
+# As in a container, the process gets its own loopback interface. The user namespace makes that possible without root.
+IN_CONTAINER = ("unshare", "-n" if os.geteuid() == 0 else "-rn", "sh", "-c", 'ip link set lo up && exec "$@"', "sh")
+
+
+class Program:
+    """One `tenure run` process, with a proxy for each server."""
+
+    def __init__(self, platform, process, proxies, page):
+        self.process, self.proxies = process, proxies
+        self._platform, self._page = platform, page
+        self._lines, self._unsent = trio.open_memory_channel(float("inf"))
+
+    async def feed(self):
+        with suppress(trio.BrokenResourceError):
+            async for line in self._unsent:
+                await self.process.stdin.send_all(line)
+
+    async def launch(self, name, config):
+        addresses = self._platform.addresses({store: proxy.endpoint for store, proxy in self.proxies.items()})
+        self.send(Launch(name, config, addresses, str(self._platform.history_file)))
+
+    def send(self, command):
+        self._lines.send_nowait(msgspec.json.encode(command) + b"\n")
+
+    def terminate(self):
+        self.process.terminate()
+
+    def kill(self):
+        self.process.kill()
+
+    async def wait(self):
+        return await self.process.wait()
+
+    def cpu_seconds(self):
+        fields = Path(f"/proc/{self.process.pid}/stat").read_text().rpartition(")")[2].split()
+        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+    async def is_ready(self):
+        try:
+            stream = await trio.open_tcp_stream("127.0.0.1", self._page)
+        except OSError:  # It is exiting.
+            return False
+        async with stream:
+            await stream.send_all(b"GET /readyz HTTP/1.1\r\nHost: localhost\r\n\r\n")
+            return (await stream.receive_some()).startswith(b"HTTP/1.1 200")
+
+
+class RealPlatform:
+    """Create it with `open_platform`."""
+
+    def __init__(self, scenario, folder, data, history, nursery):
+        self.deployment = scenario.deployment
+        self.history_file = folder / "history.jsonl"
+        self.stores = Stores(data)
+        self._scenario, self._folder, self._history, self._nursery = scenario, folder, history, nursery
+        self._position = 0
+        self._tubes = f"127.0.0.1:{free_port()}"
+        self._spares = []
+
+    def write(self, event):
+        self._history.write(encode(event) + b"\n")
+
+    def read(self):
+        """Return the events since the last call."""
+        descriptor = self._history.fileno()
+        data = os.pread(descriptor, os.fstat(descriptor).st_size - self._position, self._position)
+        complete = data[: data.rfind(b"\n") + 1]
+        self._position += len(complete)
+        return map(decode, complete.splitlines())
+
+    def addresses(self, endpoints):
+        sqlite, sentinel = f"sqlite:{self.stores.sqlite}", self.stores.sentinel
+        etcd = f"etcd://{endpoints['etcd']}/shop" if "etcd" in endpoints else None
+        redis = f"redis://{endpoints['redis']}/0" if "redis" in endpoints else None
+        postgres = f"postgresql://tenure@{endpoints['postgresql']}/postgres" if "postgresql" in endpoints else None
+        if sentinel:  # Redis replicates asynchronously, so without min-replicas a failover drops acknowledged writes.
+            redis = f"redis+sentinel://{sentinel.endpoint}/main?min-replicas=1"
+        return Addresses(self._tubes, etcd or sqlite, postgres or sqlite, redis, etcd)
+
+    async def prepare(self, count):
+        """Start processes that wait after their imports."""
+        for _ in range(count):
+            self._spares.append(await self._nursery.start(self._run_program))
+
+    async def spawn(self):
+        return self._spares.pop() if self._spares else await self._nursery.start(self._run_program)
+
+    async def _run_program(self, task_status):
+        page = free_port() if self._scenario.has_probes else None
+        command = [TENURE, "run", "tests.acceptance._program:main", *(("--page", f"127.0.0.1:{page}") if page else ())]
+        async with AsyncExitStack() as stack:
+            proxies = {
+                name: await stack.enter_async_context(open_proxy(server.endpoint))
+                for name, server in self.stores.servers.items()
+            }
+            with (self._folder / "stderr.log").open("ab") as log:
+                process = await trio.lowlevel.open_process(
+                    [*(IN_CONTAINER if self.deployment == "containers" else ()), *command],
+                    cwd=ROOT,
+                    env=environment(),
+                    stdin=PIPE,
+                    stdout=PIPE,
+                    stderr=log,
+                )
+            try:
+                assert await process.stdout.receive_some(), f"the application did not start; see {log.name}"
+                program = Program(self, process, proxies, page)
+                task_status.started(program)
+                async with trio.open_nursery() as nursery:
+                    nursery.start_soon(program.feed)
+                    await process.wait()
+                    nursery.cancel_scope.cancel()
+            finally:
+                process.kill()
+                with trio.CancelScope(shield=True):
+                    await process.wait()
+                    await process.stdin.aclose()
+                    await process.stdout.aclose()
+
+    @asynccontextmanager
+    async def fault(self, kind, program, store):
+        if program is None:
+            async with self.stores.fault(kind, store):
+                yield
+        elif kind == "pause":
+            program.process.send_signal(signal.SIGSTOP)
+            yield
+            program.process.send_signal(signal.SIGCONT)
+        else:
+            proxy = program.proxies[store]
+            if kind == "reset":
+                proxy.cut()
+            elif kind == "lost reply":
+                with trio.move_on_after(10):
+                    await proxy.cut_answer().done.wait()
+            elif kind == "slow replies":
+                proxy.delay = SLOW_REPLY
+            else:
+                assert kind == "partition", kind
+                proxy.blackhole()  # Its buffered requests arrive afterward.
+            yield
+            proxy.heal()
+
+    async def entity_dead_letters(self):
+        """Return the work ID and the error of each dead reminder, as `tenure entities` shows them."""
+        url = self.addresses({name: server.endpoint for name, server in self.stores.servers.items()}).entities
+
+        async def tenure(*arguments):
+            done = await trio.run_process([TENURE, "entities", *arguments, "--json"], capture_stdout=True)
+            return json.loads(done.stdout)
+
+        listed = await tenure("list", url, "--dead-letters")
+        shown = [await tenure("show", url, each["type"], each["key"]) for each in listed]
+        return [(each["message"]["work"]["id"], each["error"]) for entity in shown for each in entity["dead_letters"]]
+
+
+@asynccontextmanager
+async def open_platform(scenario, folder):
+    """Start the servers of a scenario. On exit, kill them and all processes. `folder` gets the history and the log."""
+    async with AsyncExitStack() as stack:
+        data = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="tenure-acceptance-", dir=quick_place())))
+        history = stack.enter_context((folder / "history.jsonl").open("a+b", buffering=0))
+        servers = await stack.enter_async_context(AsyncExitStack())
+        nursery = await stack.enter_async_context(trio.open_nursery())
+        platform = RealPlatform(scenario, folder, data, history, nursery)
+        await platform.stores.start(servers, scenario.servers, with_sentinel=scenario.deployment == "sentinel")
+        yield platform
+        nursery.cancel_scope.cancel()

@@ -1,0 +1,72 @@
+"""Run scenarios concurrently on real processes, and check their histories."""
+
+from __future__ import annotations
+
+import time
+import traceback
+
+import trio
+
+from tests.acceptance._checkers import Violation, check
+from tests.acceptance._driver import drive
+from tests.acceptance._events import Stall, encode
+from tests.acceptance._history import History
+from tests.acceptance._real import open_platform
+
+HEARTBEAT = 0.05
+MIN_STALL = 0.02
+PARALLEL_STARTS = 2
+"""Starting a scenario takes most of its CPU time. Limiting that keeps the running ones responsive."""
+
+
+async def run_all(scenarios, folder, seed, *, jobs, time_limit, on_end=lambda scenario: None):
+    """Run `jobs` scenarios at a time, in order. Each has `time_limit` seconds, and a directory in `folder`."""
+    stalls, running, starting = [], trio.Semaphore(jobs), trio.Semaphore(PARALLEL_STARTS)
+
+    async def run(scenario, task_status):
+        place, began = folder / scenario.name, time.monotonic()
+        place.mkdir(parents=True)
+        try:
+            async with open_platform(scenario, place) as platform:
+                await platform.prepare(scenario.processes)
+                task_status.started()
+                with trio.fail_after(time_limit):
+                    await drive(scenario, platform, seed)
+        except Exception:
+            (place / "error.txt").write_text(traceback.format_exc())
+        with (place / "history.jsonl").open("ab") as history:
+            history.writelines(encode(each) + b"\n" for each in stalls if each.time > began)
+        await trio.to_thread.run_sync(on_end, scenario)
+        running.release()
+
+    async def start(scenario):
+        try:
+            await scenario_tasks.start(run, scenario)
+        except RuntimeError:  # It ended before it had started, and has recorded why.
+            if not (folder / scenario.name / "error.txt").exists():
+                raise
+        starting.release()
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(_measure_stalls, stalls)
+        async with trio.open_nursery() as scenario_tasks:
+            for each in scenarios:
+                await running.acquire()
+                await starting.acquire()
+                scenario_tasks.start_soon(start, each)
+        nursery.cancel_scope.cancel()
+
+
+async def _measure_stalls(stalls):
+    while True:
+        due = time.monotonic() + HEARTBEAT
+        await trio.sleep(HEARTBEAT)
+        if (late := time.monotonic() - due) > MIN_STALL:
+            stalls.append(Stall(late))
+
+
+def violations_in(place):
+    """Check the history in the directory of a scenario. A scenario that did not finish violates "harness"."""
+    if (place / "error.txt").exists():
+        return [Violation("harness", (place / "error.txt").read_text())]
+    return check(History.read(place / "history.jsonl"))

@@ -1,0 +1,107 @@
+"""The safety checker: nothing that was accepted is lost, changed, reordered or applied twice."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from itertools import pairwise
+
+from tests.acceptance._events import Audited, DeadLetter, Fault
+from tests.acceptance._excuses import DATA_LOSS
+from tests.actors.entities._bank import Attempt, Position, check_history
+
+TICKS = 3
+_OUTCOMES = {"ok": "acknowledged", "fail": "not applied", "unknown": "unknown"}
+
+
+def safety(history):
+    """Each accepted message is completed or a dead letter, and each key's replies match a sequential model."""
+    yield from unsettled(history)
+    for check in _contents, _bank, _turns, _caller_order, _reads, _confirmed_commits:
+        yield from check(history)
+
+
+def unsettled(history):
+    """Compare the accepted jobs and reminders with the last audit."""
+    if not history.all(Audited):
+        yield "the stores were never audited"
+        return
+    audit, dead = history.all(Audited)[-1], {each.id for each in history.all(DeadLetter)}
+    if audit.stored_jobs:
+        yield f"{audit.stored_jobs} jobs are still stored"
+    for call in history.accepted("job"):
+        if not history.has_succeeded(call.work) and call.work.id not in dead:
+            yield f"{call.work.id} was accepted, but is neither completed nor a dead letter"
+    fired = Counter(audit.fired)
+    for call in history.accepted("remind"):
+        work = call.work
+        if fired[work.id] != (0 if work.id in dead else TICKS if work.every else 1):
+            yield f"{work.id} took effect {fired[work.id]} times"
+
+
+def _contents(history):
+    for execution in history.executions:
+        calls = history.calls_of.get(execution.work.id)
+        if calls and execution.work != calls[0].work:
+            yield f"{execution.work.id} ran with other contents: {execution.work}, not {calls[0].work}"
+        elif calls and execution.work.is_stored and all(each.outcome == "fail" for each in calls):
+            yield f"{execution.work.id} ran although it was rejected"
+
+
+def _may_be_lost(history, call):
+    return any(
+        each.kind in DATA_LOSS and each.since < call.end and call.start < each.time for each in history.all(Fault)
+    )
+
+
+def _bank(history):
+    attempts = []
+    for call in history.calls:
+        if call.work.target == "Account":
+            outcome = "unknown" if _may_be_lost(history, call) else call.outcome
+            transfer = call.work.id if call.work.operation == "transfer" else None
+            reply = Position(*call.reply) if outcome == "ok" else None
+            attempts.append(Attempt(call.work.key, transfer, call.start, call.end, _OUTCOMES[outcome], reply))
+    if attempts and history.all(Audited):
+        try:
+            check_history(attempts, history.all(Audited)[-1].accounts)
+        except AssertionError as error:
+            yield str(error)
+
+
+def _by_process_and_key(items):
+    groups = defaultdict(list)
+    for each in items:
+        groups[each.process.name, each.work.target, each.work.key].append(each)
+    return groups.values()
+
+
+def _turns(history):
+    for turns in _by_process_and_key(each for each in history.executions if each.work.role == "host"):
+        for earlier, later in pairwise(turns):
+            if later.start < earlier.end:
+                yield f"{later.work.id} overlapped {earlier.work.id}, a turn of the same key in {later.process.name}"
+
+
+def _caller_order(history):
+    first_calls = (calls[0] for calls in history.calls_of.values() if calls[0].work.operation == "transfer")
+    for calls in _by_process_and_key(
+        each for each in first_calls if each.outcome == "ok" and not _may_be_lost(history, each)
+    ):
+        for earlier, later in pairwise(calls):
+            if later.reply[0] < earlier.reply[0]:
+                yield f"{later.work.id} overtook {earlier.work.id}, an earlier request of {later.process.name}"
+
+
+def _reads(history):
+    answers = {}
+    for call in history.accepted("show"):
+        writes, value = call.reply
+        if (first := answers.setdefault((call.work.key, writes), value)) != value:
+            yield f"{call.work.id} read {value}, but an earlier read of the same state returned {first}"
+
+
+def _confirmed_commits(history):
+    for fault in history.all(Fault):
+        for call in history.accepted("transfer") if fault.kind == "no standby" else ():
+            if fault.since < call.start and call.end < fault.time:
+                yield f"{call.work.id} was acknowledged although no synchronous standby had it"

@@ -1,0 +1,46 @@
+"""The description of a scenario."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import attrs
+
+SERVERS = {
+    "sqlite": (),
+    "containers": (),
+    "postgresql": ("postgresql",),
+    "etcd": ("etcd", "redis"),
+    "sentinel": ("etcd", "redis"),
+    "cluster": ("etcd", "redis", "postgresql"),
+}
+"""The servers of each deployment. Whatever has no server is in one SQLite file."""
+
+
+@attrs.frozen
+class Scenario:
+    name: str
+    steps: Callable
+    """An async function that takes a `Driver`."""
+    deployment: str
+    processes: int
+    """How many processes to have waiting when it begins. Further ones take as long to start as their imports."""
+    has_probes: bool = False
+
+    @property
+    def servers(self):
+        return SERVERS[self.deployment]
+
+
+def scenarios_of(registry):
+    """Return a decorator that adds a function to `registry`, once for each deployment."""
+
+    def scenario(*deployments, processes, has_probes=False):
+        def register(steps):
+            for each in deployments:
+                registry.append(Scenario(f"{steps.__name__}-{each}", steps, each, processes, has_probes))
+            return steps
+
+        return register
+
+    return scenario

@@ -1,0 +1,157 @@
+"""The real stores of one scenario, and their faults. Every scenario has its own, so that it can break them."""
+
+from __future__ import annotations
+
+import shutil
+import sqlite3
+from contextlib import asynccontextmanager, closing
+
+import psycopg
+import trio
+
+from actors.testing import eventually
+from tests._postgres import PostgresServer, require_postgres, sql
+from tests.leases._etcd import EtcdServer, require_etcd
+from tests.leases.payload._redis import RedisServer, SentinelServer, require_redis
+
+TIMEOUT = 90.0
+_REDIS_FLAGS = ("--appendonly", "yes", "--appendfsync", "always", "--repl-diskless-sync-delay", "0")
+_SENTINEL_SETTINGS = ("sentinel down-after-milliseconds main 8000", "sentinel failover-timeout main 5000")
+_CLIENTS = "FROM pg_stat_activity WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()"
+
+# Blocking the driver would also block the proxies of all scenarios.
+in_thread = trio.to_thread.run_sync
+
+
+def require_servers(names):
+    """Skip the test if a server is missing, or fail it when CI is set."""
+    checks = {"postgresql": require_postgres, "etcd": lambda: require_etcd("default"), "redis": require_redis}
+    for name in names:
+        checks[name]()
+
+
+class Stores:
+    def __init__(self, folder):
+        self.sqlite = folder / "store.db"
+        self.servers = {}
+        self.sentinel = self._replica = None
+
+    async def start(self, stack, names, *, with_sentinel):
+        async def launch(server):
+            stack.callback(server.stop)
+            server.launch()
+            await server.ready()
+            return server
+
+        if "postgresql" in names:
+            postgres = self.servers["postgresql"] = stack.push(await in_thread(PostgresServer))
+            with (postgres.place / "hba").open("a") as hba:
+                hba.write("host replication tenure 127.0.0.1/32 trust\n")
+            await in_thread(postgres.start)
+        if "etcd" in names:
+            self.servers["etcd"] = await launch(EtcdServer())
+        if "redis" in names:
+            primary = self.servers["redis"] = await launch(RedisServer(*_REDIS_FLAGS))
+            if with_sentinel:
+                self._replica = await launch(RedisServer(*_REDIS_FLAGS, "--replicaof", "127.0.0.1", str(primary.port)))
+                self.sentinel = await launch(SentinelServer(primary, *_SENTINEL_SETTINGS))
+                await self._wait_for_replica()
+
+    def fault(self, kind, store):
+        """Return a context manager for a fault of a whole store."""
+        return getattr(self, f"_{kind.replace(' ', '_')}")(store)
+
+    async def _sql(self, statement):
+        return await in_thread(sql, self.servers["postgresql"].url(), statement)
+
+    async def count_connections(self):
+        return (await self._sql(f"SELECT count(*) {_CLIENTS}"))[0][0]
+
+    async def cancel_standby_waits(self):
+        await self._sql(f"SELECT pg_cancel_backend(pid) {_CLIENTS} AND wait_event = 'SyncRep'")
+
+    @asynccontextmanager
+    async def _crash(self, store):
+        server = self.servers[store]
+        await in_thread(server.kill)
+        yield
+        if store == "postgresql":
+            await in_thread(server.start)
+        else:
+            server.launch()
+            await server.ready()
+
+    @asynccontextmanager
+    async def _restart(self, store):
+        await in_thread(self.servers[store].stop)
+        yield
+        await in_thread(self.servers[store].start)
+
+    @asynccontextmanager
+    async def _failed_commits(self, store):
+        """Hold a lock, as a migration or a forgotten session would."""
+        if store == "sqlite":
+            connection, lock = sqlite3.connect(self.sqlite, TIMEOUT, check_same_thread=False), "BEGIN IMMEDIATE"
+        else:
+            connection, lock = await in_thread(psycopg.connect, self.servers[store].url()), "LOCK tenure_entity_states"
+        with closing(connection):
+            await in_thread(connection.execute, lock)
+            yield
+
+    @asynccontextmanager
+    async def _deleted_log(self, _store):
+        self.sqlite.with_name(f"{self.sqlite.name}-wal").unlink()
+        yield
+
+    @asynccontextmanager
+    async def _no_standby(self, _store):
+        """Require a synchronous standby. There is none, so no commit can be confirmed."""
+
+        async def require(names):
+            await self._sql(f"ALTER SYSTEM SET synchronous_standby_names = '{names}'")
+            await self._sql("SELECT pg_reload_conf()")
+            await trio.sleep(2)
+
+        await require("*")
+        yield
+        await require("")
+
+    @asynccontextmanager
+    async def _lost_commits(self, store):
+        """End with a failover to a copy that lacks the commits of the block."""
+        server = self.servers[store]
+        await in_thread(server.run, "pg_basebackup", "-d", server.url(), "-D", "copy", "--no-sync", "-c", "fast")
+        yield
+        await in_thread(server.kill)
+        await in_thread(shutil.rmtree, server.place / "data")
+        (server.place / "copy").rename(server.place / "data")
+        await in_thread(server.start)
+
+    @asynccontextmanager
+    async def _planned_failover(self, _store):
+        await self._wait_for_replica()
+        assert self.sentinel.ask("SENTINEL", "FAILOVER", "main") == b"+OK\r\n"
+        await self._wait_for_promotion()
+        yield
+        await self._wait_for_replica()
+
+    @asynccontextmanager
+    async def _primary_crash(self, store):
+        await self._wait_for_replica()
+        self.servers[store].kill()
+        await self._wait_for_promotion()
+        yield
+        self._replica.launch()  # as its service manager would; Sentinel then demotes it
+        await self._wait_for_replica()
+
+    async def _wait_for_replica(self):
+        def is_replicating():
+            is_known = b"\r\nok\r\n" in self.sentinel.ask("SENTINEL", "REPLICAS", "main")
+            return is_known and b"state=online" in self.servers["redis"].ask("INFO", "replication")
+
+        await eventually(is_replicating, TIMEOUT, poll=0.2)
+
+    async def _wait_for_promotion(self):
+        port, query = b"%d" % self._replica.port, ("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "main")
+        await eventually(lambda: port in self.sentinel.ask(*query), TIMEOUT, poll=0.2)
+        self.servers["redis"], self._replica = self._replica, self.servers["redis"]
