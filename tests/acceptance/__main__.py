@@ -14,9 +14,8 @@ from pathlib import Path
 
 import trio
 
-from tests.acceptance import _entity_scenarios, _worker_scenarios
 from tests.acceptance._long_scenarios import long_scenarios
-from tests.acceptance._runner import run_all, violations_in
+from tests.acceptance._runner import SHORT_SCENARIOS, run_all, violations_in
 
 SHOWN_PER_CHECKER = 3
 
@@ -48,7 +47,7 @@ def main():
         return 0 if all([_report(each) for each in given.check]) else 1  # noqa: C419 (report all)
     scenarios = long_scenarios(given.seconds)
     if given.scenario:
-        known = [*_worker_scenarios.SCENARIOS, *_entity_scenarios.SCENARIOS, *scenarios]
+        known = [*SHORT_SCENARIOS, *scenarios]
         scenarios = [each for each in known if any(fnmatch(each.name, pattern) for pattern in given.scenario)]
         if not scenarios:
             parser.error(f"no scenario matches {given.scenario}; --list --scenario '*' prints their names")

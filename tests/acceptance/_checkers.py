@@ -136,7 +136,7 @@ def diagnosis(history):
         if each.work.role == "worker" and blocks_loop(each) > 2 * COMMIT_WITHIN and each.outcome == "ok":
             texts = warnings(each.process, each.process.launched, each.end + RECOVERY)
             if not any("handle_" in text or (each.work.target in text and "block" in text) for text in texts):
-                yield f"{each.work.id} blocked the event loop for {each.work.seconds:g} s, and no warning names its handler"
+                yield f"{each.work.id} blocked the loop for {each.work.seconds:g} s, and no warning names its handler"
     for letter in history.all(DeadLetter):
         for last in history.executions_of.get(letter.id, ())[-1:]:
             texts = warnings(last.process, last.start, history.end) if letter.cause is None else [letter.cause]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections import defaultdict
-from itertools import groupby
+from itertools import groupby, pairwise
 from math import ceil, floor, inf
 
 from tests.acceptance._events import CONCURRENCY
@@ -51,7 +51,7 @@ def _waits(history, excuses):
         due = history.executions_of[f"{work.id}/schedule"][-1].start + work.after
         yield from _first_starts(history, excuses, work, max(due, call.end))
         executions = history.executions_of.get(work.id, ())
-        for earlier, later in zip(executions, executions[1:], strict=False):
+        for earlier, later in pairwise(executions):
             if work.every and earlier.outcome == "ok" and not excuses.is_interrupted(earlier):
                 tick = due + work.every * (floor((earlier.end - due + STEP) / work.every) + 1)
                 yield work, None, tick, later.start, "its next tick"

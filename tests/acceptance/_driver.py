@@ -26,8 +26,7 @@ from tests.acceptance._events import (
     Work,
 )
 from tests.acceptance._history import History
-from tests.acceptance._safety import unsettled
-from tests.actors.entities._bank import is_settled
+from tests.acceptance._safety import is_drained
 
 POLL = 0.2
 AUDIT_INTERVAL = 2.0
@@ -63,8 +62,8 @@ class Driver:
             self._history.add(event)
         return self._history
 
-    def record(self, event_type, *args, process=""):
-        self.platform.write(event_type(*args, process=process))
+    def record(self, event_type, *args, **fields):
+        self.platform.write(event_type(*args, **fields))
 
     async def wait(self, condition, within):
         """Wait at most `within` seconds for `condition()`, and return whether it came true."""
@@ -84,16 +83,23 @@ class Driver:
 
     def running(self, role):
         processes = self.history.processes
-        return [name for name in self._serving if role in processes[name].config.roles and processes[name].ready < inf]
+        return [
+            name
+            for name in self._serving
+            if role in processes[name].config.roles and processes[name].ready < inf == processes[name].exited
+        ]
 
-    async def start(self, *roles, **changes):
-        """Start a process, and return its name once it is ready or has exited."""
-        name = await self._launch(attrs.evolve(self.config, roles=roles, **changes))
-        process = self.history.processes[name]
-        await self.require(lambda: self.history and min(process.ready, process.exited) < inf, f"the start of {name}")
+    async def start(self, *roles, restart=True, **changes):
+        """Start a process, and return its name once it is ready or has exited. If it exits, `restart` applies."""
+        name = await self._launch(attrs.evolve(self.config, roles=roles, **changes), restart)
+        await self._wait_for_startup(name)
         return name
 
-    async def _launch(self, config):
+    async def _wait_for_startup(self, name):
+        process = self.history.processes[name]
+        await self.require(lambda: self.history and min(process.ready, process.exited) < inf, f"the start of {name}")
+
+    async def _launch(self, config, restart):
         name = f"{'script' if config.script else config.roles[-1]}-{len(self._programs) + 1}"
         self._programs[name] = None
         program = self._programs[name] = await self.platform.spawn()
@@ -101,26 +107,26 @@ class Driver:
         if not config.script:
             self._serving.append(name)
         await program.launch(name, config)
-        self._nursery.start_soon(self._supervise, name, config)
+        self._nursery.start_soon(self._supervise, name, config, restart)
         return name
 
-    async def _supervise(self, name, config):
+    async def _supervise(self, name, config, restart):
         self.record(Exited, await self._programs[name].wait(), process=name)
-        if name in self._serving:
+        if restart and name in self._serving:
             await trio.sleep(RESTART_DELAY)
         if name in self._serving:
             self._serving.remove(name)
-            await self._launch(config)
+            if restart:
+                await self._launch(config, restart)
 
     def has_exited(self, name):
         return self.history.processes[name].exited < inf
 
     async def stop(self, name):
         """Send SIGTERM and wait for the exit."""
-        process = self.history.processes[name]
-        self._serving.remove(name)
-        await trio.sleep(POLL)  # A load balancer would let the requests that it has sent arrive.
-        await self.require(lambda: self.history and min(process.ready, process.exited) < inf, f"the start of {name}")
+        if name in self._serving:
+            self._serving.remove(name)
+        await self._wait_for_startup(name)
         if not self.has_exited(name):
             self.record(Terminated, process=name)
             self._programs[name].terminate()
@@ -170,9 +176,8 @@ class Driver:
             self.record(Measured, "idle CPU", share, process=name)
 
     async def probe(self, name):
-        self.record(
-            Measured, "readiness", not self.has_exited(name) and await self._programs[name].is_ready(), process=name
-        )
+        is_ready = not self.has_exited(name) and await self._programs[name].is_ready()
+        self.record(Measured, "readiness", float(is_ready), process=name)
 
     # ---------------------------------------------------------------- faults
 
@@ -288,21 +293,22 @@ class Driver:
             history = self.history
             return all(min(each.end, each.process.exited) < inf for each in history.calls + history.executions)
 
-        deadline = trio.current_time() + PATIENCE
-        while not await self.wait(unless, AUDIT_INTERVAL) and trio.current_time() < deadline:
-            if is_quiet():
-                calls = len(self.history.calls)
-                audit = await self._audit()
-                is_done = audit and is_settled(audit.accounts) and not any(unsettled(self.history))
-                if is_done and is_quiet() and calls == len(self.history.calls):
-                    return
+        def last_progress():
+            return max([began, *(each[0].start for each in self.history.executions_of.values() if each)])
 
-    async def _audit(self):
+        began = time.monotonic()
+        while not await self.wait(unless, AUDIT_INTERVAL) and time.monotonic() < last_progress() + PATIENCE:
+            calls = len(self.history.calls)
+            is_done = is_quiet() and await self.audit() and is_drained(self.history)
+            if is_done and is_quiet() and calls == len(self.history.calls):
+                return
+
+    async def audit(self, *roles):
         """Record the contents of the stores in one event, and return it. Return None if an auditor is missing."""
         history, parts = self.history, {}
         keys = {(each.work.target, key) for each in history.calls for key in (each.work.key, each.work.to) if key}
         accounts, timers = (tuple(sorted(key for of, key in keys if of == name)) for name in ("Account", "Timer"))
-        for role in sorted({_caller_role(each.work) for each in history.calls}):
+        for role in sorted({*roles, *(_caller_role(each.work) for each in history.calls)}):
             if not self.running(role):
                 return None
             name, known = self.running(role)[-1], len(history.all(Audited))
@@ -319,7 +325,9 @@ class Driver:
             for letter, cause in await self.platform.entity_dead_letters():
                 if letter not in known:
                     self.record(DeadLetter, letter, cause)
-        self.record(Audited, queues.stored_jobs, entities.accounts, entities.fired)
+        self.record(
+            Audited, queues.stored_jobs, entities.accounts, entities.fired, served_channels=queues.served_channels
+        )
         return self.history.all(Audited)[-1]
 
 

@@ -11,7 +11,7 @@ from tests.acceptance._events import Measured
 from tests.acceptance._scenario import scenarios_of
 
 SCENARIOS = []
-scenario = scenarios_of(SCENARIOS)
+scenario = scenarios_of("entities", SCENARIOS)
 
 REBALANCING = 15
 """Seconds after which a new host has its share of the partitions."""
@@ -75,21 +75,22 @@ async def slow_reminders_of_another_type(driver):
     await driver.call(driver.message("transfer", ACCOUNTS[0]))
 
 
-@scenario("sqlite", processes=6)
+@scenario("sqlite", processes=5)
 async def reminder_that_kills_its_process(driver):
-    await driver.start("host", entity_settings={"max_attempts": 2})  # By default, this would take 8 hours.
+    driver.configure(entity_settings={"max_attempts": 2})  # The default allows 20 crashes.
+    await driver.start("host")
     (poison,) = await driver.call(driver.message("remind", "poison", "kill", after=2))
     await driver.require(lambda: driver.starts(poison), "the reminder")
     await driver.settle(unless=lambda: driver.starts(poison) > 3)
     await driver.replace("host", is_fixed=True)
 
 
-@scenario("sqlite", processes=3)
+@scenario("sqlite", processes=2)
 async def reminder_that_blocks_past_the_lease(driver):
     driver.configure(entity_settings={"max_attempts": 2})
     await driver.start("host")
     await driver.start("host")
-    (slow,) = await driver.call(driver.message("remind", "slow", "block", 9, times=2, after=1))
+    (slow,) = await driver.call(driver.message("remind", "slow", "block", 12, times=2, after=1))
     await driver.require(lambda: driver.history.has_succeeded(slow), "the reminder")
 
 
@@ -215,7 +216,8 @@ async def cancelled_wait_for_a_standby(driver):
 @scenario("sqlite", processes=1)
 async def passivation(driver):
     await driver.start("host", entity_settings={"idle_timeout": 5})  # The default is 5 minutes.
-    await driver.call(driver.message("stamp", "note"), driver.message("show", "note"))
+    await driver.call(driver.message("stamp", "note"))
+    await driver.call(driver.message("show", "note"))
     await trio.sleep(25)
     await driver.call(driver.message("show", "note"))
 

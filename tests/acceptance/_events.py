@@ -8,12 +8,12 @@ from typing import Any
 import attrs
 import msgspec
 
-from tests.actors.entities._bank import AccountState
-
 CHANNELS = ("images", "reports")
 TUBE = "mails"
 CONCURRENCY = {"images": 4, "reports": 1, TUBE: 2}
 PLANNED_FAILURE = "PlannedFailure"
+TICKS = 3
+"""A repeating reminder cancels itself at this tick."""
 
 
 @attrs.frozen
@@ -36,7 +36,7 @@ class Work:
     """The recipient of a transfer, or the channel for a follow-up job."""
     after: float = 0.0
     every: float = 0.0
-    """The delay and the period of a reminder. A repeating one ends after its third tick."""
+    """The delay and the period of a reminder."""
     size: int = 0
     """The bytes of padding in a job."""
     percent: int = 100
@@ -169,10 +169,12 @@ class Audited(Event):
     """The contents of the stores."""
 
     stored_jobs: int = 0
-    accounts: dict[str, AccountState] = {}
+    accounts: dict[str, dict] = {}
+    """The fields of each `AccountState`."""
     fired: list[str] = []
     """The ID of each reminder, once for each tick that took effect."""
     dead_messages: int = 0
+    served_channels: int = 0
 
 
 encode = msgspec.json.Encoder().encode

@@ -50,7 +50,7 @@ class Excuses:
     def __init__(self, history):
         self._history = history
         self.entity_ttl = 15 if history.deployment == "cluster" else 5
-        self._detection = 1 if history.deployment in ("sqlite", "containers") else 5
+        self._detection = 5 if history.deployment in ("cluster", "sentinel") else 1
         self.faults = [Disruption(f.kind, f.since, f.time, f.process, f.store) for f in history.all(Fault)]
         self.faults += [
             Disruption("pause", each.time - each.seconds, each.time)

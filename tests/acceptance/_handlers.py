@@ -6,6 +6,7 @@ import sys
 import time
 from collections import Counter
 from contextlib import contextmanager
+from math import inf
 
 import trio
 
@@ -28,7 +29,7 @@ class Handlers:
         with self._execution(work) as action:
             if action not in ("return", "block"):
                 try:
-                    await (trio.sleep_forever() if action == "hang" else trio.sleep(work.seconds))
+                    await trio.sleep(inf if action == "hang" else work.seconds)
                 except trio.Cancelled:
                     with trio.move_on_after(CLEANUP if work.role == "host" else 0, shield=True):
                         await trio.sleep_forever()

@@ -8,68 +8,72 @@ import trio
 
 from tests.acceptance._driver import ACCOUNTS
 from tests.acceptance._events import TUBE
-from tests.acceptance._scenario import SERVERS, Scenario
+from tests.acceptance._scenario import Scenario, servers_for
 
-ROLES = {"workers": "worker", "entities": "host"}
-DEPLOYMENTS = {"workers": ("sqlite", "etcd"), "entities": ("sqlite", "containers", "postgresql", "cluster")}
-LENGTHS = {"workers": (3, 30, 100), "entities": (3, 10, 25)}
+ROLES = {"workers": ("worker",), "entities": ("host",), "both": ("worker", "host")}
+DEPLOYMENTS = {
+    "workers": ("sqlite", "cluster"),
+    "entities": ("sqlite", "containers", "postgresql", "cluster"),
+    "both": ("sqlite", "cluster"),
+}
+LENGTHS = {"workers": (3, 30, 100), "entities": (3, 10, 25), "both": (3, 10, 25, 100)}
 """Seconds on both sides of each TTL: 5 s and 90 s for workers, and 5 s and 15 s for entities."""
 RECOVERY = 25
 """Seconds of traffic after each step, in which nothing is excused any more."""
 
 
-def _victim(driver, role):
-    return driver.random.choice(driver.running(role))
+def _victim(driver, roles):
+    return driver.random.choice(driver.running(roles[0]))
 
 
-async def _deploy_and_rollback(driver, role):
-    settings = {"channel_settings": {"max_deliveries": 5}} if role == "worker" else {}
+async def _deploy_and_rollback(driver, roles):
+    settings = {"channel_settings": {"max_deliveries": 5}} if "worker" in roles else {}
     await driver.deploy(release=2, entity_settings={"max_state_bytes": 500_000, "idle_timeout": 1}, **settings)
     await trio.sleep(5)
     await driver.deploy(release=1, entity_settings={}, channel_settings={})
 
 
-async def _scale_out_and_in(driver, role):
-    added = [await driver.start(role) for _ in range(2)]
+async def _scale_out_and_in(driver, roles):
+    added = [await driver.start(*roles) for _ in range(2)]
     await trio.sleep(RECOVERY)
     for name in added:
         await driver.stop(name)
 
 
-async def _script(driver, role):
-    await driver.script(driver.job("images") if role == "worker" else driver.message("read", ACCOUNTS[0]))
+async def _script(driver, roles):
+    await driver.script(driver.job("images") if "worker" in roles else driver.message("read", ACCOUNTS[0]))
 
 
-async def _full_stop(driver, role, seconds):
-    await driver.stop_all(role)
+async def _full_stop(driver, roles, seconds):
+    await driver.stop_all(roles[0])
     await trio.sleep(seconds)
     for _ in range(2):
-        await driver.start(role)
+        await driver.start(*roles)
 
 
-async def _kill(driver, role, seconds):
-    await driver.kill(_victim(driver, role))
+async def _kill(driver, roles, seconds):
+    await driver.kill(_victim(driver, roles))
     await trio.sleep(seconds)
-    await driver.start(role)
+    await driver.start(*roles)
 
 
-async def _process_fault(driver, role, kind, seconds, store=""):
-    await driver.inject(kind, seconds, _victim(driver, role), store)
+async def _process_fault(driver, roles, kind, seconds, store=""):
+    await driver.inject(kind, seconds, _victim(driver, roles), store)
 
 
-async def _store_fault(driver, _role, kind, seconds, store):
+async def _store_fault(driver, _roles, kind, seconds, store):
     await driver.inject(kind, seconds, store=store)
 
 
-async def _crash_during_a_pause(driver, role, store):
-    async with driver.fault("pause", _victim(driver, role)):
+async def _crash_during_a_pause(driver, roles, store):
+    async with driver.fault("pause", _victim(driver, roles)):
         await driver.inject("crash", 10, store=store)
 
 
 def steps_for(part, deployment):
-    """Return the operations and faults that apply, by name. Each is an async function of a driver and a role."""
+    """Return the operations and faults that apply, by name. Each is an async function of a driver and roles."""
     steps = {"deploy": _deploy_and_rollback, "scale-out": _scale_out_and_in, "script": _script}
-    stores = [each for each in SERVERS[deployment] if part == "workers" or each != "redis"]
+    stores = servers_for(part, deployment)
     for seconds in LENGTHS[part]:
         steps[f"full-stop-{seconds}s"] = partial(_full_stop, seconds=seconds)
         steps[f"kill-{seconds}s"] = partial(_kill, seconds=seconds)
@@ -90,26 +94,28 @@ def steps_for(part, deployment):
     return steps
 
 
-def _demanding_work(driver, part):
+def _demanding_work(driver, role):
     """Return work that takes long. It is rare, so that slots stay free."""
-    action, seconds = driver.random.choice([("await", 20), ("block", 1)] + [("block", 7)] * (part == "workers"))
-    if part == "workers":
+    action, seconds = driver.random.choice([("await", 20), ("block", 1)] + [("block", 7)] * (role == "worker"))
+    if role == "worker":
         return driver.job(driver.random.choice(("images", TUBE)), action, seconds)
     return driver.message("remind", f"slow-{driver.random.randrange(1000)}", action, seconds)
 
 
 async def run_steps(driver, part, steps, *, seconds=0):
     """Run each of `steps` under traffic. With `seconds`, run random ones for that long, with demanding work too."""
-    if part == "workers":
+    roles = ROLES[part]
+    if "worker" in roles:
         await driver.start("tubes")
         await driver.start("web")
     for _ in range(2):
-        await driver.start(ROLES[part])
-    kinds = [driver.ordinary_job if part == "workers" else driver.ordinary_message]
+        await driver.start(*roles)
+    kinds = [driver.ordinary_job if role == "worker" else driver.ordinary_message for role in roles] * 60
+    kinds += [partial(_demanding_work, driver, role) for role in roles if seconds]
     deadline = trio.current_time() + seconds
-    async with driver.traffic(*kinds * 60, *[partial(_demanding_work, driver, part)] * bool(seconds), rate=3):
+    async with driver.traffic(*kinds, rate=3):
         for step in iter(partial(driver.random.choice, steps), None) if seconds else steps:
-            await step(driver, ROLES[part])
+            await step(driver, roles)
             await trio.sleep(RECOVERY)
             if seconds and trio.current_time() > deadline:
                 break
@@ -121,12 +127,12 @@ def long_scenarios(seconds):
     for part, deployments in DEPLOYMENTS.items():
         for deployment in deployments:
             steps = steps_for(part, deployment)
-            for name, step in steps.items():
+            for name, step in steps.items() if part != "both" else ():
                 run = partial(run_steps, part=part, steps=[step])
-                alone.append(Scenario(f"{part}-{deployment}-{name}", run, deployment, 2))
+                alone.append(Scenario(f"{part}-{deployment}-{name}", run, part, deployment, 2))
             run = partial(run_steps, part=part, steps=list(steps.values()), seconds=seconds)
-            mixtures.append(Scenario(f"{part}-{deployment}-mixture", run, deployment, 2))
+            mixtures.append(Scenario(f"{part}-{deployment}-mixture", run, part, deployment, 2))
     for kind in "planned failover", "primary crash":
         run = partial(run_steps, part="workers", steps=[partial(_store_fault, kind=kind, seconds=1, store="redis")])
-        alone.append(Scenario(f"workers-sentinel-{kind.replace(' ', '-')}", run, "sentinel", 2))
+        alone.append(Scenario(f"workers-sentinel-{kind.replace(' ', '-')}", run, "workers", "sentinel", 2))
     return alone + mixtures

@@ -1,4 +1,4 @@
-"""The application as a real process: `tenure run tests.acceptance._program:main`.
+"""The application as a real process: `tenure run tests.acceptance._program:workers`, `:entities` or `:both`.
 
 After its imports, it prints a line and waits. Standard input then supplies one `Launch` and any number of commands,
 so the time at which a process joins does not depend on how long the imports take on a busy machine.
@@ -52,7 +52,27 @@ async def _kill():
     os.kill(os.getpid(), signal.SIGKILL)
 
 
-async def main(system):
+# A process imports only the part that it needs, because imports take most of the suite's CPU time.
+async def workers(system):
+    from tests.acceptance._queue_service import QueueService
+
+    await _serve(system, QueueService)
+
+
+async def entities(system):
+    from tests.acceptance._entity_service import EntityService
+
+    await _serve(system, EntityService)
+
+
+async def both(system):
+    from tests.acceptance._entity_service import EntityService
+    from tests.acceptance._queue_service import QueueService
+
+    await _serve(system, EntityService, QueueService)
+
+
+async def _serve(system, *services):
     print("imported", flush=True)
     commands = _Input()
     launch = await commands.read(Launch)
@@ -63,4 +83,4 @@ async def main(system):
 
     runtime = Runtime(launch.name, launch.config, launch.addresses, commands, write, _kill)
     logging.getLogger().addHandler(LogRecorder(lambda: runtime))
-    await Application(system, runtime).run()
+    await Application(system, runtime, services).run()

@@ -4,29 +4,43 @@ from __future__ import annotations
 
 import json
 import os
+import shutil
 import signal
 import sys
 import tempfile
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from pathlib import Path
-from subprocess import PIPE
+from subprocess import PIPE, run
 
 import msgspec
+import pytest
 import trio
 
 from tests._ports import free_port
+from tests._postgres import require_postgres
 from tests._subprocess import ROOT, environment
 from tests._temp_dirs import quick_place
 from tests.acceptance._application import Addresses
 from tests.acceptance._events import decode, encode
 from tests.acceptance._program import Launch
 from tests.acceptance._stores import Stores
+from tests.leases._etcd import require_etcd
 from tests.leases._proxy import open_proxy
+from tests.leases.payload._redis import require_redis
 
 TENURE = str(Path(sys.executable).with_name("tenure"))
 SLOW_REPLY = 0.3
 # As in a container, the process gets its own loopback interface. The user namespace makes that possible without root.
 IN_CONTAINER = ("unshare", "-n" if os.geteuid() == 0 else "-rn", "sh", "-c", 'ip link set lo up && exec "$@"', "sh")
+
+
+def require_programs(scenario):
+    """Skip the test if the scenario cannot run on this machine, or fail it when CI is set."""
+    checks = {"postgresql": require_postgres, "etcd": lambda: require_etcd("default"), "redis": require_redis}
+    for name in scenario.servers:
+        checks[name]()
+    if scenario.deployment == "containers" and (not shutil.which("unshare") or run([*IN_CONTAINER, "true"]).returncode):
+        (pytest.fail if os.environ.get("CI") else pytest.skip)("cannot create a network namespace with unshare and ip")
 
 
 class Program:
@@ -114,7 +128,8 @@ class RealPlatform:
 
     async def _run_program(self, task_status):
         page = free_port() if self._scenario.has_probes else None
-        command = [TENURE, "run", "tests.acceptance._program:main", *(("--page", f"127.0.0.1:{page}") if page else ())]
+        command = [TENURE, "run", f"tests.acceptance._program:{self._scenario.part}"]
+        command += ["--page", f"127.0.0.1:{page}"] if page else []
         async with AsyncExitStack() as stack:
             proxies = {
                 name: await stack.enter_async_context(open_proxy(server.endpoint))

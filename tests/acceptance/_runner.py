@@ -4,14 +4,18 @@ from __future__ import annotations
 
 import time
 import traceback
+from itertools import chain, zip_longest
 
 import trio
 
+from tests.acceptance import _entity_scenarios, _worker_scenarios
 from tests.acceptance._checkers import Violation, check
 from tests.acceptance._driver import drive
 from tests.acceptance._events import Stall, encode
 from tests.acceptance._history import History
 from tests.acceptance._real import open_platform
+
+SHORT_SCENARIOS = [*filter(None, chain(*zip_longest(_worker_scenarios.SCENARIOS, _entity_scenarios.SCENARIOS)))]
 
 HEARTBEAT = 0.05
 MIN_STALL = 0.02
@@ -68,5 +72,9 @@ async def _measure_stalls(stalls):
 def violations_in(place):
     """Check the history in the directory of a scenario. A scenario that did not finish violates "harness"."""
     if (place / "error.txt").exists():
-        return [Violation("harness", (place / "error.txt").read_text())]
+        return [Violation("harness", _last_error((place / "error.txt").read_text()))]
     return check(History.read(place / "history.jsonl"))
+
+
+def _last_error(text):
+    return [line.strip(" |") for line in text.splitlines() if line.strip(" |+-")][-1] + " (see error.txt)"

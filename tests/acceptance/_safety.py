@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from itertools import pairwise
 
-from tests.acceptance._events import Audited, DeadLetter, Fault
-from tests.acceptance._excuses import DATA_LOSS
-from tests.actors.entities._bank import Attempt, Position, check_history
+import attrs
 
-TICKS = 3
+from tests.acceptance._events import TICKS, Audited, DeadLetter, Fault
+from tests.acceptance._excuses import DATA_LOSS
+from tests.actors.entities._bank import AccountState, Attempt, Position, check_history, is_settled
+
 _OUTCOMES = {"ok": "acknowledged", "fail": "not applied", "unknown": "unknown"}
 
 
@@ -38,11 +39,21 @@ def unsettled(history):
             yield f"{work.id} took effect {fired[work.id]} times"
 
 
+def is_drained(history):
+    """Return whether the last audit found nothing left to do."""
+    return not any(unsettled(history)) and is_settled(_statements(history))
+
+
+def _statements(history):
+    return {key: AccountState(**fields) for key, fields in history.all(Audited)[-1].accounts.items()}
+
+
 def _contents(history):
     for execution in history.executions:
         calls = history.calls_of.get(execution.work.id)
         if calls and execution.work != calls[0].work:
-            yield f"{execution.work.id} ran with other contents: {execution.work}, not {calls[0].work}"
+            changed = attrs.asdict(execution.work).items() - attrs.asdict(calls[0].work).items()
+            yield f"{execution.work.id} ran with other contents than were sent: {dict(sorted(changed))}"
         elif calls and execution.work.is_stored and all(each.outcome == "fail" for each in calls):
             yield f"{execution.work.id} ran although it was rejected"
 
@@ -63,7 +74,7 @@ def _bank(history):
             attempts.append(Attempt(call.work.key, transfer, call.start, call.end, _OUTCOMES[outcome], reply))
     if attempts and history.all(Audited):
         try:
-            check_history(attempts, history.all(Audited)[-1].accounts)
+            check_history(attempts, _statements(history))
         except AssertionError as error:
             yield str(error)
 

@@ -10,11 +10,15 @@ SERVERS = {
     "sqlite": (),
     "containers": (),
     "postgresql": ("postgresql",),
-    "etcd": ("etcd", "redis"),
     "sentinel": ("etcd", "redis"),
     "cluster": ("etcd", "redis", "postgresql"),
 }
 """The servers of each deployment. Whatever has no server is in one SQLite file."""
+
+
+def servers_for(part, deployment):
+    unused = {"workers": "postgresql", "entities": "redis"}.get(part)
+    return [each for each in SERVERS[deployment] if each != unused]
 
 
 @attrs.frozen
@@ -22,6 +26,8 @@ class Scenario:
     name: str
     steps: Callable
     """An async function that takes a `Driver`."""
+    part: str
+    """The part of the application that it runs: "workers", "entities" or "both"."""
     deployment: str
     processes: int
     """How many processes to have waiting when it begins. Further ones take as long to start as their imports."""
@@ -29,16 +35,16 @@ class Scenario:
 
     @property
     def servers(self):
-        return SERVERS[self.deployment]
+        return servers_for(self.part, self.deployment)
 
 
-def scenarios_of(registry):
+def scenarios_of(part, registry):
     """Return a decorator that adds a function to `registry`, once for each deployment."""
 
     def scenario(*deployments, processes, has_probes=False):
         def register(steps):
             for each in deployments:
-                registry.append(Scenario(f"{steps.__name__}-{each}", steps, each, processes, has_probes))
+                registry.append(Scenario(f"{steps.__name__}-{each}", steps, part, each, processes, has_probes))
             return steps
 
         return register

@@ -10,9 +10,9 @@ import psycopg
 import trio
 
 from actors.testing import eventually
-from tests._postgres import PostgresServer, require_postgres, sql
-from tests.leases._etcd import EtcdServer, require_etcd
-from tests.leases.payload._redis import RedisServer, SentinelServer, require_redis
+from tests._postgres import PostgresServer, sql
+from tests.leases._etcd import EtcdServer
+from tests.leases.payload._redis import RedisServer, SentinelServer
 
 TIMEOUT = 90.0
 _REDIS_FLAGS = ("--appendonly", "yes", "--appendfsync", "always", "--repl-diskless-sync-delay", "0")
@@ -21,13 +21,6 @@ _CLIENTS = "FROM pg_stat_activity WHERE backend_type = 'client backend' AND pid 
 
 # Blocking the driver would also block the proxies of all scenarios.
 in_thread = trio.to_thread.run_sync
-
-
-def require_servers(names):
-    """Skip the test if a server is missing, or fail it when CI is set."""
-    checks = {"postgresql": require_postgres, "etcd": lambda: require_etcd("default"), "redis": require_redis}
-    for name in names:
-        checks[name]()
 
 
 class Stores:

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import trio
 
-from tests.acceptance._events import TUBE, Exited
+from tests.acceptance._events import CHANNELS, TUBE
 from tests.acceptance._scenario import scenarios_of
 
+IDLE_CHANNELS = 200
+
 SCENARIOS = []
-scenario = scenarios_of(SCENARIOS)
+scenario = scenarios_of("workers", SCENARIOS)
 
 
 @scenario("sqlite", processes=3)
@@ -31,11 +35,12 @@ async def jobs_that_block_briefly(driver):
     await driver.start("worker")
 
 
-@scenario("sqlite", "etcd", processes=3)
+@scenario("sqlite", "cluster", processes=3)
 async def new_jobs_after_a_crash(driver):
     await driver.start("tubes", "web")
     victim, _ = await driver.start("worker"), await driver.start("worker")
-    await driver.call(*(driver.job("images") for _ in range(6)))
+    while len({each.process for each in driver.history.executions}) < 2:
+        await driver.started(*await driver.call(driver.job("images")))
     await driver.settle()
     await driver.kill(victim)
     await trio.sleep(15)
@@ -67,10 +72,10 @@ async def short_lived_producers(driver):
     await driver.started(*await driver.call(driver.job("reports", "await", 5)))
     jobs = []
     for _ in range(3):
-        jobs += await driver.call(driver.job("reports"))
+        jobs.extend(await driver.call(driver.job("reports")))
     for _ in range(110):
         await driver.require(lambda: len(jobs) - driver.starts(*jobs) < 14, "a job to start")
-        jobs += driver.submit(driver.job("reports", "await", 0.4, new_producer=True))
+        jobs.extend(driver.submit(driver.job("reports", "await", 0.4, new_producer=True)))
 
 
 @scenario("sqlite", processes=2)
@@ -89,7 +94,7 @@ async def jobs_that_hang_at_shutdown(driver):
     await driver.replace("worker", is_fixed=True)
 
 
-@scenario("etcd", processes=3)
+@scenario("cluster", processes=3)
 async def worker_store_faults(driver):
     await driver.start("tubes", "web")
     first, second = await driver.start("worker"), await driver.start("worker")
@@ -113,7 +118,7 @@ async def worker_deploy(driver):
         await driver.deploy(release=2)
 
 
-@scenario("etcd", processes=3)
+@scenario("cluster", processes=3)
 async def worker_scale_out(driver):
     await driver.start("tubes", "web", "worker")
     await driver.call(*(driver.job(queue, "await", 1) for queue in ["images"] * 60 + [TUBE] * 30))
@@ -125,10 +130,8 @@ async def worker_scale_out(driver):
 async def deploy_changes_max_deliveries(driver):
     await driver.start("tubes", "web")
     old = await driver.start("worker")
-    await driver.start("worker", channel_settings={"max_deliveries": 2})
-    if await driver.wait(lambda: driver.history.all(Exited), 30):
-        await driver.replace("worker")  # The operator rolls back.
-    else:
+    new = await driver.start("worker", restart=False, channel_settings={"max_deliveries": 2})
+    if not await driver.wait(lambda: driver.has_exited(new), 40):
         await driver.stop(old)
         await driver.call(driver.job("images", "raise"))
     await driver.call(driver.job("images"))
@@ -143,12 +146,12 @@ async def plain_def_handlers(driver):
     await driver.replace("worker")
 
 
-@scenario("sqlite", processes=5)
+@scenario("sqlite", processes=4)
 async def channel_job_that_exits(driver):
     await _job_that_exits(driver, "reports")
 
 
-@scenario("sqlite", processes=4)
+@scenario("sqlite", processes=3)
 async def tube_job_that_exits(driver):
     await _job_that_exits(driver, TUBE)
 
@@ -156,10 +159,13 @@ async def tube_job_that_exits(driver):
 async def _job_that_exits(driver, queue):
     driver.configure(channel_settings={"max_deliveries": 1})
     await driver.start("tubes", "web")
-    await driver.start("worker")
-    (job,) = await driver.call(driver.job(queue, "exit"))
-    await driver.settle(unless=lambda: driver.starts(job) > 1)
-    await driver.replace("worker", is_fixed=True)
+    await driver.call(driver.job(queue, "exit"))
+    for _ in range(2):
+        worker = await driver.start("worker", restart=False)
+        await driver.settle(unless=partial(driver.has_exited, worker))
+        if not driver.has_exited(worker):
+            return
+    await driver.start("worker", is_fixed=True)
 
 
 @scenario("sqlite", processes=1)
@@ -176,6 +182,7 @@ async def job_that_blocks_for_long(driver):
 
 @scenario("sqlite", processes=1)
 async def idle_channels(driver):
-    await driver.start("tubes", "web", "worker", idle_channels=300)
-    await driver.call(driver.job("images"))
+    await driver.start("tubes", "web", "worker", idle_channels=IDLE_CHANNELS)
+    while (await driver.audit("web")).served_channels < IDLE_CHANNELS + len(CHANNELS):  # noqa: ASYNC110
+        await trio.sleep(10)
     await driver.measure_idle_cpu(15)

@@ -1,15 +1,17 @@
-"""The application's two entity types, in both releases."""
+"""The part of the application that serves and calls entities: two types, in two releases."""
 
 from __future__ import annotations
 
 from datetime import datetime
+from functools import partial
 
 import attrs
 
-from actors import Request, handles
-from actors.entities import Entity
-from tests.acceptance._events import Work
-from tests.acceptance._safety import TICKS
+from actors import ActorError, Request, handles, one_for_one
+from actors.entities import Entity, EntitySettings, open_entities
+from actors.node import Cluster, DeliveryUnknown, Node, NodeSettings
+from leases import Leases, open_store
+from tests.acceptance._events import TICKS, Work
 from tests.actors.entities._bank import AccountState, Position, Statement
 
 AMOUNT = 7
@@ -146,3 +148,43 @@ def _define_timer(state_type, remind_type):
 
 TIMERS = {1: _define_timer(TimerState, Remind), 2: _define_timer(TimerStateV2, RemindV2)}
 REQUESTS = {"transfer": Transfer, "read": Read, "remind": Schedule, "stamp": Stamp, "show": Show}
+
+
+class EntityService:
+    roles = ("host",)
+
+    def __init__(self, application):
+        self._application = application
+        self._types = {"Account": Account, "Timer": TIMERS[application.config.release]}
+
+    async def start(self, stack):
+        system, runtime, cluster = self._application.system, self._application.runtime, None
+        if runtime.addresses.cluster:
+            store = await stack.enter_async_context(open_store(runtime.addresses.cluster))
+            listen = [f"tcp://{runtime.addresses.host}:0"]
+            node = Node(NodeSettings(runtime.name, listen=listen, token=b"at least sixteen bytes"))
+            cluster = Cluster(node, Leases(store))
+            await system.supervise(one_for_one(), *cluster.children())
+        types = [partial(each, self._application.handlers) for each in self._types.values()]
+        settings = EntitySettings(**runtime.config.entity_settings)
+        self._entities = await stack.enter_async_context(
+            open_entities(system, *types, store=runtime.addresses.entities, cluster=cluster, settings=settings)
+        )
+
+    async def call(self, work):
+        ref = self._entities.ref(self._types[work.target], work.key)
+        reply = await ref.ask(REQUESTS[work.operation](work), request_id=work.id if work.request_id else None)
+        return attrs.astuple(reply) if isinstance(reply, Position) else reply
+
+    def is_rejection(self, error):
+        return isinstance(error, ActorError) and not isinstance(error, DeliveryUnknown)
+
+    async def audit(self, command):
+        async def ask(name, key, message):
+            return await self._entities.ref(self._types[name], key).ask(message, timeout=120)
+
+        return {
+            "accounts": {key: attrs.asdict(await ask("Account", key, Statement())) for key in command.accounts},
+            "fired": [each for key in command.timers for each in await ask("Timer", key, Fired())],
+            "dead_messages": self._entities.snapshot().dead_letters,
+        }

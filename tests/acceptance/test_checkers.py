@@ -1,0 +1,455 @@
+"""Each checker accepts a good history and rejects each kind of bad one."""
+
+from __future__ import annotations
+
+from itertools import count
+
+import attrs
+import pytest
+
+from tests.acceptance._checkers import CHECKERS, Violation, check
+from tests.acceptance._events import (
+    Audited,
+    Config,
+    DeadLetter,
+    Ended,
+    Exited,
+    Fault,
+    Invoked,
+    Launched,
+    Logged,
+    Measured,
+    Ready,
+    Returned,
+    Stall,
+    Started,
+    Terminated,
+    Work,
+    decode,
+    encode,
+)
+from tests.acceptance._expected_failures import EXPECTED_FAILURES, RULES, ExpectedFailure, judge
+from tests.acceptance._history import History
+from tests.acceptance._runner import SHORT_SCENARIOS
+
+END = 1000.0
+JOB = Work("job", "job", "images")
+TRANSFER = Work("transfer", "transfer", "Account", "alice", to="alice")
+READ = Work("read", "read", "Account", "alice")
+REMINDER = Work("reminder", "remind", "Timer", "timer", after=1)
+
+
+class Story:
+    """Writes a history by hand. The processes "a" and "b" have every role, and stop cleanly unless they exit first."""
+
+    def __init__(self, deployment="sqlite", **config):
+        self.events, self.numbers, self.running = [], count(), ["a", "b"]
+        self.audit = {"accounts": {"alice": {}}}
+        for name in self.running:
+            self.add(0, name, Launched, Config(("web", "worker", "host"), **config), deployment)
+            self.add(0, name, Ready)
+
+    def add(self, time, process, event_type, *args):
+        self.events.append(event_type(*args, process=process, time=time))
+
+    def call(self, work, start, end=None, outcome="ok", reply=None, process="a"):
+        number = next(self.numbers)
+        self.add(start, process, Invoked, number, work)
+        self.add(end or start + 0.01, process, Returned, number, outcome, reply, "" if outcome == "ok" else "Error")
+
+    def run(self, work, start, end=None, outcome="ok", process="a"):
+        number = next(self.numbers)
+        self.add(start, process, Started, number, work)
+        if outcome:
+            self.add(end or start + 0.005, process, Ended, number, outcome)
+
+    def job(self, work, put, start, *args, **options):
+        self.call(work, put)
+        self.run(work, start, *args, **options)
+
+    def remind(self, work, *ticks):
+        self.call(work, 1)
+        self.run(work.derive("schedule", "Timer", work.key), 1)
+        for tick in ticks:
+            self.run(work, tick)
+        self.audit["fired"] = [work.id] * len(ticks)
+
+    def transfers(self, *ids, credits=None):
+        debits = [(each, "alice", "direct") for each in ids]
+        self.audit["accounts"] = {"alice": {"debits": debits, "credits": list(ids if credits is None else credits)}}
+
+    def exit(self, time, process, status):
+        self.running.remove(process)
+        self.add(time, process, Exited, status)
+
+    def kill(self, time, process):
+        self.add(time, process, Fault, "kill", time)
+        self.exit(time, process, -9)
+
+    def violations(self):
+        events = [*self.events, Audited(time=END, **self.audit)]
+        for name in self.running:
+            events += [Terminated(process=name, time=END), Exited(0, process=name, time=END + 1)]
+        events.sort(key=lambda each: each.time)
+        return check(History(decode(encode(each)) for each in events))
+
+    def passes(self):
+        assert self.violations() == []
+
+    def violates(self, checker, text):
+        found = self.violations()
+        assert {each.checker for each in found} == {checker}, found
+        assert all(text in each.text for each in found), found
+
+
+@pytest.fixture
+def story():
+    return Story()
+
+
+def like(work, **changes):
+    return attrs.evolve(work, **changes)
+
+
+# ---------------------------------------------------------------- safety
+
+
+def test_ordinary_work_passes_every_checker(story):
+    story.job(JOB, 1, 1.1)
+    story.remind(REMINDER, 2.1)
+    story.call(TRANSFER, 3, reply=[1, "transfer"])
+    story.call(READ, 4, reply=[1, "transfer"])
+    story.transfers("transfer")
+    story.add(5, "a", Measured, "idle CPU", 0.01)
+    story.passes()
+
+
+def test_a_history_without_an_audit_is_unsafe():
+    assert check(History()) == [Violation("safety", "the stores were never audited")]
+
+
+def test_an_accepted_job_must_not_vanish(story):
+    story.call(JOB, 1)
+    story.violates("safety", "neither completed nor a dead letter")
+
+
+def test_no_job_may_remain_stored(story):
+    story.audit["stored_jobs"] = 1
+    story.violates("safety", "still stored")
+
+
+def test_a_handler_must_receive_what_was_sent(story):
+    story.call(like(JOB, size=8000), 1)
+    story.run(like(JOB, size=-1), 1.1)
+    story.violates("safety", "other contents")
+
+
+def test_a_rejected_reminder_must_not_run(story):
+    story.add(1.5, "", Fault, "crash", 0.5, "postgresql")
+    story.call(REMINDER, 1, outcome="fail")
+    story.run(REMINDER, 2)
+    story.violates("safety", "although it was rejected")
+
+
+@pytest.mark.parametrize("times", [0, 2])
+def test_a_reminder_takes_effect_once(story, times):
+    story.remind(REMINDER, 2.1)
+    story.audit["fired"] *= times
+    story.violates("safety", f"took effect {times} times")
+
+
+@pytest.mark.parametrize(
+    ("debits", "credits", "problem"),
+    [
+        ([], [], "acknowledged state was lost"),
+        (["transfer"] * 2, None, "applied twice"),
+        (["transfer"], [], "credits were lost"),
+    ],
+)
+def test_the_bank_must_match_its_replies(story, debits, credits, problem):
+    story.call(TRANSFER, 1, reply=[1, "transfer"])
+    story.transfers(*debits, credits=credits)
+    story.violates("safety", problem)
+
+
+def test_money_is_conserved(story):
+    story.call(READ, 1, reply=[0, ""])
+    story.audit["accounts"] = {"alice": {"balance": 993}}
+    story.violates("safety", "the total changed")
+
+
+def test_a_database_that_loses_commits_may_lose_whole_turns(story):
+    story.call(TRANSFER, 2, reply=[1, "transfer"])
+    story.add(3, "", Fault, "lost commits", 1, "postgresql")
+    story.passes()
+    story.transfers("transfer", credits=[])
+    story.violates("safety", "credits were lost")
+
+
+def test_turns_of_one_key_must_not_overlap_in_a_process(story):
+    story.run(TRANSFER, 1, 3)
+    story.run(READ, 2, process="b")
+    story.passes()
+    story.run(like(READ, id="second"), 2)
+    story.violates("safety", "overlapped")
+
+
+def test_requests_of_one_process_apply_in_order(story):
+    story.call(TRANSFER, 1, 2, reply=[2, "transfer"])
+    story.call(like(TRANSFER, id="later"), 1.5, reply=[1, "later"])
+    story.transfers("later", "transfer")
+    story.violates("safety", "overtook")
+
+
+def test_reads_of_the_same_state_agree(story):
+    for time, reply in enumerate([[1, "20:00"], [1, "20:00"], [2, "01:00"]]):
+        story.call(Work(f"show-{time}", "show", "Timer", "note"), time + 1, reply=reply)
+    story.passes()
+    story.call(Work("show", "show", "Timer", "note"), 9, reply=[2, "20:00"])
+    story.violates("safety", "an earlier read")
+
+
+def test_no_write_is_acknowledged_without_its_standby(story):
+    story.call(TRANSFER, 2, reply=[1, "transfer"])
+    story.transfers("transfer")
+    story.add(3, "", Fault, "no standby", 1, "postgresql")
+    story.violates("safety", "no synchronous standby")
+
+
+# ---------------------------------------------------------------- once, attempts and isolation
+
+
+@pytest.mark.parametrize(("outcome", "problem"), [("ok", "ran again"), ("Cancelled", "was aborted")])
+@pytest.mark.parametrize(
+    ("fault", "is_excuse"),
+    [
+        (("a", "pause", 2, ""), True),
+        (("", "crash", 2, "etcd"), True),
+        (("b", "pause", 2, ""), False),
+        (("", "crash", 2, "postgresql"), False),
+        (("a", "pause", 20, ""), False),
+    ],
+)
+def test_only_a_fault_of_its_process_or_store_excuses_a_repeat(story, outcome, problem, fault, is_excuse):
+    process, kind, since, store = fault
+    story.job(JOB, 1, 1.1, 3, outcome)
+    story.run(JOB, 4)
+    story.add(since + 0.5, process, Fault, kind, since, store)
+    story.passes() if is_excuse else story.violates("once", problem)
+
+
+def test_a_blocking_job_excuses_no_repeat(story):
+    work = like(JOB, action="block", seconds=1)
+    story.job(work, 1, 1.1, 2.1)
+    story.run(work, 3, 4, process="b")
+    story.violates("once", "ran again")
+
+
+@pytest.mark.parametrize(("cancelled", "is_excused"), [(7, False), (31, True)])
+def test_a_shutdown_may_abort_a_handler_only_at_its_deadline(story, cancelled, is_excused):
+    story.run(JOB, 1, cancelled, "Cancelled")
+    story.add(2, "a", Terminated)
+    story.exit(cancelled + 0.5, "a", 0)
+    story.passes() if is_excused else story.violates("once", "was aborted")
+
+
+@pytest.mark.parametrize("starts", [2, 3])
+def test_failures_count_as_attempts(starts):
+    story, work = Story(channel_settings={"max_deliveries": 2}), like(JOB, action="raise")
+    story.call(work, 1)
+    for time in range(starts):
+        story.run(work, time + 1.1, outcome="PlannedFailure")
+    story.add(9, "a", DeadLetter, "job", "PlannedFailure: job")
+    story.passes() if starts == 2 else story.violates("attempts", "started 3 times")
+
+
+@pytest.mark.parametrize("starts", [3, 4])
+def test_process_deaths_count_as_attempts(story, starts):
+    work = like(REMINDER, action="kill")
+    for time in range(1, starts + 1):
+        name = f"host-{time}"
+        story.add(time, name, Launched, Config(("host",), entity_settings={"max_attempts": 2}), "sqlite")
+        story.run(work, time + 0.1, outcome=None, process=name)
+        story.add(time + 0.2, name, Exited, -9)
+    story.passes() if starts == 3 else story.violates("attempts", "started 4 times")
+
+
+def test_a_healthy_job_must_not_become_a_dead_letter(story):
+    story.job(JOB, 1, 1.1, outcome=None)
+    story.kill(2, "a")
+    story.add(3, "b", DeadLetter, "job", "crashed")
+    story.violates("isolation", "became a dead letter")
+
+
+def test_a_healthy_job_must_not_fail(story):
+    story.run(JOB, 1, outcome="PlannedFailure")
+    story.violates("isolation", "failed with")
+
+
+# ---------------------------------------------------------------- delay
+
+
+def test_ready_work_starts_within_two_seconds_plus_machine_stalls(story):
+    story.job(JOB, 1, 5)
+    story.violates("delay", "for its start")
+    story.add(3, "", Stall, 1.5)
+    story.passes()
+
+
+@pytest.mark.parametrize("busy", ["a", "ab"])
+def test_work_may_wait_only_while_every_slot_is_taken(story, busy):
+    for process in busy:
+        story.run(Work(f"long-{process}", "job", "reports", action="await"), 0.5, 20, process=process)
+    story.job(like(JOB, target="reports"), 1, 20.1)
+    story.passes() if busy == "ab" else story.violates("delay", "for its start")
+
+
+@pytest.mark.parametrize(("put", "start", "is_excused"), [(10.5, 101, True), (10.5, 110, False), (15, 101, False)])
+def test_only_jobs_that_a_dead_worker_may_hold_wait_for_its_lease(story, put, start, is_excused):
+    story.kill(10, "b")
+    story.job(JOB, put, start)
+    story.passes() if is_excused else story.violates("delay", "for its start")
+
+
+@pytest.mark.parametrize(("restart", "is_in_time"), [(101, True), (110, False)])
+def test_an_interrupted_job_restarts_after_the_failover(story, restart, is_in_time):
+    story.job(JOB, 1, 1.1, outcome=None, process="b")
+    story.kill(10, "b")
+    story.run(JOB, restart)
+    story.passes() if is_in_time else story.violates("delay", "for its restart")
+
+
+@pytest.mark.parametrize(("deployment", "is_in_time"), [("cluster", True), ("sqlite", False)])
+def test_entities_fail_over_within_their_ttl(deployment, is_in_time):
+    story = Story(deployment)
+    story.kill(10, "b")
+    story.call(READ, 11, 26, reply=[0, ""])
+    story.passes() if is_in_time else story.violates("delay", "for its reply")
+
+
+def test_a_request_may_wait_for_the_running_turn_of_its_key(story):
+    story.call(READ, 2, 20.1, reply=[0, ""])
+    story.violates("delay", "for its reply")
+    story.run(TRANSFER, 1, 20)
+    story.passes()
+
+
+@pytest.mark.parametrize("ticks", [(2, 12, 22), (2, 17, 27)])
+def test_a_repeating_reminder_keeps_its_schedule(story, ticks):
+    story.remind(like(REMINDER, every=10), *ticks)
+    story.passes() if ticks[1] == 12 else story.violates("delay", "for its next tick")
+
+
+@pytest.mark.parametrize("overtakers", [5, 50])
+def test_overtaking_is_bounded(story, overtakers):
+    story.run(Work("other", "job", "reports", action="await"), 0.5, 100, process="b")
+    for time in range(1, overtakers + 1):
+        story.job(Work(f"new-{time}", "job", "reports", new_producer=True), time, time + 0.02, time + 1)
+    story.job(like(JOB, target="reports"), 0.9, overtakers + 1.1)
+    story.passes() if overtakers == 5 else story.violates("delay", "overtaken by 50")
+
+
+# ---------------------------------------------------------------- availability, diagnosis and cost
+
+
+@pytest.mark.parametrize(("process", "is_excused"), [("a", True), ("", True), ("b", False)])
+def test_a_host_that_loses_its_store_fails_only_its_own_calls(process, is_excused):
+    story = Story("cluster")
+    story.call(READ, 11, 41, "unknown")
+    story.add(60, process, Fault, "partition", 10, "postgresql")
+    story.passes() if is_excused else story.violates("availability", "failed after 30.0 s")
+
+
+def test_a_call_may_fail_for_its_own_handler(story):
+    work = like(TRANSFER, action="raise")
+    story.call(work, 1, outcome="fail")
+    story.violates("availability", "failed after")
+    story.run(work, 1, outcome="PlannedFailure")
+    story.passes()
+
+
+def test_a_call_must_return_unless_its_process_is_killed(story):
+    story.add(END - 1, "a", Invoked, 99, READ)
+    story.violates("availability", "never returned")
+    story.kill(END - 0.5, "a")
+    story.passes()
+
+
+@pytest.mark.parametrize(("is_terminated", "status"), [(False, 0), (False, 1), (True, 1)])
+def test_a_process_exits_only_on_request_and_cleanly(story, is_terminated, status):
+    if is_terminated:
+        story.add(1, "a", Terminated)
+    story.exit(2, "a", status)
+    story.violates("availability", f"with status {status}")
+
+
+def test_a_stalled_call_logs_a_warning():
+    story = Story(channel_settings={"capacity": 1})
+    story.call(JOB, 1, 60)
+    story.run(JOB, 60.1)
+    story.violates("diagnosis", "without a warning")
+    story.add(31, "a", Logged, "WARNING", "The channel is full")
+    story.passes()
+
+
+def test_a_warning_names_the_handler_that_blocks_the_loop(story):
+    story.job(like(JOB, action="block", seconds=7), 1, 1.1, 8.1)
+    story.add(8.2, "a", Logged, "WARNING", "A lease was renewed late")
+    story.violates("diagnosis", "no warning names its handler")
+    story.add(8.2, "a", Logged, "WARNING", "QueueService.handle_job took 7 s")
+    story.passes()
+
+
+@pytest.mark.parametrize("cause", ["1 deliveries have failed", None])
+def test_a_dead_letter_leads_to_its_error(story, cause):
+    story.job(like(JOB, action="raise"), 1, 1.1, outcome="PlannedFailure")
+    story.add(2, "a", DeadLetter, "job", cause)
+    story.violates("diagnosis", "does not name its error")
+    story.add(1.2, "a", Logged, "ERROR", "job failed: PlannedFailure")
+    story.passes() if cause is None else story.violates("diagnosis", "does not name its error")
+
+
+def test_no_error_is_logged_without_a_failure(story):
+    story.add(1, "a", Logged, "ERROR", "TypeError")
+    story.violates("diagnosis", "logged an error")
+
+
+@pytest.mark.parametrize("is_ready", [0.0, 1.0])
+def test_a_process_whose_calls_all_fail_is_not_ready(story, is_ready):
+    story.call(READ, 2, outcome="fail")
+    story.add(3, "a", Measured, "readiness", is_ready)
+    story.add(4, "", Fault, "deleted log", 1, "sqlite")
+    story.violates("diagnosis", "reports that it is ready") if is_ready else story.passes()
+
+
+@pytest.mark.parametrize(("name", "good", "bad"), [("idle CPU", 0.04, 0.05), ("connections", 4.0, 9.0)])
+def test_cost_is_limited(story, name, good, bad):
+    story.add(1, "a", Measured, name, good)
+    story.passes()
+    story.add(2, "a", Measured, name, bad)
+    story.violates("cost", "a ")
+
+
+# ---------------------------------------------------------------- expected failures
+
+
+def test_expected_failures_name_existing_scenarios_rules_and_checkers():
+    for name, (rule, patterns) in EXPECTED_FAILURES.items():
+        assert name in {each.name for each in SHORT_SCENARIOS}
+        assert rule in RULES
+        assert patterns.keys() <= {each.__name__ for each in CHECKERS}
+
+
+@pytest.mark.parametrize(
+    ("found", "outcome"),
+    [
+        ([("once", "ran again"), ("delay", "waited")], ExpectedFailure),
+        ([("once", "ran again")], pytest.fail.Exception),
+        ([("once", "ran again"), ("delay", "was overtaken")], pytest.fail.Exception),
+        ([("once", "ran again"), ("delay", "waited"), ("harness", "waited")], pytest.fail.Exception),
+    ],
+)
+def test_an_expected_failure_must_match_exactly(monkeypatch, found, outcome):
+    monkeypatch.setitem(EXPECTED_FAILURES, "example", ("workers 1", {"once": "again", "delay": "waited"}))
+    with pytest.raises(outcome):
+        judge("example", [Violation(*each) for each in found])
