@@ -83,10 +83,9 @@ soak: $(VENV)/.test servers
 	$(BIN)/python -m tests.soak --channels $(ARGS)
 	$(BIN)/python -m tests.actors.mq.model --count 200
 	$(BIN)/python -m tests.actors.testing.simulation --seeds 2000
-	$(BIN)/python -m tests.soak --operator
 	$(BIN)/python -m tests.soak --full-size
 	$(BIN)/python -m tests.soak --tubes $(ARGS)
-	$(BIN)/python -m tests.soak --entities $(ARGS)
+	$(BIN)/python -m tests.acceptance $(ARGS)
 
 docs: $(VENV)/.test
 	$(BIN)/python -m tools.conformance

@@ -1,0 +1,38 @@
+"""The acceptance suite: one application, run as an operator runs it, and pure checkers of its history.
+
+The application has workers on two channels and a tube, and two entity types. It runs in `tenure run` processes, uses
+only public names and patches nothing. Each message says what its handler does. Settings have their defaults, except
+where a scenario changes one. Every call, handler execution, warning, exit and fault goes into a history.
+
+Checkers (`_checkers`; `_excuses` says what a fault excuses):
+
+    safety        Nothing that was accepted is lost, changed, reordered or applied twice.
+    once          A handler is repeated or aborted only for its own failure, or a fault of its process or store.
+    attempts      No message starts more often than its limit, counting process deaths.
+    isolation     A healthy message never fails or becomes a dead letter.
+    delay         Ready work starts within 2 s of a free slot, or the failover time; overtaking and drift are bounded.
+    availability  Calls fail and processes exit only during a fault that affects them.
+    diagnosis     Stalls log a warning, dead letters name their error, and no error is logged without a failure.
+    cost          An idle process uses under 5% of a core, and connections do not pile up.
+
+A heartbeat in the driver measures machine stalls, which extend the time limits.
+
+Running it:
+
+    make test-system ARGS=tests/acceptance               The short form, with all scenarios at once; -k selects some.
+    python -m tests.acceptance                           The long form, as in `make soak`: each operation and fault
+                                                         alone, on both sides of each TTL, and then seeded mixtures.
+    python -m tests.acceptance --scenario 'entities-*'   Part of it, or short scenarios by name; see --list and --help.
+    python -m tests.acceptance --simulate                The long form in virtual time, where a seed replays exactly.
+
+`make test` runs the tests of the checkers, and a few scenarios in the simulator.
+
+Reading a failure: each line names a checker, a piece of work such as `images-7`, and often a process and the seconds
+since the start. Search for the work's ID in `history.jsonl` in the directory that the failure names; `_events`
+describes the format. `stderr.log` has the output of all processes. The checker "harness" means that the scenario did
+not finish, and `error.txt` has its traceback. `--check DIRECTORY` runs the checkers on a history again.
+
+`_expected_failures` lists the rules that the product breaks today, with their short scenarios. Each is a strict
+expected failure that must violate exactly the checkers in its row. The long form has no expected failures, so it fails
+as long as that table has rows.
+"""

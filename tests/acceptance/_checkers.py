@@ -23,6 +23,7 @@ from tests.acceptance._safety import safety
 ISOLATED_ATTEMPT = 3
 """A message runs alone after two crashes, and only then can a crash make it a dead letter."""
 WARN_WITHIN = 35.0
+UNREADY_WITHIN = 10.0
 MAX_IDLE_CPU = 0.05
 MAX_CONNECTIONS = 8
 _HANDLER_ERRORS = (PLANNED_FAILURE, "SystemExit")
@@ -159,7 +160,7 @@ def _false_errors(history, excuses):
 def _false_readiness(history):
     for probe in history.all(Measured):
         if probe.name == "readiness" and probe.value:
-            recent = [each for each in history.calls if probe.time - REQUEST_TIMEOUT < each.end < probe.time]
+            recent = [each for each in history.calls if probe.time - UNREADY_WITHIN < each.end < probe.time]
             if recent and all(each.outcome != "ok" for each in recent):
                 yield f"{probe.process} reports that it is ready, although its last {len(recent)} calls failed"
 

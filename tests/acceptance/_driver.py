@@ -48,6 +48,8 @@ class Driver:
         self.random = Random(seed)
         self.config = Config()
         """The settings for the processes that start next."""
+        self.patience = PATIENCE
+        """Seconds without progress after which `settle` gives up."""
         self._nursery = nursery
         self._history = History()
         self._programs = {}
@@ -297,7 +299,7 @@ class Driver:
             return max([began, *(each[0].start for each in self.history.executions_of.values() if each)])
 
         began = time.monotonic()
-        while not await self.wait(unless, AUDIT_INTERVAL) and time.monotonic() < last_progress() + PATIENCE:
+        while not await self.wait(unless, AUDIT_INTERVAL) and time.monotonic() < last_progress() + self.patience:
             calls = len(self.history.calls)
             is_done = is_quiet() and await self.audit() and is_drained(self.history)
             if is_done and is_quiet() and calls == len(self.history.calls):

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import time
 from functools import partial
 
 import trio
 
 from tests.acceptance._driver import ACCOUNTS
-from tests.acceptance._events import Measured
+from tests.acceptance._events import Logged, Measured
 from tests.acceptance._scenario import scenarios_of
 
 SCENARIOS = []
@@ -69,9 +70,13 @@ async def repeating_reminder_with_a_retried_tick(driver):
 @scenario("sqlite", processes=1)
 async def slow_reminders_of_another_type(driver):
     await driver.start("host")
-    reminders = await driver.call(*_for_keys(driver, 520, "remind", "await", 20, after=5))
+    reminders, due = [], time.monotonic() + 15
+    for batch in range(26):  # A burst would make a process on a busy machine miss its time limits.
+        after = max(0, due + batch * 0.2 - time.monotonic())
+        works = (driver.message("remind", f"key-{batch}-{each}", "await", 25, after=after) for each in range(20))
+        reminders.extend(await driver.call(*works))
     await driver.require(lambda: driver.starts(*reminders) >= 256, "the reminders")
-    await driver.wait(lambda: driver.starts(*reminders) >= 512, 5)
+    await driver.wait(lambda: driver.starts(*reminders) >= 512, 15)
     await driver.call(driver.message("transfer", ACCOUNTS[0]))
 
 
@@ -94,12 +99,14 @@ async def reminder_that_blocks_past_the_lease(driver):
     await driver.require(lambda: driver.history.has_succeeded(slow), "the reminder")
 
 
-@scenario("sqlite", processes=1, has_probes=True)
+@scenario("sqlite", processes=2, has_probes=True)
 async def store_that_cannot_recover(driver):
-    host = await driver.start("host")
+    host = await driver.start("host", restart=False)
     await driver.call(driver.message("stamp", "note"))
     async with driver.fault("deleted log", store="sqlite"):
-        await driver.call(driver.message("stamp", "note"))
+        for _ in range(20):
+            driver.submit(driver.message("stamp", "note"), via=host)
+            await trio.sleep(1)
         await driver.probe(host)
         await driver.stop_all()
     await driver.start("host")
@@ -153,13 +160,14 @@ async def hosts_without_a_cluster(driver):
 async def failed_commit_of_another_key(driver):
     await driver.start("host", entity_settings={"partitions": 1})
     transfer = partial(driver.message, "transfer", to="recipient")
-    await driver.started(*driver.submit(transfer("busy", "await", 15)))
+    await driver.started(*driver.submit(transfer("busy", "await", 18, cleanup=8, times=1)))
     driver.submit(transfer("busy"))
     async with driver.fault("failed commits", store="postgresql"):
         driver.submit(transfer("other"))
-        for _ in range(30):
-            await trio.sleep(0.25)
-            driver.submit(transfer("busy"))
+        since = time.monotonic()
+        await driver.wait(lambda: any(each.time > since + 3 for each in driver.history.all(Logged)), 8)
+    await trio.sleep(1)
+    driver.submit(transfer("busy"))
 
 
 @scenario("sqlite", processes=3)
@@ -199,6 +207,7 @@ async def failover_that_loses_commits(driver):
     await trio.sleep(3)
     await driver.call(driver.message("transfer", "payer", to="second"))
     await driver.replace("host")  # The audit must not read cached state.
+    driver.patience = 20
 
 
 @scenario("postgresql", processes=1)

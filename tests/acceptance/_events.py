@@ -30,6 +30,8 @@ class Work:
     """One of "return", "await", "block", "raise", "exit", "kill" and "hang"."""
     seconds: float = 0.0
     """How long the handler blocks, or awaits before any other action."""
+    cleanup: float = 0.0
+    """How long the handler takes to end after it is cancelled, as if it closed a connection."""
     times: int = 0
     """If not 0, only this many executions in each process take the action. Later ones return."""
     to: str = ""

@@ -12,9 +12,6 @@ import trio
 
 from tests.acceptance._events import Ended, Started
 
-CLEANUP = 1.0
-"""Seconds that a cancelled handler takes to end, as if it closed a connection."""
-
 
 class PlannedFailure(Exception):
     pass
@@ -31,7 +28,7 @@ class Handlers:
                 try:
                     await trio.sleep(inf if action == "hang" else work.seconds)
                 except trio.Cancelled:
-                    with trio.move_on_after(CLEANUP if work.role == "host" else 0, shield=True):
+                    with trio.move_on_after(work.cleanup, shield=True):
                         await trio.sleep_forever()
                     raise
             if action == "kill":

@@ -86,6 +86,14 @@ async def full_channel(driver):
     await driver.start("worker")
 
 
+@scenario("sqlite", processes=1)
+async def idle_channels(driver):
+    await driver.start("tubes", "web", "worker", idle_channels=IDLE_CHANNELS)
+    while (await driver.audit("web")).served_channels < IDLE_CHANNELS + len(CHANNELS):  # noqa: ASYNC110
+        await trio.sleep(10)
+    await driver.measure_idle_cpu(15)
+
+
 @scenario("sqlite", processes=3)
 async def jobs_that_hang_at_shutdown(driver):
     await driver.start("tubes", "web")
@@ -178,11 +186,3 @@ async def jobs_that_always_fail(driver):
 async def job_that_blocks_for_long(driver):
     await driver.start("tubes", "web", "worker")
     await driver.call(driver.job("images", "block", 7))
-
-
-@scenario("sqlite", processes=1)
-async def idle_channels(driver):
-    await driver.start("tubes", "web", "worker", idle_channels=IDLE_CHANNELS)
-    while (await driver.audit("web")).served_channels < IDLE_CHANNELS + len(CHANNELS):  # noqa: ASYNC110
-        await trio.sleep(10)
-    await driver.measure_idle_cpu(15)

@@ -1,4 +1,4 @@
-"""Soak tests: long runs with random faults that check the guarantees of leases, channels, tubes and entities.
+"""Soak tests: long runs with random faults that check the guarantees of leases, channels and tubes.
 
 A held lease is never lost, unless the store was never reachable long enough for a retry during the second half of its
 TTL (`Outages.excuse`). Even then, the holder must be notified before the store expires the lease.
@@ -9,7 +9,6 @@ a renewal (`Outages.due`).
 These exceptions are counted. There are none for two holders of a claim, a write with a stale fencing token, a duplicate
 id, a hung call, or a leaked handle, lease, task, thread or file.
 
-`_channels` checks for lost and reordered messages. `_operator` takes channel workers through deploys, outages and
-failovers, and `_full_size` runs the two largest conformance rows. `_tubes` checks that every accepted job is finished
-exactly once or still stored. `_entities` checks that a bank of entities conserves its money.
+`_channels` checks for lost and reordered messages, and `_full_size` runs the two largest conformance rows. `_tubes`
+checks that every accepted job is finished exactly once or still stored. `tests.acceptance` covers workers and entities.
 """

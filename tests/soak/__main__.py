@@ -1,7 +1,6 @@
-"""Run one soak test: leases (the default), `--channels`, `--tubes`, `--entities`, `--operator` or `--full-size`.
+"""Run one soak test: leases (the default), `--channels`, `--tubes` or `--full-size`.
 
 The first three inject random faults for `--seconds`, first in virtual time and then against real servers.
-`--entities` uses real servers only; the simulation covers it in virtual time.
 """
 
 from __future__ import annotations
@@ -13,16 +12,14 @@ import sys
 from functools import partial
 
 from tests.soak._channels import soak_channels
-from tests.soak._entities import soak_entities
 from tests.soak._full_size import soak_full_size
-from tests.soak._operator import soak_operator
 from tests.soak._run import soak
 from tests.soak._tubes import soak_tubes
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(
-        prog="python -m tests.soak", description="Test leases, channels, tubes or entities under faults."
+        prog="python -m tests.soak", description="Test leases, channels or tubes under faults."
     )
     parser.add_argument("--seconds", type=float, default=600, help="duration per store (default: 600)")
     parser.add_argument("--seed", type=int, default=random.randrange(10**6), help="random seed")
@@ -31,19 +28,10 @@ def main() -> int:
     parser.add_argument("--channels", action="store_true", help="soak channels instead of leases")
     parser.add_argument("--tubes", action="store_true", help="soak tubes instead of leases")
     parser.add_argument("--server", choices=("played", "real"), help="with --tubes: run this server only")
-    parser.add_argument(
-        "--operator", action="store_true", help="channel workers through deploys, outages and failovers"
-    )
-    parser.add_argument("--entities", action="store_true", help="soak entities instead of leases")
-    parser.add_argument("--database", choices=("postgres", "sqlite"), help="with --entities: run on this one only")
     parser.add_argument("--full-size", action="store_true", help="conformance rows A117 and A118 at full size")
     given = parser.parse_args()
-    if given.operator or given.full_size:
-        (soak_operator if given.operator else soak_full_size)(partial(print, flush=True))
-        return 0
-    if given.entities:
-        for database in (given.database,) if given.database else ("postgres", "sqlite"):
-            soak_entities(database, given.seconds, given.seed, partial(print, flush=True))
+    if given.full_size:
+        soak_full_size(partial(print, flush=True))
         return 0
     faulthandler.dump_traceback_later(2 * given.seconds + 300, exit=True)  # in case of a hang
     say, broken = partial(print, flush=True), 0

@@ -1,4 +1,4 @@
-"""A bank of entities, its clients, and the checks of their history. The simulation and the soak test share it."""
+"""A bank of entities, its clients, and the checks of their history. The acceptance suite reuses the checks."""
 
 from __future__ import annotations
 

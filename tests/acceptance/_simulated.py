@@ -1,0 +1,142 @@
+"""The platform of simulated hosts. It supports the deployment "cluster", because SQLite is private to a host."""
+
+from __future__ import annotations
+
+import logging
+import signal
+from collections import deque
+from contextlib import asynccontextmanager
+from contextvars import ContextVar
+
+import trio
+
+from actors import open_system
+from actors.testing import run_simulation
+from lifecycle import RuntimeConfig, open_runtime
+from tests.acceptance._application import Addresses, Application, LogRecorder, Runtime
+from tests.acceptance._driver import POLL, drive
+from tests.acceptance._entity_service import EntityService
+from tests.acceptance._events import decode, encode
+from tests.acceptance._queue_service import QueueService
+
+FAULTS = ("pause", "partition", "crash")
+_RUNTIME = ContextVar("runtime", default=None)
+
+
+class SimulatedProgram:
+    """One run of the application, on a host of its own. Hosts share no Trio primitives, so both sides poll."""
+
+    def __init__(self, platform):
+        self.host = None
+        self._platform = platform
+        self._commands = deque()
+        self._status = -signal.SIGKILL
+
+    async def launch(self, name, config):
+        runtime = Runtime(
+            name, config, self._platform.addresses(name, config), self, self._platform.write, self._kill_from_inside
+        )
+        self.host = await self._platform.simulation.start_host(name, self._main, runtime)
+
+    async def _main(self, runtime):
+        _RUNTIME.set(runtime)
+        try:
+            async with open_runtime(RuntimeConfig(name=runtime.name)) as context, open_system(context) as system:
+                await Application(system, runtime, (EntityService, QueueService)).run()
+            self._status = 0
+        except* SystemExit:
+            self._status = 2
+        except* Exception as errors:  # The checkers judge the exit, as they do that of a real process.
+            self._platform.simulation.log(repr(errors))
+            self._status = 1
+
+    def __aiter__(self):
+        return self
+
+    async def __anext__(self):
+        while not self._commands:  # noqa: ASYNC110
+            await trio.sleep(POLL)
+        return self._commands.popleft()
+
+    def send(self, command):
+        self._commands.append(command)
+
+    def terminate(self):
+        self._platform.nursery.start_soon(self.host.stop)
+
+    def kill(self):
+        self.host.crash(power_loss=False)
+
+    async def _kill_from_inside(self):
+        self.kill()
+        await trio.sleep_forever()
+
+    async def wait(self):
+        while self.host.state != "down":  # noqa: ASYNC110
+            await trio.sleep(POLL)
+        return self._status
+
+
+class SimulatedPlatform:
+    deployment = "cluster"
+
+    def __init__(self, simulation, nursery):
+        self.simulation, self.nursery = simulation, nursery
+        self.lines = []
+        self._position = 0
+        self._tubes = ""
+        self._programs = []
+
+    def write(self, event):
+        self.lines.append(encode(event))
+
+    def read(self):
+        lines, self._position = self.lines[self._position :], len(self.lines)
+        return map(decode, lines)
+
+    def addresses(self, name, config):
+        if "tubes" in config.roles:
+            self._tubes = f"{name}:11300"
+        etcd = "etcd://store/shop"
+        return Addresses(self._tubes, etcd, "postgresql://store/shop", "redis://store/0", etcd, name)
+
+    async def spawn(self):
+        self._programs.append(SimulatedProgram(self))
+        return self._programs[-1]
+
+    @asynccontextmanager
+    async def fault(self, kind, program, store):
+        simulation = self.simulation
+        if kind == "pause":
+            program.host.pause()
+            repair = program.host.resume
+        elif kind == "crash" and store == "etcd":  # This stops all stores, but nothing works without etcd anyway.
+            simulation.stop_store()
+            repair = simulation.start_store
+        elif kind in FAULTS:
+            hosts = [each.host for each in ([program] if program else self._programs) if each.host]
+            simulation.partition(hosts, [f"store:{store}"])
+            repair = simulation.heal
+        else:
+            raise ValueError(f"The simulator has no fault {kind!r}. Use one of {FAULTS}.")
+        yield
+        repair()
+
+
+def simulate(scenario, seed):
+    """Run a scenario in virtual time, and return the lines of its history."""
+    lines = []
+
+    async def test(simulation):
+        async with trio.open_nursery() as nursery:
+            platform = SimulatedPlatform(simulation, nursery)
+            await drive(scenario, platform, seed)
+        lines[:] = platform.lines
+
+    logger, recorder = logging.getLogger("tenure"), LogRecorder(_RUNTIME.get)
+    logger.addHandler(recorder)
+    try:
+        run_simulation(test, seeds=[seed], time_limit=86_400)
+    finally:
+        logger.removeHandler(recorder)
+    return lines
