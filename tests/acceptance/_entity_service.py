@@ -161,8 +161,9 @@ class EntityService:
         system, runtime, cluster = self._application.system, self._application.runtime, None
         if runtime.addresses.cluster:
             store = await stack.enter_async_context(open_store(runtime.addresses.cluster))
-            listen = [f"tcp://{runtime.addresses.host}:0"]
-            node = Node(NodeSettings(runtime.name, listen=listen, token=b"at least sixteen bytes"))
+            listen, token = [f"tcp://{runtime.addresses.host}:0"], b"at least sixteen bytes"
+            is_simulated = runtime.addresses.host != "127.0.0.1"  # Only loopback works without TLS by default.
+            node = Node(NodeSettings(runtime.name, listen=listen, token=token, insecure=is_simulated))
             cluster = Cluster(node, Leases(store))
             await system.supervise(one_for_one(), *cluster.children())
         types = [partial(each, self._application.handlers) for each in self._types.values()]

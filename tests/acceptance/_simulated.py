@@ -16,7 +16,7 @@ from lifecycle import RuntimeConfig, open_runtime
 from tests.acceptance._application import Addresses, Application, LogRecorder, Runtime
 from tests.acceptance._driver import POLL, drive
 from tests.acceptance._entity_service import EntityService
-from tests.acceptance._events import decode, encode
+from tests.acceptance._events import Logged, decode, encode
 from tests.acceptance._queue_service import QueueService
 
 FAULTS = ("pause", "partition", "crash")
@@ -47,7 +47,7 @@ class SimulatedProgram:
         except* SystemExit:
             self._status = 2
         except* Exception as errors:  # The checkers judge the exit, as they do that of a real process.
-            self._platform.simulation.log(repr(errors))
+            runtime.record(Logged, "ERROR", repr(errors))
             self._status = 1
 
     def __aiter__(self):
