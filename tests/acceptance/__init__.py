@@ -15,7 +15,8 @@ Checkers (`_checkers`; `_excuses` says what a fault excuses):
     diagnosis     Stalls log a warning, dead letters name their error, and no error is logged without a failure.
     cost          An idle process uses under 5% of a core, and connections do not pile up.
 
-A heartbeat in the driver measures machine stalls, which extend the time limits.
+Machine stalls extend the time limits by up to 10 s. The driver measures them with a heartbeat, and by how long each
+process waits for a CPU.
 
 Running it:
 

@@ -16,6 +16,7 @@ import trio
 
 from tests.acceptance._long_scenarios import long_scenarios
 from tests.acceptance._runner import SHORT_SCENARIOS, run_all, violations_in
+from tests.acceptance._simulated import simulate
 
 SHOWN_PER_CHECKER = 3
 
@@ -39,13 +40,14 @@ def main():
     parser.add_argument("--seconds", type=float, default=600, help="duration of each mixture (default: 600)")
     parser.add_argument("--seed", type=int, default=random.randrange(10**6), help="random seed")
     parser.add_argument("--jobs", type=int, default=8, help="scenarios to run at a time (default: 8)")
+    parser.add_argument("--simulate", action="store_true", help="use the simulator instead of real processes")
     parser.add_argument("--list", action="store_true", help="print the names of the scenarios, and exit")
     parser.add_argument("--keep", action="store_true", help="keep the histories even if all scenarios pass")
     parser.add_argument("--check", nargs="+", type=Path, metavar="DIRECTORY", help="check kept histories, and exit")
     given = parser.parse_args()
     if given.check:
         return 0 if all([_report(each) for each in given.check]) else 1  # noqa: C419 (report all)
-    scenarios = long_scenarios(given.seconds)
+    scenarios = long_scenarios(given.seconds, is_simulated=given.simulate)
     if given.scenario:
         known = [*SHORT_SCENARIOS, *scenarios]
         scenarios = [each for each in known if any(fnmatch(each.name, pattern) for pattern in given.scenario)]
@@ -56,9 +58,17 @@ def main():
         return 0
     folder, verdicts = Path(tempfile.mkdtemp(prefix="tenure-acceptance-")), []
     print(f"{len(scenarios)} scenarios, seed {given.seed}. Histories and logs are in {folder}", flush=True)
-    options = {"jobs": given.jobs, "time_limit": given.seconds + 600}
-    on_end = lambda scenario: verdicts.append(_report(folder / scenario.name))  # noqa: E731
-    trio.run(partial(run_all, scenarios, folder, given.seed, on_end=on_end, **options))
+
+    def on_end(scenario):
+        verdicts.append(_report(folder / scenario.name))
+
+    if given.simulate:
+        for each in scenarios:
+            simulate(each, given.seed, folder / each.name)
+            on_end(each)
+    else:
+        options = {"jobs": given.jobs, "time_limit": given.seconds + 900, "on_end": on_end}
+        trio.run(partial(run_all, scenarios, folder, given.seed, **options))
     print(f"{sum(verdicts)} of {len(verdicts)} scenarios passed")
     if all(verdicts) and not given.keep:
         shutil.rmtree(folder)

@@ -113,6 +113,9 @@ class Application:
 
     async def _audit(self, command):
         found = {}
-        for service in self._services.values():
-            found |= await service.audit(command)
+        try:
+            for service in self._services.values():
+                found |= await service.audit(command)
+        except Exception as error:
+            found = {"error": repr(error)}
         self.runtime.record(Audited, **found)

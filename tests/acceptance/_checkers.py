@@ -106,9 +106,14 @@ def _may_fail(history, excuses, call):
     return any(each.start <= end <= each.until + grace for each in excuses.holds(work, call.process))
 
 
+def _is_late(process):
+    """Return whether the shutdown reached its deadline."""
+    return process.terminated + WORK_DEADLINE <= process.exited < inf
+
+
 def _may_exit(excuses, process):
-    if process.exited - process.terminated >= WORK_DEADLINE:  # The status reports the cancelled work.
-        return process.exited < inf
+    if _is_late(process):  # The status reports the cancelled work.
+        return True
     return any(
         each.process in ("", process.name)
         and each.start <= process.exited <= each.end + RECOVERY
@@ -150,7 +155,10 @@ def diagnosis(history):
 def _false_errors(history, excuses):
     reasons = [each.start for each in history.executions if _has_failed(each) or excuses.is_taken_over(each)]
     reasons += [each.start for each in excuses.faults if each.kind in DATA_LOSS]
-    reasons += [each.terminated + WORK_DEADLINE - COMMIT_WITHIN for each in history.processes.values() if each.status]
+    reasons += [
+        each.terminated + WORK_DEADLINE - COMMIT_WITHIN for each in history.processes.values() if _is_late(each)
+    ]
+    reasons += [each.end for each in history.calls if each.work.percent != 100]  # Release 1 must refuse these.
     for each in history.all(Logged):
         is_ready = history.processes[each.process].ready < inf  # `availability` judges a failed start.
         if each.level != "WARNING" and is_ready and each.time < min(reasons, default=inf):

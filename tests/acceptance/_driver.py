@@ -151,9 +151,11 @@ class Driver:
         """Replace each process but the tube server, starting its successor first."""
         self.configure(**changes)
         for old in list(self._serving):
-            roles = self.history.processes[old].config.roles
-            if "tubes" not in roles:
-                await self.start(*roles)
+            config = self.history.processes[old].config
+            if "tubes" not in config.roles:
+                # Unlike a worker, a producer fails if it states other settings than the channel has.
+                settings = config.channel_settings if "web" in config.roles else self.config.channel_settings
+                await self.start(*config.roles, channel_settings=settings)
                 await self.stop(old)
 
     async def replace(self, role, **changes):
@@ -321,9 +323,11 @@ class Driver:
             if len(history.all(Audited)) == known:
                 return None
             parts[role] = history.all(Audited)[-1]
+            if parts[role].error:
+                return parts[role]
         queues, entities = parts.get("web", Audited()), parts.get("host", Audited())
         known = {each.id for each in history.all(DeadLetter)}
-        if entities.dead_messages > sum(history.executions_of[each][0].work.role == "host" for each in known):
+        if entities.dead_messages > sum(each.work.id in known for each in history.accepted("remind")):
             for letter, cause in await self.platform.entity_dead_letters():
                 if letter not in known:
                     self.record(DeadLetter, letter, cause)

@@ -46,7 +46,8 @@ class Account(Entity[Transfer | Credit | Read | Statement, AccountState]):
         self.state.balance -= AMOUNT
         self.state.debits.append((work.id, work.to, "direct"))
         self.tell(Account, work.to, Credit(work.derive("credit", "Account", work.to)))
-        await self._handlers.run(work)
+        auditor = self.entities.ref(Account, f"auditor of {self.key}")
+        await self._handlers.run(work, partial(auditor.ask, Statement()) if work.asks else None)
         return self.state.position(len(self.state.debits))
 
     @handles(Credit)
@@ -165,7 +166,8 @@ class EntityService:
             is_simulated = runtime.addresses.host != "127.0.0.1"  # Only loopback works without TLS by default.
             node = Node(NodeSettings(runtime.name, listen=listen, token=token, insecure=is_simulated))
             cluster = Cluster(node, Leases(store))
-            await system.supervise(one_for_one(), *cluster.children())
+            supervision = await system.supervise(one_for_one(), *cluster.children())
+            stack.push_async_callback(supervision.stop)  # A script must leave the cluster before it closes the store.
         types = [partial(each, self._application.handlers) for each in self._types.values()]
         settings = EntitySettings(**runtime.config.entity_settings)
         self._entities = await stack.enter_async_context(

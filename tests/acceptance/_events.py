@@ -46,6 +46,8 @@ class Work:
     request_id: bool = False
     """Whether the caller passes a request ID. It then repeats the call after an unknown outcome or a success."""
     new_producer: bool = False
+    asks: bool = False
+    """Whether a transfer's handler asks another entity."""
 
     @property
     def role(self):
@@ -144,7 +146,7 @@ class Fault(Event):
 
 
 class Stall(Event):
-    """The driver's heartbeat was this late."""
+    """The driver's heartbeat was this late, or a process waited this long for a CPU."""
 
     seconds: float
 
@@ -177,6 +179,7 @@ class Audited(Event):
     """The ID of each reminder, once for each tick that took effect."""
     dead_messages: int = 0
     served_channels: int = 0
+    error: str = ""
 
 
 encode = msgspec.json.Encoder().encode

@@ -53,7 +53,7 @@ class Excuses:
         self._detection = 5 if history.deployment in ("cluster", "sentinel") else 1
         self.faults = [Disruption(f.kind, f.since, f.time, f.process, f.store) for f in history.all(Fault)]
         self.faults += [
-            Disruption("pause", each.time - each.seconds, each.time)
+            Disruption("pause", each.time - each.seconds, each.time, each.process)
             for each in history.all(Stall)
             if each.seconds > self.entity_ttl / 2
         ]
@@ -68,11 +68,12 @@ class Excuses:
             if blocks_loop(each) > COMMIT_WITHIN / 2
         ]
 
-    def fault_of(self, process, work, start, end):
+    def _fault_of(self, process, work, start, end):
         """Return a fault of `process`, or of a store that `work` needs, that has an effect between two times."""
         for fault in self.faults:
             is_relevant = fault.process in ("", process.name) and fault.affects(work)
-            if is_relevant and fault.start <= end and start <= fault.end + RECOVERY:
+            recovered = fault.end + RECOVERY
+            if is_relevant and fault.start <= end and start <= recovered + self._history.slack(fault.end, recovered):
                 return fault
         return None
 
@@ -81,7 +82,7 @@ class Excuses:
         history, work, process, end = self._history, execution.work, execution.process, execution.end
         settled = end + COMMIT_WITHIN + history.slack(end, end + 2 * COMMIT_WITHIN)
         # test_channel_matches_model, test_unknown_outcome_without_id_is_reported_and_fenced
-        fault = self.fault_of(process, work, execution.start, settled)
+        fault = self._fault_of(process, work, execution.start, settled)
         if fault and not (fault.kind == "kill" and work.action == "kill"):
             return True
         # test_running_handler_finishes_during_shutdown

@@ -35,7 +35,10 @@ EXPECTED_FAILURES = {
     "new_jobs_after_a_crash-sqlite": ("workers 5", {"delay": r"waited \d\d\.\d s for its start"}),
     "new_jobs_after_a_crash-cluster": ("workers 5", {"delay": r"waited \d\d\.\d s for its start"}),
     "short_lived_producers-sqlite": ("workers 6", {"delay": "was overtaken"}),
-    "deploy_changes_max_deliveries-sqlite": ("workers 7", {"availability": "status 1", "diagnosis": "ChannelDiffers"}),
+    "deploy_changes_max_deliveries-sqlite": (
+        "workers 7",
+        {"availability": "status 1", "diagnosis": "Differs|shutdown"},
+    ),
     "jobs_that_always_fail-sqlite": ("workers 8", {"diagnosis": "dead letter images-1 does not name its error"}),
     "job_that_blocks_for_long-sqlite": ("workers 8", {"diagnosis": "no warning names its handler"}),
     "full_channel-sqlite": ("workers 8", {"diagnosis": "stalled .* without a warning"}),

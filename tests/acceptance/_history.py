@@ -22,6 +22,9 @@ from tests.acceptance._events import (
     decode,
 )
 
+MAX_SLACK = 10.0
+"""No load may hide a violation that exceeds its limit by more than this many seconds."""
+
 
 @attrs.define(eq=False)
 class Process:
@@ -120,8 +123,9 @@ class History:
         return any(each.outcome == "ok" for each in self.executions_of.get(work.id, ()))
 
     def slack(self, start, end):
-        """Return the seconds by which machine stalls extend a time limit. A step takes several processes in turn."""
-        return 2 * sum(max(0, min(end, each.time) - max(start, each.time - each.seconds)) for each in self.all(Stall))
+        """Return the seconds by which machine stalls extend a time limit."""
+        stalled = sum(max(0, min(end, each.time) - max(start, each.time - each.seconds)) for each in self.all(Stall))
+        return min(2 * stalled, MAX_SLACK)  # The servers and other threads stall too, and are not measured.
 
     def at(self, time):
         """Format a time for a report."""

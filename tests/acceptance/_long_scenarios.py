@@ -70,7 +70,7 @@ async def _crash_during_a_pause(driver, roles, store):
         await driver.inject("crash", 10, store=store)
 
 
-def steps_for(part, deployment):
+def steps_for(part, deployment, is_simulated):
     """Return the operations and faults that apply, by name. Each is an async function of a driver and roles."""
     steps = {"deploy": _deploy_and_rollback, "scale-out": _scale_out_and_in, "script": _script}
     stores = servers_for(part, deployment)
@@ -84,6 +84,9 @@ def steps_for(part, deployment):
             steps[f"{store}-crash-{seconds}s"] = partial(_store_fault, kind="crash", **fields)
     for store in stores:
         steps[f"{store}-crash-during-pause"] = partial(_crash_during_a_pause, store=store)
+    if is_simulated:
+        return steps
+    for store in stores:
         for kind in "reset", "lost reply", "slow replies":
             steps[f"{store}-{kind.replace(' ', '-')}"] = partial(_process_fault, kind=kind, seconds=3, store=store)
     if "postgresql" in stores:
@@ -102,6 +105,10 @@ def _demanding_work(driver, role):
     return driver.message("remind", f"slow-{driver.random.randrange(1000)}", action, seconds)
 
 
+def _nested_request(driver):
+    return driver.message("transfer", driver.random.choice(ACCOUNTS), asks=True)
+
+
 async def run_steps(driver, part, steps, *, seconds=0):
     """Run each of `steps` under traffic. With `seconds`, run random ones for that long, with demanding work too."""
     roles = ROLES[part]
@@ -111,6 +118,7 @@ async def run_steps(driver, part, steps, *, seconds=0):
     for _ in range(2):
         await driver.start(*roles)
     kinds = [driver.ordinary_job if role == "worker" else driver.ordinary_message for role in roles] * 60
+    kinds += [partial(_nested_request, driver)] * 10 * ("host" in roles)
     kinds += [partial(_demanding_work, driver, role) for role in roles if seconds]
     deadline = trio.current_time() + seconds
     async with driver.traffic(*kinds, rate=3):
@@ -121,18 +129,18 @@ async def run_steps(driver, part, steps, *, seconds=0):
                 break
 
 
-def long_scenarios(seconds):
+def long_scenarios(seconds, *, is_simulated=False):
     """Return all scenarios. Each mixture lasts `seconds`."""
     alone, mixtures = [], []
     for part, deployments in DEPLOYMENTS.items():
-        for deployment in deployments:
-            steps = steps_for(part, deployment)
+        for deployment in ["cluster"] if is_simulated else deployments:
+            steps = steps_for(part, deployment, is_simulated)
             for name, step in steps.items() if part != "both" else ():
                 run = partial(run_steps, part=part, steps=[step])
                 alone.append(Scenario(f"{part}-{deployment}-{name}", run, part, deployment, 2))
             run = partial(run_steps, part=part, steps=list(steps.values()), seconds=seconds)
             mixtures.append(Scenario(f"{part}-{deployment}-mixture", run, part, deployment, 2))
-    for kind in "planned failover", "primary crash":
+    for kind in () if is_simulated else ("planned failover", "primary crash"):
         run = partial(run_steps, part="workers", steps=[partial(_store_fault, kind=kind, seconds=1, store="redis")])
         alone.append(Scenario(f"workers-sentinel-{kind.replace(' ', '-')}", run, "workers", "sentinel", 2))
     return alone + mixtures

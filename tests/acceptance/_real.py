@@ -9,6 +9,7 @@ import signal
 import sys
 import tempfile
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from math import inf
 from pathlib import Path
 from subprocess import PIPE, run
 
@@ -21,7 +22,7 @@ from tests._postgres import require_postgres
 from tests._subprocess import ROOT, environment
 from tests._temp_dirs import quick_place
 from tests.acceptance._application import Addresses
-from tests.acceptance._events import decode, encode
+from tests.acceptance._events import Stall, decode, encode
 from tests.acceptance._program import Launch
 from tests.acceptance._stores import Stores
 from tests.leases._etcd import require_etcd
@@ -30,6 +31,8 @@ from tests.leases.payload._redis import require_redis
 
 TENURE = str(Path(sys.executable).with_name("tenure"))
 SLOW_REPLY = 0.3
+SAMPLE_INTERVAL = 0.5
+MIN_STALL = 0.02
 # As in a container, the process gets its own loopback interface. The user namespace makes that possible without root.
 IN_CONTAINER = ("unshare", "-n" if os.geteuid() == 0 else "-rn", "sh", "-c", 'ip link set lo up && exec "$@"', "sh")
 
@@ -49,14 +52,27 @@ class Program:
     def __init__(self, platform, process, proxies, page):
         self.process, self.proxies = process, proxies
         self._platform, self._page = platform, page
-        self._lines, self._unsent = trio.open_memory_channel(float("inf"))
+        self._name = None
+        self._lines, self._unsent = trio.open_memory_channel(inf)
 
     async def feed(self):
         with suppress(trio.BrokenResourceError):
             async for line in self._unsent:
                 await self.process.stdin.send_all(line)
 
+    async def measure_stalls(self):
+        """Record the time that the event loop waits for a CPU. A busy process waits much longer than a heartbeat."""
+        previous = inf
+        with suppress(OSError):  # It has exited, or the kernel keeps no statistics.
+            while True:
+                waited = self._seconds_waited()
+                if self._name and waited - previous > MIN_STALL:
+                    self._platform.write(Stall(waited - previous, process=self._name))
+                previous = waited
+                await trio.sleep(SAMPLE_INTERVAL)
+
     async def launch(self, name, config):
+        self._name = name
         addresses = self._platform.addresses({store: proxy.endpoint for store, proxy in self.proxies.items()})
         self.send(Launch(name, config, addresses, str(self._platform.history_file)))
 
@@ -71,6 +87,9 @@ class Program:
 
     async def wait(self):
         return await self.process.wait()
+
+    def _seconds_waited(self):
+        return int(Path(f"/proc/{self.process.pid}/schedstat").read_text().split()[1]) / 1e9
 
     def cpu_seconds(self):
         fields = Path(f"/proc/{self.process.pid}/stat").read_text().rpartition(")")[2].split()
@@ -150,6 +169,7 @@ class RealPlatform:
                 task_status.started(program)
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(program.feed)
+                    nursery.start_soon(program.measure_stalls)
                     await process.wait()
                     nursery.cancel_scope.cancel()
             finally:

@@ -13,12 +13,11 @@ from tests.acceptance._checkers import Violation, check
 from tests.acceptance._driver import drive
 from tests.acceptance._events import Stall, encode
 from tests.acceptance._history import History
-from tests.acceptance._real import open_platform
+from tests.acceptance._real import MIN_STALL, open_platform
 
 SHORT_SCENARIOS = [*filter(None, chain(*zip_longest(_worker_scenarios.SCENARIOS, _entity_scenarios.SCENARIOS)))]
 
 HEARTBEAT = 0.05
-MIN_STALL = 0.02
 PARALLEL_STARTS = 2
 """Starting a scenario takes most of its CPU time. Limiting that keeps the running ones responsive."""
 

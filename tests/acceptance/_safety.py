@@ -27,6 +27,9 @@ def unsettled(history):
         yield "the stores were never audited"
         return
     audit, dead = history.all(Audited)[-1], {each.id for each in history.all(DeadLetter)}
+    if audit.error:
+        yield f"the stores cannot be read: {audit.error}"
+        return
     if audit.stored_jobs:
         yield f"{audit.stored_jobs} jobs are still stored"
     for call in history.accepted("job"):
@@ -72,7 +75,7 @@ def _bank(history):
             transfer = call.work.id if call.work.operation == "transfer" else None
             reply = Position(*call.reply) if outcome == "ok" else None
             attempts.append(Attempt(call.work.key, transfer, call.start, call.end, _OUTCOMES[outcome], reply))
-    if attempts and history.all(Audited):
+    if attempts and history.all(Audited) and not history.all(Audited)[-1].error:
         try:
             check_history(attempts, _statements(history))
         except AssertionError as error:

@@ -11,7 +11,7 @@ from contextvars import ContextVar
 import trio
 
 from actors import open_system
-from actors.testing import run_simulation
+from actors.testing import SimulationFailed, run_simulation
 from lifecycle import RuntimeConfig, open_runtime
 from tests.acceptance._application import Addresses, Application, LogRecorder, Runtime
 from tests.acceptance._driver import POLL, drive
@@ -123,9 +123,10 @@ class SimulatedPlatform:
         repair()
 
 
-def simulate(scenario, seed):
-    """Run a scenario in virtual time, and return the lines of its history."""
+def simulate(scenario, seed, place):
+    """Run a scenario in virtual time, and write its history into the new directory `place`."""
     lines = []
+    place.mkdir(parents=True)
 
     async def test(simulation):
         async with trio.open_nursery() as nursery:
@@ -137,6 +138,8 @@ def simulate(scenario, seed):
     logger.addHandler(recorder)
     try:
         run_simulation(test, seeds=[seed], time_limit=86_400)
+    except SimulationFailed as failure:
+        (place / "error.txt").write_text(f"{failure}\n{str(failure).splitlines()[0]}\n")
     finally:
         logger.removeHandler(recorder)
-    return lines
+    (place / "history.jsonl").write_bytes(b"\n".join(lines))

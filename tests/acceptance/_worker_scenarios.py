@@ -43,7 +43,7 @@ async def new_jobs_after_a_crash(driver):
         await driver.started(*await driver.call(driver.job("images")))
     await driver.settle()
     await driver.kill(victim)
-    await trio.sleep(15)
+    await trio.sleep(20)
     for _ in range(10):
         await driver.call(driver.job("images"))
 

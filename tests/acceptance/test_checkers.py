@@ -128,6 +128,12 @@ def test_a_history_without_an_audit_is_unsafe():
     assert check(History()) == [Violation("safety", "the stores were never audited")]
 
 
+def test_stores_that_cannot_be_read_are_unsafe(story):
+    story.call(READ, 1, reply=[0, ""])
+    story.audit = {"error": "InvalidState"}
+    story.violates("safety", "cannot be read")
+
+
 def test_an_accepted_job_must_not_vanish(story):
     story.call(JOB, 1)
     story.violates("safety", "neither completed nor a dead letter")
@@ -294,6 +300,13 @@ def test_ready_work_starts_within_two_seconds_plus_machine_stalls(story):
     story.violates("delay", "for its start")
     story.add(3, "", Stall, 1.5)
     story.passes()
+
+
+def test_no_load_hides_a_long_wait(story):
+    story.job(JOB, 1, 16)
+    for second in range(2, 17):
+        story.add(second, "a", Stall, 1.0)
+    story.violates("delay", "for its start")
 
 
 @pytest.mark.parametrize("busy", ["a", "ab"])

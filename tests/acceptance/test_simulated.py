@@ -1,0 +1,35 @@
+"""Scenarios in the simulator, with the same application, checkers and expected failures as on real processes."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests._scale import scaled
+from tests.acceptance._expected_failures import judge, marks_for
+from tests.acceptance._runner import SHORT_SCENARIOS, violations_in
+from tests.acceptance._simulated import simulate
+
+SCENARIOS = {each.name: each for each in SHORT_SCENARIOS}
+
+# The simulator always runs the deployment "cluster", whichever one the name says.
+QUICK = [
+    "worker_deploy-sqlite",
+    "entity_deploy-sqlite",
+    "job_that_blocks_for_long-sqlite",
+    "host_loses_the_entity_store-cluster",
+]
+SLOWER = [
+    "killed_worker-sqlite",
+    "killed_and_paused_hosts-sqlite",
+    "jobs_that_hang_at_shutdown-sqlite",
+    "jobs_that_block_briefly-sqlite",
+    "new_jobs_after_a_crash-cluster",
+    "job_that_kills_its_process-sqlite",
+    "script_joins_during_long_turns-sqlite",
+]
+
+
+@pytest.mark.parametrize("name", [pytest.param(each, marks=marks_for(each)) for each in scaled(QUICK, QUICK + SLOWER)])
+def test_simulated_application_keeps_the_rules(name, tmp_path):
+    simulate(SCENARIOS[name], 1, tmp_path / name)
+    judge(name, violations_in(tmp_path / name), f"The history is in {tmp_path / name}")
