@@ -13,7 +13,7 @@ import trio.testing
 
 from leases import Election, LeaseHandle, LeasesError, MemberInfo, Mutex, join
 from leases.memory import FaultKind, MemoryStore, Operation
-from tests._scale import scaled
+from tests._scale import FULL, scaled
 
 from ._claimants import TTL, Process, keys, process
 from .claims.test_faults import CancelAtStep
@@ -131,11 +131,13 @@ def test_cancelled_at_every_step_with_every_fault(kind: Kind, shares: bool, leav
         delay = 1.5 if fault in LASTING else 0.0
         if (operation == "watch" and fault not in WATCHES) or (fault is None and operation != "get"):
             continue
+        if not FULL and fault is not None and (number + leave) % 2:  # the other case of `leave` has these
+            continue
         run = partial(
             cancelled_at, kind=kind, leave=leave, shares=shares, fault=fault, operation=operation, delay=delay
         )
         # A short run tries every step without a fault, and with each fault a different sample of the steps.
-        stride = 1 if fault is None else scaled(11, 1)
+        stride = 1 if fault is None else scaled(7, 1)
         for step in (NEVER, *range(1 + number % stride, 80, stride)):
             over, met, wrong = trio.run(partial(run, step), clock=trio.testing.MockClock(autojump_threshold=0))
             assert wrong == [], f"{fault} of {operation}, {delay:g} s, cancelled at step {step}"

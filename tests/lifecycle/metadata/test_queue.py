@@ -308,7 +308,7 @@ WIDE = st.builds(MetadataSettings, max_concurrent_writes=st.integers(1, 2))
 BUDGETS = st.one_of(st.just((1000, 1000)), st.tuples(st.integers(1, 3), st.integers(2, 9)))
 
 
-@settings(max_examples=scaled(30, 400))
+@settings(max_examples=scaled(100, 400))
 @given(steps=STEPS, limits=st.one_of(WIDE, TIGHT), budget=BUDGETS, end=END)
 def test_metadata_queue_matches_its_reference_model(
     steps: list[Any], limits: MetadataSettings, budget: tuple[int, int], end: str
