@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING
 
 import pytest
@@ -21,7 +22,10 @@ if TYPE_CHECKING:
 
 
 async def test_store_outages_and_restarts(etcd: EtcdServer, redis: RedisServer) -> None:
-    await run_scenarios(etcd, redis, short_outage, a_long_outage_ends_a_member, the_servers_restart)
+    # Starting a server blocks the event loop, which would stall the proxies of the other scenarios.
+    with EtcdServer(name="restarts") as own_etcd, RedisServer() as own_redis:
+        restart = partial(the_servers_restart, own_etcd, own_redis)
+        await run_scenarios(etcd, redis, short_outage, a_long_outage_ends_a_member, restart)
 
 
 async def flow(child: Child, **settings: int) -> int:
@@ -107,27 +111,26 @@ async def is_alone(site: Site, child: Child) -> bool:
     return {member.instance for member in (*seen.producers, *seen.consumers)} == {child.name}
 
 
-async def the_servers_restart(_: Site) -> None:
-    with EtcdServer(name="restarts") as etcd, RedisServer() as redis:
-        async with open_site(etcd, redis) as site:
-            one, two = [await site.child(name) for name in ("one", "two")]
-            await flow(one, ttl=3 * TTL)
-            await flow(two)
-            await more(one, two)
-            before = await members(site)
-            await etcd.restart()
-            await more(one, two)
-            assert await members(site) == before
-            assert not site.all("closed")
+async def the_servers_restart(etcd: EtcdServer, redis: RedisServer, _: Site) -> None:
+    async with open_site(etcd, redis) as site:
+        one, two = [await site.child(name) for name in ("one", "two")]
+        await flow(one, ttl=3 * TTL)
+        await flow(two)
+        await more(one, two)
+        before = await members(site)
+        await etcd.restart()
+        await more(one, two)
+        assert await members(site) == before
+        assert not site.all("closed")
 
-            redis.kill()
-            redis.launch()  # with no data
-            await redis.ready()
-            await more(one, two)
-            assert not site.all("closed")
-            for child in (one, two):
-                await child.do("close", name="p")
-            await eventually(lambda: only_lost_payloads_are_missing(site), within=3 * TTL + SLOW, poll=0.2)
+        redis.kill()
+        redis.launch()  # with no data
+        await redis.ready()
+        await more(one, two)
+        assert not site.all("closed")
+        for child in (one, two):
+            await child.do("close", name="p")
+        await eventually(lambda: only_lost_payloads_are_missing(site), within=3 * TTL + SLOW, poll=0.2)
 
 
 async def only_lost_payloads_are_missing(site: Site) -> bool:
