@@ -219,6 +219,9 @@ async def run_scenarios(etcd: EtcdServer, redis: RedisServer, *plays: Callable[[
         async with open_site(etcd, redis) as site:
             await one(site)
 
+    # The first client imports its libraries, which on a loaded machine takes longer than a scenario may wait.
+    async with open_site(etcd, redis) as site, site.open_client():
+        pass
     async with trio.open_nursery() as nursery:
         for one in plays:
             nursery.start_soon(workload, one)
