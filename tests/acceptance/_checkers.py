@@ -25,6 +25,8 @@ ISOLATED_ATTEMPT = 3
 WARN_WITHIN = 35.0
 UNREADY_WITHIN = 10.0
 MAX_IDLE_CPU = 0.05
+MAX_IDLE_CHANNELS_CPU = 0.03
+"""Idle channels cost only their lease renewals, so even hundreds must stay well below the general limit."""
 MAX_CONNECTIONS = 8
 _HANDLER_ERRORS = (PLANNED_FAILURE, "SystemExit")
 
@@ -176,7 +178,8 @@ def _false_readiness(history):
 def cost(history):
     """An idle process uses under 5% of a core, and connections do not pile up in an outage."""
     for each in history.all(Measured):
-        if each.name == "idle CPU" and each.value >= MAX_IDLE_CPU:
+        limit = MAX_IDLE_CHANNELS_CPU if history.processes[each.process].config.idle_channels else MAX_IDLE_CPU
+        if each.name == "idle CPU" and each.value >= limit:
             yield f"{each.process} used {each.value:.0%} of a core while idle"
         if each.name == "connections" and each.value > MAX_CONNECTIONS:
             yield f"{each.process} holds {each.value:g} connections to PostgreSQL"

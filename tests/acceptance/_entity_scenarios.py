@@ -133,6 +133,14 @@ async def host_stops_during_long_turns(driver):
     await driver.replace("host")
 
 
+@scenario("sqlite", processes=1)
+async def lone_host_blocks_past_its_lease(driver):
+    """Nobody takes over, so the turn of another key continues."""
+    await driver.start("host")
+    await driver.started(*await driver.call(driver.message("remind", "patient", "await", 25, times=1)))
+    await driver.call(driver.message("remind", "slow", "block", 10, times=1, after=2))
+
+
 @scenario("sqlite", processes=3)
 async def killed_and_paused_hosts(driver):
     first, second, _ = [await driver.start("host") for _ in range(3)]

@@ -55,7 +55,7 @@ class Excuses:
         self.faults += [
             Disruption("pause", each.time - each.seconds, each.time, each.process)
             for each in history.all(Stall)
-            if each.seconds > self.entity_ttl / 2
+            if each.seconds > self.entity_ttl * 0.6  # A shorter stall cannot outlast a lease.
         ]
         self.faults += [
             Disruption("kill", each.end, each.end, each.process.name)

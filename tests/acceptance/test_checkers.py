@@ -435,8 +435,12 @@ def test_a_process_whose_calls_all_fail_is_not_ready(story, is_ready):
     story.violates("diagnosis", "reports that it is ready") if is_ready else story.passes()
 
 
-@pytest.mark.parametrize(("name", "good", "bad"), [("idle CPU", 0.04, 0.05), ("connections", 4.0, 9.0)])
-def test_cost_is_limited(story, name, good, bad):
+@pytest.mark.parametrize(
+    ("channels", "name", "good", "bad"),
+    [(0, "idle CPU", 0.04, 0.05), (200, "idle CPU", 0.02, 0.04), (0, "connections", 4.0, 9.0)],
+)
+def test_cost_is_limited(channels, name, good, bad):
+    story = Story(idle_channels=channels)
     story.add(1, "a", Measured, name, good)
     story.passes()
     story.add(2, "a", Measured, name, bad)
