@@ -106,7 +106,7 @@ class FaultScenario:
                 pass
 
 
-@pytest.mark.parametrize("seed", scaled([1], range(3)))
+@pytest.mark.parametrize("seed", scaled([2], range(3)))
 def test_random_faults_lose_no_message(seed: int) -> None:
     async def main() -> None:
         all_ = FaultScenario(seed)
