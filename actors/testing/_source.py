@@ -34,6 +34,11 @@ class Enclosing(NamedTuple):
     block: str
 
 
+def caller_frame() -> FrameType:
+    """Return the frame that called the calling function."""
+    return sys._getframe(2)  # pyright: ignore[reportPrivateUsage]
+
+
 def module_of(frame: FrameType) -> str:
     """Return the name of the module whose code runs in `frame`."""
     return str(frame.f_globals.get("__name__", ""))
@@ -97,7 +102,7 @@ def holds_lock() -> bool:
     """Return whether the calling thread's application code is inside `with lock:`."""
     return any(
         isinstance(evaluate(frame, item.context_expr), _LOCKS)
-        for frame, line in walk_stack(sys._getframe(1))
+        for frame, line in walk_stack(caller_frame())
         if not is_library(frame)
         for node, _ in enclosing_statements(frame, line)
         if isinstance(node, ast.With)

@@ -13,7 +13,7 @@ from functools import cache
 from traceback import walk_stack
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from actors.testing._source import KIT, TENURE, is_library, module_of
+from actors.testing._source import KIT, TENURE, caller_frame, is_library, module_of
 from lifecycle._util._environment import simulated_environment
 
 from ._process import Process
@@ -77,7 +77,7 @@ class Escape(NamedTuple):
 def current_stack() -> list[FrameType]:
     """Return the frames of the current task step or thread, innermost first."""
     frames: list[FrameType] = []
-    for frame, _ in walk_stack(sys._getframe(1)):
+    for frame, _ in walk_stack(caller_frame()):
         if module_of(frame) == "trio._core._run":
             break
         frames.append(frame)
@@ -114,7 +114,7 @@ def _audit(event: str, arguments: tuple[Any, ...]) -> None:
         return
     if kind != FILE:
         report_escape(process, kind, event.replace("__new__", "socket"))
-    elif isinstance(arguments[0], str | bytes | os.PathLike):
+    elif not isinstance(arguments[0], int | None):  # not a descriptor
         path = os.fsdecode(arguments[0])
         is_read = event in _READS or (event == "open" and not arguments[2] & (os.O_WRONLY | os.O_RDWR))
         if not path.startswith(_NOT_DATA) and not (is_read and _is_expected_read(process, path)):

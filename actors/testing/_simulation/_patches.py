@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn, final
 
 import trio
 
-from actors.testing._source import KIT, module_of
+from actors.testing._source import KIT, caller_frame, module_of
 from lifecycle._util._environment import simulated_environment
 
 from ._escapes import FILE, SOCKET, THREAD, current_stack, install_audit_hook, is_tooling, report_escape
@@ -75,13 +75,21 @@ class _Redirected:
 
     def __call__(self, *arguments: Any) -> Any:
         process = _calling_process()
-        if process is None or (not self._for_stdlib and _in_stdlib(module_of(sys._getframe(1)))):
+        if process is None or (not self._for_stdlib and _in_stdlib(module_of(caller_frame()))):
             return self.__wrapped__(*arguments)
         return self._simulated(process, *arguments)
 
 
 def _monotonic(process: Process) -> float:
     return UPTIME + process.elapsed()
+
+
+def _monotonic_ns(process: Process) -> int:
+    return round(_monotonic(process) * 1e9)
+
+
+def _time_ns(process: Process) -> int:
+    return round(process.time() * 1e9)
 
 
 def _sleep(process: Process, seconds: float) -> None:
@@ -104,14 +112,14 @@ def _by_original(*replacements: _Redirected) -> dict[object, _Redirected]:
 _REPLACEMENTS: Final = _by_original(
     _Redirected(time.monotonic, _monotonic),
     _Redirected(time.perf_counter, _monotonic),
-    _Redirected(time.monotonic_ns, lambda process: round(_monotonic(process) * 1e9)),
-    _Redirected(time.perf_counter_ns, lambda process: round(_monotonic(process) * 1e9)),
+    _Redirected(time.monotonic_ns, _monotonic_ns),
+    _Redirected(time.perf_counter_ns, _monotonic_ns),
     _Redirected(time.sleep, _sleep),
     _Redirected(os.urandom, _urandom, for_stdlib=True),
 )
 _WALL_CLOCK: Final = _by_original(
     _Redirected(time.time, Process.time, for_stdlib=True),
-    _Redirected(time.time_ns, lambda process: round(process.time() * 1e9), for_stdlib=True),
+    _Redirected(time.time_ns, _time_ns, for_stdlib=True),
 )
 
 
@@ -149,7 +157,7 @@ def _simulated_datetime() -> Generator[bool]:
 
     def time_ns() -> int:
         process = _calling_process()
-        return time_machine.escape_hatch.time.time_ns() if process is None else round(process.time() * 1e9)
+        return time_machine.escape_hatch.time.time_ns() if process is None else _time_ns(process)
 
     originals = [(time, name, getattr(time, name)) for name in _TIME_MACHINE_TARGETS]
     originals.append((datetime, "datetime", datetime.datetime))
@@ -202,7 +210,7 @@ def _wrap_event_wait(real: Callable[..., bool]) -> Callable[..., bool]:
         thread, process = current_thread(), _calling_process()
         if thread is None or process is None or _has_real_concurrency(process):
             return real(self, timeout)
-        return real(self, timeout) if _in_stdlib(module_of(sys._getframe(1))) else thread.wait_for_event(self, timeout)
+        return real(self, timeout) if _in_stdlib(module_of(caller_frame())) else thread.wait_for_event(self, timeout)
 
     return wait
 

@@ -97,7 +97,7 @@ class SimulatedThread:
         with world.until_teardown():
             await world.clock.sleep(random.uniform(*THREAD_DELAY))
             Context().run(start_thread_soon, self._main, self._requests.put, self._name)  # not the host's own thread
-            while not isinstance(request := await self._next_request(), outcome.Outcome):
+            while callable(request := await self._next_request()):
                 await request()
             await world.clock.sleep(self.ahead + random.uniform(*THREAD_DELAY))
             result = request
