@@ -10,7 +10,7 @@ import trio
 
 from lifecycle import RuntimeConfig, open_runtime
 from lifecycle._util._durations import to_seconds
-from lifecycle._util._error_observers import report_received
+from lifecycle._util._error_observers import report_interrupted, report_received
 from lifecycle._util._event_loop import require_trio
 
 from ._system import System
@@ -32,6 +32,8 @@ class _BlockExit:
     def __init__(self, system: System) -> None:
         self._system = system
         self._held: Exception | None = None
+        self.ended_by: BaseException | None = None
+        """The exception that left the block, unless the system's own runtime absorbs it."""
 
     def __enter__(self) -> Self:
         return self
@@ -40,6 +42,7 @@ class _BlockExit:
         failed = self._system.has_failed_
         if not failed and self._system.refused_(exc):
             self._system.leave_(None)
+            self.ended_by = exc
             return True
         self._system.leave_(exc)
         if failed and isinstance(exc, Exception):
@@ -136,7 +139,11 @@ async def open_system(
                 driven = host.start(system.drive_, "drive")
                 try:
                     with leaving, system.body_scope_:
-                        yield system
+                        try:
+                            yield system
+                        except BaseException as exc:
+                            leaving.ended_by = exc
+                            raise
                 finally:
                     with trio.CancelScope(shield=True):
                         await driven.wait()
@@ -145,6 +152,8 @@ async def open_system(
         host.end()
     if leaving is not None:
         stray = leaving.failure(stray)
+        if stray is None:
+            report_interrupted(leaving.ended_by)
     if stray is not None:
         report_received(stray)
         before = stray.__context__

@@ -9,29 +9,21 @@ from __future__ import annotations
 
 from collections import deque
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Final, cast, final
+from typing import TYPE_CHECKING, Final, final
 
+from actors._core._current import CURRENT
+from lifecycle._util._environment import simulated_environment
 from lifecycle._util._error_observers import ERROR_OBSERVERS
 
+from ._source import related_errors, skipped_assertion
+
 if TYPE_CHECKING:
-    from collections.abc import Generator, Iterator
+    from collections.abc import Generator
+
+TEST: Final = "test"
+"""The name of the simulated host on which the test function runs."""
 
 MAX_PENDING: Final = 100
-
-
-def related_errors(error: BaseException) -> Iterator[BaseException]:
-    """Yield `error`, its members, and everything that its traceback would show as a cause or context."""
-    todo, visited = [error], set[int]()
-    while todo:
-        each = todo.pop()
-        if id(each) in visited:
-            continue
-        visited.add(id(each))
-        yield each
-        if (earlier := each.__cause__ if each.__suppress_context__ else each.__context__) is not None:
-            todo.append(earlier)
-        if isinstance(each, BaseExceptionGroup):
-            todo.extend(reversed(cast("BaseExceptionGroup[BaseException]", each).exceptions))
 
 
 def assertion_in(error: BaseException) -> BaseException | None:
@@ -85,6 +77,13 @@ class UnseenAssertions:
             return
         if len(self._pending) < MAX_PENDING and not any(error is each for _, each in self._pending):
             self._pending.append((place, error))
+
+    def interrupted(self, error: BaseException) -> None:
+        # For a host or an actor, the end of its block is a normal shutdown.
+        is_test = getattr(simulated_environment(), "host", TEST) == TEST and CURRENT.get() is None
+        if is_test and (place := skipped_assertion(error)) is not None:
+            problem = f"A shutdown ended the `async with` block, so the assertion at {place} did not run"
+            self.caught(AssertionError(problem).with_traceback(error.__traceback__), "the test", None)
 
     def received(self, error: BaseException) -> None:
         before = len(self._pending)

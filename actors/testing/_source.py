@@ -4,26 +4,27 @@ from __future__ import annotations
 
 import ast
 import linecache
+import re
 import sys
 import threading
 from collections import ChainMap
 from functools import lru_cache
 from itertools import dropwhile, pairwise
 from traceback import walk_stack, walk_tb
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
 import trio
 
 from lifecycle import leaves
 
-from ._assertions import related_errors
-
 if TYPE_CHECKING:
+    from collections.abc import Iterator
     from types import FrameType
 
 KIT: Final = __name__.rpartition(".")[0]
 TENURE: Final = frozenset({"actors", "leases", "lifecycle", "transport"})
 _LIBRARIES: Final = TENURE | {"trio", "outcome"} | sys.stdlib_module_names
+_OPENS: Final = re.compile(r"open_(system|runtime)\(")
 _LOCKS: Final = (type(threading.Lock()), type(threading.RLock()), threading.Condition, threading.Semaphore)
 
 
@@ -108,6 +109,38 @@ def holds_lock() -> bool:
         if isinstance(node, ast.With)
         for item in node.items
     )
+
+
+def related_errors(error: BaseException) -> Iterator[BaseException]:
+    """Yield `error`, its members, and everything that its traceback would show as a cause or context."""
+    todo, visited = [error], set[int]()
+    while todo:
+        each = todo.pop()
+        if id(each) in visited:
+            continue
+        visited.add(id(each))
+        yield each
+        if (earlier := each.__cause__ if each.__suppress_context__ else each.__context__) is not None:
+            todo.append(earlier)
+        if isinstance(each, BaseExceptionGroup):
+            todo.extend(reversed(cast("BaseExceptionGroup[BaseException]", each).exceptions))
+
+
+def skipped_assertion(error: BaseException) -> str | None:
+    """Return the location of an `assert` that `error` skipped on its way out of a runtime's or system's block."""
+    if any(module_of(frame) == f"{KIT}._open" for frame, _ in walk_tb(error.__traceback__)):
+        return None  # `open_test_system` has a stricter rule.
+    opener = next((frame for frame, _ in walk_tb(error.__traceback__) if not is_library(frame)), None)
+    for each in related_errors(error):
+        for frame, line in dropwhile(lambda entry: entry[0] is not opener, walk_tb(each.__traceback__)):
+            nodes = [] if is_library(frame) else [node for node, _ in enclosing_statements(frame, line)]
+            if frame is opener:  # The code after the block does run.
+                blocks = [node for node in nodes if isinstance(node, ast.AsyncWith)]
+                nodes = [node for node in blocks if any(_OPENS.search(ast.unparse(item)) for item in node.items)][-1:]
+            for node in ast.walk(nodes[0]) if nodes else ():
+                if isinstance(node, ast.Assert) and node.lineno >= line > getattr(nodes[0], "lineno", 0):
+                    return f"{frame.f_code.co_filename}:{node.lineno}"
+    return None
 
 
 def interruption_site(error: BaseException) -> str | None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import threading
 import time
+from contextlib import suppress
 from contextvars import ContextVar, copy_context
 from copy import copy
 from datetime import timedelta
@@ -18,7 +19,6 @@ from outcome import Error
 from lifecycle._report._report import BlockingState, BlockingTask
 from lifecycle._tasks._stack import thread_frames
 from lifecycle._util._durations import to_seconds
-from lifecycle._util._environment import simulated_environment
 from lifecycle._util._error_observers import report_caught
 
 from ._admission import LaneTicket
@@ -213,7 +213,9 @@ class Call(LaneTicket, Generic[T]):
 
     def _log_late_failure(self, error: BaseException) -> None:
         self.late_failure = True
-        report_caught(error, f"the abandoned lane call {self.name}")
+        if isinstance(error, AssertionError):  # Only these matter to a test, and the callback keeps the error alive.
+            with suppress(trio.RunFinishedError):
+                self.token.run_sync_soon(report_caught, error, f"the abandoned lane call {self.name}")
         text = "lane %s: %s failed after its caller had stopped waiting"
         _log.warning(text, self.counters.name, self.name, exc_info=error)
 
@@ -237,10 +239,8 @@ class Call(LaneTicket, Generic[T]):
         self.task = trio.lowlevel.current_task()
         self.started = True
         self.state = "running"
-        environment = simulated_environment()
-        start = trio.lowlevel.start_thread_soon if environment is None else environment.start_thread
         try:
-            start(self.work, self.deliver, self.thread_name)
+            trio.lowlevel.start_thread_soon(self.work, self.deliver, self.thread_name)
         except BaseException:
             self.pool.release(self)
             raise

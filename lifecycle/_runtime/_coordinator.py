@@ -28,7 +28,7 @@ from lifecycle._tasks._shared_state import TaskTreeState
 from lifecycle._tasks._stack import task_stack
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._environment import simulated_environment
-from lifecycle._util._error_observers import report_received
+from lifecycle._util._error_observers import report_interrupted, report_received
 from lifecycle._util._exceptions import leaves, split_cancelled
 from lifecycle._util._logs import place
 
@@ -259,6 +259,7 @@ class RuntimeCoordinator:
         failures are raised in one flat exception group. Both carry a `report` attribute.
         """
         stray: BaseException | None = None
+        ended_by: BaseException | None = None
         self.resources.attach()
         try:
             async with trio.open_nursery() as outer:
@@ -277,6 +278,7 @@ class RuntimeCoordinator:
                                 yield self.context
                             except BaseException as exc:
                                 self.tree.task_cancelled(self.root, exc)
+                                ended_by = exc
                                 raise
                     except BaseException as exc:  # noqa: ASYNC103 (its parts are raised below, after the shutdown)
                         cancelled = self._body_raised(exc)
@@ -293,6 +295,7 @@ class RuntimeCoordinator:
         if leaving is not None:
             report_received(leaving)
             raise leaving
+        report_interrupted(ended_by)
 
     def _body_raised(self, exc: BaseException) -> BaseException | None:
         """Record the body's exception and return any external cancellation in it."""

@@ -52,6 +52,7 @@ class Schedule:
     __slots__ = (
         "__weakref__",
         "_backlog",
+        "_clock",
         "_counters",
         "_driven",
         "_failure",
@@ -94,6 +95,7 @@ class Schedule:
         self._wall_clock = wall_clock
         self._backlog = RunBacklog(max_active, missed)
         self._last: TriggerState | None = None
+        self._clock: trio.abc.Clock | None = None
         self._upcoming = inf
         self._driven = False
         self._paused = False
@@ -257,6 +259,11 @@ class Schedule:
 
     async def _drive(self, start: Start) -> None:
         await trio.lowlevel.checkpoint()
+        clock, self._clock = self._clock, trio.lowlevel.current_clock()
+        if clock is not self._clock:  # The clocks of two Trio runs have unrelated origins.
+            self._wall_offset = None
+            if self._settings.trigger.mode != "cron":
+                self._last = None
         if self._last is None:
             self._last = TriggerState(self._now())
         while True:

@@ -1,7 +1,7 @@
-"""The seam between Tenure and the machine: randomness, the wall clock, threads, signals, files and stores.
+"""The seam between Tenure and the machine: randomness, the wall clock, signals, files and stores.
 
 In production, `simulated_environment()` is None and the functions here use the operating system. A simulation sets
-`ENVIRONMENT` for the tasks of each host. The network and `trio.to_thread` need no seam: it replaces them in Trio.
+`ENVIRONMENT` for the tasks of each host. The network and threads need no seam: it replaces them in Trio.
 
 Look the environment up on each use. An object may be a module global, which all hosts and seeds share.
 """
@@ -69,10 +69,6 @@ class Environment(Protocol):
 
     def time(self) -> float:
         """Return the host's wall-clock time in seconds since the epoch."""
-        ...
-
-    def start_thread(self, work: Callable[[], T], deliver: Callable[[Outcome[T]], object], name: str, /) -> None:
-        """Replace `trio.lowlevel.start_thread_soon` for a lane call."""
         ...
 
     def refuse(self, feature: str) -> NoReturn:

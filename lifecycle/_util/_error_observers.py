@@ -12,11 +12,13 @@ import trio
 
 
 class ErrorObserver(Protocol):
-    """The receiver of `report_caught` and `report_received`."""
+    """The receiver of the reports below."""
 
     def caught(self, error: BaseException, place: str, system: object) -> None: ...
 
     def received(self, error: BaseException) -> None: ...
+
+    def interrupted(self, error: BaseException) -> None: ...
 
 
 ERROR_OBSERVERS: Final = trio.lowlevel.RunVar[tuple[ErrorObserver, ...]]("tenure_error_observers", default=())
@@ -34,3 +36,10 @@ def report_received(error: BaseException | None) -> None:
     if error is not None and trio.lowlevel.in_trio_run():
         for observer in ERROR_OBSERVERS.get():
             observer.received(error)
+
+
+def report_interrupted(error: BaseException | None) -> None:
+    """Report that a shutdown ended an `open_runtime` or `open_system` block with `error`, which is not raised."""
+    if error is not None:
+        for observer in ERROR_OBSERVERS.get():
+            observer.interrupted(error)

@@ -51,7 +51,7 @@ _TOOLING: Final = frozenset(
 """Packages whose I/O is not part of the application's behavior."""
 
 _NOT_DATA: Final = ("/dev/", "/proc/", "/sys/", ":memory:")
-_INSTALLED: Final = tuple(os.path.join(prefix, "lib", "") for prefix in (sys.prefix, sys.base_prefix))
+_INSTALLED: Final = (*(os.path.join(each, "lib", "") for each in (sys.prefix, sys.base_prefix)), "/usr/share/")
 
 
 class Escape(NamedTuple):
@@ -114,16 +114,22 @@ def _audit(event: str, arguments: tuple[Any, ...]) -> None:
         return
     if kind != FILE:
         report_escape(process, kind, event.replace("__new__", "socket"))
-    elif not isinstance(arguments[0], int | None):  # not a descriptor
-        path = os.fsdecode(arguments[0])
+    else:
         is_read = event in _READS or (event == "open" and not arguments[2] & (os.O_WRONLY | os.O_RDWR))
+        report_file(process, event, arguments[0], is_read=is_read)
+
+
+def report_file(process: Process, operation: str, file: Any, *, is_read: bool) -> None:
+    """Record an operation on a real file, unless it is not application data."""
+    if FILE not in process.world.escapes and not isinstance(file, int | None):  # not a descriptor
+        path = os.fsdecode(file)
         if not path.startswith(_NOT_DATA) and not (is_read and _is_expected_read(process, path)):
-            report_escape(process, FILE, f"{event} {path!r}")
+            report_escape(process, FILE, f"{operation} {path!r}")
 
 
 def _is_expected_read(process: Process, path: str) -> bool:
     """Return whether this reads the test's input, a package's own data, or a setting of Tenure such as a token."""
-    if process is process.world.processes[0] or path.startswith(_INSTALLED):
+    if process is process.world.processes[0] or path.startswith(_INSTALLED) or "/zoneinfo" in path:
         return True
     modules = [module_of(frame) for frame in current_stack()]
     packages = (name.partition(".")[0] for name in modules if not name.startswith(KIT))

@@ -23,7 +23,8 @@ import trio
 from actors.testing._source import KIT, caller_frame, module_of
 from lifecycle._util._environment import simulated_environment
 
-from ._escapes import FILE, SOCKET, THREAD, current_stack, install_audit_hook, is_tooling, report_escape
+from ._escapes import FILE, SOCKET, THREAD, current_stack, install_audit_hook, is_tooling, report_escape, report_file
+from ._globals import copied_per_process, needs_copies
 from ._process import Process
 from ._threads import ReplyQueue, current_thread, start_simulated_thread
 
@@ -34,6 +35,7 @@ UPTIME: Final = 100_000.0
 """The reading of `time.monotonic` at which a run starts."""
 
 _real_sleep: Final = time.sleep
+_real_stat: Final = os.stat
 _real_urandom: Final = os.urandom
 
 _TIME_MACHINE_TARGETS: Final = (
@@ -73,11 +75,17 @@ class _Redirected:
         self._simulated = simulated
         self._for_stdlib = for_stdlib
 
-    def __call__(self, *arguments: Any) -> Any:
+    def __eq__(self, other: object) -> bool:  # `os.supports_fd` and its siblings are sets of functions
+        return other is self or other is self.__wrapped__
+
+    def __hash__(self) -> int:
+        return hash(self.__wrapped__)
+
+    def __call__(self, *arguments: Any, **options: Any) -> Any:
         process = _calling_process()
         if process is None or (not self._for_stdlib and _in_stdlib(module_of(caller_frame()))):
-            return self.__wrapped__(*arguments)
-        return self._simulated(process, *arguments)
+            return self.__wrapped__(*arguments, **options)
+        return self._simulated(process, *arguments, **options)
 
 
 def _monotonic(process: Process) -> float:
@@ -105,6 +113,11 @@ def _urandom(process: Process, size: int) -> bytes:
     return _real_urandom(size) if size < 0 or is_tooling(current_stack()) else process.entropy.randbytes(size)
 
 
+def _stat(process: Process, path: Any, **options: Any) -> os.stat_result:
+    report_file(process, "os.stat", path, is_read=True)  # It has no audit event, and `Path.exists` uses it.
+    return _real_stat(path, **options)
+
+
 def _by_original(*replacements: _Redirected) -> dict[object, _Redirected]:
     return {each.__wrapped__: each for each in replacements}
 
@@ -115,6 +128,7 @@ _REPLACEMENTS: Final = _by_original(
     _Redirected(time.monotonic_ns, _monotonic_ns),
     _Redirected(time.perf_counter_ns, _monotonic_ns),
     _Redirected(time.sleep, _sleep),
+    _Redirected(os.stat, _stat, for_stdlib=True),
     _Redirected(os.urandom, _urandom, for_stdlib=True),
 )
 _WALL_CLOCK: Final = _by_original(
@@ -130,6 +144,7 @@ def simulated_machine() -> Generator[None]:
     with ExitStack() as stack:
         has_wall_clock = stack.enter_context(_simulated_datetime())
         replacements = _REPLACEMENTS if has_wall_clock else _REPLACEMENTS | _WALL_CLOCK
+        module_level: dict[int, object] = {}
         # This also reaches `from time import sleep`. What the test has mocked is left alone.
         for module_name, module in list(sys.modules.items()):
             is_exempt = _in_stdlib(module_name) or module_name.startswith((KIT, "trio.", "_pytest", "time_machine"))
@@ -137,6 +152,9 @@ def simulated_machine() -> Generator[None]:
                 for name, value in list(vars(module).items()):
                     if type(value) is BuiltinFunctionType and value in replacements:
                         _replace(stack, module, name, replacements[value])
+                    elif not is_exempt and needs_copies(value):
+                        module_level[id(value)] = value
+        stack.enter_context(copied_per_process(list(module_level.values())))
         for owner, name, wrap in _WRAPPERS:
             _replace(stack, owner, name, wrap(getattr(owner, name)))
         yield

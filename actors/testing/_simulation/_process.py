@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from contextlib import contextmanager
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeVar, final
+from typing import TYPE_CHECKING, Any, Final, NoReturn, final
 
 import outcome
 import trio
 
-from ._threads import THREAD_DELAY, ProcessStopped, current_thread
+from ._threads import ProcessStopped, current_thread
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Generator
@@ -21,8 +21,6 @@ if TYPE_CHECKING:
 
     from ._stores import Connection, EntityConnection
     from ._world import World
-
-T = TypeVar("T")
 
 EPOCH: Final = 1_893_456_000.0
 """The wall-clock time at which a run starts: 2030-01-01 00:00 UTC."""
@@ -51,7 +49,6 @@ class Process:
         self.signal_receivers: list[trio.MemorySendChannel[int]] = []
         self.store_clients: list[MemoryClient] = []
         self._files = files
-        self._in_lane = False
         self._reads = self._read_batch = 0
         world.processes.append(self)
 
@@ -100,7 +97,7 @@ class Process:
         return EPOCH + self.elapsed() + self.world.skew.get(self.host, 0.0)
 
     def sleep(self, seconds: float) -> None:
-        """Block the calling thread, lane call or event loop.
+        """Block the calling thread or event loop.
 
         A task cannot be suspended in the middle of a step. So the rest of the step runs now, on a clock that is ahead,
         and the process then waits for everyone else to catch up.
@@ -111,7 +108,7 @@ class Process:
         world, clock = self.world, self.world.clock
         was_blocked = self in clock.ahead
         clock.ahead[self] = clock.current_time() + seconds
-        if not (was_blocked or self._in_lane):
+        if not was_blocked:
             world.scheduler.suspend(self, "blocked")
             clock.call_at(clock.ahead[self], self._unblock)
         if clock.ahead[self] > world.time_limit:  # It never wakes up, and the sleep may be part of an endless loop.
@@ -124,23 +121,6 @@ class Process:
         else:
             clock.ahead.pop(self, None)
             self.world.scheduler.resume(self, "blocked")
-
-    def start_thread(
-        self, work: Callable[[], T], deliver: Callable[[outcome.Outcome[T]], object], name: str, /
-    ) -> None:
-        world, clock = self.world, self.world.clock
-
-        async def run() -> None:
-            await clock.sleep(self.random.uniform(*THREAD_DELAY))
-            self._in_lane = True
-            result = outcome.capture(work)
-            self._in_lane = False
-            slept = clock.ahead.pop(self, clock.now) - clock.now
-            with world.until_teardown():
-                await clock.sleep(slept + self.random.uniform(*THREAD_DELAY))
-            deliver(result)
-
-        world.nursery.start_soon(run, name=name)
 
     # Disk, signals and stores
 

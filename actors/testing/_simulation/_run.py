@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn, final
 import trio
 
 from actors import InvalidSetting
-from actors.testing._assertions import UnseenAssertions
+from actors.testing._assertions import TEST, UnseenAssertions
 from actors.testing._errors import UNSEEN_ASSERTION
 from actors.testing._explore._ready_list import ready_list
 from actors.testing._open import unshield
@@ -33,7 +33,7 @@ from ._process import Process
 from ._scheduler import Scheduler
 from ._simulation import Simulation
 from ._trace import SimulationFailed, SimulationTrace
-from ._world import TEST, TimelineHandler, World
+from ._world import TimelineHandler, World
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Collection, Iterable

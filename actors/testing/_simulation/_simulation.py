@@ -11,12 +11,12 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from actors import InvalidSetting
+from actors.testing._assertions import TEST
 from lifecycle._util._durations import to_seconds
 
 from ._host import SimulatedHost
 from ._network import SERVERS, STORE
 from ._random_faults import KINDS, FaultInjector, draw_faults
-from ._world import TEST
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable
@@ -72,14 +72,15 @@ class Simulation:
         await wait_all_tasks_blocked()
         return host
 
-    def partition(self, *groups: Iterable[SimulatedHost | str], one_way: bool = False) -> None:
+    def partition(self, *groups: Iterable[SimulatedHost | str] | SimulatedHost, one_way: bool = False) -> None:
         """Block traffic between two or more groups of hosts until `heal`. Partitions accumulate.
 
-        A group holds hosts or their names, where `"test"` is the test function and `"store"` is all of
+        A group is one or more hosts or their names, where `"test"` is the test function and `"store"` is all of
         `"store:etcd"`, `"store:redis"` and `"store:postgresql"`. Hosts in no group are unaffected. With `one_way`, only
         traffic from an earlier group to a later one is blocked.
         """
-        names = [[each if isinstance(each, str) else each.name for each in group] for group in groups]
+        lists = [[group] if isinstance(group, SimulatedHost | str) else group for group in groups]
+        names = [[each if isinstance(each, str) else each.name for each in group] for group in lists]
         members = [[each for name in group for each in (SERVERS if name == STORE else [name])] for group in names]
         listed = [name for group in members for name in group]
         if unknown := [name for name in listed if name not in (*self._hosts, *SERVERS, TEST)]:

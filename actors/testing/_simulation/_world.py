@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final, final
 
 import trio
 
+from actors.testing._assertions import TEST
 from lifecycle._util._environment import simulated_environment
 
 from ._escapes import Escape
@@ -25,9 +26,6 @@ if TYPE_CHECKING:
 
     from ._clock import VirtualClock
     from ._scheduler import Scheduler
-
-TEST: Final = "test"
-"""The name of the host on which the test function runs."""
 
 MAX_EVENTS: Final = 1000
 

@@ -210,7 +210,7 @@ async def test_invalid_arguments_are_rejected(simulation):
 
 async def test_a_host_can_lose_one_store(simulation):
     async with open_store("etcd://store") as etcd, open_payloads("redis://store") as redis:
-        simulation.partition(["test"], ["store:redis"])
+        simulation.partition("test", "store:redis")
         assert await etcd.get("key") is None
         with pytest.raises(StoreUnavailable):
             await redis.get(1, ["key"])

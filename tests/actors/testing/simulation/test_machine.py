@@ -20,13 +20,23 @@ from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 from time import monotonic, sleep, time as imported_time
+from zoneinfo import ZoneInfo
 
 import pytest
 import trio
 
 from actors import aio, open_system
-from actors.testing import SimulationFailed, run_simulation
-from lifecycle import LocalFiles, open_runtime, persist
+from actors.node import Node, NodeKeeper, NodeSettings
+from actors.testing import SimulationFailed, run_simulation, run_virtual
+from lifecycle import (
+    FixedRate,
+    LocalFiles,
+    MetadataTargets,
+    MetadataWriter,
+    Schedule,
+    open_runtime,
+    persist,
+)
 
 pytestmark = pytest.mark.tenure_simulation(seeds=2)
 
@@ -154,6 +164,25 @@ async def test_a_sleep_in_a_lane_call_delays_only_its_result(simulation):
     assert trio.current_time() == pytest.approx(3, abs=0.02)
 
 
+async def test_a_crash_interrupts_a_lane_call_that_waits(simulation):
+    steps = []
+
+    def transfer():
+        steps.append("debit")
+        threading.Event().wait(10)
+        steps.append("credit")
+
+    async def main():
+        async with open_runtime() as context:
+            await context.lanes.storage_io.run(transfer)
+
+    host = await simulation.start_host("a", main)
+    await trio.sleep(5)
+    host.crash()
+    await trio.sleep(10)
+    assert steps == ["debit"]
+
+
 @pytest.mark.parametrize("has_lock", [False, True])
 async def test_threads_interleave_at_sleeps(simulation, has_lock):
     balance, lock = [0], threading.Lock() if has_lock else nullcontext()
@@ -242,6 +271,7 @@ def use_an_executor(_):
     [
         (lambda path: path.write_text("x"), "a real file .*state"),
         (lambda path: Path(__file__).read_text(), "a real file .*test_machine"),
+        (lambda path: path.exists(), "a real file .*stat"),
         (lambda path: sqlite3.connect(path).close(), "a real file .*sqlite3"),
         (lambda path: socket.socket().close(), "a real socket"),
         (join_a_thread, "a real thread"),
@@ -277,6 +307,7 @@ def test_imports_and_the_input_of_the_test_are_not_escapes(tmp_path, monkeypatch
     async def main():
         import imported_on_a_host  # noqa: F401
 
+        assert ZoneInfo.no_cache("Asia/Tokyo")
         await trio.sleep(uuid.uuid4().int % 1000 / 1000)
 
     async def test(simulation):
@@ -325,3 +356,55 @@ def test_shared_objects_follow_the_host(tmp_path):
 
     run_simulation(test, seeds=2)
     assert not path.exists()
+
+
+TICKS = []
+
+
+async def tick():
+    TICKS.append(round(trio.current_time()))
+
+
+SCHEDULE = Schedule("tick", tick, FixedRate(10, initial_delay=10))
+TARGETS = MetadataTargets()
+WRITER = MetadataWriter("writer", TARGETS)
+NODE = Node(NodeSettings("node", listen=["tcp://0.0.0.0:7000"], token=b"x" * 16, insecure=True))
+
+
+async def test_each_process_has_its_own_module_level_schedule(simulation):
+    TICKS.clear()
+    east, _ = [await simulation.start_host(name, SCHEDULE.run) for name in ("east", "west")]
+    await trio.sleep(15)
+    await east.restart()
+    await trio.sleep(12)
+    assert TICKS == [10, 10, 20, 25]
+    assert SCHEDULE.state == "running"
+
+
+def test_a_schedule_runs_again_in_another_trio_run():
+    async def main():
+        with trio.move_on_after(15):
+            await SCHEDULE.run()
+
+    TICKS.clear()
+    for _ in range(2):
+        run_virtual(main)
+    assert TICKS == [10, 10]
+
+
+async def test_module_level_components_start_again_after_a_crash(simulation):
+    loaded, path = [], Path("/data/count")
+
+    async def main():
+        async with open_system() as system, trio.open_nursery() as nursery:
+            await system.spawn(NodeKeeper, NODE)
+            nursery.start_soon(WRITER.run)
+            loaded.append(getattr(await WRITER.load("count", path), "data", None))
+            await WRITER.submit_next("count", path, b"1").durable()
+            assert TARGETS.confirmed("count") == len(loaded)
+
+    host = await simulation.start_host("a", main)
+    await trio.sleep(1)
+    await host.restart()
+    await trio.sleep(1)
+    assert loaded == [None, b"1"]

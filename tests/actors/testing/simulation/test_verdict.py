@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import time
 from contextlib import nullcontext, suppress
+from functools import partial
 from itertools import count
 
 import pytest
@@ -10,8 +12,9 @@ import trio
 
 from actors import ActorCrashed, Terminated, one_for_one, open_system
 from actors.node import Cluster, Node, NodeSettings
-from actors.testing import SimulationFailed, open_probe, run_simulation
+from actors.testing import SimulationFailed, open_probe, run_simulation, simulated
 from leases import Leases, open_leases, open_store
+from lifecycle import RuntimeConfig, open_runtime
 from tests.actors.testing._failing_assertions import SOURCES, Check, Checker, fail, supervised
 
 
@@ -37,18 +40,22 @@ def test_an_unseen_assertion_on_a_host_fails(source):
     assert run_host(in_a_system, source, unread_failures=True)
 
 
-def test_an_assertion_in_an_abandoned_thread_fails():
+@pytest.mark.parametrize("in_lane", [False, True])
+def test_an_assertion_in_an_abandoned_thread_fails(in_lane):
     def check():
+        time.sleep(1)
         raise AssertionError("on purpose")
 
     async def main(seconds):
-        with suppress(AssertionError), trio.move_on_after(seconds):
-            await trio.to_thread.run_sync(check, abandon_on_cancel=True)
-        await trio.sleep(1)
+        async with open_runtime() as context:
+            run = context.lanes.storage_io.run if in_lane else partial(trio.to_thread.run_sync, abandon_on_cancel=True)
+            with suppress(AssertionError), trio.move_on_after(seconds):
+                await run(check)
+            await trio.sleep(2)
 
-    assert run_host(main, 1)
+    assert run_host(main, 2)
     with pytest.raises(SimulationFailed, match="on purpose"):
-        run_host(main, 0.00005)
+        run_host(main, 0.5)
 
 
 def test_restart_on_hides_an_assertion_only_if_it_names_it():
@@ -92,6 +99,40 @@ def test_a_remote_asker_or_watcher_sees_an_assertion(use):
 
     with pytest.raises(SimulationFailed, match="on purpose") if use == "tell" else nullcontext():
         assert run_simulation(test, seeds=1, check_replay=False)
+
+
+async def in_own_system():
+    async with open_system(shutdown_within=1) as system:
+        system.drain()
+        await trio.sleep(60)
+        assert not system
+
+
+async def in_own_runtime():
+    async with open_runtime(RuntimeConfig(signals=False)) as context, open_store("embedded:"):
+        context.runtime.request_shutdown("deploy")
+        await trio.sleep(60)
+        assert not context
+
+
+async def after_own_system():
+    async with open_system(shutdown_within=1) as system:
+        assert system.name
+        system.drain()
+        await trio.sleep(60)
+    assert system.report.reason == "drain"
+
+
+@pytest.mark.parametrize("block", [in_own_system, in_own_runtime])
+def test_a_shutdown_must_not_skip_an_assertion_of_the_test(block):
+    async def test(_):
+        await block()
+
+    for run in (partial(run_simulation, test, seeds=1), simulated()(test)):
+        with pytest.raises(AssertionError, match=r"the assertion at .*test_verdict\.py:\d+ did not run"):
+            run()
+    assert run_host(block, seconds=100)
+    assert run_simulation(lambda _: after_own_system(), seeds=1)
 
 
 async def slow_cleanup():
