@@ -27,12 +27,15 @@ async def long_job_after_a_crash(driver):
     await driver.call(*(driver.job("images") for _ in range(5)))
 
 
-@scenario("sqlite", processes=2)
+@scenario("sqlite", processes=3)
 async def jobs_that_block_briefly(driver):
     """Together they take longer than the channel's lease."""
     await driver.start("tubes", "web")
-    await driver.call(*(driver.job("images", "block", 1, times=1) for _ in range(110)))
+    jobs = await driver.call(*(driver.job("images", "block", 1.9, times=1) for _ in range(62)))
     await driver.start("worker")
+    await driver.require(lambda: driver.starts(*jobs) >= 38, "the jobs")
+    # Without another worker to take over, a late acknowledgment can still arrive before the lease is removed.
+    await driver.start("worker", is_fixed=True)
 
 
 @scenario("sqlite", "cluster", processes=3)
