@@ -17,6 +17,8 @@ export PATH := $(PATH):$(CURDIR)/.servers/bin
 
 VENV := .venv
 BIN := $(VENV)/bin
+PYTEST := $(BIN)/python -m pytest --timeout=400
+SCENARIOS := tests/acceptance/test_scenarios.py
 # Not wanted: a guaranteed checkpoint in every function (9xx; the docstrings say which are), no async function without an
 # await (124; a handler may be one), a list of the functions that take a task_status (114), what is about asyncio (300),
 # and what Ruff looks for too (100).
@@ -33,7 +35,7 @@ ASYNCHRONOUS := $(shell grep -rlwsE --include='*.py' 'async|await|trio|BaseExcep
 help:
 	@echo "make demo         run the demonstration"
 	@echo "make test         run the tests, with real etcd, Redis, PostgreSQL and beanstalkd"
-	@echo "make test-system  run the browser, network namespace and long real-time tests"
+	@echo "make test-system  run the acceptance, browser, network namespace and long real-time tests"
 	@echo "make test-all     run both sets of tests, with all seeds, examples and sweep points"
 	@echo "make coverage     measure the branch coverage of make test"
 	@echo "make check        run the linters, the type checkers and the import rules"
@@ -54,8 +56,17 @@ test-system: SELECT := -m system
 test-all: export TENURE_TEST_FULL := 1
 test test-system test-all coverage: export XDG_CACHE_HOME := $(CURDIR)/build/cache
 test test-system test-all coverage: export npm_config_cache := $(CURDIR)/build/cache/npm
-test test-system test-all coverage: $(VENV)/.test servers
-	$(BIN)/python -m pytest --timeout=400 $(SELECT) $(WORKERS) $(ARGS)
+test coverage: $(VENV)/.test servers
+	$(PYTEST) $(SELECT) $(WORKERS) $(ARGS)
+
+# The acceptance scenarios start about a hundred processes and check delays, so they do not run beside other tests.
+test-system test-all: $(VENV)/.test servers
+ifeq ($(ARGS),)
+	status=0; $(PYTEST) $(SCENARIOS) || status=$$?; \
+	$(PYTEST) $(SELECT) $(WORKERS) --ignore=$(SCENARIOS) && exit $$status
+else
+	$(PYTEST) $(SELECT) $(WORKERS) $(ARGS)
+endif
 
 check: $(VENV)/.dev $(VENV)/.linted
 	$(BIN)/ruff check .

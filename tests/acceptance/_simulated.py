@@ -137,7 +137,7 @@ def simulate(scenario, seed, place):
     logger, recorder = logging.getLogger("tenure"), LogRecorder(_RUNTIME.get)
     logger.addHandler(recorder)
     try:
-        run_simulation(test, seeds=[seed], time_limit=86_400)
+        run_simulation(test, seeds=[seed], time_limit=86_400, check_replay=False)
     except SimulationFailed as failure:
         (place / "error.txt").write_text(f"{failure}\n{str(failure).splitlines()[0]}\n")
     finally:

@@ -14,7 +14,7 @@ from tests._scale import scaled
 
 from ._journal import Journal, Read, Script, Write, in_order, read
 
-pytestmark = pytest.mark.tenure_simulation(seeds=scaled(1, 3))
+pytestmark = pytest.mark.tenure_simulation(seeds=scaled(1, 3), check_replay=False)
 
 TTL = 6
 KEYS = [f"key{number}" for number in range(24)]

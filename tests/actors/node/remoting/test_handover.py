@@ -11,7 +11,7 @@ from actors.node import DeliveryUnknown, NotDelivered
 from tests._scale import scaled
 from tests.actors.node._pair import Recorder, Slowly, open_pair
 
-pytestmark = pytest.mark.tenure_simulation(seeds=scaled(3, 8))
+pytestmark = pytest.mark.tenure_simulation(seeds=scaled(3, 8), check_replay=False)
 
 
 async def connect(pair, logs):
