@@ -1,7 +1,8 @@
 # Each target sets up what it needs inside the checkout: Python packages in .venv, servers in .servers.
 
 # Candidate interpreters; the first that is new enough and has venv is used. Override with `make PYTHON=python3.12 ...`.
-PYTHON ?= python3 python3.14 python3.13 python3.12 python3.11 /usr/bin/python3
+# The distribution's comes first: it is built with optimizations, which pyenv omits by default, and is a quarter faster.
+PYTHON ?= /usr/bin/python3 python3 python3.14 python3.13 python3.12 python3.11
 # Extra arguments of the program that the target runs: `make test ARGS="-k mailbox"`.
 ARGS ?=
 
@@ -27,6 +28,8 @@ PIP := $(BIN)/python -m pip --disable-pip-version-check --no-cache-dir -qq
 # Where flake8-async can find something. It takes minutes for all of them, so it reads only what has changed since, and
 # leaves the tests, which are most of the lines, to Ruff.
 SOURCES := lifecycle leases transport actors _tenure examples benchmarks
+# pip compiles on one core only. Some packages ship files that do not compile, which pip ignores too.
+COMPILE := { $(BIN)/python -W ignore -m compileall -qq -j 0 $(VENV)/lib $(SOURCES) || true; }
 ASYNCHRONOUS := $(shell grep -rlwsE --include='*.py' 'async|await|trio|BaseException' $(SOURCES))
 
 .PHONY: help demo servers test test-system test-all coverage check bench soak docs clean
@@ -96,6 +99,7 @@ soak: $(VENV)/.test servers
 	$(BIN)/python -m tests.actors.testing.simulation --seeds 2000
 	$(BIN)/python -m tests.soak --full-size
 	$(BIN)/python -m tests.soak --tubes $(ARGS)
+	$(BIN)/python -m tools.mutations
 	$(BIN)/python -m tests.acceptance $(ARGS)
 
 docs: $(VENV)/.test
@@ -126,11 +130,11 @@ $(VENV)/.core: $(VENV)/.made pyproject.toml
 
 $(VENV)/.test: $(VENV)/.made pyproject.toml
 	@echo "Installing Tenure and what its tests need into $(VENV)"
-	@$(PIP) install -e '.[test]' && touch $(VENV)/.core $@
+	@$(PIP) install --no-compile -e '.[test]' && $(COMPILE) && touch $(VENV)/.core $@
 
 $(VENV)/.dev: $(VENV)/.made pyproject.toml
 	@echo "Installing Tenure, what its tests need and the checkers into $(VENV)"
-	@$(PIP) install -e '.[dev,test]' && touch $(VENV)/.core $(VENV)/.test $@
+	@$(PIP) install --no-compile -e '.[dev,test]' && $(COMPILE) && touch $(VENV)/.core $(VENV)/.test $@
 
 $(VENV)/.linted: $(VENV)/.dev $(ASYNCHRONOUS)
 	$(FLAKE8) $(filter %.py,$(if $(filter $<,$?),$^,$?))
