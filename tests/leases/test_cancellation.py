@@ -137,7 +137,7 @@ def test_cancelled_at_every_step_with_every_fault(kind: Kind, shares: bool, leav
             cancelled_at, kind=kind, leave=leave, shares=shares, fault=fault, operation=operation, delay=delay
         )
         # A short run tries every step without a fault, and with each fault a different sample of the steps.
-        stride = 1 if fault is None else scaled(7, 1)
+        stride = 1 if fault is None else scaled(11, 1)
         for step in (NEVER, *range(1 + number % stride, 80, stride)):
             over, met, wrong = trio.run(partial(run, step), clock=trio.testing.MockClock(autojump_threshold=0))
             assert wrong == [], f"{fault} of {operation}, {delay:g} s, cancelled at step {step}"

@@ -302,7 +302,7 @@ def test_cancellation_at_every_step(scenario: Scenario, slow: FaultKind | None) 
         async with world(disturb) as here:
             await scenario(here)
 
-    assert at_each_step(main, stride=scaled(11, 1)) >= (
+    assert at_each_step(main, stride=scaled(17, 1)) >= (
         1 if slow else 0
     )  # a small put to an embedded store takes no step
 

@@ -33,7 +33,7 @@ async def test_guarantees_hold_under_random_faults(simulation, name):
 
 
 def test_a_seed_replays_in_another_process_with_another_hash_seed():
-    names = scaled(["claim", "channel", "tube"], list(SCENARIOS))
+    names = scaled(["claim", "metadata"], list(SCENARIOS))
     command = [sys.executable, "-m", __package__, "--first=3", "--seeds=1", "--digests", *names]
     there = subprocess.check_output(command, cwd=ROOT, env={**os.environ, "PYTHONHASHSEED": "77"}, text=True)
     assert there.split() == [run_simulation(SCENARIOS[name], seeds=[3], check_replay=False)[0].digest for name in names]
@@ -143,4 +143,6 @@ def test_a_planted_bug_is_caught(plant, scenario, problem, monkeypatch):
 def test_a_planted_entity_bug_is_caught(plant, problem, monkeypatch):
     plant(monkeypatch.setattr)
     with pytest.raises(SimulationFailed, match=problem):
-        run_simulation(SCENARIOS["bank"], seeds=range(1, 160, 4), faults=range(1000))  # These have a split brain.
+        # These seeds have a split brain. A stale read is the one bug that the first of them misses.
+        seeds = range(5 if plant is read_without_the_fence else 1, 160, 4)
+        run_simulation(SCENARIOS["bank"], seeds=seeds, faults=range(1000))
