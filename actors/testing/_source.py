@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import ast
 import linecache
-import re
 import sys
 import threading
 from collections import ChainMap
@@ -24,7 +23,6 @@ if TYPE_CHECKING:
 KIT: Final = __name__.rpartition(".")[0]
 TENURE: Final = frozenset({"actors", "leases", "lifecycle", "transport"})
 _LIBRARIES: Final = TENURE | {"trio", "outcome"} | sys.stdlib_module_names
-_OPENS: Final = re.compile(r"open_(system|runtime)\(")
 _LOCKS: Final = (type(threading.Lock()), type(threading.RLock()), threading.Condition, threading.Semaphore)
 
 
@@ -135,8 +133,7 @@ def skipped_assertion(error: BaseException) -> str | None:
         for frame, line in dropwhile(lambda entry: entry[0] is not opener, walk_tb(each.__traceback__)):
             nodes = [] if is_library(frame) else [node for node, _ in enclosing_statements(frame, line)]
             if frame is opener:  # The code after the block does run.
-                blocks = [node for node in nodes if isinstance(node, ast.AsyncWith)]
-                nodes = [node for node in blocks if any(_OPENS.search(ast.unparse(item)) for item in node.items)][-1:]
+                nodes = [node for node in nodes if _opens(node, "open_system", "open_runtime")][-1:]
             for node in ast.walk(nodes[0]) if nodes else ():
                 if isinstance(node, ast.Assert) and node.lineno >= line > getattr(nodes[0], "lineno", 0):
                     return f"{frame.f_code.co_filename}:{node.lineno}"
@@ -161,6 +158,12 @@ def interruption_site(error: BaseException) -> str | None:
     return None if is_cancellation else "a raise statement"
 
 
+def _opens(node: ast.AST, *functions: str) -> bool:
+    """Return whether `node` is an `async with` statement that calls one of `functions`."""
+    items = node.items if isinstance(node, ast.AsyncWith) else []
+    return any(f"{function}(" in ast.unparse(item) for item in items for function in functions)
+
+
 def _is_last_wait(frame: FrameType, line: int, callee: FrameType) -> bool:
     """Return whether `frame` waits for `callee` at the very end of its function or `open_test_system` block."""
     statements = [each.node for each in enclosing_statements(frame, line)]
@@ -177,7 +180,7 @@ def _is_last_wait(frame: FrameType, line: int, callee: FrameType) -> bool:
     for node in reversed(statements):
         if not isinstance(node, ast.AsyncWith | ast.AsyncFunctionDef) or inner not in (node, node.body[-1]):
             return False
-        if isinstance(node, ast.AsyncWith) and any("open_test_system" in ast.unparse(item) for item in node.items):
+        if _opens(node, "open_test_system"):
             break
         inner = node
     return True

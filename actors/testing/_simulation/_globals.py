@@ -20,7 +20,7 @@ from lifecycle._util._environment import simulated_environment
 from ._process import Process
 
 if TYPE_CHECKING:
-    from collections.abc import Generator
+    from collections.abc import Callable, Generator
 
 _SINGLE_USE: Final = frozenset({"MetadataTargets", "MetadataWriter", "Node", "Schedule"})
 """The classes whose instances only one process can use. Others, such as `MemoryStore`, may be shared on purpose."""
@@ -57,7 +57,7 @@ class _Snapshot:
                 return shared[pid]
 
         Pickler(data := io.BytesIO()).dump(root)
-        self.restore = lambda: Unpickler(io.BytesIO(data.getvalue())).load()
+        self.restore: Callable[[], object] = lambda: Unpickler(io.BytesIO(data.getvalue())).load()
 
 
 @contextmanager

@@ -27,7 +27,7 @@ EPOCH: Final = 1_893_456_000.0
 
 READS_PER_PAUSE: Final = 1000
 READ_PAUSE: Final = 0.005
-"""The seconds that so many clock readings in one step take. Otherwise a busy wait would never end."""
+"""Seconds that pass per `READS_PER_PAUSE` clock readings in one step. Otherwise a busy wait would never end."""
 
 
 @final

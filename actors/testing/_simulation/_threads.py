@@ -168,7 +168,7 @@ class SimulatedThread:
     def sleep(self, seconds: float) -> None:
         """Replace `time.sleep`."""
         self.ahead += seconds
-        # Whoever wanted the lock meanwhile would block for real, so the holder keeps its turn.
+        # Another thread or task that acquired the lock would block in real time, so the holder does not yield.
         if self._sleeps_under_lock < MAX_SLEEPS_UNDER_LOCK and holds_lock():
             self._sleeps_under_lock += 1
         else:
