@@ -162,6 +162,7 @@ class RealPlatform:
                     stdin=PIPE,
                     stdout=PIPE,
                     stderr=log,
+                    start_new_session=True,  # Otherwise a paused process gets SIGHUP when the invoking shell exits.
                 )
             try:
                 assert await process.stdout.receive_some(), f"the application did not start; see {log.name}"

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import subprocess
 import sys
-import tarfile
 from typing import TYPE_CHECKING
 
 import pytest
@@ -24,8 +23,8 @@ def pystalkd(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("pystalkd")
     pip = (sys.executable, "-m", "pip", "--disable-pip-version-check", "-q")
     fetch((*pip, "download", "--no-deps", "--no-binary", ":all:", "pystalkd==1.3.0"), folder)
-    with tarfile.open(next(folder.glob("*.tar.gz"))) as archive:
-        archive.extractall(folder, filter="data")
+    # tarfile has no safe extraction before Python 3.11.4.
+    subprocess.run(("tar", "--no-same-owner", "-xzf", next(folder.glob("*.tar.gz"))), cwd=folder, check=True)
     return folder / "pystalkd-1.3.0"
 
 
