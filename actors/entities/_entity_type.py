@@ -109,6 +109,13 @@ class EntityType:
             raise InvalidState(path_of(entity), problem)
         return data
 
+    def decode_state(self, entity: EntityId, data: bytes) -> Any:
+        """Return the state that a turn starts from, given the bytes of an earlier turn. Raises `InvalidState`."""
+        try:
+            return self._state_codec.decode(data)
+        except ValueError as error:
+            raise InvalidState(path_of(entity), f"it cannot be deserialized ({error})") from error
+
     def restore_state(self, entity: EntityId, stored: StoredState | None) -> tuple[Any, bytes]:
         """Return the upgraded or default state, and the serialization that needs no write. Raises `InvalidState`.
 
@@ -122,10 +129,7 @@ class EntityType:
 
     def _decode_state(self, entity: EntityId, stored: StoredState) -> tuple[Any, bytes]:
         data = stored.data if stored.version == self.version else self._upgrade(entity, stored)
-        try:
-            state = self._state_codec.decode(data)
-        except ValueError as error:
-            raise InvalidState(path_of(entity), f"it cannot be deserialized ({error})") from error
+        state = self.decode_state(entity, data)
         rewritten = self.encode_state(entity, state)
         if rewritten != data and (dropped := dropped_fields(data, rewritten)):
             problem = f"saving it would erase the unknown fields {dropped[:10]}; remove them in an upgrade function"

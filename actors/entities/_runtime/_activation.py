@@ -287,7 +287,13 @@ class Activation:
         if message_type is None:  # It comes from another version of the application.
             raise _Rejected(MessageRefused(path_of(self.entity), type(call.message_type, (), {})))
         message = message_type.codec.decode(call.data)
-        instance = self._restore() if self._instance is None else self._instance
+        instance = self._instance
+        if instance is None:
+            instance = self._restore()
+        elif self._baseline is self._type.default_data:  # A default may generate values, such as a UUID.
+            instance.state = self._type.new_state()
+        else:
+            instance.state = self._type.decode_state(self.entity, self._baseline)
         instance.effects_ = effects = TurnEffects(context, self._type, self.entity[1], self._reminders, [], [])
         if call.stored is not None:
             effects.consume(call.stored)
