@@ -12,7 +12,8 @@ During shutdown, both actors keep running while other stopping actors use them, 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, ClassVar
+from typing import TYPE_CHECKING, Any, ClassVar, Final
+from weakref import WeakKeyDictionary, WeakSet
 
 import attrs
 import trio
@@ -34,6 +35,7 @@ if TYPE_CHECKING:
 
     from ._core._context import ActorContext
     from ._core._message import Exit
+    from ._core._ref import AnyRef
 
 __all__ = ["GetHubSnapshot", "GetSnapshot", "LeaseKeepalive", "WatchFollower"]
 
@@ -66,19 +68,19 @@ class LeaseKeepalive(Actor[GetSnapshot]):
 
     outlasts_: ClassVar[int] = 2
 
-    def __init__(self, manager: LeaseManager) -> None:
+    def __init__(self, manager: LeaseManager, shared_: bool = False) -> None:
         self.manager = manager
+        self._runner = _Runner.of(manager, shared=shared_)
 
     async def started(self) -> None:
-        await _begin(self.context, self.manager.run)
+        await self._runner.start(self.context, self.manager.run, is_running=self.manager.running)
 
     async def stopping(self, reason: Exit) -> None:
         try:
-            await _run_until_others_stop(
-                self.context, self.manager.run, lambda: self.manager.snapshot(most=0).handles > 0
-            )
+            await self._runner.finish(self.context, self.manager.run, lambda: self.manager.snapshot(most=0).handles > 0)
         finally:
-            self.manager.close()
+            if self._runner.leave(self.context):
+                self.manager.close()
 
     @handles(GetSnapshot)
     def get_snapshot(self, msg: GetSnapshot) -> LeaseManagerSnapshot:
@@ -96,14 +98,15 @@ class WatchFollower(Actor[GetHubSnapshot]):
 
     outlasts_: ClassVar[int] = 2
 
-    def __init__(self, hub: WatchHub) -> None:
+    def __init__(self, hub: WatchHub, shared_: bool = False) -> None:
         self.hub = hub
+        self._runner = _Runner.of(hub, shared=shared_)
 
     async def started(self) -> None:
-        await _begin(self.context, self.hub.run)
+        await self._runner.start(self.context, self.hub.run, is_running=self.hub.snapshot().running)
 
     async def stopping(self, reason: Exit) -> None:
-        await _run_until_others_stop(self.context, self.hub.run, lambda: bool(self.hub.snapshot().prefixes))
+        await self._runner.finish(self.context, self.hub.run, lambda: bool(self.hub.snapshot().prefixes))
 
     @handles(GetHubSnapshot)
     def get_snapshot(self, msg: GetHubSnapshot) -> HubSnapshot:
@@ -111,26 +114,65 @@ class WatchFollower(Actor[GetHubSnapshot]):
         return self.hub.snapshot()
 
 
-async def _begin(context: ActorContext[Any], run: Callable[[], Awaitable[None]]) -> None:
-    """Start `run` in a background task. An error before its first checkpoint fails the actor's start."""
-    begun = trio.Event()
+class _Runner:
+    """Runs a lease manager or watch hub in one actor at a time.
 
-    async def drive() -> None:
-        begun.set()  # does not yield, so run() reaches its first checkpoint before the waiter resumes
-        await run()
+    Each actor has its own runner, except that those of `Cluster.children` share one. When one of them stops or crashes,
+    the next takes over. They leave a service alone that something else runs, such as `open_leases`.
+    """
 
-    context.start_soon(drive)
-    await begun.wait()
-    await trio.lowlevel.checkpoint()  # raises Cancelled if run() has already failed
+    def __init__(self, *, shared: bool) -> None:
+        self._shared = shared
+        self._actors: WeakSet[AnyRef] = WeakSet()
+        self._lock = trio.Lock()
+
+    @staticmethod
+    def of(service: object, *, shared: bool) -> _Runner:
+        runner = _Runner(shared=shared)
+        return _SHARED_RUNNERS.setdefault(service, runner) if shared else runner
+
+    async def start(self, context: ActorContext[Any], run: Callable[[], Awaitable[None]], *, is_running: bool) -> None:
+        """Start `run` in a background task. An error before its first checkpoint fails the actor's start."""
+        if self._shared and is_running and not self._lock.locked():
+            return
+        self._actors.add(context.ref)
+        begun = trio.Event()
+
+        async def drive() -> None:
+            begun.set()  # does not yield, so run() reaches its first checkpoint before the waiter resumes
+            await self._run_locked(run)
+
+        context.start_soon(drive)
+        await begun.wait()
+        await trio.lowlevel.checkpoint()  # raises Cancelled if run() has already failed
+
+    async def finish(
+        self, context: ActorContext[Any], run: Callable[[], Awaitable[None]], is_used: Callable[[], bool]
+    ) -> None:
+        """Call `run` again, and cancel it once it is unused or no other actor is stopping."""
+        if context.ref not in self._actors or not is_used():
+            return
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._run_locked, run)
+            await wait_for_other_actors(context.system, is_used, trio.current_effective_deadline)
+            nursery.cancel_scope.cancel()
+
+    def leave(self, context: ActorContext[Any]) -> bool:
+        """Remove an actor, and return whether it was the last one that runs the service."""
+        if context.ref not in self._actors:
+            return False
+        self._actors.remove(context.ref)
+        return not any(ref.alive for ref in self._actors)
+
+    async def _run_locked(self, run: Callable[[], Awaitable[None]]) -> None:
+        try:
+            self._lock.acquire_nowait()  # `acquire` would yield even if the lock is free.
+        except trio.WouldBlock:
+            await self._lock.acquire()
+        try:
+            await run()
+        finally:
+            self._lock.release()
 
 
-async def _run_until_others_stop(
-    context: ActorContext[Any], run: Callable[[], Awaitable[None]], is_used: Callable[[], bool]
-) -> None:
-    """Call `run`, and cancel it once it is unused or no other actor is stopping."""
-    if not is_used():
-        return
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(run)
-        await wait_for_other_actors(context.system, is_used, trio.current_effective_deadline)
-        nursery.cancel_scope.cancel()
+_SHARED_RUNNERS: Final[WeakKeyDictionary[object, _Runner]] = WeakKeyDictionary()

@@ -52,7 +52,8 @@ class Cluster:
 
     Args:
         node: The local node. Its `NodeSettings.cluster` names the cluster.
-        leases: The coordination store that all members share.
+        leases: The coordination store that all members share, as `Leases(store)` or from `open_leases`. Enter
+            `open_leases` before `open_system`, so that the node can still leave the cluster at shutdown.
         address: The address to advertise. Defaults to the first listening address.
         capabilities, metadata: Values to publish to the other members.
         ttl: The lease TTL in seconds. Peers remove a dead or hung node after this time. It also bounds how long this
@@ -142,7 +143,9 @@ class Cluster:
     def children(self) -> tuple[Child[Any], ...]:
         """Return the children to supervise, named `leases`, `watches`, `node` and `cluster`.
 
-        If some of these already run, start `ClusterKeeper` and the missing ones yourself.
+        The first two run the lease manager and the watch hub, unless something else does, such as `open_leases`. Those
+        of several clusters share the work, and the last to stop closes the manager. If the node already runs, omit its
+        child.
         """
         from actors.keepalive import LeaseKeepalive, WatchFollower
         from actors.node._keeper import NodeKeeper
@@ -150,8 +153,8 @@ class Cluster:
         from ._keeper import ClusterKeeper
 
         return (
-            Child[Any](LeaseKeepalive, self.leases.manager, name="leases"),
-            Child[Any](WatchFollower, self.leases.hub, name="watches"),
+            Child[Any](LeaseKeepalive, self.leases.manager, True, name="leases"),
+            Child[Any](WatchFollower, self.leases.hub, True, name="watches"),
             Child[Any](NodeKeeper, self.node, name="node"),
             Child[Any](ClusterKeeper, self, name="cluster"),
         )
