@@ -11,7 +11,7 @@ from coredis.exceptions import RedisError
 from leases._errors import NotAStore, OutcomeUnknown, PermissionRefused, StoreSilent
 from leases._net._limiter import CallLimiter
 
-from ._errors import WRONG_MODE, CommandUnconfirmed, RedisConnectFailed, connect_error, reply_error
+from ._errors import WRONG_MODE, CommandUnconfirmed, PrimaryChanged, RedisConnectFailed, connect_error, reply_error
 from ._pool import ConnectionPool
 from ._sentinel import PrimaryLocator
 
@@ -77,13 +77,16 @@ class RedisClient:
         *arguments: Argument,
         key: str = "",
         of_lease: bool = False,
+        writes: bool = False,
         once: bool = False,
     ) -> Any:
         """Send a command and return its reply. `operation` and `key` appear in errors.
 
-        With `once`, the command is not idempotent, and a lost reply raises OutcomeUnknown instead of StoreSilent.
+        `writes` says that it changes data. With `once`, it is not idempotent and replies with 1 if it took effect, and
+        a lost reply raises OutcomeUnknown instead of StoreSilent.
         """
-        return (await self._execute(operation, [(command, *arguments)], key, of_lease=of_lease, once=once))[0]
+        commands = [(command, *arguments)]
+        return (await self._execute(operation, commands, key, of_lease=of_lease, writes=writes, once=once))[0]
 
     async def put(self, *commands: Command, key: str, size: int) -> bool:
         """Run idempotent writes of `size` bytes atomically, and return whether the last one reports success.
@@ -94,7 +97,7 @@ class RedisClient:
         pipeline: list[Command] = [(b"MULTI",), *commands, (b"EXEC",)] if transaction else [*commands]
         if url.min_replicas:
             pipeline.append((b"WAIT", url.min_replicas, max(1, int(self._timeout(size) / 2 * 1000))))
-        replies = await self._execute("put", pipeline, key, size=size)
+        replies = await self._execute("put", pipeline, key, size=size, writes=True)
         replicas = replies.pop() if url.min_replicas else 0
         results = replies[-1] if transaction else replies
         for result in results:
@@ -115,6 +118,7 @@ class RedisClient:
         *,
         size: int = 0,
         of_lease: bool = False,
+        writes: bool,
         once: bool = False,
     ) -> list[Any]:
         pool, limiter = self._leases if of_lease else self._values
@@ -122,7 +126,7 @@ class RedisClient:
         async with limiter.slot(operation, timeout) as deadline:
             try:
                 with trio.move_on_at(deadline):
-                    return await pool.execute(commands, idempotent=not once)
+                    return await _execute_on_primary(pool, commands, writes=writes, once=once)
             except RedisConnectFailed as error:
                 raise connect_error(self._url, operation, error) from error.__cause__
             except CommandUnconfirmed as error:
@@ -131,3 +135,18 @@ class RedisClient:
                 raise reply_error(self._url, operation, error, key) from error
             pool.close_idle()  # If the host is gone, each of them would cost another timeout.
             raise unconfirmed(self._url.uid, operation, f"no reply within {timeout:g} s")
+
+
+async def _execute_on_primary(
+    pool: ConnectionPool, commands: Sequence[Command], *, writes: bool, once: bool
+) -> list[Any]:
+    """Execute commands, and repeat them on the new primary if a failover overlapped the call."""
+    try:
+        return await pool.execute(commands, idempotent=not once, writes=writes)
+    except PrimaryChanged as changed:
+        try:
+            replies = await pool.execute(commands, idempotent=not once, writes=writes)
+        except (RedisConnectFailed, RedisError) as error:
+            raise changed from error  # Their usual translation would claim that the call had no effect.
+        # If the first attempt was replicated in time, the second finds nothing to do.
+        return max(replies, changed.replies) if once else replies

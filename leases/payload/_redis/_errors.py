@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from coredis import exceptions as redis
 
@@ -59,6 +59,14 @@ class RedisConnectFailed(Exception):
 
 class CommandUnconfirmed(Exception):
     """The command was sent, but the primary did not confirm it."""
+
+
+class PrimaryChanged(CommandUnconfirmed):
+    """The commands were answered with `replies`, but the server has been replaced and may discard their effects."""
+
+    def __init__(self, replies: list[Any]) -> None:
+        super().__init__("the primary changed during the call")
+        self.replies = replies
 
 
 def error_code(error: Exception) -> str:

@@ -15,7 +15,7 @@ from coredis.exceptions import AuthorizationError, BusyLoadingError, ReadOnlyErr
 from leases._errors import CertificateRefused, LoginRefused, StoreClosed
 from leases._net._dial import StoreDialer
 
-from ._errors import CommandUnconfirmed, RedisConnectFailed, is_from_replica
+from ._errors import CommandUnconfirmed, PrimaryChanged, RedisConnectFailed, is_from_replica
 from ._stream import AnyioStream, RedisConnection
 
 if TYPE_CHECKING:
@@ -90,11 +90,12 @@ class ConnectionPool:
         while self._idle:
             self._idle.pop().invalidate()
 
-    async def execute(self, commands: Sequence[Command], *, idempotent: bool) -> list[Any]:
+    async def execute(self, commands: Sequence[Command], *, idempotent: bool, writes: bool = False) -> list[Any]:
         """Send commands on one connection and return their replies. If canceled, they may still take effect.
 
         Retries on a new connection if a pooled one leads to a demoted primary or, if `idempotent`, turns out to be
-        broken. Raises ConnectFailed, CommandUnconfirmed, or the first error reply as a RedisError.
+        broken. With `writes` and `min-replicas`, it then checks with the Sentinels that no failover overlapped the
+        call. Raises RedisConnectFailed, PrimaryChanged, CommandUnconfirmed, or the first error reply as a RedisError.
         """
         while self._idle:
             connection = self._idle.pop()
@@ -102,7 +103,7 @@ class ConnectionPool:
                 connection.invalidate()
                 continue
             try:
-                return await self._execute(connection, commands)
+                return await self._execute(connection, commands, writes)
             except RedisError as error:
                 if not is_from_replica(error):
                     raise
@@ -110,10 +111,11 @@ class ConnectionPool:
                 if not idempotent:
                     raise
             self.close_idle()
-        return await self._execute(await self._new_connection(), commands)
+        return await self._execute(await self._new_connection(), commands, writes)
 
-    async def _execute(self, connection: RedisConnection, commands: Sequence[Command]) -> list[Any]:
-        reuse = False
+    async def _execute(self, connection: RedisConnection, commands: Sequence[Command], writes: bool) -> list[Any]:
+        reuse, locator = False, self._locator
+        epoch = None if locator is None else locator.epoch
         try:
             replies = await connection.execute(commands)
             for reply in replies:
@@ -121,7 +123,10 @@ class ConnectionPool:
                     raise reply
             if any(map(_reports_missing, replies)):
                 await self._confirm_primary(connection)
-            reuse = not self._is_superseded(connection)
+            if writes and self.url.min_replicas and locator is not None:
+                # WAIT is not enough: replicas that are not promoted keep acknowledging the old primary's writes.
+                await locator.wait_settled()
+            reuse = not self._is_superseded(connection) and (locator is None or locator.epoch == epoch)
         except (ResponseError, BusyLoadingError) as error:
             reuse = not is_from_replica(error)
             raise
@@ -133,7 +138,7 @@ class ConnectionPool:
             else:
                 connection.invalidate()
         if not reuse:
-            raise CommandUnconfirmed("the primary changed during the call")
+            raise PrimaryChanged(replies)
         return replies
 
     async def _confirm_primary(self, connection: RedisConnection) -> None:

@@ -231,7 +231,7 @@ class RedisPayloads:
         encoded = [name.encode() for name in names]
         deleted = 0
         for some in _batches(encoded, _MAX_BATCH_ITEMS) or [[]]:
-            deleted += int(await calls.ask("delete", b"EVAL", DELETE, 1, key, *some, key=key.decode()))
+            deleted += int(await calls.ask("delete", b"EVAL", DELETE, 1, key, *some, key=key.decode(), writes=True))
         return deleted
 
     async def usage(self, lease_id: int, prefix: str = "") -> PayloadUsage:
@@ -259,7 +259,7 @@ class RedisPayloads:
         check_binding(lease_id)
         chosen = lease_id or randbits(62) + 1
         key = _key(chosen)
-        if not await self._open().ask("grant", b"EVAL", GRANT, 1, key, ttl, of_lease=True, once=True):
+        if not await self._open().ask("grant", b"EVAL", GRANT, 1, key, ttl, of_lease=True, writes=True, once=True):
             raise LeaseExists(self.uid, chosen)
         return LeaseGrant(chosen, ttl)
 
@@ -275,7 +275,7 @@ class RedisPayloads:
         for some in _batches(asked, _MAX_BATCH_ITEMS) or [[]]:
             keys = map(_key, some)
             try:
-                ttls = await calls.ask("keep_alive", b"EVAL", KEEP_ALIVE, len(some), *keys, of_lease=True)
+                ttls = await calls.ask("keep_alive", b"EVAL", KEEP_ALIVE, len(some), *keys, of_lease=True, writes=True)
             except StoreError:
                 if not answers:
                     raise
@@ -297,7 +297,7 @@ class RedisPayloads:
     async def revoke(self, lease_id: int) -> None:
         """Revoke a lease and delete its values. Raises LeaseNotFound or OutcomeUnknown."""
         check_lease_id(lease_id)
-        if not await self._open().ask("revoke", b"UNLINK", _key(lease_id), of_lease=True, once=True):
+        if not await self._open().ask("revoke", b"UNLINK", _key(lease_id), of_lease=True, writes=True, once=True):
             raise LeaseNotFound(self.uid, lease_id)
 
     # Opening and closing

@@ -38,7 +38,8 @@ class RedisUrl:
     - `ca=`, `cert=`, `key=`: PEM files, with `rediss://` only.
     - `db=`: the database, as an alternative to the path.
     - `timeout=`: the timeout per call in seconds (default 5). See `RedisPayloads` for large values.
-    - `min-replicas=`: how many replicas must acknowledge a put before it returns (default 0).
+    - `min-replicas=`: how many replicas must acknowledge a put before it returns (default 0). With Sentinel, every
+      write then also checks that no failover overlapped it.
 
     `redis+sentinel://[user@]host:port,host:port/service/db` finds the primary through Sentinel; `rediss+sentinel://`
     uses TLS. The hosts are the Sentinels (default port 26379), and `endpoint` is the first of them. If they require a

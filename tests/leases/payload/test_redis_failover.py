@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 
@@ -12,7 +13,7 @@ from actors.testing import eventually
 from leases import LoginRefused, NotAStore, RedisPayloads, StoreSilent, StoreUnavailable, open_payloads
 from tests._ports import free_port
 
-from ._redis import RedisServer, SentinelServer
+from ._redis import RedisServer, SentinelServer, key
 
 VALUE = {"a": (b"1",)}
 FAST_SYNC = ("--repl-diskless-sync-delay", "0")
@@ -125,22 +126,68 @@ async def test_the_client_follows_a_sentinel_failover(pair, planned):
 
 @pytest.mark.slow
 async def test_min_replicas_loses_no_put_in_a_planned_failover(pair):
+    """The replica that is not promoted keeps acknowledging writes, and only one Sentinel knows of the failover."""
     old, new = pair
-    with SentinelServer(old) as sentinel, trio.fail_after(55):
-        await replica_is_known(sentinel)
-        async with open_payloads(f"redis+sentinel://{sentinel.endpoint}/main?min-replicas=1") as payloads:
-            await payloads.grant(600, lease_id=1)
-            await payloads.put(1, VALUE)  # Only a put waits for replication, which then includes the grant.
-            assert sentinel.ask("SENTINEL", "FAILOVER", "main") == b"+OK\r\n"
-            accepted, finished = ["a"], False
-            while not finished:
-                with suppress(StoreUnavailable):
-                    await payloads.put(1, {str(len(accepted)): (b"1",)})
-                    accepted.append(str(len(accepted)))
-                    finished = b"slave" in old.ask("ROLE")
-                await trio.sleep(0.01)
+    spare = RedisServer(*FAST_SYNC, "--replicaof", "127.0.0.1", str(old.port), "--replica-priority", "0")
+    with spare, trio.fail_after(55):
+        await eventually(lambda: b"master_link_status:up" in spare.ask("INFO", "replication"), within=30, poll=0.05)
+        with SentinelServer(old) as follower, SentinelServer(old) as leader:
+            url = f"redis+sentinel://{follower.endpoint},{leader.endpoint}/main?min-replicas=1&timeout=20"
+            accepted = []
+
+            async def write(prefix):
+                for number in itertools.count():
+                    await payloads.put(1, {f"{prefix}{number}": (bytes(300_000 if prefix == "large" else 1),)})
+                    accepted.append(f"{prefix}{number}")
+                    if str(new.port).encode() in spare.ask("ROLE"):
+                        return
+                    await trio.sleep(0.02)
+
+            async with open_payloads(url) as payloads, trio.open_nursery() as nursery:
+                await payloads.grant(600, lease_id=1)
+                # A new replica lags by up to a second after its first sync.
+                await eventually(lambda: new.ask("EXISTS", key(1)) == b":1\r\n", within=30, poll=0.05)
+                await eventually(lambda: leader.ask("SENTINEL", "FAILOVER", "main") == b"+OK\r\n", within=30, poll=0.05)
+                for prefix in ("small", "large"):
+                    nursery.start_soon(write, prefix)
         async with open_payloads(new.url) as direct:
             assert sorted(await direct.names(1)) == sorted(accepted)
+
+
+async def test_no_write_returns_while_one_sentinel_promotes_a_replica(pair):
+    old, new = pair
+    new.ask("ACL", "SETUSER", "default", "-slaveof", "-replicaof")  # Stalls the failover until the test promotes it.
+    spare = RedisServer(*FAST_SYNC, "--replicaof", "127.0.0.1", str(old.port), "--replica-priority", "0")
+    with spare, SentinelServer(old) as follower, SentinelServer(old) as leader, trio.fail_after(55):
+        url = f"redis+sentinel://{follower.endpoint},{leader.endpoint}/main?min-replicas=1&timeout=50"
+        async with open_payloads(url) as payloads, open_payloads(old.url) as stale, open_payloads(new.url) as direct:
+            for lease_id in (1, 2, 3):
+                await payloads.grant(600, lease_id=lease_id)
+            await payloads.put(1, VALUE)
+            await eventually(lambda: leader.ask("SENTINEL", "FAILOVER", "main") == b"+OK\r\n", within=30, poll=0.05)
+            await eventually(
+                lambda: b"wait_promotion" in leader.ask("SENTINEL", "MASTER", "main"), within=30, poll=0.02
+            )
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(partial(payloads.grant, 600, lease_id=4))  # Replicated before the promotion.
+                await eventually(lambda: new.ask("EXISTS", key(4)) == b":1\r\n", within=30, poll=0.02)
+                new.ask("ACL", "SETUSER", "default", "+slaveof", "+replicaof")
+                new.ask("REPLICAOF", "127.0.0.1", str(free_port()))  # The following writes are not.
+                new.ask("CONFIG", "SET", "replica-read-only", "no")
+                new.ask("EXPIRE", key(3), "100")
+                nursery.start_soon(payloads.put, 1, {"b": (b"2",)})
+                nursery.start_soon(payloads.delete, 1, ["a"])
+                nursery.start_soon(payloads.revoke, 2)
+                nursery.start_soon(payloads.keep_alive, [3])
+
+                async def old_primary_has_the_writes():
+                    return await stale.names(1) == ["b"]
+
+                await eventually(old_primary_has_the_writes, within=30, poll=0.02)
+                new.ask("REPLICAOF", "NO", "ONE")
+            assert await direct.names(1) == ["b"]
+            assert (await direct.time_to_live(3)).remaining > 100
+            assert await direct.keep_alive([2, 4]) == {2: 0.0, 4: 600.0}
 
 
 async def test_the_highest_epoch_wins_and_failed_sentinels_are_tolerated(caplog):
@@ -161,6 +208,14 @@ async def test_the_highest_epoch_wins_and_failed_sentinels_are_tolerated(caplog)
                 await store.put(1, VALUE)
         assert (old.ask("DBSIZE"), new.ask("DBSIZE")) == (b":0\r\n", b":1\r\n")
         assert "last known Redis primary" in caplog.text
+
+
+async def test_min_replicas_warns_if_the_url_omits_a_sentinel(redis_server, caplog):
+    with SentinelServer(redis_server, f"sentinel known-sentinel main 127.0.0.1 {free_port()} {'a' * 40}") as sentinel:
+        async with open_payloads(f"redis+sentinel://{sentinel.endpoint}/main?min-replicas=1") as payloads:
+            for _ in range(2):
+                await payloads.grant(60)
+    assert caplog.text.count("lists 1 of the 2 Sentinels") == 1
 
 
 async def test_sentinel_logins_and_setup_errors(monkeypatch):
