@@ -113,7 +113,7 @@ class BlockedSend:
         self.box: MessageQueue = box
         self.item: MessageEnvelope = item
         self.task: trio.lowlevel.Task | None = None
-        self.error: ActorStopped | MailboxFull | None = None
+        self.error: Exception | None = None
         self.cancelled: bool = False
         self.on_admitted: Callable[[], None] | None = None
         """Called when the wait ends, for a sender without a local task: a remote node, a timer or a router."""

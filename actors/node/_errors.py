@@ -48,7 +48,7 @@ class NodeLost(NodeError):
 
 @attrs.define(eq=False)
 class NotPortable(NodeError):
-    """A message or its reply cannot be serialized or deserialized. See `problem` and `__cause__`."""
+    """A message or its reply is too large, or cannot be serialized or deserialized. See `problem` and `__cause__`."""
 
     path: str
     message_type: type[object]

@@ -246,7 +246,7 @@ class Node:
             if self._nursery is None:
                 raise NodeStopped(self.name)
             session = self._local.sessions.get(node)
-            if session is not None and session.is_up:
+            if session is not None and session.is_open:
                 return session
             await self._sessions.change.wait()
 

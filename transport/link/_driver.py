@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import re
 import ssl
 from typing import TYPE_CHECKING, Final, final
 
@@ -36,6 +37,11 @@ BATCH_DELAY: Final = 1e-3
 MAX_DISCARD_BYTES: Final = 1 << 20
 """Bytes to read and discard after a protocol violation, so that the peer can still receive the close frame."""
 
+_NORMAL_CLOSE_CODES: Final = (1000, 1001, 1005)
+
+_OVERSIZED_REASON: Final = re.compile(r"bulk frame (?:exceeds|of more than) ([1-9][0-9]*) bytes")
+"""The close reason after an oversized frame. It is the only way in which older nodes reveal their limit."""
+
 
 @final
 class MeteredStream(trio.abc.Stream):
@@ -50,6 +56,7 @@ class MeteredStream(trio.abc.Stream):
         self.received = 0
         self.discarding = False
         """Whether input is discarded."""
+        self._discarded = 0
         self.problem: Exception | None = None
         """The error that ended reading."""
         self.intercept: Callable[[bytes], bool] = lambda _: False
@@ -64,7 +71,8 @@ class MeteredStream(trio.abc.Stream):
                     raise trio.ClosedResourceError("read limit exceeded")
             try:
                 data = await self._receive(limit)
-                while self.discarding and data and self.received < MAX_DISCARD_BYTES:
+                while self.discarding and data and self._discarded < MAX_DISCARD_BYTES:
+                    self._discarded += len(data)
                     self.received += len(data)
                     data = await self._receive(limit)
             except (trio.BrokenResourceError, trio.ClosedResourceError) as exc:
@@ -135,6 +143,8 @@ class LinkDriver:
         """Whether no more frames may be written."""
         self.heard_out = False
         """Whether the peer's close frame has arrived."""
+        self.peer_failed = False
+        """Whether the peer closed the link because of an error."""
         self._aborted = False
         """Whether the connection is unusable in both directions."""
         self._writer_idle = trio.Event()
@@ -258,8 +268,8 @@ class LinkDriver:
                 self._posted = self._outbox.control.posted
                 data = b"" if self._send_nowait() else self._next()
                 self.parked = parked = None if data else trio.Event()
-                if self._outbox.overdue:
-                    self._run_callback(self._report_expired)  # The callback may post, so `parked` is set first.
+                if self._outbox.overdue or self._outbox.oversized:
+                    self._run_callback(self._report_dropped)  # The callback may post, so `parked` is set first.
                 if self._outbox.capacity_recovered():
                     self._run_callback(self._notify_capacity)
                 if parked is None:
@@ -311,7 +321,13 @@ class LinkDriver:
         message = self._outbox.next(now, self._inbound.answer(now))
         return websocket.message_bytes(message) if message else b""
 
-    def _report_expired(self) -> None:
+    def _report_dropped(self) -> None:
+        oversized, self._outbox.oversized = self._outbox.oversized, []
+        for size in oversized:
+            _log.error(
+                "Dropped a frame of %d bytes that was queued before the handshake: node %r accepts at most %d.",
+                size, self._handshaker.claimed, self._outbox.peer_limit,
+            )  # fmt: skip
         overdue, self._outbox.overdue = self._outbox.overdue, []
         for frame in overdue:
             self._expired(frame)
@@ -394,6 +410,9 @@ class LinkDriver:
         elif code == REFUSED and reason == AlreadyLinked.code:
             self._end(Why.REPLACED)
         else:
+            self.peer_failed = code not in _NORMAL_CLOSE_CODES
+            if stated := _OVERSIZED_REASON.search(reason):
+                self._outbox.peer_limit = int(stated[1])
             self._end(Why.PEER_CLOSED, f"{code} {reason}".strip())
         self._input_closed.set()
         self._writer_idle.set()
@@ -411,6 +430,7 @@ class LinkDriver:
         if self._handshaker.peer is not None:
             self._meter.allowance = None
             self._outbox.credit = self._handshaker.peer.window
+            self._outbox.peer_limit = self._handshaker.peer_limit or self._outbox.peer_limit
             self._link_state.mark_up()
             self._up()
             self.wake()

@@ -62,15 +62,16 @@ class OutboxFull(LinkError):
 
 
 class FrameTooLarge(LinkError):
-    """A frame of `size` bytes exceeds its lane's `limit`."""
+    """A frame of `size` bytes exceeds its lane's `limit`, which is the lower of the two nodes' for the bulk lane."""
 
-    def __init__(self, size: int, limit: int) -> None:
-        super().__init__(size, limit)
+    def __init__(self, size: int, limit: int, setting_: str = "the limit in LinkSettings") -> None:
+        super().__init__(size, limit, setting_)
         self.size = size
         self.limit = limit
+        self._setting = setting_
 
     def __str__(self) -> str:
-        return f"Frame of {self.size} bytes exceeds the lane's limit of {self.limit}. Split it or use the bulk lane."
+        return f"Frame of {self.size} bytes exceeds the limit of {self.limit}. Split it, or raise {self._setting}."
 
 
 class LinkLost(LinkError):

@@ -42,6 +42,8 @@ class _Hello(msgspec.Struct, frozen=True, tag="hello", tag_field="is"):
     versions: tuple[_Number, _Number]
     window: _Number
     nonce: Annotated[bytes, msgspec.Meta(min_length=NONCE, max_length=NONCE)]
+    bulk_frame: _Number = 0
+    """The largest bulk frame that the node accepts, or 0 if not stated. Older nodes omit and ignore it."""
 
 
 class _Proof(msgspec.Struct, frozen=True, tag="proof", tag_field="is"):
@@ -70,6 +72,7 @@ class Handshake:
         window: int,
         *,
         dials: bool,
+        bulk_frame: int = 0,
         address: str = "",
         names: tuple[str, ...] | None = None,
         admit: Callable[[Peer], None] | None = None,
@@ -80,7 +83,8 @@ class Handshake:
         self._names = names
         self._admit = admit
         nonce = secrets.token_bytes(NONCE)
-        self._hello = _encode(_Hello(me.node, me.incarnation, me.cluster, me.fingerprint, me.versions, window, nonce))
+        hello = _Hello(me.node, me.incarnation, me.cluster, me.fingerprint, me.versions, window, nonce, bulk_frame)
+        self._hello = _encode(hello)
         self._theirs: tuple[_Hello, bytes] | None = None
         self.peer: Peer | None = None
         """The authenticated peer, or None until the handshake completes."""
@@ -89,6 +93,11 @@ class Handshake:
     def claimed(self) -> str | None:
         """The name that the peer presented, possibly not yet authenticated."""
         return None if self._theirs is None else self._theirs[0].node
+
+    @property
+    def peer_limit(self) -> int:
+        """The largest bulk frame that the peer accepts, in bytes, or 0 if it has not said."""
+        return 0 if self._theirs is None else self._theirs[0].bulk_frame
 
     def begin(self) -> bytes:
         """Return the dialer's first message."""

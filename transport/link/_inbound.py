@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, final
 
 from transport._framing._bundle import BEAT, CREDIT, LAST, PIECE, item
+from transport._framing._frame import LONGEST_HEADER
 
 from ..wire import BundleRefused, read_bundle
 from ._heartbeat import RoundTrip
@@ -69,6 +70,7 @@ class Inbound:
         "frames",
         "left",
         "messages",
+        "oversized",
         "trip",
         "window",
     )
@@ -79,6 +81,8 @@ class Inbound:
         self._parts: list[bytes] = []
         """The chunks of the incomplete bulk frame."""
         self._size = 0
+        self.oversized: Callable[[bytes, int], object] | None = None
+        """If set, it gets the start and size of a bulk frame over the limit, which is otherwise a protocol error."""
         self.window = ReceiveWindow(window)
         self.trip = RoundTrip()
         self.beat_due = False
@@ -120,15 +124,20 @@ class Inbound:
         return said + item(CREDIT, credit.to_bytes(4, "little")) if credit else said
 
     def _piece(self, content: bytes, *, last: bool) -> None:
+        if self._size < self._max_bytes or self._size < LONGEST_HEADER:
+            self._parts.append(content)
         self._size += len(content)
         if not self.window.record(len(content)):
             raise BundleRefused("bulk data exceeds the granted credit")
-        if self._size > self._max_bytes:
+        oversized = self.oversized if self._size > self._max_bytes else None
+        if self._size > self._max_bytes and oversized is None:
             raise BundleRefused(f"bulk frame exceeds {self._max_bytes} bytes")
-        self._parts.append(content)
         if last:
-            frame = content if len(self._parts) == 1 else b"".join(self._parts)
+            frame, size = b"".join(self._parts), self._size
             self._parts.clear()
             self._size = 0
             self.frames += 1
-            self._receive(frame, Lane.BULK)
+            if oversized is None:
+                self._receive(frame, Lane.BULK)
+            else:
+                oversized(frame[:LONGEST_HEADER], size)

@@ -36,7 +36,7 @@ class LinkStats:
     """Frames written fully or partly, in both lanes."""
 
     frames_expired: int
-    """Frames dropped because their deadline passed in the send queue."""
+    """Frames dropped from the send queue because their deadline passed or the peer's size limit was lower."""
 
     frames_received: int
     bytes_sent: int
@@ -99,7 +99,10 @@ class Link:
         self._opened = opened
         self._on_expired = expired
         self._on_capacity = roomy
-        self._handshaker = Handshake(me, settings.window, dials=dials, address=address, names=names, admit=admit)
+        self._node = me.node
+        self._handshaker = Handshake(
+            me, settings.window, dials=dials, bulk_frame=settings.bulk_frame, address=address, names=names, admit=admit
+        )
         self._outbox = Outbox(
             control=settings.control_queue, bulk=settings.bulk_queue, message=1 << 16, chunk=settings.chunk
         )
@@ -175,6 +178,19 @@ class Link:
         """
         return self._link_driver is not None and self._link_driver.heard_out
 
+    @property
+    def peer_failed_(self) -> bool:
+        """Whether the peer closed the link because of an error, and so expects a reconnect."""
+        return self._link_driver is not None and self._link_driver.peer_failed
+
+    def inherit_limit_(self, earlier: Link) -> None:
+        """Apply the peer's size limit as an earlier link learned it. An older peer omits it from the handshake."""
+        self._outbox.peer_limit = min(self._outbox.peer_limit, earlier._outbox.peer_limit)
+
+    def skip_oversized_(self, report: Callable[[Link, bytes, int], object]) -> None:
+        """Call `report(link, start, size)` for a received frame over the size limit, instead of closing the link."""
+        self._inbound.oversized = partial(report, self)
+
     def stats(self) -> LinkStats:
         """Return the current statistics."""
         box, driver = self._outbox, self._link_driver
@@ -197,6 +213,9 @@ class Link:
 
         A `Frame` whose deadline (in Trio time) passes in the queue is dropped and passed to `expired`. Bytes are sent
         unchanged. Frames posted early wait for the handshake. An idle link may write the frame before this returns.
+
+        The peer's size limit is unknown until the handshake. An earlier frame that exceeds it is dropped and logged as
+        an error, and passed to `expired` if it has a deadline.
 
         Raises `OutboxFull`, `FrameTooLarge`, `LinkLost` or `FrameUnfit` without queuing the frame.
         """
@@ -221,8 +240,16 @@ class Link:
         return number
 
     def unsent_(self) -> list[bytes]:
-        """Return the frames without a deadline that were not completely written."""
-        return [item for item in (*self._outbox.control.frames, *self._outbox.bulk.frames) if isinstance(item, bytes)]
+        """Return the frames that were not completely written, control lane first."""
+        items = (*self._outbox.control.frames, *self._outbox.bulk.frames)
+        return [item if isinstance(item, bytes) else item.leave(trio.current_time()) for item in items]
+
+    def check_bulk_size_(self, size: int) -> None:
+        """Raise `FrameTooLarge` if a bulk frame of `size` bytes exceeds the limit of either node."""
+        ours, theirs = self._settings.bulk_frame, self._outbox.peer_limit
+        if size > ours or size > theirs:
+            nodes = "both nodes" if ours == theirs else f"node {self._node if ours < theirs else self._name!r}"
+            raise FrameTooLarge(size, min(ours, theirs), f"LinkSettings.bulk_frame on {nodes}")
 
     def press(self, frame: bytes | Frame, lane: Lane = Lane.CONTROL) -> None:
         """Queue `frame` even if the lane is over its normal limit. Use this for replies and control frames.
@@ -314,13 +341,12 @@ class Link:
     def _queue(self, item: Item, lane: Lane) -> LaneQueue:
         if self._link_state.closing.is_set():
             raise self._refusal()
-        if lane is _CONTROL:
-            queue, limit = self._outbox.control, self._settings.control_frame
-        else:
-            queue, limit = self._outbox.bulk, self._settings.bulk_frame
-        if len(item) > limit:
-            raise FrameTooLarge(len(item), limit)
-        return queue
+        if lane is not _CONTROL:
+            self.check_bulk_size_(len(item))
+            return self._outbox.bulk
+        if len(item) > self._settings.control_frame:
+            raise FrameTooLarge(len(item), self._settings.control_frame, "LinkSettings.control_frame")
+        return self._outbox.control
 
     # -- lifecycle
 

@@ -11,6 +11,8 @@ from typing import TYPE_CHECKING, Final, TypeAlias, final
 from transport._framing._bundle import BEGIN, LAST, PIECE, length_of
 from transport._framing._frame import stamp
 
+from ._settings import MAX_BULK_FRAME
+
 if TYPE_CHECKING:
     from ..wire import Frame
 
@@ -159,7 +161,9 @@ class LaneQueue:
 class Outbox:
     """The two lanes of a link, and the assembly of outgoing bundles."""
 
-    __slots__ = ("_chunk", "_message", "_offset", "bulk", "control", "credit", "expired", "overdue")
+    __slots__ = (
+        "_chunk", "_message", "_offset", "bulk", "control", "credit", "expired", "overdue", "oversized", "peer_limit",
+    )  # fmt: skip
 
     def __init__(self, *, control: int, bulk: int, message: int, chunk: int) -> None:
         self.control = LaneQueue(control, HARD_LIMIT_FACTOR[Lane.CONTROL] * control)
@@ -172,8 +176,12 @@ class Outbox:
         """The remaining bulk credit, in bytes."""
         self.overdue: list[Frame] = []
         """Expired frames that have not been reported yet."""
+        self.peer_limit: int = MAX_BULK_FRAME
+        """The largest bulk frame that the peer is known to accept, in bytes."""
+        self.oversized: list[int] = []
+        """The sizes of unreported frames that were queued before `peer_limit` was known, and dropped."""
         self.expired = 0
-        """The total number of expired frames."""
+        """The total number of dropped frames."""
 
     @property
     def empty(self) -> bool:
@@ -186,8 +194,8 @@ class Outbox:
 
     @property
     def needs_callback(self) -> bool:
-        """Whether there are expired frames to report, or a rejected sender waits for capacity."""
-        return bool(self.overdue) or self.control.refused or self.bulk.refused
+        """Whether there are dropped frames to report, or a rejected sender waits for capacity."""
+        return bool(self.overdue or self.oversized) or self.control.refused or self.bulk.refused
 
     def is_through(self, number: int) -> bool:
         """Return whether bulk frame `number` was fully written."""
@@ -233,12 +241,12 @@ class Outbox:
         queue, room = self.bulk, min(self._chunk, self.credit)
         while queue.frames:
             frame = queue.frames[0]
+            if len(frame) > self.peer_limit or (isinstance(frame, DeadlineFrame) and frame.frame.deadline <= now):
+                queue.frames.popleft()
+                queue.barriers.popleft()
+                self._drop(queue, frame)
+                continue
             if isinstance(frame, DeadlineFrame):
-                if frame.frame.deadline <= now:
-                    queue.frames.popleft()
-                    queue.barriers.popleft()
-                    self._drop(queue, frame)
-                    continue
                 if not room or queue.barriers[0] > self.control.left:
                     return
                 queue.frames[0] = frame = frame.leave(now)
@@ -262,10 +270,13 @@ class Outbox:
             if queue.waiting:
                 queue.admit()
 
-    def _drop(self, queue: LaneQueue, item: DeadlineFrame) -> None:
+    def _drop(self, queue: LaneQueue, item: Item) -> None:
         queue.left += 1
         queue.size -= len(item) + FRAME_OVERHEAD
         self.expired += 1
-        self.overdue.append(item.frame)
+        if isinstance(item, DeadlineFrame):
+            self.overdue.append(item.frame)
+        if queue is self.bulk and len(item) > self.peer_limit:
+            self.oversized.append(len(item))
         if queue.waiting:
             queue.admit()

@@ -17,6 +17,8 @@ MIN_TOKEN_BYTES = 16
 MAX_NAME_BYTES = 200
 """The size limit for node names, cluster names and fingerprints."""
 
+MAX_BULK_FRAME = 1 << 31
+
 
 def _new_incarnation() -> int:
     return id_random().getrandbits(63)
@@ -123,7 +125,7 @@ class LinkSettings:
     """Maximum bytes queued in the bulk lane. An empty queue accepts one larger frame."""
 
     bulk_frame: int = 64 << 20
-    """Maximum bytes in a bulk frame, sent or received."""
+    """Maximum bytes in a bulk frame, sent or received. If the peer's value differs, the lower one applies."""
 
     window: int = 1 << 19
     """The receive window of the bulk lane, in bytes.
@@ -149,7 +151,8 @@ class LinkSettings:
             yield "heartbeat settings must satisfy beat < suspect <= dead"
         for field, minimum, maximum in (
             ("handshake_bytes", 1024, 1 << 20), ("control_queue", 1, 1 << 31), ("control_frame", 1, 1 << 20),
-            ("bulk_queue", 1, 1 << 31), ("bulk_frame", 1, 1 << 31), ("window", 4096, 1 << 30), ("chunk", 1024, 1 << 20),
+            ("bulk_queue", 1, 1 << 31), ("bulk_frame", 1, MAX_BULK_FRAME), ("window", 4096, 1 << 30),
+            ("chunk", 1024, 1 << 20),
         ):  # fmt: skip
             value = getattr(self, field)
             if not (is_finite(value) and minimum <= value <= maximum):

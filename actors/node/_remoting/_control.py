@@ -7,9 +7,10 @@ from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar, final
 import msgspec
 import trio
 
-from actors.node._errors import DeliveryUnknown, NotDelivered, RemoteFailure
+from actors.node._errors import DeliveryUnknown, NotDelivered, NotPortable, RemoteFailure
 from lifecycle._util._struct import Struct
-from transport.wire import Operation
+from transport.link import FrameTooLarge
+from transport.wire import FrameUnfit, Operation
 
 from ._error_codec import decode_error
 
@@ -88,12 +89,13 @@ class ControlRequests:
     async def ask(self, operation: Operation, content: Struct, about: str) -> Ref[Any]:
         """Send a request and return the ref in its reply.
 
-        `about` is the path used in errors. Raises the peer's error, `NotDelivered` if there is no link, or
-        `DeliveryUnknown` if the link breaks. This is a checkpoint; after cancellation the outcome is unknown.
+        `about` is the path used in errors. Raises the peer's error, `NotPortable` if the request is too large,
+        `NotDelivered` if there is no link, or `DeliveryUnknown` if the link breaks. This is a checkpoint; after
+        cancellation the outcome is unknown.
         """
         await trio.lowlevel.checkpoint_if_cancelled()
         outbound = self._session.outbound
-        if outbound is None:
+        if outbound is None or not self._session.is_open:
             raise NotDelivered(about, "the node is disconnected")
         serial = self._session.next_serial()
         request = ControlRequest()
@@ -101,6 +103,8 @@ class ControlRequests:
         try:
             outbound.send_control(operation, content, id=serial, deadline=trio.current_effective_deadline())
             await request.answered.wait()
+        except (FrameTooLarge, FrameUnfit) as error:
+            raise NotPortable(about, type(content), str(error)) from error
         finally:
             self._open.pop(serial, None)
         if request.error is not None:

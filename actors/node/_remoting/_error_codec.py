@@ -26,6 +26,7 @@ from actors._errors import (
 )
 from actors.node._errors import NotExported, NotGranted, NotPortable, RemoteFailure
 from lifecycle._util._struct import Struct
+from transport.link import FrameTooLarge
 from transport.wire import Refused, WireError
 
 if TYPE_CHECKING:
@@ -106,7 +107,7 @@ def encode_error(error: BaseException) -> EncodedError:
             return _encode_cause(error.cause, code)
         case MessageRefused() | NoReply():
             return EncodedError(code)
-        case Refused() | WireError():
+        case Refused() | WireError() | FrameTooLarge():
             return EncodedError("Refused" if isinstance(error, Refused) else "WireError", text=_encodable(str(error)))
         case _ if type(error) is _PLAIN.get(code):
             return EncodedError(code, attrs.astuple(cast("attrs.AttrsInstance", error)))

@@ -10,7 +10,7 @@ from actors._core._actor import Actor
 from actors._core._body import accepted_types, original
 from actors._core._message import Request
 from actors.node._errors import NotPortable
-from transport.wire import ClassNotAdded, ClassUnfit, NamesSent, WireError
+from transport.wire import ClassNotAdded, ClassUnfit
 
 from ._wire_names import wire_name
 
@@ -45,13 +45,6 @@ class MessageTypeRegistry:
                 self.messages.add(cls, name=wire_name(cls), answer=answer_of(cls))
             except ClassUnfit as error:
                 self._unsupported[cls] = error
-
-    def check(self, path: str, message: object) -> None:
-        """Raise `NotPortable` unless `message` can be serialized for the actor at `path`."""
-        try:
-            self.messages.write(message, NamesSent(lambda _: None, most=0))
-        except WireError as error:
-            raise self.not_portable(path, message, error) from error
 
     def not_portable(self, path: str, message: object, error: Exception) -> NotPortable:
         """Return the error for the sender of a message that failed to serialize with `error`."""

@@ -2,21 +2,24 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from math import inf
 from typing import TYPE_CHECKING, Final, final
 
 from actors._core._message import Request
+from transport._framing._frame import SHORTEST_HEADER
 from transport.link import FrameTooLarge, Lane, LinkLost, OutboxFull
 from transport.wire import Frame, NamesSent, Operation, Refused, WireError, read_frame
 
 from ._error_codec import encode_error, pack
 from ._remote_cell import RemoteCell, ask_deadline, cost_of, path_in
-from ._trace import encode_headers, trace_sent
+from ._trace import ReceivedHeaders, encode_headers, trace_sent, traced_item
 
 if TYPE_CHECKING:
     from actors._core._cell import Cell
     from actors._mailbox._queue import MessageEnvelope
     from transport.link import Link
+    from transport.wire import NamesReceived
 
     from ._remote_cell import RemoteAsk, RemoteQueue
     from ._session import PeerSession
@@ -30,6 +33,9 @@ _BULK: Final = Lane.BULK
 _TELL: Final = int(Operation.TELL)
 _ASK: Final = int(Operation.ASK)
 _REPLY: Final = int(Operation.REPLY)
+
+_SETTLED: Final = (_TELL, _ASK, _REPLY, Operation.ERROR, Operation.CONTEXT)
+"""The operations that `settle_unsent` handles. The next link regenerates or does without the others."""
 
 
 @final
@@ -92,30 +98,58 @@ class FrameSender:
             self._session.asks[ask.serial] = (ask, box, link, lane, number)
         return True
 
-    def settle_unsent(self) -> None:
+    def check_portable(self, path: str, message: object) -> None:
+        """Raise `NotPortable` if `message` cannot be serialized or is too large. This also works on a closed link."""
+        try:
+            size = sum(map(len, self._messages.write(message, NamesSent(lambda _: None))))
+            if size > MAX_CONTROL_BYTES:
+                self._link.check_bulk_size_(SHORTEST_HEADER + size)
+        except (WireError, FrameTooLarge) as error:
+            raise self._types.not_portable(path, message, error) from error
+
+    def settle_unsent(self, *, resend: bool = False) -> None:
         """Handle the frames that were still queued when the link ended.
 
-        Replies are kept for the next link, and tells become dead letters. Asks are failed by the session.
+        Replies are kept for the next link. With `resend`, so are tells and asks. Otherwise tells become dead letters,
+        and asks are left for the session to fail.
         """
-        frames: list[Frame] = []
+        session, headers = self._session, ReceivedHeaders()
+        names: NamesReceived | None = None
+        requeued: defaultdict[RemoteQueue, list[MessageEnvelope]] = defaultdict(list)
         for data in self._link.unsent_():
-            if data[0] in (_TELL, _REPLY, Operation.ERROR) and (frame := read_frame(data, 0.0)):
-                if frame.operation == _TELL:
-                    frames.append(frame)
+            if data[0] not in _SETTLED or (frame := read_frame(data, 0.0)) is None:
+                continue
+            if frame.operation == Operation.CONTEXT:
+                headers.add(frame)
+            elif frame.operation == _ASK:
+                if resend and frame.id in session.asks:
+                    ask, queue, *_ = session.asks[frame.id]
+                    if not queue.closed:
+                        del session.asks[frame.id]
+                        requeued[queue].append((ask.message, ask.sender, ask))
+            elif frame.operation == _TELL:
+                names = self._names.mirror_() if names is None else names
+                message, sender = self._decode_tell(frame, names)
+                box = self.boxes.get(frame.target)
+                if resend and box is not None and not isinstance(message, Refused):
+                    item = traced_item(frame.trace, headers.take(frame.id), (message, sender, None), box.cell)
+                    requeued[box].append(item)
                 else:
-                    self._session.unsent_replies.append((frame, _CONTROL if len(data) <= MAX_CONTROL_BYTES else _BULK))
-        if not frames:
-            return
-        # Decoding them here saves retaining every message while it is queued.
-        names, local = self._names.mirror_(), self._session.local
-        for frame in frames:
-            try:
-                message = self._messages.read(frame.meta, frame.body, names)
-            except Refused as error:
-                message = error
-            sender = local.export_table.entry(names.name(frame.sender))
-            path = f"//{self._session.node}{path_in(names.name(frame.target))}"
-            local.system.dead_letters.add(path, message, None if sender is None else sender.cell, "disconnected")
+                    path = f"//{session.node}{path_in(names.name(frame.target))}"
+                    session.local.system.dead_letters.add(path, message, sender, "disconnected")
+            else:
+                session.unsent_replies.append((frame, _CONTROL if len(data) <= MAX_CONTROL_BYTES else _BULK))
+        for queue, items in requeued.items():
+            queue.requeue(items)
+
+    def _decode_tell(self, frame: Frame, names: NamesReceived) -> tuple[object, Cell | None]:
+        """Return the message and sender of an unsent tell. This saves retaining every message while it is queued."""
+        try:
+            message = self._messages.read(frame.meta, frame.body, names)
+        except Refused as error:
+            message = error
+        sender = self._session.local.export_table.entry(names.name(frame.sender))
+        return message, None if sender is None else sender.cell
 
     def observe(self, box: RemoteQueue) -> None:
         """Subscribe to a remote actor's load reports."""

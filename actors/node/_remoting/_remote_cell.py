@@ -6,6 +6,7 @@ Together they back an ordinary `Ref`, so watches, groups, routers, timers and to
 from __future__ import annotations
 
 import logging
+from collections import deque
 from math import inf
 from threading import get_ident
 from typing import TYPE_CHECKING, Any, ClassVar, Final, final
@@ -50,7 +51,8 @@ def cost_of(size: int) -> int:
 class RemoteQueue(MessageQueue):
     """The send queue for a remote actor.
 
-    Senders block when the credits run out. During a reconnect, up to `WINDOW` tells are buffered.
+    Senders block when the credits run out. From when a link starts closing until the next is up, `WINDOW` tells are
+    buffered.
     """
 
     __slots__ = ("bulk", "credit", "load", "outbound")
@@ -76,7 +78,7 @@ class RemoteQueue(MessageQueue):
     @property
     def is_running(self) -> bool:
         """Whether the link is up, so that routers can skip a disconnected member."""
-        return self.outbound is not None and not self.closed
+        return self.outbound is not None and self.outbound.link.is_up and not self.closed
 
     def offer(self, item: MessageEnvelope) -> bool:
         if self.slice.thread != get_ident():
@@ -91,11 +93,20 @@ class RemoteQueue(MessageQueue):
         if ask is not None:
             return False
         # A queued tell is serialized later, when its sender can no longer be given the error.
-        self.cell.session.local.message_types.check(self.cell.path, message)
-        if outbound is not None or len(self.waiting or ()) >= WINDOW:
+        self.cell.session.check_portable(self.cell.path, message)
+        if self.is_running or len(self.waiting or ()) >= WINDOW:
             return False
         self.add_blocked_send(item)
+        self.cell.session.buffering.add(self)
         return True
+
+    def requeue(self, items: list[MessageEnvelope]) -> None:
+        """Buffer messages that a replaced link did not send, ahead of those that already wait."""
+        later, self.waiting = self.waiting or (), deque()
+        for item in items:
+            self.add_blocked_send(item)
+        self.waiting.extend(later)
+        self.cell.session.buffering.add(self)
 
     def admit(self) -> None:
         """Send blocked messages in order while there is capacity."""
@@ -106,6 +117,7 @@ class RemoteQueue(MessageQueue):
                 return
             waiting.popleft()
             parked.wake()
+        self.cell.session.buffering.discard(self)
 
     def _admitted(self, parked: BlockedSend) -> bool:
         message, sender, ask = parked.item
@@ -114,11 +126,13 @@ class RemoteQueue(MessageQueue):
             if outbound is None or self.credit <= 0 or not outbound.carry(self, parked.item):
                 return False
         except NotPortable as error:
-            if ask is None:
+            if ask is not None:
+                ask.fail(error)
+            elif parked.task is not None:
+                parked.error = error
+            else:
                 _log.warning("Dropped a queued message: %s", error)
                 self.cell.dead_letter(message, sender, "refused")
-            else:
-                ask.fail(error)
         if ask is not None:
             ask.parked = False
         return True
@@ -175,7 +189,7 @@ class RemoteCell(Cell):
             self.is_observed = True
             self.box.load = -self.box.depth  # idle, until more is known
             self.session.observe(self.box)
-        return max(0, self.box.depth + self.box.load) + (0 if self.session.is_up else UNAVAILABLE_LOAD)
+        return max(0, self.box.depth + self.box.load) + (0 if self.session.is_open else UNAVAILABLE_LOAD)
 
     def on_ask_abandoned(self, ask: Ask) -> None:
         if ask.parked:

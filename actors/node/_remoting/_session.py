@@ -38,6 +38,14 @@ MAX_REMEMBERED_EXITS: Final = 10_000
 """Maximum exits retained for replay to a peer that missed them while disconnected."""
 
 
+def close_reason(link: Link) -> str:
+    """Describe why a link closed, with the peer's explanation if it reported an error."""
+    lost = link.lost
+    if lost is None:
+        return "the connection broke"
+    return f"{lost.why.value}: {lost.detail}" if link.peer_failed_ else lost.why.value
+
+
 @final
 class PeerSession:
     """The refs to one peer's actors, and the requests in flight in both directions.
@@ -56,6 +64,8 @@ class PeerSession:
         """Incoming requests that have no reply yet."""
         self.unsent_replies: list[tuple[Frame, Lane]] = []
         """Replies that became ready during a handover between links."""
+        self.buffering: set[RemoteQueue] = set()
+        """The queues that hold buffered tells, which must not be garbage collected with their refs."""
         self.announced: set[str] = set()
         """The addresses of the local actors that the peer knows."""
         self.control: ControlRequests = ControlRequests(self)
@@ -71,6 +81,8 @@ class PeerSession:
         self._sender: FrameSender | None = None
         self._replier: FrameSender | None = None
         """Like `_sender`, but it remains during a handover."""
+        self._latest: FrameSender | None = None
+        """Like `_sender`, but it remains until the next link, because it knows the peer's size limit."""
         self.inbound: FrameDispatcher | None = None
         """The dispatcher of the current link, or None while disconnected."""
 
@@ -82,6 +94,11 @@ class PeerSession:
     def is_up(self) -> bool:
         """Whether the session has a link."""
         return self._sender is not None
+
+    @property
+    def is_open(self) -> bool:
+        """Whether the session has a link that is not closing."""
+        return self._sender is not None and self._sender.link.is_up
 
     @property
     def refs(self) -> int:
@@ -100,11 +117,18 @@ class PeerSession:
         self._serial += 1
         return self._serial
 
+    def check_portable(self, path: str, message: object) -> None:
+        """Raise `NotPortable` unless `message` can be sent to the actor at `path`."""
+        assert self._latest is not None
+        self._latest.check_portable(path, message)
+
     # -- links
 
     def begin(self, link: Link) -> None:
         """Attach a link, restore watches and groups, and send the buffered messages."""
-        self._sender = self._replier = FrameSender(link, self)
+        if self._latest is not None:
+            link.inherit_limit_(self._latest.link)
+        self._sender = self._replier = self._latest = FrameSender(link, self)
         self.inbound = FrameDispatcher(link, self)
         self._resume_requests(self._sender)
         for address, ref in list(self._refs.items()):
@@ -135,7 +159,7 @@ class PeerSession:
             self._sender.send_control(Operation.GONE, id=serial)
 
     def interrupt(self, link: Link, *, clean: bool) -> None:
-        """Detach a closed link and fail its requests. After a `clean` handover, sent requests stay pending."""
+        """Detach a closed link and fail its requests. A `clean` handover fails and loses nothing."""
         if self.link is link:
             self.disconnects += 1
             outbound, self._sender, self.inbound = self._sender, None, None
@@ -143,8 +167,8 @@ class PeerSession:
                 box: Any = ref.box_
                 box.reset_link(None)
             if outbound is not None:
-                outbound.settle_unsent()
-        why = "the connection broke" if link.lost is None else str(link.lost.why.value)
+                outbound.settle_unsent(resend=clean)
+        why = close_reason(link)
         for serial, (_, _, by, lane, number) in list(self.asks.items()):
             if not (clean and by.has_left(number, lane)):
                 self.fail_ask(serial, why)
@@ -171,6 +195,7 @@ class PeerSession:
         if outbound is not None and outbound.link.lost is not None:
             outbound.settle_unsent()
             self.unsent_replies.clear()
+        self._latest = None
 
     def fail_ask(self, serial: int, why: str) -> None:
         """Fail an outgoing request with `DeliveryUnknown` if it was sent, and `NotDelivered` otherwise."""
@@ -219,6 +244,7 @@ class PeerSession:
 
     def forget(self, cell: RemoteCell) -> None:
         """Release the link state of a stopped remote actor."""
+        self.buffering.discard(cell.box)
         if self._sender is not None:
             self._sender.close(cell.box)
 

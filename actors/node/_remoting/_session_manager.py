@@ -11,15 +11,16 @@ import trio
 
 from lifecycle._util._environment import id_random
 from lifecycle._util._struct import Struct
-from transport.link import Identity, Links, Why
+from transport.link import Identity, Lane, Links, Why
 from transport.wire import Frame, Operation, OperationUnknown, Refused, read_frame
 
 from ._error_codec import pack
-from ._session import PeerSession
+from ._inbound import read_oversized
+from ._session import PeerSession, close_reason
 
 if TYPE_CHECKING:
     from actors.node._settings import NodeSettings
-    from transport.link import Lane, Link, Peer
+    from transport.link import Link, Peer
 
     from ._admission import AdmissionPolicy
     from ._local_node import LocalNode
@@ -150,14 +151,19 @@ class SessionManager:
             session = None
         fresh = id_random().getrandbits(62) + 1
         self._negotiating[link] = session, fresh
+        link.skip_oversized_(self._receive_oversized)
         link.press(Frame(Operation.SESSION, meta=pack(SessionOffer(session.id if session else 0, fresh))))
 
-    def _receive(self, link: Link, data: bytes, lane: Lane) -> None:
+    def _receive_oversized(self, link: Link, start: bytes, size: int) -> None:
+        """Fail one message of an older peer, which ignores this node's limit and would lose its refs with the link."""
+        self._receive(link, start, Lane.BULK, size)
+
+    def _receive(self, link: Link, data: bytes, lane: Lane, oversize: int = 0) -> None:
         try:
             came = link.sent_at
             if came > self._until and self.gate is not None:
                 self._until = self.gate.check()
-            frame = read_frame(data, came)
+            frame = read_oversized(data, oversize, came) if oversize else read_frame(data, came)
             if frame is None:
                 return
             session = self._by_link.get(link)
@@ -241,9 +247,11 @@ class SessionManager:
                         session.inbound.take(frame)
                 except (Refused, msgspec.MsgspecError) as error:
                     self._refuse(successor, error)
-        elif why in (Why.PEER_CLOSED, Why.CLOSED):
+            self.notify_change()
+        elif why is Why.CLOSED or (why is Why.PEER_CLOSED and not link.peer_failed_):
             self.lose(session, "the peer disconnected" if why is Why.PEER_CLOSED else "the local node disconnected")
         else:
+            reason = close_reason(link)
             if why is not Why.CANCELLED and not clean:
-                _log.warning("Disconnected from node %r (%s). Messages in flight may be lost.", session.node, why.value)
-            self._await_reconnect(session, why.value)
+                _log.warning("Disconnected from node %r (%s). Messages in flight may be lost.", session.node, reason)
+            self._await_reconnect(session, reason)

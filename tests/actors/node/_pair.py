@@ -95,7 +95,7 @@ async def open_pair(
 
     def node(name: str) -> Node:
         more = {key[2:]: value for key, value in own.items() if key.startswith(f"{name}_")}
-        return Node(NodeSettings(name, links=settings, **more))
+        return Node(NodeSettings(name, **{"links": settings, **more}))
 
     def of(name: str) -> dict[str, Any]:
         plain = {key: value for key, value in options.items() if not key.startswith(("here_", "there_"))}

@@ -11,6 +11,7 @@ import trio.testing
 from hypothesis import given, strategies as st
 
 from tests.transport.link._link_pair import TOKEN, identity
+from tools.conformance import ROOT
 from transport.link import (
     HandshakeFailed,
     Identity,
@@ -79,6 +80,13 @@ async def test_newest_common_version_is_negotiated(autojump_clock: trio.testing.
     assert other.peer is not None
     assert (one.peer.version, one.peer.node, one.peer.dialed) == (1, "b", True)
     assert (other.peer.version, other.peer.node, other.peer.dialed) == (1, "a", False)
+
+
+@pytest.mark.parametrize(("name", "limit"), [("hello-1", 0), ("hello-1.1", 1 << 20)])
+def test_released_hellos_are_accepted(name: str, limit: int) -> None:
+    acceptor = Handshake(identity("b"), 1, dials=False)
+    acceptor.receive((ROOT / "tests" / "formats" / name).read_bytes())
+    assert (acceptor.claimed, acceptor.peer_limit) == ("a", limit)
 
 
 def talk(dialer: Handshake, acceptor: Handshake) -> list[bytes]:

@@ -153,7 +153,8 @@ async def test_silence_makes_a_link_suspect_and_any_byte_ends_the_suspicion(
     assert link.lost.why is Why.CANCELLED
 
 
-async def test_a_frame_over_the_limit_ends_the_link_that_brought_it(autojump_clock: trio.testing.MockClock) -> None:
+async def test_a_frame_over_the_limit_ends_the_link_that_brought_it(autojump_clock, monkeypatch) -> None:
+    monkeypatch.setattr("transport.link._handshake.Handshake.peer_limit", 0)  # An older sender ignores it.
     ours, theirs = trio.testing.memory_stream_pair()
     dialer = LinkEnd(ours, "a", dials=True)
     acceptor = LinkEnd(theirs, "b", dials=False, settings=LinkSettings(bulk_frame=100_000))
@@ -165,6 +166,23 @@ async def test_a_frame_over_the_limit_ends_the_link_that_brought_it(autojump_clo
     assert [len(frame) for frame in acceptor.bulk] == [100_000]
     assert acceptor.link.lost is not None
     assert acceptor.link.lost.why is Why.VIOLATION
+
+
+async def test_the_peers_limit_applies_at_the_sender(autojump_clock, caplog) -> None:
+    ours, theirs = trio.testing.memory_stream_pair()
+    dialer = LinkEnd(ours, "a", dials=True)
+    acceptor = LinkEnd(theirs, "b", dials=False, settings=LinkSettings(bulk_frame=100_000))
+    for size in (1, 100_001, 100_000):  # The limit is not known yet.
+        dialer.link.post(bytes(size), Lane.BULK)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(acceptor.link.run)
+        await nursery.start(dialer.link.run)
+        with pytest.raises(FrameTooLarge, match="bulk_frame on node 'b'"):
+            dialer.link.post(bytes(100_001), Lane.BULK)
+        dialer.link.post(bytes(2), Lane.BULK)
+        dialer.link.close()
+    assert [len(frame) for frame in acceptor.bulk] == [1, 100_000, 2]
+    assert "Dropped a frame of 100001 bytes" in caplog.text
 
 
 async def test_a_link_measures_the_round_trip(autojump_clock: trio.testing.MockClock) -> None:

@@ -33,7 +33,6 @@ from transport.link import (
     Redial,
     TcpAddress,
     TlsFailed,
-    Why,
     WrongCertificate,
     WrongCluster,
     WrongFingerprint,
@@ -254,29 +253,16 @@ async def test_invalid_frames_are_dropped_until_link_is_aborted() -> None:
         nursery.cancel_scope.cancel()
 
 
-@pytest.mark.parametrize("what", ["frame", "message"])
-async def test_oversized_input_closes_only_its_link(what: str) -> None:
-    links = LinkSettings(bulk_frame=1 << 20)
-    settings = NodeSettings("bank", listen=["tcp://127.0.0.1:0"], token=TOKEN, fingerprint="v1", links=links)
+async def test_oversized_input_closes_only_its_link() -> None:
+    settings = NodeSettings("bank", listen=["tcp://127.0.0.1:0"], token=TOKEN, fingerprint="v1")
     async with bank(settings, NodeSettings("friend", token=TOKEN, fingerprint="v1")) as there:
-        async with trio.open_nursery() as nursery:
-            if what == "frame":
-                rogue = MisbehavingPeer(there)
-                nursery.start_soon(rogue.dialer.run)
-                link = await rogue.link()
-                link.press(Frame(Operation.TELL, 0, "/x#1", body=bytes(2 << 20)), Lane.BULK)
-                await eventually(lambda: link.lost, WITHIN)
-                assert link.lost is not None
-                assert link.lost.why in (Why.PEER_CLOSED, Why.BROKEN)
-            else:
-                raw = RawPeer(await trio.open_tcp_stream("127.0.0.1", there.address.port), dials=True)
-                raw.greeting = Handshake(Identity("raw", token=TOKEN, fingerprint="v1"), 1 << 22, dials=True)
-                await raw.greet()
-                with suppress(trio.BrokenResourceError):
-                    await raw.send(BytesMessage(data=bytes(8 << 20)))
-                await raw.drain()
-                await raw.stream.aclose()
-            nursery.cancel_scope.cancel()
+        raw = RawPeer(await trio.open_tcp_stream("127.0.0.1", there.address.port), dials=True)
+        raw.greeting = Handshake(Identity("raw", token=TOKEN, fingerprint="v1"), 1 << 22, dials=True)
+        await raw.greet()
+        with suppress(trio.BrokenResourceError):
+            await raw.send(BytesMessage(data=bytes(8 << 20)))
+        await raw.drain()
+        await raw.stream.aclose()
         await eventually(lambda: there.node.others == ("friend",), WITHIN)
 
 

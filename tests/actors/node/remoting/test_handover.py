@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import gc
 import random
 
 import pytest
 import trio
 
+from actors import MailboxFull
 from actors.node import DeliveryUnknown, NotDelivered
 from tests._scale import scaled
-from tests.actors.node._pair import Recorder, Slowly, open_pair
+from tests.actors.node._pair import Ask, Note, Recorder, Slowly, open_pair
 
 pytestmark = pytest.mark.tenure_simulation(seeds=scaled(3, 8), check_replay=False)
 
@@ -46,6 +48,56 @@ async def test_every_request_ends(simulation, broken):
             await trio.sleep(0.2)
             pair.cable.plug()
     assert broken != "neither" or not errors
+
+
+async def test_messages_keep_their_order_and_none_is_lost(simulation):
+    log = []
+    async with open_pair(plugged=False) as pair, trio.open_nursery() as nursery:
+        (ref,) = await connect(pair, [log])
+        for number in range(60):
+            if number == 5:
+                pair.cable.plug(max_delay=random.choice((0.01, 0.1)))
+            note = Note(number, bytes(random.choice((0, 0, 50_000))))
+            if number % 3 == 0:
+                nursery.start_soon(ref.ask, Ask(number))
+            elif number % 3 == 1:
+                await ref.send(note)
+            else:
+                ref.tell(note)
+            await trio.sleep(0.01)
+        await ref.ask(Ask(60))
+    assert log == list(range(61))
+
+
+@pytest.mark.tenure_simulation(seeds=1)
+async def test_tells_are_buffered_while_a_silent_link_closes(simulation):
+    log = []
+    async with open_pair(plugged=False) as pair:
+        (ref,) = await connect(pair, [log])
+        for stream in pair.cable.streams:
+            stream.send_stream.send_all_hook = trio.sleep_forever
+        pair.cable.plug()
+        await trio.sleep(0.5)
+        for number in range(1024):
+            ref.tell(Note(number))
+        with pytest.raises(MailboxFull):
+            ref.tell(Note(-1))
+        await (await pair.find("recorder0", Recorder)).ask(Ask(1024))
+    assert log == list(range(1025))
+
+
+@pytest.mark.tenure_simulation(seeds=1)
+async def test_buffered_tells_outlive_their_ref(simulation):
+    log = []
+    async with open_pair(plugged=False) as pair:
+        refs = await connect(pair, [log])
+        pair.cable.cut()
+        await trio.sleep(0.2)
+        refs.pop().tell(Note(1))
+        gc.collect()
+        pair.cable.plug()
+        await trio.sleep(1)
+    assert log == [1]
 
 
 @pytest.mark.tenure_simulation(seeds=2)
