@@ -22,8 +22,7 @@ LONGEST_META: Final = (1 << 20) - 1
 LONGEST_NAME: Final = 1024
 """Maximum UTF-8 bytes in the name of an actor or class."""
 
-SHORTEST_HEADER: Final = 24
-LONGEST_HEADER: Final = SHORTEST_HEADER + 25 + 2 * (2 + LONGEST_NAME)
+LONGEST_HEADER: Final = 24 + 25 + 2 * (2 + LONGEST_NAME)
 """Maximum bytes before a frame's meta: the fixed header, a trace and two inline names."""
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, final
 
 from transport._framing._bundle import BEAT, CREDIT, LAST, PIECE, item
-from transport._framing._frame import LONGEST_HEADER
+from transport._framing._frame import LONGEST_HEADER, without_meta
 
 from ..wire import BundleRefused, read_bundle
 from ._heartbeat import RoundTrip
@@ -140,4 +140,4 @@ class Inbound:
             if oversized is None:
                 self._receive(frame, Lane.BULK)
             else:
-                oversized(frame[:LONGEST_HEADER], size)
+                oversized(without_meta(frame[:LONGEST_HEADER]), size)

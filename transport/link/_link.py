@@ -188,7 +188,10 @@ class Link:
         self._outbox.peer_limit = min(self._outbox.peer_limit, earlier._outbox.peer_limit)
 
     def skip_oversized_(self, report: Callable[[Link, bytes, int], object]) -> None:
-        """Call `report(link, start, size)` for a received frame over the size limit, instead of closing the link."""
+        """Call `report(link, start, size)` for a received frame over the size limit, instead of closing the link.
+
+        `read_frame` decodes the header from `start`, and returns the rest of it as the body.
+        """
         self._inbound.oversized = partial(report, self)
 
     def stats(self) -> LinkStats:

@@ -10,7 +10,6 @@ from trio.lowlevel import reschedule
 
 from actors._errors import ActorCrashed, ActorError, ActorStopped, MessageRefused
 from actors.node._errors import NotPortable
-from transport._framing._frame import without_meta
 from transport.wire import ClassNotAdded, Frame, NamesReceived, Operation, Refused, read_frame
 
 from ._error_codec import decode_error, decode_exit, pack, read_error, read_exit
@@ -54,8 +53,8 @@ class OversizedFrame(Frame, frozen=True, gc=False, kw_only=True):
 
 
 def read_oversized(start: bytes, size: int, now: float) -> OversizedFrame | None:
-    """Like `read_frame`, for the start of a frame of `size` bytes."""
-    frame = read_frame(without_meta(start), now)
+    """Like `read_frame`, for the `start` and `size` that `Link.skip_oversized_` reports."""
+    frame = read_frame(start, now)
     if frame is None:
         return None
     cost = cost_of(size - len(start) + len(frame.body))

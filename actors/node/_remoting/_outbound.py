@@ -7,7 +7,6 @@ from math import inf
 from typing import TYPE_CHECKING, Final, final
 
 from actors._core._message import Request
-from transport._framing._frame import SHORTEST_HEADER
 from transport.link import FrameTooLarge, Lane, LinkLost, OutboxFull
 from transport.wire import Frame, NamesSent, Operation, Refused, WireError, read_frame
 
@@ -26,6 +25,8 @@ if TYPE_CHECKING:
 
 MAX_CONTROL_BYTES: Final = 16384
 """The largest message sent in the control lane, in bytes."""
+
+_HEADER_BYTES: Final = len(Frame(Operation.TELL).write(0.0))
 
 # Enum member lookup is too slow for the hot path.
 _CONTROL: Final = Lane.CONTROL
@@ -103,7 +104,7 @@ class FrameSender:
         try:
             size = sum(map(len, self._messages.write(message, NamesSent(lambda _: None))))
             if size > MAX_CONTROL_BYTES:
-                self._link.check_bulk_size_(SHORTEST_HEADER + size)
+                self._link.check_bulk_size_(_HEADER_BYTES + size)
         except (WireError, FrameTooLarge) as error:
             raise self._types.not_portable(path, message, error) from error
 
