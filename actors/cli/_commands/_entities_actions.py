@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import sys
 from contextlib import closing
-from itertools import islice
 from typing import TYPE_CHECKING
 
 from actors._errors import InvalidSetting
@@ -46,8 +45,8 @@ def _dispatch(name: str, options: Namespace) -> None:
     url, as_json = options.url, options.as_json
     selection = Selection.of(options.kind, unescape(options.key) if options.escaped and options.key else options.key)
     if name == "list":
-        with closing(list_entities(url, selection, dead_letters=options.dead_letters)) as entities:
-            for line in (json_array_lines if as_json else table_lines)(islice(entities, options.limit)):
+        with closing(list_entities(url, selection, dead_letters=options.dead_letters, limit=options.limit)) as entities:
+            for line in (json_array_lines if as_json else table_lines)(entities):
                 print(line)
     elif name == "show":
         details = show_entity(url, selection, options.limit)

@@ -14,7 +14,7 @@ from actors.entities._partition_map import CHANNEL_PREFIX, decode_text
 from actors.entities._stores._common import MESSAGE_COLUMNS
 from actors.entities._stores._protocol import IMMEDIATELY, StoredMessage
 
-from ._session import AdminError, open_transaction
+from ._session import AdminError, open_spool, open_transaction
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -28,10 +28,13 @@ _GROUPS: Final = {
     "pending": "due IS NOT NULL AND reminder IS NULL",
     "dead_letters": "due IS NULL",
 }
+_SUMMARY: Final = msgspec.json.Decoder(tuple[str, bytes, int | None, int | None, int, int, int])
 
 
-def list_entities(url: str, selection: Selection, *, dead_letters: bool) -> Generator[dict[str, Any]]:
-    """Yield a summary of each entity that has state or messages, ordered by type and key."""
+def list_entities(
+    url: str, selection: Selection, *, dead_letters: bool, limit: int | None
+) -> Generator[dict[str, Any]]:
+    """Yield a summary of each entity that has state or messages, ordered by type and key. Raises `OSError`."""
     flags = ", ".join(f"CAST({condition} AS integer)" for condition in _GROUPS.values())
     query = f"""
         SELECT kind, key, max(version), max(size), sum(reminders), sum(pending), sum(dead) FROM (
@@ -39,10 +42,16 @@ def list_entities(url: str, selection: Selection, *, dead_letters: bool) -> Gene
             FROM tenure_entity_states WHERE {selection.where}
             UNION ALL
             SELECT kind, key, NULL, NULL, {flags} FROM tenure_entity_messages WHERE {selection.where}
-        ) records GROUP BY kind, key HAVING sum(dead) >= {dead_letters:d} ORDER BY kind, key"""
+        ) records GROUP BY kind, key HAVING sum(dead) >= {dead_letters:d} ORDER BY kind, key
+        {"" if limit is None else f"LIMIT {limit:d}"}"""
     fields = "type", "key", "version", "state_bytes", *_GROUPS
-    with open_transaction(url, "list") as (transaction, _):
-        for kind, key, *numbers in transaction.rows(query, selection.parameters * 2):
+    with open_spool() as spool:
+        with open_transaction(url, "list") as (transaction, _):
+            for row in transaction.rows(query, selection.parameters * 2):
+                spool.write(msgspec.json.encode(row) + b"\n")
+        spool.seek(0)
+        for line in spool:
+            kind, key, *numbers = _SUMMARY.decode(line)
             yield dict(zip(fields, (kind, decode_text(key), *numbers), strict=True))
 
 

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import tempfile
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
+from typing import IO, TYPE_CHECKING
 
 from actors.entities._partition_map import MAX_KEY_BYTES, encode_text, partition_of
 from actors.entities._stores._metadata import SELECT_METADATA, check_metadata
@@ -59,6 +60,14 @@ class Selection(Struct, frozen=True):
 def is_storable(text: str) -> bool:
     """Return whether a SQL text column can hold `text`."""
     return "\0" not in text and text.encode(errors="ignore").decode() == text
+
+
+def open_spool() -> IO[bytes]:
+    """Return a temporary file for the output of a transaction, which is in memory while it is small.
+
+    A transaction that waited for a pager or a pipe would make SQLite's log grow, and hold back PostgreSQL's vacuum.
+    """
+    return tempfile.SpooledTemporaryFile(4 * 1024**2)
 
 
 @contextmanager

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 import tempfile
 from contextlib import suppress
 from itertools import groupby
@@ -15,7 +16,7 @@ from msgspec import msgpack
 from actors.entities._stores._open import open_entity_store
 
 from ._export_format import EXPORT_FORMAT, RECORD_TYPES, ExportReader, Footer, Header, encode_line
-from ._session import AdminError, StoreMissing, open_transaction
+from ._session import AdminError, StoreMissing, open_spool, open_transaction
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -32,7 +33,16 @@ _DUPLICATE_REMINDER: Final = """SELECT 1 FROM tenure_entity_messages WHERE remin
 
 
 def export_store(url: str, output: IO[bytes]) -> dict[str, int]:
-    """Write one snapshot of a store, and return the number of records from each table."""
+    """Write one snapshot of a store, and return the number of records from each table. Raises `OSError`."""
+    with open_spool() as spool:
+        counts = _write_snapshot(url, spool)
+        spool.seek(0)
+        shutil.copyfileobj(spool, output)
+    output.flush()
+    return counts
+
+
+def _write_snapshot(url: str, output: IO[bytes]) -> dict[str, int]:
     counts = {cls.table: 0 for cls in RECORD_TYPES}
     with open_transaction(url, "export") as (transaction, partitions):
         output.write(encode_line(Header(EXPORT_FORMAT, partitions)))
@@ -50,7 +60,7 @@ def export_to_file(url: str, path: Path) -> dict[str, int]:
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     try:
         with open(descriptor, "wb") as output:
-            counts = export_store(url, output)
+            counts = _write_snapshot(url, output)
             os.fsync(descriptor)
     except BaseException:
         path.unlink(missing_ok=True)
