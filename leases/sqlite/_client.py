@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import threading
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -10,6 +11,7 @@ import trio
 
 from leases._errors import OutcomeUnknown, StoreClosed, StoreUnavailable
 
+from ._fork import fork_error
 from ._requests import RequestQueue
 from ._wakeup import WakeupPipe
 from ._worker import SqliteWorker
@@ -40,7 +42,9 @@ class WorkerClient:
         self._thread.start()
 
     def submit(self, request: SqliteRequest[Any]) -> None:
-        """Queue a request without waiting for it. Raises StoreClosed."""
+        """Queue a request without waiting for it. Raises StoreClosed, or NotAStore in a forked child."""
+        if self._worker.pid != os.getpid():
+            raise fork_error(self._uid)
         if not self._queue.submit(request):
             raise StoreClosed(self._uid)
 
@@ -85,6 +89,8 @@ class WorkerClient:
     async def aclose(self) -> None:
         """Fail queued requests, and wait up to the timeout for the transaction in flight. Not cancellable."""
         self._pipe = None
+        if self._worker.pid != os.getpid():  # A forked child has no worker thread.
+            return
         self._close_queue()
         with trio.move_on_after(self._timeout, shield=True):
             await self._stopped.wait()

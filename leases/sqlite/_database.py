@@ -2,27 +2,27 @@
 
 from __future__ import annotations
 
-import os.path
+import os
 import sqlite3
-from contextlib import ExitStack, closing, contextmanager, suppress
-from pathlib import Path
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final
 
 from leases._errors import NotAStore
 
+from ._connection import GuardedConnection
 from ._error_mapping import is_full
-from ._schema import APPLICATION_ID, SCHEMA
+from ._schema import APPLICATION_ID, SCHEMA, SCHEMA_OBJECTS
 from ._transaction import Transaction, check_format
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Sequence
+    from contextlib import AbstractContextManager
+    from pathlib import Path
 
 _OLDEST_SQLITE: Final = (3, 25)  # window functions
 _MIN_FILE_BYTES: Final = 512
 _WAL_BYTES: Final = 4 * 1024**2
 _PRAGMAS: Final = (
-    "synchronous = FULL",
-    "fullfsync = ON",  # On macOS, a plain fsync does not flush the drive's cache.
     "cell_size_check = ON",
     "secure_delete = OFF",  # Some builds zero freed pages by default, which would write each payload twice.
     "temp_store = MEMORY",
@@ -32,38 +32,49 @@ _PRAGMAS: Final = (
 
 
 class Database:
-    """An open store file, created if it is missing. Nothing here waits for a lock: SQLITE_BUSY is raised instead."""
+    """An open store file, created if it is missing. Nothing here waits for a lock: see `is_locked`."""
 
     def __init__(self, path: Path, uid: str) -> None:
         self._path = path
-        self._file, self._wal = bytes(path), bytes(path) + b"-wal"  # Every write checks both.
         self._uid = uid
         self._data_version = 0
         self._check_path()
-        with ExitStack() as stack:
-            self._connection = self._connect(stack)
+        self._file = GuardedConnection(path, uid, self._enable_log)
+        try:
+            self._connection, self._checkpointer = self._file.sql, self._file.connect()
+            for pragma in _PRAGMAS:
+                for connection in self._connection, self._checkpointer:
+                    connection.execute(f"PRAGMA {pragma}").fetchall()
+            names = (bytes(path) + suffix for suffix in (b"", b"-wal", b"-shm"))
+            self._main, self._log, self._index = ((name, os.stat(name)) for name in names)
             self._initialize()
-            self._checkpointer = self._connect(stack)
-            self._file_stat, self._wal_stat = os.stat(self._file), os.stat(self._wal)
-            self._stack = stack.pop_all()
+        except BaseException:
+            self._file.close()
+            raise
 
     def close(self) -> None:
         """Close the file. The last process to do so merges the write-ahead log into it."""
-        self._stack.close()
+        self._file.close()
 
     @contextmanager
     def transaction(self, *, write: bool) -> Generator[Transaction, None, None]:
-        """Begin a transaction, and roll it back at the end unless it was committed."""
-        with self._begin(write=write):
+        """Begin a transaction, and roll it back at the end unless it was committed. A read may fail at its end."""
+        with self._writing() if write else self._file.reading():
             yield Transaction(self._connection, self._uid)
 
     def autocommit(self, sql: str, parameters: Sequence[object]) -> int:
         """Run one statement as its own transaction, and return the number of rows that it changed."""
-        return self._connection.execute(sql, parameters).rowcount
+        changed = self._file.try_autocommit(sql, parameters)
+        if changed is None:
+            with self._writing():
+                changed = self._connection.execute(sql, parameters).rowcount
+                self._connection.execute("COMMIT")
+        return changed
 
     def peek(self) -> Transaction:
         """Read the revision and the next lease expiry in one statement, without keeping a snapshot."""
-        return Transaction(self._connection, self._uid)
+        with self._file.reading(begin=False):
+            return Transaction(self._connection, self._uid)
 
     def has_changed(self) -> bool:
         """Return whether another connection has committed since the previous call."""
@@ -73,13 +84,9 @@ class Database:
 
     def prepare_write(self) -> None:
         """Checkpoint if the log is over its limit. Raises NotAStore if a write would go to a deleted file."""
-        with suppress(FileNotFoundError):
-            wal = os.stat(self._wal)
-            if os.path.samestat(wal, self._wal_stat) and os.path.samestat(os.stat(self._file), self._file_stat):
-                if wal.st_size > _WAL_BYTES:
-                    self.checkpoint()
-                return
-        raise NotAStore(self._uid, "the file or its write-ahead log was deleted, moved or replaced while open")
+        self._stat(*self._main)
+        if self._stat(*self._log).st_size > _WAL_BYTES:
+            self.checkpoint()
 
     def checkpoint(self) -> None:
         """Copy the write-ahead log into the file, so that the next write can reuse the log from its start.
@@ -88,21 +95,27 @@ class Database:
         checkpoint completes, and the log grows without bound. A connection cannot checkpoint inside its own
         transaction, so one holds the lock while another checkpoints.
         """
-        with self._begin(write=True):
+        with self._writing():
             try:
                 self._checkpointer.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchall()
             except sqlite3.Error as error:
                 if not is_full(error):  # The log may still have room for small writes, such as renewals.
                     raise
 
-    @contextmanager
-    def _begin(self, *, write: bool) -> Generator[None, None, None]:
-        self._connection.execute("BEGIN IMMEDIATE" if write else "BEGIN")
+    def _writing(self) -> AbstractContextManager[None]:
+        # The fast path can skip this, because only other programs would go on to create a second index.
+        self._stat(*self._index)
+        return self._file.writing()
+
+    def _stat(self, name: bytes, original: os.stat_result) -> os.stat_result:
         try:
-            yield
-        finally:
-            if self._connection.in_transaction:
-                self._connection.execute("ROLLBACK")
+            current = os.stat(name)
+            if current.st_ino == original.st_ino and current.st_dev == original.st_dev:
+                return current
+        except (FileNotFoundError, NotADirectoryError):
+            pass
+        problem = f"{os.fsdecode(name)} was deleted, moved or replaced while open; restart all processes that use it"
+        raise NotAStore(self._uid, problem)
 
     def _check_path(self) -> None:
         if sqlite3.sqlite_version_info < _OLDEST_SQLITE:
@@ -115,35 +128,39 @@ class Database:
             if 0 < self._path.stat().st_size < _MIN_FILE_BYTES:  # SQLite would overwrite a one-byte file.
                 raise NotAStore(self._uid, "the file is not a database; check the path")
 
-    def _connect(self, stack: ExitStack) -> sqlite3.Connection:
-        connection = sqlite3.connect(self._path, timeout=0, isolation_level=None, cached_statements=256)
-        stack.enter_context(closing(connection))
-        for pragma in _PRAGMAS:
-            connection.execute(f"PRAGMA {pragma}").fetchall()
-        return connection
+    def _enable_log(self, connection: sqlite3.Connection) -> None:
+        connection.execute("BEGIN")
+        self._missing_statements(connection)  # Validate first, because setting the journal mode writes to the file.
+        connection.execute("ROLLBACK")
+        if connection.execute("PRAGMA journal_mode = WAL").fetchall() != [("wal",)]:
+            raise NotAStore(self._uid, "the file system does not support write-ahead logging; use a local disk")
 
     def _initialize(self) -> None:
-        execute = self._connection.execute
-        with self._begin(write=False):  # Validate first, because setting the journal mode writes to the file.
-            needs_schema = self._needs_schema()
-        if execute("PRAGMA journal_mode = WAL").fetchall() != [("wal",)]:
-            raise NotAStore(self._uid, "the file system does not support write-ahead logging; use a local disk")
-        if needs_schema or self.peek().is_new_boot:
-            with self._begin(write=True):
-                if self._needs_schema():  # Another process may have created it meanwhile.
-                    for statement in SCHEMA:
-                        execute(statement)
+        with self._file.reading():
+            is_complete = not self._missing_statements(self._connection)
+        if not is_complete or self.peek().is_new_boot:
+            with self._file.writing():
+                for statement in self._missing_statements(self._connection):  # Another process may have run them.
+                    self._connection.execute(statement)
                 transaction = Transaction(self._connection, self._uid)
                 transaction.resume_leases()
                 transaction.commit()
 
-    def _needs_schema(self) -> bool:
-        """Return whether the file is empty. Raises if it is neither empty nor a store in a supported format."""
-        execute = self._connection.execute
+    def _missing_statements(self, connection: sqlite3.Connection) -> Sequence[str]:
+        """Return the SQL that completes the file. Raises unless it is empty or a store in a supported format."""
+        execute = connection.execute
         (application_id,) = execute("PRAGMA application_id").fetchone()
         if application_id == APPLICATION_ID:
             check_format(self._uid, execute("SELECT format FROM meta").fetchone())
-            return False
-        if application_id or execute("SELECT count(*) FROM sqlite_master").fetchone()[0]:
+            return ()
+        objects = {name for (name,) in execute("SELECT name FROM sqlite_master")}
+        if not application_id and not objects:
+            return SCHEMA
+        columns = {column[1] for column in execute("PRAGMA table_info(meta)")}
+        if application_id or not columns >= {"format", "cluster", "revision", "boot_id"}:
             raise NotAStore(self._uid, "the database belongs to another application; give Tenure a file of its own")
-        return True
+        # This is a store that was restored from a SQL dump, which omits the application ID.
+        check_format(self._uid, execute("SELECT format FROM meta").fetchone())
+        if missing := ", ".join(sorted(SCHEMA_OBJECTS - objects)):
+            raise NotAStore(self._uid, f"the schema lacks {missing}; restore from a dump of the whole database")
+        return SCHEMA[:1]

@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import sqlite3
 from copy import copy
+from typing import Final
 
 from leases._errors import LeasesError, NotAStore, OutcomeUnknown, ServerError, StoreFull, StoreUnavailable
+
+_NOT_WRITABLE: Final = (sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_READONLY, sqlite3.SQLITE_PERM)
 
 
 def is_locked(error: Exception) -> bool:
     """Return whether another connection holds a lock, so that a retry can succeed."""
-    return _code(error) in (sqlite3.SQLITE_BUSY, sqlite3.SQLITE_PROTOCOL)
+    return isinstance(error, BlockingIOError) or _code(error) in (sqlite3.SQLITE_BUSY, sqlite3.SQLITE_PROTOCOL)
 
 
 def is_corrupt(error: Exception) -> bool:
@@ -35,7 +38,7 @@ def store_error(error: Exception, uid: str, operation: str, *, committing: bool 
         mapped = NotAStore(uid, f"{problem}; check the path, or restore the file from a backup")
     elif committing:
         mapped = OutcomeUnknown(uid, operation, problem)
-    elif _code(error) in (sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_READONLY, sqlite3.SQLITE_PERM):
+    elif isinstance(error, PermissionError) or _code(error) in _NOT_WRITABLE:
         mapped = StoreUnavailable(uid, operation, f"{problem}; the file and its directory must be writable")
     elif _code(error) == sqlite3.SQLITE_IOERR:
         mapped = StoreUnavailable(uid, operation, f"{problem}; check the disk, its free space and any quota")

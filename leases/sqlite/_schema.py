@@ -62,6 +62,7 @@ SCHEMA: Final = (
         PRIMARY KEY (lease, name)
     )""",
 )
+SCHEMA_OBJECTS: Final = frozenset(statement.split()[2] for statement in SCHEMA if statement.startswith("CREATE"))
 
 
 def prefix_range(prefix: str) -> tuple[bytes, bytes]:

@@ -61,7 +61,8 @@ class SqliteStore(StoreBase):
 
     Raises:
         StoreUrlInvalid: The URL is invalid.
-        NotAStore: On entry, if the directory is missing, or the file is corrupt or belongs to another application.
+        NotAStore: On entry, if the directory is missing, the file is corrupt or belongs to another application, or this
+            process was forked while its parent had the file open.
         NewerFormat: On entry, if a newer release wrote the file.
         StoreUnavailable: On entry, if the file is inaccessible or stays locked.
     """

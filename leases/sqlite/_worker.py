@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import time
 from bisect import bisect_left
 from contextlib import suppress
@@ -41,6 +42,7 @@ class SqliteWorker:
     def __init__(self, path: Path, uid: str, queue: RequestQueue) -> None:
         self.locked_since: float | None = None
         """When another connection began to block this one, or None if it is not blocked."""
+        self.pid: int = os.getpid()
         self._path = path
         self._uid = uid
         self._queue = queue
@@ -126,7 +128,7 @@ class SqliteWorker:
                 self._fail(self._queue.retry_alone(group) if single else (), error)
                 return True
             if is_full(error) and self._database is not None:
-                with suppress(SqliteError):
+                with suppress(SqliteError, OSError, LeasesError):
                     self._database.checkpoint()
             if len(group) > 1 and (is_full(error) or not committing):
                 # One oversized put must not fail the lease renewals in its group.
@@ -155,24 +157,27 @@ class SqliteWorker:
                 self._revision, self._changed_at = state.keys.revision, time.monotonic()
             behind = [watch for watch in watches if watch.position and watch.position.after != self._revision]
             if reads or behind:
-                with database.transaction(write=False) as transaction:
-                    self._read([*reads, *_skip_unaffected(behind, transaction)], transaction)
+                self._read(database, reads, behind)
         except Exception as error:
             if is_locked(error):
                 return True
             self._fail([request for request in (*reads, *watches) if self._queue.withdraw(request)], error)
         return False
 
-    def _read(self, requests: Sequence[SqliteRequest[Any]], transaction: Transaction) -> None:
-        finished: list[SqliteRequest[Any]] = []
+    def _read(self, database: Database, reads: list[SqliteRequest[Any]], watches: list[SqliteRequest[Any]]) -> None:
+        positions = [(watch.position, watch.position.after) for watch in watches if watch.position]
         try:
-            for request in requests:
-                _run(request, transaction)
-                is_finished = request.kind == "read" or request.result is not None or request.error is not None
-                if is_finished and self._queue.withdraw(request):
-                    finished.append(request)
-        finally:
-            self._queue.complete(finished)
+            with database.transaction(write=False) as transaction:
+                for request in (*reads, *_skip_unaffected(watches, transaction)):
+                    _run(request, transaction)
+        except Exception:  # The snapshot may have been invalid, and the requests may run again.
+            for position, after in positions:
+                position.after = after
+            for request in (*reads, *watches):
+                request.result = request.error = None
+            raise
+        finished = [*reads, *(watch for watch in watches if watch.result is not None or watch.error is not None)]
+        self._queue.complete([request for request in finished if self._queue.withdraw(request)])
 
     def _expire_leases(self, database: Database) -> None:
         """Delete expired leases if the file is writable. Otherwise they expire late, which is safe."""
@@ -181,7 +186,7 @@ class SqliteWorker:
             with database.transaction(write=True) as transaction:
                 transaction.clean_up()
                 transaction.commit()
-        except SqliteError as error:
+        except (SqliteError, BlockingIOError) as error:
             if is_corrupt(error):
                 raise
             if not is_locked(error):  # Every write runs the same cleanup and reports the error to its caller.

@@ -68,6 +68,29 @@ async def pause_before_commit(url):
         await store.put("paused", b"", lease=NO_LEASE)
 
 
+async def put_once(url):
+    async with open_store(f"{url}?timeout=60") as store:
+        with trio.move_on_after(0.2) as scope:
+            await store.put("child", b"", lease=NO_LEASE)
+        report("locked" if scope.cancelled_caught else "written")
+
+
+async def fork_during_a_write(url):
+    """Fork a child that outlives this process, and stop while holding the write lock."""
+
+    def commit(_self):
+        if not os.fork():
+            os.closerange(1, 3)
+            os.read(0, 1)
+            os._exit(0)
+        report("forked")
+        signal.pause()
+
+    async with open_store(f"{url}?timeout=100") as store:
+        Transaction.commit = commit
+        await store.put("never", b"", lease=NO_LEASE)
+
+
 async def _fill_and_recover(url, errors, make_room):
     async with open_store(url) as store:
         accepted = []

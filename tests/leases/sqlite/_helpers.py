@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import shutil
 import sqlite3
 import subprocess
 import sys
 from contextlib import asynccontextmanager, closing, contextmanager
 from pathlib import Path
 
+import pytest
 import trio
 
 CHILD = (sys.executable, str(Path(__file__).with_name("_child.py")))
@@ -16,6 +18,17 @@ CHILD = (sys.executable, str(Path(__file__).with_name("_child.py")))
 def sql(path, statement):
     with closing(sqlite3.connect(path, isolation_level=None)) as connection:
         return connection.execute(statement).fetchall()
+
+
+def restore_from_dump(tool, source, target):
+    if tool == "iterdump":
+        with closing(sqlite3.connect(source)) as old, closing(sqlite3.connect(target)) as new:
+            # Older versions of SQLite quote infinity as a word that they cannot read.
+            new.executescript("\n".join(old.iterdump()).replace(",Inf,", ",9e999,"))
+    elif shutil.which("sqlite3"):
+        subprocess.run(["sqlite3", target], input=subprocess.check_output(["sqlite3", source, ".dump"]), check=True)
+    else:
+        pytest.skip("the sqlite3 shell is not installed")
 
 
 @contextmanager

@@ -11,14 +11,18 @@ import trio
 from actors.mq import open_kv_client
 from leases import KeyValue, Removed, open_payloads, open_store
 
-from ._helpers import sql
+from ._helpers import restore_from_dump, sql
 
 FIXTURE = Path(__file__).parents[2] / "formats" / "sqlite-1" / "state.db"
 
 
-@pytest.fixture(autouse=True)
-def _copy_fixture(path):
-    shutil.copy(FIXTURE, path)
+@pytest.fixture(autouse=True, params=["copy", "iterdump", "shell"])
+def _restore_fixture(path, request):
+    """Also go through a SQL dump, which omits the application ID and the journal mode."""
+    if request.param == "copy":
+        shutil.copy(FIXTURE, path)
+    else:
+        restore_from_dump(request.param, shutil.copy(FIXTURE, path.with_name("source.db")), path)
 
 
 async def test_keys_history_leases_and_payloads(url):
@@ -43,6 +47,10 @@ async def test_channel_is_usable_at_another_path(url):
 
 async def test_schema_changes_require_a_new_format(path):
     new = path.with_name("new.db")
-    async with open_store(f"sqlite:{new}"):
-        for query in ("SELECT sql FROM sqlite_master", "SELECT format FROM meta", "PRAGMA application_id"):
+    async with open_store(f"sqlite:{new}"), open_store(f"sqlite:{path}"):
+        for query in (
+            "SELECT sql FROM sqlite_master ORDER BY name",
+            "SELECT format FROM meta",
+            "SELECT * FROM pragma_application_id, pragma_journal_mode, pragma_user_version, pragma_auto_vacuum",
+        ):
             assert sql(new, query) == sql(path, query)

@@ -10,7 +10,7 @@ import trio
 from leases import NO_LEASE, NewerFormat, NotAStore, StoreLimits, StoreUrlInvalid, open_payloads, open_store
 from leases.sqlite import SqliteStore
 
-from ._helpers import sql
+from ._helpers import restore_from_dump, sql
 
 
 @pytest.mark.parametrize(
@@ -67,10 +67,23 @@ async def test_file_that_is_not_a_database(path, size):
     await assert_rejected(path, NotAStore, "not a database")
 
 
-@pytest.mark.parametrize("statement", ["CREATE TABLE orders (id)", "PRAGMA application_id = 7"])
+@pytest.mark.parametrize(
+    "statement", ["CREATE TABLE orders (id)", "CREATE TABLE meta (format)", "PRAGMA application_id = 7"]
+)
 async def test_database_of_another_application(path, statement):
     sql(path, statement)
     await assert_rejected(path, NotAStore, "another application")
+
+
+@pytest.mark.parametrize(
+    ("change", "error", "problem"),
+    [("DROP TRIGGER apply_put", NotAStore, "lacks apply_put"), ("UPDATE meta SET format = 2", NewerFormat, "2")],
+)
+async def test_dump_that_is_incomplete_or_newer(path, url, change, error, problem):
+    await populate(url)
+    restore_from_dump("iterdump", path, restored := path.with_name("restored.db"))
+    sql(restored, change)
+    await assert_rejected(restored, error, problem)
 
 
 async def test_newer_format_is_rejected_even_by_an_open_store(path, url):
@@ -101,12 +114,20 @@ async def test_corruption_found_later_stops_all_writes(path, url):
     assert path.read_bytes() == data
 
 
-@pytest.mark.parametrize("name", ["state.db", "state.db-wal"])
-async def test_write_to_a_deleted_file_is_not_acknowledged(path, url, name):
+@pytest.mark.parametrize("replaced", [False, True])
+@pytest.mark.parametrize("name", ["state.db", "state.db-wal", "state.db-shm"])
+async def test_write_to_a_deleted_file_is_not_acknowledged(path, url, name, replaced):
     async with open_store(url) as store:
+        data = path.with_name(name).read_bytes()
         path.with_name(name).unlink()
+        if replaced:
+            path.with_name(name).write_bytes(data)
         with pytest.raises(NotAStore, match="deleted"):
             await store.put("a", b"", lease=NO_LEASE)
+        with pytest.raises(NotAStore, match="deleted"):  # It would combine old and new files.
+            async with open_store(url):
+                pass
+    await populate(url)
 
 
 async def test_concurrent_creation_gives_one_store(url):

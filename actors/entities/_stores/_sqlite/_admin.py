@@ -4,18 +4,24 @@ from __future__ import annotations
 
 import os.path
 import sqlite3
-from contextlib import closing, contextmanager
-from typing import TYPE_CHECKING, Any, final
+import time
+from contextlib import ExitStack, closing, contextmanager
+from typing import TYPE_CHECKING, Any, Final, TypeVar, final
 
-from leases.sqlite._error_mapping import store_error
+from leases.sqlite._connection import GuardedConnection
+from leases.sqlite._error_mapping import is_locked, store_error
 from leases.sqlite._url import SqliteUrl
 
 from ._schema import read_metadata
 
 if TYPE_CHECKING:
-    from collections.abc import Generator, Iterator, Sequence
+    from collections.abc import Callable, Generator, Iterator, Sequence
 
     from actors.entities._stores._protocol import AdminTransaction
+
+T = TypeVar("T")
+
+_LOCK_RETRY: Final = 0.001  # seconds; shorter than the pause that a busy store leaves for other writers
 
 
 @contextmanager
@@ -27,20 +33,29 @@ def begin(where: str, operation: str, *, write: bool) -> Generator[AdminTransact
         yield None
         return
     try:
-        with closing(sqlite3.connect(url.path, timeout=url.timeout, isolation_level=None)) as connection:
-            if read_metadata(connection) is None:
+        with ExitStack() as stack:
+            file = stack.enter_context(closing(_wait(url.timeout, lambda: GuardedConnection(url.path, uid))))
+            if _wait(url.timeout, lambda: read_metadata(file.sql)) is None:
                 yield None
                 return
-            connection.executescript("PRAGMA synchronous = FULL; PRAGMA fullfsync = ON")
-            connection.execute("BEGIN IMMEDIATE" if write else "BEGIN")
-            try:
-                yield _Transaction(uid, connection)
-                committing = write
-                connection.execute("COMMIT")
-            finally:
-                connection.rollback()  # Closing would keep the lock for as long as any cursor is referenced.
-    except sqlite3.Error as error:
-        raise store_error(error, uid, operation, committing=committing) from error
+            _wait(url.timeout, lambda: stack.enter_context(file.writing() if write else file.reading()))
+            _wait(url.timeout, lambda: read_metadata(file.sql))  # BEGIN alone takes no read lock.
+            yield _Transaction(uid, file.sql)
+            committing = write
+            _wait(url.timeout, file.sql.commit)
+    except (sqlite3.Error, BlockingIOError) as error:
+        raise store_error(error, uid, operation, committing=committing and not is_locked(error)) from error
+
+
+def _wait(timeout: float, attempt: Callable[[], T]) -> T:
+    deadline = time.monotonic() + timeout
+    while True:
+        try:
+            return attempt()
+        except (sqlite3.Error, BlockingIOError) as error:
+            if not is_locked(error) or time.monotonic() >= deadline:
+                raise
+        time.sleep(_LOCK_RETRY)
 
 
 @final

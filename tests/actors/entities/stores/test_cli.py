@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import io
 import json
+import sqlite3
 import subprocess
 import sys
+from contextlib import closing
 from datetime import UTC, datetime
 from functools import partial
 from math import nan
+from operator import itemgetter
 
 import pytest
 import trio
@@ -17,12 +20,14 @@ from msgspec import msgpack
 from actors import open_system
 from actors.cli import main
 from actors.entities import EntitySettings, open_entities
-from actors.entities._admin._transfer import export_store
+from actors.entities._admin import _transfer
 from actors.entities._partition_map import partition_of
 from actors.entities._stores._open import open_entity_store
 from actors.entities._stores._protocol import StoredState
+from tests._postgres import sql
 from tests.actors.entities._journal import Journal, Script, Write, read
 from tests.actors.entities.stores._data import ALICE, assert_holds_sample, batch, message, put, sample, write
+from tests.leases.sqlite._helpers import restore_from_dump
 from tools.conformance import ROOT
 
 EXPORT = ROOT / "tests/formats/entities-1/export.jsonl"
@@ -173,16 +178,50 @@ def test_order_survives_many_pages(cli, url, tmp_path):
     assert len(cli("list", url).splitlines()) == 2101
 
 
-def test_export_is_one_snapshot(cli, url):
-    class Output(io.BytesIO):
-        def write(self, line):
-            if line == LINES[1].encode():
-                cli("delete", url, "Cart", "alice")
-            return super().write(line)
+def test_export_is_one_snapshot(cli, url, monkeypatch):
+    def encode_line(record, original=_transfer.encode_line):
+        if original(record) == LINES[1].encode():
+            monkeypatch.undo()
+            main(["entities", "delete", url, "Cart", "alice"])
+        return original(record)
 
     cli("import", url, EXPORT)
-    export_store(url, output := Output())
-    assert output.getvalue().decode() == TEXT != cli("export", url, "-")
+    monkeypatch.setattr(_transfer, "encode_line", encode_line)
+    _transfer.export_store(url, output := io.BytesIO())
+    assert output.getvalue().decode() == TEXT
+    cli("show", url, "Cart", "alice", status=2)
+
+
+@pytest.mark.parametrize("command", [["list", "--json"], ["show", "Cart", "alice"], ["export", "-"]], ids=itemgetter(0))
+def test_no_transaction_waits_for_the_reader_of_the_output(cli, url, tmp_path, monkeypatch, command):
+    def has_open_transaction():
+        if url.startswith("postgres"):
+            query = "SELECT 1 FROM pg_stat_activity WHERE datname = current_database() AND state LIKE 'idle in%'"
+            return bool(sql(url, query))
+        with closing(sqlite3.connect(tmp_path / "shop.db", timeout=0)) as connection:
+            connection.execute("PRAGMA user_version = 1")
+            return bool(connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()[0])
+
+    class Reader(io.BytesIO):
+        def write(self, data):
+            seen[:] = seen or [has_open_transaction()]
+            return len(data)
+
+    seen = []
+    cli("import", url, EXPORT)
+    with monkeypatch.context() as patch:
+        patch.setattr(sys, "stdout", io.TextIOWrapper(Reader(), write_through=True))
+        assert main(["entities", command[0], url, *command[1:]]) == 0
+    assert seen == [False]
+
+
+@pytest.mark.parametrize("tool", ["iterdump", "shell"])
+def test_a_sql_dump_restores(cli, sqlite_url, tmp_path, tool):
+    cli("import", sqlite_url, EXPORT)
+    restore_from_dump(tool, tmp_path / "shop.db", tmp_path / "restored.db")
+    restored = f"sqlite:{tmp_path}/restored.db?timeout=60"
+    assert cli("export", restored, "-") == TEXT
+    trio.run(assert_holds_sample, restored)
 
 
 def test_import_replaces_only_on_request_and_fences_owners(cli, url):

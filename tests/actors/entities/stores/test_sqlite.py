@@ -88,7 +88,7 @@ async def test_only_writers_of_the_database_can_read_the_owners_file(path, url, 
         ("UPDATE tenure_entity_meta SET hash = 'crc32'", InvalidSetting),
         ("UPDATE tenure_entity_meta SET format = 2; ALTER TABLE tenure_entity_meta ADD extra", NewerFormat),
         ("DELETE FROM tenure_entity_meta", NotAStore),
-        ("PRAGMA application_id = 0", NotAStore),
+        ("PRAGMA application_id = 7", NotAStore),
         (None, NotAStore),
     ],
 )

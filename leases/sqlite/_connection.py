@@ -1,0 +1,111 @@
+"""A connection whose transactions stay isolated when the process reads, copies or forks with its own files open."""
+
+from __future__ import annotations
+
+import errno
+import sqlite3
+from contextlib import ExitStack, closing, contextmanager
+from typing import TYPE_CHECKING
+
+from leases._errors import NotAStore
+
+from ._descriptors import has_ofd_locks
+from ._fork import fork_guard
+from ._locks import FileLocks
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Generator, Sequence
+    from pathlib import Path
+
+
+class GuardedConnection:
+    """Opens a file, and creates it if it is missing. Nothing waits for a lock: see `is_locked`.
+
+    `prepare` may set the journal mode. Only a file with a write-ahead log gets locks in addition to SQLite's.
+    """
+
+    def __init__(self, path: Path, uid: str, prepare: Callable[[sqlite3.Connection], object] = lambda _: None) -> None:
+        self._path = path
+        with ExitStack() as self._stack:
+            self._stack.enter_context(fork_guard(self, path, uid))
+            self._locks = locks = _file_locks(path)
+            if locks:
+                self._stack.callback(locks.end_close)
+                if not locks.begin_open():
+                    problem = "the file, its -wal or its -shm was deleted or replaced while open; stop all processes"
+                    raise NotAStore(uid, f"{problem} that use it, then start them again")
+            self.sql: sqlite3.Connection = self.connect()
+            prepare(self.sql)
+            self.sql.execute("SELECT 1 FROM sqlite_master LIMIT 1").fetchall()  # The first read opens the log.
+            if locks:
+                locks.end_open(has_log=self.sql.execute("PRAGMA journal_mode").fetchall() == [("wal",)])
+            self._stack = self._stack.pop_all()
+
+    def connect(self) -> sqlite3.Connection:
+        """Open a plain connection to the file, which is closed with this one."""
+        connection = sqlite3.connect(self._path, timeout=0, isolation_level=None, cached_statements=256)
+        self._stack.enter_context(closing(connection))
+        connection.execute("PRAGMA synchronous = FULL")
+        connection.execute("PRAGMA fullfsync = ON")  # On macOS, a plain fsync does not flush the drive's cache.
+        return connection
+
+    def close(self) -> None:
+        """Close the file. The last process to do so merges the write-ahead log into it."""
+        with self._stack:
+            if self._locks:
+                self._locks.begin_close()
+
+    def try_autocommit(self, sql: str, parameters: Sequence[object]) -> int | None:
+        """Run a statement faster than `writing` can, and return its row count. Return None if that is unsafe."""
+        locks = self._locks
+        if locks is None:
+            return self.sql.execute(sql, parameters).rowcount
+        locks.exclude_tenure_writers()
+        try:
+            return None if locks.has_other_programs() else self.sql.execute(sql, parameters).rowcount
+        finally:
+            locks.end_write()
+
+    @contextmanager
+    def writing(self) -> Generator[None, None, None]:
+        """Hold the write lock in a transaction, which is rolled back at the end unless it was committed."""
+        locks = self._locks
+        try:
+            if locks:
+                locks.exclude_tenure_writers()
+                locks.before_begin()
+            self.sql.execute("BEGIN IMMEDIATE")
+            if locks:
+                locks.exclude_all_writers()
+            yield
+        finally:
+            try:
+                if self.sql.in_transaction:
+                    self.sql.rollback()
+            finally:
+                if locks:
+                    locks.end_write()
+
+    @contextmanager
+    def reading(self, *, begin: bool = True) -> Generator[None, None, None]:
+        """Read one snapshot. Results and errors count only once the block has ended. One statement needs no `begin`."""
+        if self._locks:
+            self._locks.before_begin()
+        if begin:
+            self.sql.execute("BEGIN")
+        try:
+            yield
+        finally:
+            if self.sql.in_transaction:
+                self.sql.rollback()
+            if self._locks:
+                self._locks.verify_read()
+
+
+def _file_locks(path: Path) -> FileLocks | None:
+    try:
+        return FileLocks(bytes(path)) if has_ofd_locks() else None
+    except OSError as error:
+        if error.errno in (errno.EACCES, errno.EPERM, errno.EROFS):  # SQLite may still be able to read the file.
+            return None
+        raise

@@ -1,0 +1,54 @@
+"""Keep a forked child away from the files that its parent had open.
+
+The child inherits SQLite's record of the parent's locks, but not the locks. A new connection would trust that record,
+and closing an inherited one could roll back the parent's transaction or delete the write-ahead log.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import os
+from contextlib import contextmanager, suppress
+from typing import TYPE_CHECKING, Final
+
+from leases._errors import NotAStore
+
+if TYPE_CHECKING:
+    from collections.abc import Generator
+    from pathlib import Path
+
+_owners: Final[dict[object, Path]] = {}
+_inherited: Final[list[os.stat_result]] = []
+
+
+def fork_error(uid: str) -> NotAStore:
+    """Return the error for any use of an inherited file."""
+    return NotAStore(
+        uid,
+        "this process was forked while its parent had the file open, and SQLite's locks do not survive a fork; "
+        "fork before opening the store, or use the 'spawn' start method of multiprocessing",
+    )
+
+
+@contextmanager
+def fork_guard(owner: object, path: Path, uid: str) -> Generator[None, None, None]:
+    """Mark a file as open, with connections that `owner` refers to. Raises NotAStore if the file was inherited."""
+    if _inherited and path.exists() and any(os.path.samestat(path.stat(), file) for file in _inherited):
+        raise fork_error(uid)
+    _owners[owner] = path
+    try:
+        yield
+    finally:
+        _owners.pop(owner, None)
+
+
+def _abandon_in_child() -> None:
+    while _owners:
+        owner, path = _owners.popitem()
+        # Only a leaked reference keeps the interpreter from closing the connections when it exits.
+        ctypes.pythonapi.Py_IncRef(ctypes.py_object(owner))
+        with suppress(OSError):
+            _inherited.append(path.stat())
+
+
+os.register_at_fork(after_in_child=_abandon_in_child)
