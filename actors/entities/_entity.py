@@ -28,6 +28,9 @@ class Entity(Generic[M_contra, S]):
 
     The state type must be constructible without arguments. It, the messages and the replies must be serializable; see
     `transport.wire.Messages`. Other attributes are not stored. The methods raise `RuntimeError` outside a turn.
+
+    Stored data that has a field which its class lacks is refused and kept, unless the field has its default. To discard
+    such fields, set the class variable `removed_fields` of the message, reply or state class to a tuple of their names.
     """
 
     stored_name: ClassVar[str]
@@ -43,7 +46,7 @@ class Entity(Generic[M_contra, S]):
     """The entity's key. Like `state` and `entities`, it is not available in `__init__`."""
 
     state: S
-    """The durable state. Mutate or replace it. Nothing is stored until it first differs from the default."""
+    """The durable state, deserialized for each turn. Mutate or replace it. It is stored once it is not the default."""
 
     entities: Entities
     """For asking other entities. An ask is not part of this turn's transaction; use `tell` to change them."""

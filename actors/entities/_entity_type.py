@@ -14,12 +14,11 @@ from actors._core._handlers import check_complete, compile_handlers, message_cla
 from actors._core._message import Request
 from actors._errors import InvalidSetting, MessageRefused, describe_error
 from lifecycle._util._validation import is_integer
-from transport.wire._values import ValueCodec
+from transport.wire._values import Loaded, UnknownFields, ValueCodec, plain_value
 
 from ._entity import Entity
 from ._errors import InvalidState, UnserializableMessage, path_of
 from ._partition_map import MAX_NAME_BYTES, MAX_VALUE_BYTES
-from ._unknown_fields import dropped_fields
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -82,7 +81,7 @@ class EntityType:
 
     def new_state(self) -> Any:
         """Return the default state as it would be loaded, so that a `defaultdict` cannot work only until a restart."""
-        return self._state_codec.decode(self._state_codec.encode(self._state_type()))
+        return self._state_codec.decode_own(self._state_codec.encode(self._state_type()))
 
     def encode_message(self, key: bytes, message: object) -> tuple[MessageType, bytes]:
         """Serialize a message for the entity `key`. Raises `MessageRefused` or `NotPortable`."""
@@ -104,49 +103,52 @@ class EntityType:
             for name in sorted(vars(state).keys() - self._state_attributes):
                 if not name.startswith("_") and not isinstance(getattr(type(state), name, None), cached_property):
                     raise InvalidState(path_of(entity), f"{name!r} is not an annotated field, so it would be lost")
-        if len(data) > self._max_state_bytes:
-            problem = f"its size of {len(data)} bytes exceeds max_state_bytes={self._max_state_bytes}"
+        if (size := len(data) - self._state_codec.overhead) > self._max_state_bytes:
+            problem = f"its size of {size} bytes exceeds max_state_bytes={self._max_state_bytes}"
             raise InvalidState(path_of(entity), problem)
         return data
 
     def decode_state(self, entity: EntityId, data: bytes) -> Any:
         """Return the state that a turn starts from, given the bytes of an earlier turn. Raises `InvalidState`."""
         try:
-            return self._state_codec.decode(data)
+            return self._state_codec.decode_own(data)
         except ValueError as error:
             raise InvalidState(path_of(entity), f"it cannot be deserialized ({error})") from error
 
     def restore_state(self, entity: EntityId, stored: StoredState | None) -> tuple[Any, bytes]:
         """Return the upgraded or default state, and the serialization that needs no write. Raises `InvalidState`.
 
-        The second comes from a separate evaluation. If a default or an upgrade generates a value, such as a UUID, the
-        two differ, so the value is stored before a reply can reveal it.
+        If a default or an upgrade generates a value, such as a UUID, the second differs from the serialization of the
+        first, so the value is stored before a reply can reveal it. `decode_state` accepts it in any case.
         """
         if stored is None:
             return self.new_state(), self.default_data
-        state, rewritten = self._decode_state(entity, stored)
-        return state, stored.data if rewritten == stored.data else self._decode_state(entity, stored)[1]
+        state, data, has_generated_values = self._load(entity, stored)
+        if has_generated_values:
+            return state, msgspec.msgpack.encode(plain_value(data))  # Without the schema, it equals no turn's result.
+        return state, data if stored.version == self.version else self._load(entity, stored).data
 
-    def _decode_state(self, entity: EntityId, stored: StoredState) -> tuple[Any, bytes]:
-        data = stored.data if stored.version == self.version else self._upgrade(entity, stored)
-        state = self.decode_state(entity, data)
-        rewritten = self.encode_state(entity, state)
-        if rewritten != data and (dropped := dropped_fields(data, rewritten)):
-            problem = f"saving it would erase the unknown fields {dropped[:10]}; remove them in an upgrade function"
-            raise InvalidState(path_of(entity), problem)
-        return state, rewritten
+    def _load(self, entity: EntityId, stored: StoredState) -> Loaded:
+        upgrade = None if stored.version == self.version else partial(self._upgrade, entity, stored.version)
+        try:
+            return self._state_codec.load(stored.data, upgrade)
+        except UnknownFields as error:
+            problem = f"saving it would erase the unknown fields {error.paths}; remove them in an upgrade function"
+            raise InvalidState(path_of(entity), problem) from None
+        except ValueError as error:
+            problem = f"it cannot be deserialized ({error}); restore the class, or convert it in an upgrade function"
+            raise InvalidState(path_of(entity), problem) from error
 
-    def _upgrade(self, entity: EntityId, stored: StoredState) -> bytes:
+    def _upgrade(self, entity: EntityId, stored_version: int, data: Any) -> Any:
         path = path_of(entity)
-        if stored.version > self.version:
-            raise InvalidState(path, f"it has version {stored.version}, but this process has version {self.version}")
-        data = stored.data
-        for version in range(stored.version, self.version):
+        if stored_version > self.version:
+            raise InvalidState(path, f"it has version {stored_version}, but this process has version {self.version}")
+        for version in range(stored_version, self.version):
             upgrade = self.cls.upgrades.get(version)
             if upgrade is None:
                 raise InvalidState(path, f"{self.cls.__name__}.upgrades has no function for version {version}")
             try:
-                data = msgspec.msgpack.encode(upgrade(msgspec.msgpack.decode(data)))
+                data = msgspec.msgpack.decode(msgspec.msgpack.encode(upgrade(data)))
             except Exception as error:
                 raise InvalidState(path, f"the upgrade of version {version} raised {describe_error(error)}") from error
         return data

@@ -31,6 +31,7 @@ class TypeCodec(Struct, frozen=True):
     """The inverse of `write`. May raise any exception for invalid input."""
     check: Callable[[Any], None]
     """Raises `InvalidValue` for a value that would arrive changed. Call it before `write`."""
+    checker: ValueChecker
     untag: Callable[[bytes], bytes]
     """Removes union tags from fields that are declared as one class here, for a second attempt to `read`."""
     packs: bool = False
@@ -39,11 +40,14 @@ class TypeCodec(Struct, frozen=True):
     """A fast path for `read`, if msgspec can decode the type directly."""
 
 
-def build_codec(name: str, kind: Kind, untagged: UntaggedResolver, *, has_body: bool = True) -> TypeCodec:
-    """Build the codec for `kind`. Without `has_body`, bytes stay in the fields. Raises `UnsupportedType`."""
+def build_codec(name: str, kind: Kind, untagged: UntaggedResolver, *, for_storage: bool = False) -> TypeCodec:
+    """Build the codec for `kind`. Raises `UnsupportedType`.
+
+    With `for_storage`, bytes stay in the fields, and a value is written as it would be after loading, with sorted sets.
+    """
     try:
         # Hooks are not shared, so a codec never depends on what was registered, or rejected, before it.
-        return _build_codec(name, kind, Hooks(untagged), has_body)
+        return _build_codec(name, kind, Hooks(untagged, for_storage=for_storage), not for_storage)
     except UnsupportedType:
         raise
     except Exception as error:
@@ -51,30 +55,31 @@ def build_codec(name: str, kind: Kind, untagged: UntaggedResolver, *, has_body: 
 
 
 def _build_codec(name: str, kind: Kind, hooks: Hooks, has_body: bool) -> TypeCodec:
-    packs, unpacks = hooks.encoding.is_simple(kind), hooks.decoding.is_simple(kind)
+    packs, unpacks = hooks.packs(kind), hooks.decoding.is_simple(kind)
     checker, remover = ValueChecker(kind), TagRemover()
 
     def untag(data: bytes) -> bytes:
         return pack(remover.remove(msgspec.msgpack.decode(data), kind))
 
     if has_body and unwrap(kind) is bytes:
-        return TypeCodec(name, _write_body, _read_body, checker.check, untag)
+        return TypeCodec(name, _write_body, _read_body, checker.check, checker, untag)
     fields = field_kinds(kind) if has_body and class_of(kind) else {}
     bodies = [field for field, of in fields.items() if unwrap(of) is bytes]
     write, read = _with_body(unwrap(kind), bodies, hooks) if bodies else _without_body(kind, hooks)
     if checker.has_init_logic:
-        write, packs = _with_trial_decode(write, read), False
+        write, packs = _with_trial_decode(write, read, normalizes=not has_body), False
     unpack = msgspec.msgpack.Decoder(kind).decode if unpacks and not bodies else None
-    return TypeCodec(name, write, read, checker.check, untag, packs and not bodies, unpack)
+    return TypeCodec(name, write, read, checker.check, checker, untag, packs and not bodies, unpack)
 
 
-def _with_trial_decode(write: Write, read: Read) -> Write:
+def _with_trial_decode(write: Write, read: Read, *, normalizes: bool) -> Write:
     def write_verified(value: Any) -> tuple[bytes, bytes]:
         written = write(value)
         decoded = read(*written)
-        if write(decoded) != written:  # Equal values may still differ here, for example in the order of a set.
+        rewritten = write(decoded)
+        if rewritten != written:  # Equal values may still differ here, for example in the order of a set.
             check_unchanged(value, decoded)
-        return written
+        return rewritten if normalizes else written
 
     return write_verified
 

@@ -25,8 +25,10 @@ from ._type_check import (
     class_of,
     field_kinds,
     members,
+    nested_kinds,
     origin_of,
     required,
+    unwrap,
 )
 from ._union_tags import UntaggedResolver
 
@@ -44,17 +46,24 @@ class UnionMismatch(ValueError):
 class Hooks:
     """A cache of writers and readers by type. Its methods raise `UnsupportedType`."""
 
-    def __init__(self, untagged: UntaggedResolver) -> None:
+    def __init__(self, untagged: UntaggedResolver, *, for_storage: bool) -> None:
         self._untagged = untagged
+        self._for_storage = for_storage
         self.encoding = TypeChecker(reading=False)
         self.decoding = TypeChecker(reading=True)
         self._converter = Converter(detailed_validation=False)
         self._writers: dict[Kind, Writer] = {}
         self._readers: dict[Kind, Reader] = {}
 
+    def packs(self, kind: Kind) -> bool:
+        """Return whether msgspec encodes `kind` without a writer."""
+        if not self.encoding.is_simple(kind):
+            return False
+        return not (self._for_storage and any(origin_of(one) in (set, frozenset) for one in nested_kinds(kind)))
+
     def writer(self, kind: Kind) -> Writer:
         """Return a function that converts a value of `kind` to one that msgspec can encode."""
-        if self.encoding.is_simple(kind):
+        if self.packs(kind):
             return identity
         if not _is_hashable(kind):
             return self._make_writer(kind)
@@ -78,7 +87,10 @@ class Hooks:
     def write_fields(self, kind: Kind) -> Callable[[Any], Fields]:
         """Return a function that converts an instance to a dict of fields."""
         if is_model(kind):
-            return write_model
+            return partial(write_model, for_storage=self._for_storage)
+        if self._for_storage and self.encoding.is_simple(kind):  # Its field names may be reserved by cattrs.
+            writers = [(name, self.writer(field)) for name, field in field_kinds(kind).items()]
+            return lambda value: {name: write(getattr(value, name)) for name, write in writers}
         hooks = {name: override(unstruct_hook=self.writer(field)) for name, field in field_kinds(kind).items()}
         return make_dict_unstructure_fn(kind, self._converter, **_by_name(hooks))
 
@@ -111,20 +123,29 @@ class Hooks:
             writers = [self.writer(one) for one in arguments]
             return lambda value: [write(one) for write, one in zip(writers, value, strict=True)]
         write_item = self.writer(arguments[0])
+        if self._for_storage and origin in (set, frozenset):
+            if unwrap(arguments[0]) in (int, str):
+                return sorted
+            return lambda value: sorted(map(write_item, value), key=msgspec.msgpack.encode)
         return lambda value: [write_item(one) for one in value]
 
     def _union_writer(self, kinds: list[Kind]) -> Writer:
         """Tag every class of a union that has several. The order must not matter, because `A | B == B | A`."""
         classes = [one for one in kinds if class_of(one) is not None]
-        if not classes:
-            write = self.writer(_non_none_member(kinds))
-            return lambda value: None if value is None else write(value)
+        containers = [
+            (dict if origin_of(one) is dict else (list, tuple, set, frozenset), self.writer(one))
+            for one in kinds
+            if class_of(one) is None and not self.packs(one)
+        ]
         writers = {class_of(one): self.writer(one) for one in classes}
         tagged = len(classes) > 1
 
         def write_one(value: Any) -> Any:
             cls = value.__class__
             if cls not in writers:
+                for accepted, write in containers:
+                    if isinstance(value, accepted):
+                        return write(value)
                 return value
             return (cls.__name__, writers[cls](value)) if tagged else writers[cls](value)
 

@@ -12,8 +12,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 # Pydantic field names cannot start with an underscore, so these keys are free.
-_ROOT: Final = "__root__"
-_UNSET: Final = "__unset__"
+ROOT: Final = "__root__"
+UNSET: Final = "__unset__"
 
 
 def is_model(cls: object) -> bool:
@@ -22,16 +22,18 @@ def is_model(cls: object) -> bool:
     return isinstance(cls, type) and base in cls.__mro__ and hasattr(cls, "model_validate")
 
 
-def write_model(model: Any) -> dict[str, Any]:
-    """Convert a model to plain data. Raises `ValueError` if `read_model` would not restore the same field values."""
-    from pydantic import RootModel
-    from pydantic_core import to_jsonable_python
+def is_root_model(cls: object) -> bool:
+    """Return whether `cls` is a subclass of Pydantic's `RootModel`."""
+    return getattr(cls, "__pydantic_root_model__", False) and is_model(cls)
 
+
+def write_model(model: Any, *, for_storage: bool = False) -> dict[str, Any]:
+    """Convert a model to plain data. Raises `ValueError` if `read_model` would not restore the same field values.
+
+    With `for_storage`, the result is that for the restored model, with sorted sets.
+    """
     cls = model.__class__
-    # Python mode keeps binary data and non-finite floats, which JSON mode would not.
-    fields: Any = model.model_dump(round_trip=True, by_alias=False, warnings=False)
-    if RootModel in cls.__mro__ or fields.__class__ is not dict:
-        fields = {_ROOT: fields}
+    fields = _dump(model)
     # Defaults are sent, because a default factory would give the receiver another value. Listing them keeps
     # `model_dump(exclude_unset=True)` correct there.
     unset = {
@@ -39,19 +41,53 @@ def write_model(model: Any) -> dict[str, Any]:
         for path, one in _models_in(model)
         if (names := one.__class__.model_fields.keys() - one.model_fields_set)
     }
-    if unset:
-        fields[_UNSET] = unset
-    packed = msgspec.msgpack.encode(fields, enc_hook=to_jsonable_python)
-    _check_equal(model, read_model(cls, msgspec.msgpack.decode(packed)), cls.__name__)
+    bookkeeping = {UNSET: unset} if unset else {}
+    packed = _pack(fields | bookkeeping)
+    restored = read_model(cls, msgspec.msgpack.decode(packed))
+    _check_equal(model, restored, cls.__name__)
+    if for_storage:
+        packed = _pack(_sort_sets(_dump(restored)) | bookkeeping)
     # Decoded again, because a validator may have modified its input.
     return msgspec.msgpack.decode(packed, type=dict[str, Any])
 
 
+def pack_as_field(value: Any, kind: Any) -> bytes:
+    """Serialize `value` as a stored model does in a field of type `kind`. May raise any exception."""
+    from pydantic import TypeAdapter
+
+    adapter = TypeAdapter[Any](kind)
+    for _ in range(2):  # The first pass does not validate the defaults within a model instance.
+        value = adapter.validate_python(value, strict=False, by_alias=False, by_name=True)
+        value = adapter.dump_python(value, round_trip=True, by_alias=False, warnings=False)
+    return _pack(_sort_sets(value))
+
+
+def _dump(model: Any) -> dict[str, Any]:
+    # Python mode keeps binary data and non-finite floats, which JSON mode would not.
+    fields: Any = model.model_dump(round_trip=True, by_alias=False, warnings=False)
+    return {ROOT: fields} if model.__pydantic_root_model__ or fields.__class__ is not dict else fields
+
+
+def _pack(data: Any) -> bytes:
+    from pydantic_core import to_jsonable_python
+
+    return msgspec.msgpack.encode(data, enc_hook=to_jsonable_python)
+
+
+def _sort_sets(data: Any) -> Any:
+    cls = data.__class__
+    if cls is dict:
+        return {key: _sort_sets(value) for key, value in data.items()}
+    if cls is set or cls is frozenset:
+        return sorted(map(_sort_sets, data), key=_pack)
+    return list(map(_sort_sets, data)) if cls is list or cls is tuple else data
+
+
 def read_model(cls: Any, fields: dict[str, Any]) -> Any:
     """Validate the output of `write_model`, which is consumed. Raises Pydantic's `ValidationError`."""
-    unset = fields.pop(_UNSET, None)
+    unset = fields.pop(UNSET, None)
     # Strict mode would reject the wire forms of tuples, UUIDs and enums.
-    model = cls.model_validate(fields.get(_ROOT, fields), strict=False, by_alias=False, by_name=True)
+    model = cls.model_validate(fields.get(ROOT, fields), strict=False, by_alias=False, by_name=True)
     if unset:
         for path, one in _models_in(model):
             one.model_fields_set.difference_update(unset.get(path, ()))

@@ -140,16 +140,19 @@ def sent_fields(kind: Kind) -> list[str]:
     return [field.name for field in _fields(kind) if field.init]
 
 
+def nested_kinds(kind: Kind) -> list[Kind]:
+    """Return the members of a serializable type and the types at any depth of them, except within Pydantic models."""
+    kinds = members(kind)
+    for one in kinds:  # The list grows during the loop.
+        for inner in field_kinds(one).values() if class_of(one) else arguments_of(one):
+            kinds += [member for member in members(inner) if member not in kinds]
+    return kinds
+
+
 def omitted_fields(kind: Kind) -> list[str]:
     """Return the fields with `init=False` at any depth of a serializable type, as `Class.field`."""
-    kinds, omitted = members(kind), list[str]()
-    for one in kinds:  # The list grows during the loop.
-        cls = class_of(one)
-        if cls is not None:
-            omitted += [f"{cls.__name__}.{field.name}" for field in _fields(one) if not field.init]
-        for inner in arguments_of(one) if cls is None else field_kinds(one).values():
-            kinds += [member for member in members(inner) if member not in kinds]
-    return omitted
+    records = [one for one in nested_kinds(kind) if class_of(one)]
+    return [f"{class_of(one).__name__}.{field.name}" for one in records for field in _fields(one) if not field.init]
 
 
 def required(kind: Kind) -> set[str]:
@@ -294,7 +297,7 @@ class TypeChecker:
                 getattr(field, "converter", None) is not None or getattr(field, "alias", field.name) != field.name
             )
             simple &= field.init and not has_own_way and not field.name.startswith("_")
-        return simple and not _has_own_init(cls) and not _caches_hash(cls) and _is_known_to_msgspec(kind)
+        return simple and not has_own_init(cls) and not _caches_hash(cls) and _is_known_to_msgspec(kind)
 
     def _check_hashable(self, kind: Kind) -> None:
         for one in members(kind):
@@ -332,7 +335,7 @@ def has_init_logic(cls: Any) -> bool:
     """Return whether constructing `cls` runs user code that may change its fields."""
     # A Pydantic model gets its trial decode in `write_model`.
     return not is_model(cls) and (
-        _has_own_init(cls)
+        has_own_init(cls)
         or hasattr(cls, "__attrs_post_init__")
         or hasattr(cls, "__post_init__")
         or any(getattr(field, "converter", None) is not None for field in _fields(cls))
@@ -345,7 +348,7 @@ def _caches_hash(cls: Any) -> bool:
     return any(options.hashability.name == "HASHABLE_CACHED" for options in decorated)
 
 
-def _has_own_init(cls: Any) -> bool:
+def has_own_init(cls: Any) -> bool:
     """Return whether `__init__` is user-defined. A generated dataclass `__init__` has no source file."""
     if attrs.has(cls):
         return hasattr(cls, "__attrs_init__")

@@ -52,6 +52,8 @@ class ValueChecker:
 
     def __init__(self, kind: Kind) -> None:
         self._records: dict[Kind, Callable[[Any], None]] = {}
+        self.conversions = 0
+        """Counts the checked scalars that will arrive as another type, such as 1 for a `float`."""
         self.check = self._rule(kind).check
         self.has_init_logic = any(has_init_logic(class_of(record)) for record in self._records)
         """Whether decoding runs user code that may change a field, which only a trial decode can show."""
@@ -80,6 +82,7 @@ class ValueChecker:
                 if isinstance(value, accepted):
                     return check_items(value)
             if decode is not None and _round_trips(value, decode):
+                self.conversions += cls not in scalars and not (cls is int and value in literals)
                 return None
             if len(records) > 1 and class_of(cls):
                 raise InvalidValue(f"{cls.__qualname__} is not in the union {expected}")

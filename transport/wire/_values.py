@@ -1,48 +1,193 @@
-"""Serialize a value as one self-contained MessagePack document, for storage."""
+"""Serialize a value as one self-contained MessagePack document, for storage.
+
+Unlike a message on a link, a stored value is loaded as it was written or not at all. See `_schema` and `_evolution`.
+"""
 
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import Any, final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, final
+
+import msgspec
 
 from ._codec import build_codec, pack
-from ._hooks import explain
-from ._type_check import UnsupportedType, omitted_fields
+from ._evolution import Adapter, UnknownFields, check_fields_kept, check_values_kept
+from ._hooks import UnionMismatch, explain
+from ._pydantic import UNSET, is_model
+from ._schema import SCHEMA_KEY, UNKNOWN, Schema, StoredSchema, detach_schema
+from ._type_check import UnsupportedType, class_of, nested_kinds, omitted_fields, origin_of
 from ._union_tags import UntaggedResolver
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+__all__ = ["Loaded", "UnknownFields", "ValueCodec", "plain_value"]
+
+_MAX_REMEMBERED: Final = 1024
+_EXACT_TYPES: Final = (type(None), bool, int, str, bytes, list, dict)
+"""The types that msgspec never converts from another."""
+_unpack: Final = msgspec.msgpack.Decoder().decode
+
+
+class Loaded(NamedTuple):
+    """The result of `ValueCodec.load`."""
+
+    value: Any
+    data: bytes
+    """Its serialization by the current classes."""
+    has_generated_values: bool = False
+    """Whether loading generated a value, such as a UUID for a new field."""
 
 
 @final
 class ValueCodec:
     """The codec of one type, with the checks of `Messages`. The constructor and all methods raise `ValueError`."""
 
-    __slots__ = ("_codec", "_max_bytes", "omitted_fields")
+    __slots__ = (
+        "_codec",
+        "_header",
+        "_max_bytes",
+        "_read",
+        "_schema",
+        "_suffix",
+        "_written",
+        "omitted_fields",
+        "overhead",
+    )
 
     def __init__(self, annotation: object, max_bytes: int) -> None:
         try:
-            self._codec = build_codec("value", annotation, UntaggedResolver(), has_body=False)
+            self._codec = codec = build_codec("value", annotation, UntaggedResolver(), for_storage=True)
+            self._schema = schema = Schema(annotation)
         except UnsupportedType as error:
             field = ".".join(error.path)
             raise ValueError(f"field {field!r}: {error.problem}" if field else error.problem) from None
+        self._read: Callable[[bytes], Any] = codec.unpack or (lambda data: codec.read(data, b""))
+        entry = pack({UNSET: {SCHEMA_KEY: schema.extension}})[1:]
+        self._suffix = pack(schema.extension) if schema.records else b""
+        self._header: tuple[bytes, int, bytes] | None = None
+        """For a lone class: the header of a map with one more entry, the length of the original, and that entry."""
+        if (cls := class_of(annotation)) and not is_model(cls):
+            count = len(schema.records[0].fields)
+            self._header = _map_header(count + 1), len(_map_header(count)), entry
+        is_exact = all((origin_of(one) or one) in _EXACT_TYPES for one in nested_kinds(annotation))
+        needs_checks = schema.runs_user_code if schema.records else not is_exact
+        self._written: set[int] | None = set() if needs_checks else None
+        """The hashes of recent results of `encode`, or None if an equal schema is enough to skip the checks."""
+        self.overhead = len(entry) + 2 if schema.records else 0
+        """The most bytes that the schema adds to a value. They do not count toward a size limit."""
         self._max_bytes = max_bytes
         self.omitted_fields = omitted_fields(annotation)
         """The fields that are not serialized, because they have `init=False`."""
 
     def encode(self, value: object) -> bytes:
-        codec = self._codec
-        try:
-            codec.check(value)
-            data = pack(value) if codec.packs else codec.write(value)[0]
-        except Exception as error:
-            raise ValueError(explain(error)) from error
-        if len(data) > self._max_bytes:
-            raise ValueError(f"its size of {len(data)} bytes exceeds the limit of {self._max_bytes} bytes")
+        """Serialize `value`. Loading the result and serializing it again gives the same bytes."""
+        data = self._encode(value)
+        if (size := len(data) - self.overhead) > self._max_bytes:
+            raise ValueError(f"its size of {size} bytes exceeds the limit of {self._max_bytes} bytes")
+        if (written := self._written) is not None:
+            if len(written) >= _MAX_REMEMBERED:
+                written.clear()
+            written.add(hash(data))
         return data
 
-    def decode(self, data: bytes) -> Any:
+    def _encode(self, value: object) -> bytes:
         codec = self._codec
         try:
-            return codec.read(data, b"") if codec.unpack is None else codec.unpack(data)
+            conversions = codec.checker.conversions
+            codec.check(value)
+            data = pack(value) if codec.packs else codec.write(value)[0]
+            if codec.checker.conversions != conversions:  # Such as 1 in a `float` field, which is loaded as 1.0.
+                data = codec.write(self._read(data))[0]
+            if self._header is not None:
+                header, start, entry = self._header
+                return header + data[start:] + entry
+            if self._suffix and self._schema.attach(plain := _unpack(data), self._schema.root):
+                return pack(plain)
         except Exception as error:
-            with suppress(Exception):  # The writer may have declared a field as a union.
-                return codec.read(codec.untag(data), b"")
             raise ValueError(explain(error)) from error
+        return data
+
+    def decode_own(self, data: bytes) -> Any:
+        """Deserialize what `encode` or `load` returned in this process, without the checks of `decode`."""
+        try:
+            return self._read(data)
+        except Exception as error:
+            raise ValueError(explain(error)) from error
+
+    def decode(self, data: bytes) -> Any:
+        """Deserialize a value that any release may have written. Raises `ValueError` if it would be changed."""
+        written = self._written
+        if data.endswith(self._suffix) if written is None else hash(data) in written:
+            try:
+                return self._read(data)
+            except Exception:  # `load` explains it.
+                pass
+        try:
+            return self.load(data).value
+        except UnknownFields:
+            raise
+        except ValueError as error:
+            raise ValueError(f"{error}; it needs classes that match those that wrote it") from error
+
+    def load(self, data: bytes, upgrade: Callable[[Any], Any] | None = None) -> Loaded:
+        """Deserialize with all checks. `upgrade` converts the plain value first; its errors propagate.
+
+        Raises `UnknownFields` if fields would be lost, and `ValueError` if a value is invalid or would be changed.
+        """
+        if upgrade is None and (data.endswith(self._suffix) or len(data) < len(self._suffix)):
+            with suppress(Exception):
+                if self._encode(value := self._read(data)) == data:
+                    return Loaded(value, data)
+        plain, written = _split(data)
+        if upgrade is not None:
+            plain = upgrade(plain)
+        adapter = Adapter(self._schema, written, is_upgraded=upgrade is not None)
+        try:
+            plain = adapter.adapt(plain, written.root if written else UNKNOWN, self._schema.root, "")
+            value = self._read_adapted(adapted := pack(plain), adapter)
+            if adapter.unknown:
+                raise UnknownFields(adapter.unknown)
+            rewritten = self._encode(value)
+            # An upgrade function accepts conversions, and so did the release that stored classes without a schema.
+            compares = upgrade is None and (written is not None or not self._suffix)
+            if compares and self._encode(value) == rewritten:  # A serializer that encrypts never repeats its result.
+                check_values_kept(plain, plain_value(rewritten), value)
+            else:
+                check_fields_kept(plain, plain_value(rewritten))
+            # An initializer, or a class that the adapter could not identify, may generate values too.
+            generates = adapter.generates_values or self._encode(self._read_adapted(adapted, adapter)) != rewritten
+        except UnknownFields:
+            raise
+        except Exception as error:
+            raise ValueError(explain(error)) from error
+        # From the new bytes, like every later turn: the order of a set depends on them.
+        return Loaded(self.decode_own(rewritten), rewritten, generates)
+
+    def _read_adapted(self, data: bytes, adapter: Adapter) -> Any:
+        try:
+            return self._read(data)
+        except Exception as error:
+            with suppress(Exception):  # A value that the adapter could not identify may contain tags.
+                return self._read(self._codec.untag(data))
+            paths = sorted(set(adapter.non_instances) - {""})
+            if paths and isinstance(error, UnionMismatch | msgspec.ValidationError) and "`$" not in str(error):
+                raise ValueError(f"{explain(error)} (check the fields {paths[:10]})") from error
+            raise
+
+
+def plain_value(data: bytes) -> Any:
+    """Return a stored value as plain data, without its schema. Raises `ValueError` if it is not MessagePack."""
+    return _split(data)[0]
+
+
+def _split(data: bytes) -> tuple[Any, StoredSchema | None]:
+    try:
+        plain = _unpack(data)
+        return plain, detach_schema(plain)
+    except Exception as error:
+        raise ValueError(explain(error)) from error
+
+
+def _map_header(count: int) -> bytes:
+    return bytes([0x80 + count]) if count < 16 else b"\xde" + count.to_bytes(2, "big")

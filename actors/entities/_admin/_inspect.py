@@ -13,6 +13,7 @@ import msgspec
 from actors.entities._partition_map import CHANNEL_PREFIX, decode_text
 from actors.entities._stores._common import MESSAGE_COLUMNS
 from actors.entities._stores._protocol import IMMEDIATELY, StoredMessage
+from transport.wire._values import plain_value
 
 from ._session import AdminError, open_spool, open_transaction
 
@@ -104,7 +105,7 @@ def _format_due(due: float) -> str:
 
 def _decode(data: bytes) -> object:
     try:
-        return _to_json(msgspec.msgpack.decode(data))
+        return _to_json(plain_value(data))
     except (msgspec.DecodeError, ValueError, TypeError, RecursionError) as error:
         return {"invalid_messagepack": str(error), "base64": base64.b64encode(data).decode()}
 

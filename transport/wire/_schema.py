@@ -1,0 +1,236 @@
+"""The schema that is stored with a value: its class names, field names, defaults and enum members.
+
+It tells a release with other classes what the writer meant. It is the same for all values of a type, so it costs no
+time per value. The last outermost class instance of a value holds it, as `"__unset__": {"schema": extension 1}`,
+because readers without schemas ignore that key. The extension contains `[checksum, Shape, [Record, ...]]`.
+"""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from enum import Enum
+from hashlib import blake2b
+from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, final, get_type_hints
+
+import msgspec
+from msgspec.msgpack import Ext
+
+from ._codec import build_codec, pack
+from ._defaults import defaults_of
+from ._pydantic import ROOT, UNSET, is_model, is_root_model, pack_as_field
+from ._type_check import Kind, UnsupportedType, arguments_of, class_of, field_kinds, has_init_logic, members, origin_of
+from ._union_tags import UntaggedResolver
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
+
+SCHEMA_KEY: Final = "schema"
+"""The key within `UNSET`. Pydantic's paths there are empty or start with a dot."""
+_EXTENSION: Final = 1
+_MAX_TEXT_MEMBERS: Final = 32
+"""A larger enum of strings, such as country codes, would add kilobytes to each value, and its values are stable."""
+
+
+class Shape(msgspec.Struct, omit_defaults=True, rename=lambda name: name[0]):
+    """The types that are declared at one place in a value. Each attribute is stored under its first letter."""
+
+    records: list[int] = []
+    """The classes, as indexes into the schema's records."""
+    items: Shape | None = None
+    positions: list[Shape] = []
+    """The items of a tuple of fixed length."""
+    keys: Shape | None = None
+    values: Shape | None = None
+    enum: dict[str, int | str] = {}
+    """The members of an enum. `auto()` renumbers them when one is added or removed."""
+    default: bytes | None = None
+    """The `fingerprint` of a field's default, unless it is generated."""
+    literal: bytes | None = None
+    """The `fingerprint` of the only allowed value. It identifies a member of a Pydantic union, which has no tag."""
+
+    def item(self, index: int) -> Shape:
+        """Return the shape of an item of an array."""
+        return self.positions[index] if index < len(self.positions) else self.items or UNKNOWN
+
+
+UNKNOWN: Final = Shape()
+
+
+class Record(NamedTuple):
+    """One class. Only the first three attributes are stored."""
+
+    name: str
+    fields: dict[str, Shape]
+    is_named_tuple: bool
+    is_in_model: bool = False
+    """Whether an enclosing Pydantic model serializes it, without tags."""
+    is_model: bool = False
+    removed: frozenset[str] = frozenset()
+    generated: frozenset[str] = frozenset()
+    """The fields whose default is generated."""
+
+
+class StoredSchema(NamedTuple):
+    """A schema as it is stored."""
+
+    checksum: bytes
+    """Covers the types that the rest leaves out, so that equal bytes mean equal types."""
+    root: Shape
+    records: list[Record]
+
+
+_unpack_schema: Final = msgspec.msgpack.Decoder(StoredSchema).decode
+
+
+def fingerprint(packed: bytes) -> bytes:
+    """Return a short stand-in for a serialized value."""
+    return packed if len(packed) < 12 else blake2b(packed, digest_size=12).digest()
+
+
+@final
+class Schema:
+    """The schema of one supported type. The constructor raises `UnsupportedType`."""
+
+    def __init__(self, kind: Kind) -> None:
+        self.records: list[Record] = []
+        self.runs_user_code = False
+        """Whether loading calls code that can change a value, and that another release may define differently."""
+        self._described: list[tuple[Kind, bool]] = []
+        self._types: list[str] = []
+        self.root = self._shape([kind], False)
+        checksum = blake2b(pack(self._types), digest_size=8).digest()
+        self.extension = Ext(_EXTENSION, pack((checksum, self.root, [record[:3] for record in self.records])))
+
+    def attach(self, data: Any, shape: Shape) -> bool:
+        """Add the schema to plain `data`. Return False if it contains no class instance to hold the schema."""
+        cls = data.__class__
+        if cls is dict and shape.records:
+            data[UNSET] = {**data.pop(UNSET, {}), SCHEMA_KEY: self.extension}
+            return True
+        if cls is dict:
+            return any(self.attach(value, shape.values or UNKNOWN) for value in reversed(data.values()))
+        if cls is list and len(shape.records) > 1:
+            return self.attach(data[1], shape)
+        return cls is list and any(self.attach(data[at], shape.item(at)) for at in reversed(range(len(data))))
+
+    def _shape(self, declared: Iterable[Kind], in_model: bool, enclosing: tuple[Kind, ...] = ()) -> Shape:
+        """Describe the union of `declared`. A Pydantic field can have any type; unknown ones are left out."""
+        shape, items, keys, values = Shape(), list[Kind](), list[Kind](), list[Kind]()
+        kinds = [one for kind in declared for one in _members(kind)]
+        for kind in kinds:  # The list grows during the loop.
+            cls: Any = origin_of(kind) or kind
+            arguments = arguments_of(kind)
+            self._types.append(getattr(cls, "__name__", ""))
+            if origin_of(kind) is Literal and in_model and len(kinds) == len(arguments) == 1:
+                shape.literal = fingerprint(pack(arguments[0]))
+            elif not issubclass(type(cls), type):
+                continue
+            elif in_model and is_root_model(cls):  # It is stored as its bare value, and may contain itself.
+                if cls not in enclosing:
+                    kinds += _members(cls.model_fields["root"].annotation)
+                    enclosing = (*enclosing, cls)
+            elif class_of(kind) or hasattr(cls, "_field_defaults") or hasattr(cls, "__required_keys__"):
+                shape.records.append(self._record(kind, in_model))
+            elif Enum in cls.__mro__:
+                self._types.append(repr([member.value for member in cls]))
+                types = (int, str) if len(cls) <= _MAX_TEXT_MEMBERS else (int,)
+                shape.enum |= {name: one.value for name, one in cls.__members__.items() if type(one.value) in types}
+            elif origin_of(kind) is tuple and Ellipsis not in arguments:
+                shape.positions = [self._shape([one], in_model, enclosing) for one in arguments]
+            elif issubclass(cls, Mapping):
+                keys, values = [*keys, *arguments[:1]], [*values, *(arguments[1:] or [Any])]
+            elif issubclass(cls, Collection):
+                items += arguments[:1]
+                has_classes = any(class_of(one) for item in items for one in _members(item))
+                self.runs_user_code |= has_classes and cls is not list  # A set calls `__eq__`.
+        shape.items = self._shape(items, in_model, enclosing) if items else None
+        if values:
+            shape.keys, shape.values = self._shape(keys, in_model, enclosing), self._shape(values, in_model, enclosing)
+        elif Any in kinds and shape.records:  # A map here need not be one of the classes.
+            shape.values = Shape()
+        self._types.append(";")
+        return shape
+
+    def _record(self, kind: Kind, in_model: bool) -> int:
+        if (kind, in_model) in self._described:
+            return self._described.index((kind, in_model))
+        self._described.append((kind, in_model))
+        cls, index = origin_of(kind) or kind, len(self.records)
+        kinds = _field_kinds(kind)
+        defaults = {name: default for name, default in defaults_of(cls).items() if name in kinds}
+        record = Record(
+            "dict" if dict in cls.__mro__ else cls.__name__,  # A `TypedDict` is loaded as a `dict`.
+            {},
+            tuple in cls.__mro__,
+            in_model,
+            is_model(cls),
+            frozenset() if "removed_fields" in kinds else _removed_fields(cls),
+            frozenset(name for name, default in defaults.items() if default is None),
+        )
+        self.records.append(record)  # Before the fields, which may refer to this class.
+        in_model = in_model or is_model(cls)
+        self.runs_user_code = self.runs_user_code or in_model or has_init_logic(cls)
+        for name, field in kinds.items():
+            record.fields[name] = shape = self._shape([field], in_model)
+            if default := defaults.get(name):
+                shape.default = _default_fingerprint(default, field, in_model)
+        return index
+
+
+def detach_schema(data: Any) -> StoredSchema | None:
+    """Remove the schema from plain `data` and return it. Raises `ValueError` if it is unreadable."""
+    cls = data.__class__
+    if cls is dict and data.get(UNSET).__class__ is dict and data[UNSET].get(SCHEMA_KEY).__class__ is Ext:
+        extension = data[UNSET].pop(SCHEMA_KEY)
+        if not data[UNSET]:
+            del data[UNSET]
+        if extension.code != _EXTENSION:
+            raise ValueError(f"its schema has format {extension.code}, which needs a newer version of Tenure")
+        return _unpack_schema(extension.data)
+    children = data.values() if cls is dict else data if cls is list else ()
+    return next(filter(None, map(detach_schema, reversed(children))), None)
+
+
+def _members(kind: Kind) -> list[Kind]:
+    try:
+        return members(kind)
+    except UnsupportedType:  # Pydantic supports recursive aliases.
+        return []
+
+
+def _field_kinds(kind: Kind) -> dict[str, Kind]:
+    cls = origin_of(kind) or kind
+    if is_model(cls):
+        cls.model_rebuild(raise_errors=False)  # Pydantic resolves forward references on first use.
+        fields = {name: field.rebuild_annotation() for name, field in cls.model_fields.items()}
+        return {ROOT: fields["root"]} if is_root_model(cls) else fields
+    hints: dict[str, Kind]
+    try:
+        hints = field_kinds(kind) if class_of(kind) else get_type_hints(cls)
+    except Exception:  # Pydantic also resolves the local names of a function.
+        hints = dict.fromkeys(getattr(cls, "__annotations__", ()), Any)
+    return {name: hints.get(name, Any) for name in cls._fields} if tuple in cls.__mro__ else hints
+
+
+def _removed_fields(cls: Any) -> frozenset[str]:
+    names: Any = getattr(cls, "removed_fields", ())
+    if callable(names) or inspect.isdatadescriptor(names):
+        return frozenset()  # An unrelated method or property.
+    if names.__class__ not in (tuple, list, set, frozenset) or not all(isinstance(name, str) for name in names):
+        raise UnsupportedType(f"{cls.__name__}.removed_fields must be a tuple of field names (got {names!r})")
+    return frozenset(names)
+
+
+def _default_fingerprint(default: Callable[[], Any], kind: Kind, in_model: bool) -> bytes | None:
+    """Return the fingerprint of a default as it is stored, or None if it varies or is invalid for its type."""
+    with suppress(Exception):
+        if in_model:
+            packed = {pack_as_field(default(), kind) for _ in range(2)}
+        else:
+            codec = build_codec("default", kind, UntaggedResolver(), for_storage=True)
+            packed = {codec.write(codec.read(*codec.write(default())))[0] for _ in range(2)}
+        if len(packed) == 1:
+            return fingerprint(packed.pop())
+    return None
