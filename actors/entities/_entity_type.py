@@ -103,7 +103,8 @@ class EntityType:
             for name in sorted(vars(state).keys() - self._state_attributes):
                 if not name.startswith("_") and not isinstance(getattr(type(state), name, None), cached_property):
                     raise InvalidState(path_of(entity), f"{name!r} is not an annotated field, so it would be lost")
-        if (size := len(data) - self._state_codec.overhead) > self._max_state_bytes:
+        # The schema does not count, so that a state that was stored without one still fits.
+        if len(data) > self._max_state_bytes and (size := len(_without_schema(data))) > self._max_state_bytes:
             problem = f"its size of {size} bytes exceeds max_state_bytes={self._max_state_bytes}"
             raise InvalidState(path_of(entity), problem)
         return data
@@ -125,7 +126,7 @@ class EntityType:
             return self.new_state(), self.default_data
         state, data, has_generated_values = self._load(entity, stored)
         if has_generated_values:
-            return state, msgspec.msgpack.encode(plain_value(data))  # Without the schema, it equals no turn's result.
+            return state, _without_schema(data)  # The same value, in bytes that no turn produces.
         return state, data if stored.version == self.version else self._load(entity, stored).data
 
     def _load(self, entity: EntityId, stored: StoredState) -> Loaded:
@@ -152,6 +153,10 @@ class EntityType:
             except Exception as error:
                 raise InvalidState(path, f"the upgrade of version {version} raised {describe_error(error)}") from error
         return data
+
+
+def _without_schema(data: bytes) -> bytes:
+    return msgspec.msgpack.encode(plain_value(data))
 
 
 def _check_constructor(cls: type[object], factory: Callable[[], object]) -> None:

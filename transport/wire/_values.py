@@ -52,7 +52,6 @@ class ValueCodec:
         "_suffix",
         "_written",
         "omitted_fields",
-        "overhead",
     )
 
     def __init__(self, annotation: object, max_bytes: int) -> None:
@@ -65,47 +64,46 @@ class ValueCodec:
         self._read: Callable[[bytes], Any] = codec.unpack or (lambda data: codec.read(data, b""))
         entry = pack({UNSET: {SCHEMA_KEY: schema.extension}})[1:]
         self._suffix = pack(schema.extension) if schema.records else b""
-        self._header: tuple[bytes, int, bytes] | None = None
-        """For a lone class: the header of a map with one more entry, the length of the original, and that entry."""
+        self._header: tuple[bytes, slice, bytes] | None = None
+        """For a lone class: the header of a map with one more entry, the place of the fields, and that entry."""
         if (cls := class_of(annotation)) and not is_model(cls):
             count = len(schema.records[0].fields)
-            self._header = _map_header(count + 1), len(_map_header(count)), entry
+            self._header = _map_header(count + 1), slice(len(_map_header(count)), None), entry
         is_exact = all((origin_of(one) or one) in _EXACT_TYPES for one in nested_kinds(annotation))
         needs_checks = schema.runs_user_code if schema.records else not is_exact
         self._written: set[int] | None = set() if needs_checks else None
         """The hashes of recent results of `encode`, or None if an equal schema is enough to skip the checks."""
-        self.overhead = len(entry) + 2 if schema.records else 0
-        """The most bytes that the schema adds to a value. They do not count toward a size limit."""
         self._max_bytes = max_bytes
         self.omitted_fields = omitted_fields(annotation)
         """The fields that are not serialized, because they have `init=False`."""
 
-    def encode(self, value: object) -> bytes:
-        """Serialize `value`. Loading the result and serializing it again gives the same bytes."""
-        data = self._encode(value)
-        if (size := len(data) - self.overhead) > self._max_bytes:
-            raise ValueError(f"its size of {size} bytes exceeds the limit of {self._max_bytes} bytes")
-        if (written := self._written) is not None:
-            if len(written) >= _MAX_REMEMBERED:
-                written.clear()
-            written.add(hash(data))
-        return data
+    def encode(self, value: object, is_limited: bool = True) -> bytes:
+        """Serialize `value`. Loading the result and serializing it again gives the same bytes.
 
-    def _encode(self, value: object) -> bytes:
+        The size limit, which applies if `is_limited`, does not count the schema.
+        """
         codec = self._codec
+        checker = codec.checker
+        conversions = checker.conversions
         try:
-            conversions = codec.checker.conversions
             codec.check(value)
             data = pack(value) if codec.packs else codec.write(value)[0]
-            if codec.checker.conversions != conversions:  # Such as 1 in a `float` field, which is loaded as 1.0.
+            if checker.conversions != conversions:  # Such as 1 in a `float` field, which is loaded as 1.0.
                 data = codec.write(self._read(data))[0]
+            size = len(data)
             if self._header is not None:
-                header, start, entry = self._header
-                return header + data[start:] + entry
-            if self._suffix and self._schema.attach(plain := _unpack(data), self._schema.root):
-                return pack(plain)
+                header, fields, entry = self._header
+                data = header + data[fields] + entry
+            elif self._suffix and self._schema.attach(plain := _unpack(data), self._schema.root):
+                data = pack(plain)
         except Exception as error:
             raise ValueError(explain(error)) from error
+        if size > self._max_bytes and is_limited:
+            raise ValueError(f"its size of {size} bytes exceeds the limit of {self._max_bytes} bytes")
+        if self._written is not None:
+            if len(self._written) >= _MAX_REMEMBERED:
+                self._written.clear()
+            self._written.add(hash(data))
         return data
 
     def decode_own(self, data: bytes) -> Any:
@@ -137,7 +135,7 @@ class ValueCodec:
         """
         if upgrade is None and (data.endswith(self._suffix) or len(data) < len(self._suffix)):
             with suppress(Exception):
-                if self._encode(value := self._read(data)) == data:
+                if self.encode(value := self._read(data), False) == data:
                     return Loaded(value, data)
         plain, written = _split(data)
         if upgrade is not None:
@@ -148,15 +146,19 @@ class ValueCodec:
             value = self._read_adapted(adapted := pack(plain), adapter)
             if adapter.unknown:
                 raise UnknownFields(adapter.unknown)
-            rewritten = self._encode(value)
+            rewritten = self.encode(value, False)
             # An upgrade function accepts conversions, and so did the release that stored classes without a schema.
             compares = upgrade is None and (written is not None or not self._suffix)
-            if compares and self._encode(value) == rewritten:  # A serializer that encrypts never repeats its result.
+            if (
+                compares and self.encode(value, False) == rewritten
+            ):  # A serializer that encrypts never repeats its result.
                 check_values_kept(plain, plain_value(rewritten), value)
             else:
                 check_fields_kept(plain, plain_value(rewritten))
             # An initializer, or a class that the adapter could not identify, may generate values too.
-            generates = adapter.generates_values or self._encode(self._read_adapted(adapted, adapter)) != rewritten
+            generates = (
+                adapter.generates_values or self.encode(self._read_adapted(adapted, adapter), False) != rewritten
+            )
         except UnknownFields:
             raise
         except Exception as error:
