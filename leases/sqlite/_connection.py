@@ -35,6 +35,8 @@ class GuardedConnection:
                     problem = "the file, its -wal or its -shm was deleted or replaced while open; stop all processes"
                     raise NotAStore(uid, f"{problem} that use it, then start them again")
             self.sql: sqlite3.Connection = self.connect()
+            if locks:
+                self._stack.callback(locks.begin_close, self.sql)
             prepare(self.sql)
             self.sql.execute("SELECT 1 FROM sqlite_master LIMIT 1").fetchall()  # The first read opens the log.
             if locks:
@@ -51,9 +53,7 @@ class GuardedConnection:
 
     def close(self) -> None:
         """Close the file. The last process to do so merges the write-ahead log into it."""
-        with self._stack:
-            if self._locks:
-                self._locks.begin_close()
+        self._stack.close()
 
     def try_autocommit(self, sql: str, parameters: Sequence[object]) -> int | None:
         """Run a statement faster than `writing` can, and return its row count. Return None if that is unsafe."""

@@ -14,6 +14,8 @@ import time
 import zlib
 from contextlib import ExitStack, suppress
 from fcntl import F_RDLCK, F_SETLK, F_UNLCK, F_WRLCK, fcntl
+from sqlite3 import Connection
+from sqlite3 import Error as SqliteError
 from typing import Final
 
 from . import _descriptors
@@ -23,6 +25,7 @@ from ._descriptors import OFD_SETLK, byte_range, is_blocked
 # the log when it closes. Tenure unlocks the last byte, so a lock on that one reveals another program.
 _SHARED_FIRST: Final = 0x40000002
 _SHARED_LAST: Final = _SHARED_FIRST + 509
+_EXCLUSIVE_RANGE: Final = (0x40000000, 512)
 _KEEP_LOG: Final = byte_range(F_RDLCK, _SHARED_FIRST)
 _OTHER_PROGRAM: Final = byte_range(F_WRLCK, _SHARED_LAST)
 _OPEN_OR_CLOSE: Final = _SHARED_LAST + 1  # not used by SQLite
@@ -49,6 +52,7 @@ class FileLocks:
         self._path = path
         self._file = _descriptors.acquire(path, os.O_CREAT)
         self._index: int | None = None
+        self._has_log = False
         # A POSIX lock on a byte that nobody else uses. It is lost whenever SQLite's locks on the index are.
         self._sentinel = 2**32 + int.from_bytes(os.urandom(7))
         self._sentinel_test = byte_range(F_WRLCK, self._sentinel)
@@ -63,6 +67,7 @@ class FileLocks:
         fcntl(self._file, OFD_SETLK, byte_range(F_WRLCK, _OPEN_OR_CLOSE))
         # Unless SQLite needs an exclusive lock to enable the log or to roll back, protect the log before it opens.
         if os.pread(self._file, 1, _VERSION_OFFSET) == _WAL_VERSION and not os.path.exists(self._path + b"-journal"):
+            self._has_log = True
             fcntl(self._file, OFD_SETLK, _KEEP_LOG)
         own = self._fingerprint()
         others = byte_range(F_WRLCK, _FINGERPRINTS, own - _FINGERPRINTS), byte_range(F_WRLCK, own + 1, 0)
@@ -75,6 +80,7 @@ class FileLocks:
 
     def end_open(self, *, has_log: bool) -> None:
         """Keep the log and its index, which SQLite has opened, from being deleted or rebuilt."""
+        self._has_log = has_log
         if has_log:
             fcntl(self._file, OFD_SETLK, _KEEP_LOG)
             fcntl(self._file, F_SETLK, byte_range(F_UNLCK, _SHARED_LAST))
@@ -86,14 +92,11 @@ class FileLocks:
                     fcntl(file, OFD_SETLK, byte_range(F_RDLCK, self._fingerprint()))
         fcntl(self._file, OFD_SETLK, byte_range(F_UNLCK, _OPEN_OR_CLOSE))
 
-    def begin_close(self) -> None:
-        """Let SQLite merge and delete the log, unless another connection takes over a second to open or close."""
-        for _ in range(_CLOSE_ATTEMPTS):
-            with suppress(BlockingIOError):
-                fcntl(self._file, OFD_SETLK, byte_range(F_WRLCK, _OPEN_OR_CLOSE))
-                fcntl(self._file, OFD_SETLK, byte_range(F_UNLCK, _SHARED_FIRST))
-                return
-            time.sleep(_CLOSE_RETRY)
+    def begin_close(self, connection: Connection) -> None:
+        """If the file has no other user, let `connection` merge and delete the log under an OFD lock."""
+        with suppress(OSError, SqliteError):  # The log then stays, which is safe.
+            if self._has_log and self._wait_for_turn():
+                self._take_exclusive_lock(connection)
 
     def end_close(self) -> None:
         """Release all locks."""
@@ -134,6 +137,32 @@ class FileLocks:
         """Raise if pages of the snapshot may have been overwritten, by a restart of the log or by a checkpoint."""
         if self._index is not None:
             self._verify(self._index, slice(32, 40), slice(128, 132))  # the salt, and nBackfillAttempted
+
+    def _wait_for_turn(self) -> bool:
+        """Wait up to a second until no other connection is opening or closing."""
+        for _ in range(_CLOSE_ATTEMPTS):
+            with suppress(BlockingIOError):
+                fcntl(self._file, OFD_SETLK, byte_range(F_WRLCK, _OPEN_OR_CLOSE))
+                return True
+            time.sleep(_CLOSE_RETRY)
+        return False
+
+    def _take_exclusive_lock(self, connection: Connection) -> None:
+        """Make SQLite take its exclusive lock before it closes, and replace that lock. Raises if the file is in use."""
+        files = self._fingerprint()
+        connection.execute("PRAGMA locking_mode = EXCLUSIVE")
+        fcntl(self._file, OFD_SETLK, byte_range(F_UNLCK, _SHARED_FIRST))
+        try:
+            connection.execute("BEGIN IMMEDIATE")
+            fcntl(self._file, F_SETLK, byte_range(F_UNLCK, *_EXCLUSIVE_RANGE))
+            fcntl(self._file, OFD_SETLK, byte_range(F_WRLCK, *_EXCLUSIVE_RANGE))
+            if self._fingerprint() != files:
+                raise BlockingIOError(errno.EAGAIN, "another program has merged the log")
+        except (OSError, SqliteError):
+            connection.execute("PRAGMA locking_mode = NORMAL")
+            connection.rollback()
+            fcntl(self._file, OFD_SETLK, _KEEP_LOG)
+            raise
 
     def _fingerprint(self) -> int:
         inodes = [0, 0, 0]

@@ -7,13 +7,13 @@ import os
 import sqlite3
 import subprocess
 import sys
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from functools import partial
 
 import pytest
-import trio
 
-from leases import NO_LEASE, StoreUnavailable, open_store
+from leases import NO_LEASE, open_store
+from leases.sqlite import _locks
 from leases.sqlite._locks import FileLocks
 
 from ._helpers import CHILD, sql
@@ -132,26 +132,35 @@ async def test_read_starts_again_if_its_snapshot_was_overwritten(store, path):
         assert await store.run_sql_("read", read) == [(1,), (1,)]
 
 
-async def test_no_store_opens_while_another_may_delete_the_log(url, monkeypatch):
-    async def try_to_open():
-        try:
-            async with open_store(f"{url}?timeout=0.1"):
-                opened.append(True)
-        except StoreUnavailable:
-            opened.append(False)
-
+async def test_no_program_writes_to_a_log_that_is_being_deleted(url, path, monkeypatch):
     class Connection(sqlite3.Connection):
         def close(self):
-            if not opened:
-                monkeypatch.undo()
-                trio.run(try_to_open)
+            read_own_files(path)
+            command = [sys.executable, "-S", "-c", PROGRAM, path]
+            results.append(subprocess.check_output(command, input="PRAGMA user_version = 1", text=True).strip())
             super().close()
 
-    opened = []
+    results = []
     monkeypatch.setattr(sqlite3, "connect", partial(sqlite3.connect, factory=Connection))
     async with open_store(f"{url}?timeout=60"):
         pass
-    assert opened == [False]
+    assert (results[-1], os.listdir(path.parent)) == (LOCKED, ["state.db"])
+
+
+async def test_log_is_kept_if_a_program_opens_the_file_while_the_lock_is_replaced(store, path, monkeypatch):
+    def interfere(descriptor, command, argument):
+        result = fcntl.fcntl(descriptor, command, argument)
+        if argument == _locks.byte_range(fcntl.F_UNLCK, *_locks._EXCLUSIVE_RANGE):
+            programs.append(stack.enter_context(other_program(path)))
+        return result
+
+    programs = []
+    monkeypatch.setattr(_locks, "fcntl", interfere)
+    with ExitStack() as stack:
+        await store.aclose()
+        assert programs[0]("UPDATE a SET n = 1") == "ok"
+        assert sql(path, "SELECT * FROM a") == [(1,)]
+        assert path.with_name("state.db-wal").exists()
 
 
 async def test_closing_a_store_keeps_the_locks_of_the_applications_connection(store, url, path):

@@ -70,9 +70,12 @@ async def test_file_that_is_not_a_database(path, size):
 @pytest.mark.parametrize(
     "statement", ["CREATE TABLE orders (id)", "CREATE TABLE meta (format)", "PRAGMA application_id = 7"]
 )
-async def test_database_of_another_application(path, statement):
+@pytest.mark.parametrize("mode", ["DELETE", "WAL"])
+async def test_database_of_another_application(path, statement, mode):
+    sql(path, f"PRAGMA journal_mode = {mode}")
     sql(path, statement)
     await assert_rejected(path, NotAStore, "another application")
+    assert [*path.parent.iterdir()] == [path]
 
 
 @pytest.mark.parametrize(
