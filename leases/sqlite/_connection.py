@@ -104,7 +104,7 @@ class GuardedConnection:
 
 def _file_locks(path: Path) -> FileLocks | None:
     try:
-        return FileLocks(bytes(path)) if has_ofd_locks() else None
+        return FileLocks(str(path)) if has_ofd_locks() else None
     except OSError as error:
         if error.errno in (errno.EACCES, errno.EPERM, errno.EROFS):  # SQLite may still be able to read the file.
             return None

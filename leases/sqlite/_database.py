@@ -130,8 +130,8 @@ class Database:
 
     def _enable_log(self, connection: sqlite3.Connection) -> None:
         connection.execute("BEGIN")
-        self._missing_statements(connection)  # Validate first, because setting the journal mode writes to the file.
-        connection.execute("ROLLBACK")
+        with connection:  # Validate first, because setting the journal mode writes to the file.
+            self._missing_statements(connection)
         if connection.execute("PRAGMA journal_mode = WAL").fetchall() != [("wal",)]:
             raise NotAStore(self._uid, "the file system does not support write-ahead logging; use a local disk")
 

@@ -45,7 +45,7 @@ def is_blocked(descriptor: int, lock: bytes) -> bool:
     return fcntl.fcntl(descriptor, OFD_GETLK, lock)[:2] != _NO_CONFLICT
 
 
-def acquire(path: bytes, flags: int = 0) -> int:
+def acquire(path: str, flags: int = 0) -> int:
     """Return a writable descriptor for the caller's exclusive use."""
     with _mutex:
         descriptor = next((idle for idle in _idle if _refers_to(idle, path)), None)
@@ -71,7 +71,7 @@ def release(descriptor: int) -> None:
                 os.close(idle)
 
 
-def _refers_to(descriptor: int, path: bytes) -> bool:
+def _refers_to(descriptor: int, path: str) -> bool:
     return os.path.exists(path) and os.path.samestat(os.fstat(descriptor), os.stat(path))
 
 

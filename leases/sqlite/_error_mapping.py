@@ -17,7 +17,9 @@ def is_locked(error: Exception) -> bool:
 
 
 def is_corrupt(error: Exception) -> bool:
-    """Return whether the file is not a valid database."""
+    """Return whether the file is not a valid database, or its write-ahead log was truncated."""
+    if getattr(error, "sqlite_errorcode", 0) == sqlite3.SQLITE_IOERR_SHORT_READ:
+        return True
     return _code(error) in (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
 
 

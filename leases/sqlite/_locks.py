@@ -1,7 +1,7 @@
 """Locks that back up SQLite's own, which a process loses when it closes any descriptor of the file.
 
 They are open file description (OFD) locks, mostly on the bytes that SQLite locks, so they also hold against programs
-that know nothing of them. See https://sqlite.org/walformat.html for those bytes and the layout of the `-shm` file.
+that know nothing of them. Those bytes and the layout of the `-shm` file are part of SQLite's file format.
 Releases share a file during an upgrade, so the other offsets must not change either. A conflict raises
 `BlockingIOError` instead of waiting.
 """
@@ -14,8 +14,7 @@ import time
 import zlib
 from contextlib import ExitStack, suppress
 from fcntl import F_RDLCK, F_SETLK, F_UNLCK, F_WRLCK, fcntl
-from sqlite3 import Connection
-from sqlite3 import Error as SqliteError
+from sqlite3 import Connection, Error as SqliteError
 from typing import Final
 
 from . import _descriptors
@@ -25,7 +24,7 @@ from ._descriptors import OFD_SETLK, byte_range, is_blocked
 # the log when it closes. Tenure unlocks the last byte, so a lock on that one reveals another program.
 _SHARED_FIRST: Final = 0x40000002
 _SHARED_LAST: Final = _SHARED_FIRST + 509
-_EXCLUSIVE_RANGE: Final = (0x40000000, 512)
+_EXCLUSIVE_RANGE: Final = (0x40000000, 512)  # start and length
 _KEEP_LOG: Final = byte_range(F_RDLCK, _SHARED_FIRST)
 _OTHER_PROGRAM: Final = byte_range(F_WRLCK, _SHARED_LAST)
 _OPEN_OR_CLOSE: Final = _SHARED_LAST + 1  # not used by SQLite
@@ -48,7 +47,7 @@ _CLOSE_RETRY: Final = 0.005  # seconds
 class FileLocks:
     """The locks of one connection. Raises `OSError` if the file cannot be opened for writing."""
 
-    def __init__(self, path: bytes) -> None:
+    def __init__(self, path: str) -> None:
         self._path = path
         self._file = _descriptors.acquire(path, os.O_CREAT)
         self._index: int | None = None
@@ -66,7 +65,7 @@ class FileLocks:
         """
         fcntl(self._file, OFD_SETLK, byte_range(F_WRLCK, _OPEN_OR_CLOSE))
         # Unless SQLite needs an exclusive lock to enable the log or to roll back, protect the log before it opens.
-        if os.pread(self._file, 1, _VERSION_OFFSET) == _WAL_VERSION and not os.path.exists(self._path + b"-journal"):
+        if os.pread(self._file, 1, _VERSION_OFFSET) == _WAL_VERSION and not os.path.exists(self._path + "-journal"):
             self._has_log = True
             fcntl(self._file, OFD_SETLK, _KEEP_LOG)
         own = self._fingerprint()
@@ -74,7 +73,7 @@ class FileLocks:
         with ExitStack() as stack:
             files = [self._file]
             with suppress(FileNotFoundError, PermissionError):
-                files.append(_descriptors.acquire(self._path + b"-shm"))
+                files.append(_descriptors.acquire(self._path + "-shm"))
                 stack.callback(_descriptors.release, files[1])
             return not any(is_blocked(file, lock) for file in files for lock in others)
 
@@ -85,7 +84,7 @@ class FileLocks:
             fcntl(self._file, OFD_SETLK, _KEEP_LOG)
             fcntl(self._file, F_SETLK, byte_range(F_UNLCK, _SHARED_LAST))
             with suppress(PermissionError):  # SQLite then only reads.
-                self._index = _descriptors.acquire(self._path + b"-shm")
+                self._index = _descriptors.acquire(self._path + "-shm")
                 fcntl(self._index, OFD_SETLK, _DEAD_MANS_SWITCH)
                 fcntl(self._index, F_SETLK, byte_range(F_RDLCK, self._sentinel))
                 for file in self._file, self._index:
@@ -166,7 +165,7 @@ class FileLocks:
 
     def _fingerprint(self) -> int:
         inodes = [0, 0, 0]
-        for position, suffix in enumerate((b"", b"-wal", b"-shm")):
+        for position, suffix in enumerate(("", "-wal", "-shm")):
             with suppress(FileNotFoundError):
                 inodes[position] = os.stat(self._path + suffix).st_ino
         return _FINGERPRINTS + 1 + zlib.crc32(b"%d %d %d" % tuple(inodes))

@@ -133,6 +133,14 @@ async def test_write_to_a_deleted_file_is_not_acknowledged(path, url, name, repl
     await populate(url)
 
 
+async def test_truncated_log(path, url):
+    async with open_store(url) as store:
+        await populate(url)
+        path.with_name("state.db-wal").write_bytes(b"")
+        with pytest.raises(NotAStore, match="backup"):
+            await store.put("a", b"", lease=NO_LEASE)
+
+
 async def test_concurrent_creation_gives_one_store(url):
     clusters = set()
 
