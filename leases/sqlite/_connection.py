@@ -86,20 +86,18 @@ class GuardedConnection:
                 if locks:
                     locks.end_write()
 
-    @contextmanager
-    def reading(self, *, begin: bool = True) -> Generator[None, None, None]:
-        """Read one snapshot. Results and errors count only once the block has ended. One statement needs no `begin`."""
+    def begin_read(self) -> None:
+        """Begin a read transaction. Its results and errors count only once `end_read` has returned."""
         if self._locks:
             self._locks.before_begin()
-        if begin:
-            self.sql.execute("BEGIN")
-        try:
-            yield
-        finally:
-            if self.sql.in_transaction:
-                self.sql.rollback()
-            if self._locks:
-                self._locks.verify_read()
+        self.sql.execute("BEGIN")
+
+    def end_read(self) -> None:
+        """End a read. Raises an error for which `is_locked` is true if the snapshot may have been invalid."""
+        if self.sql.in_transaction:
+            self.sql.execute("ROLLBACK")
+        if self._locks:
+            self._locks.verify_read()
 
 
 def _file_locks(path: Path) -> FileLocks | None:

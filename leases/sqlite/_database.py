@@ -38,6 +38,7 @@ class Database:
         self._path = path
         self._uid = uid
         self._data_version = 0
+        self._is_complete = False
         self._check_path()
         self._file = GuardedConnection(path, uid, self._enable_log)
         try:
@@ -59,8 +60,15 @@ class Database:
     @contextmanager
     def transaction(self, *, write: bool) -> Generator[Transaction, None, None]:
         """Begin a transaction, and roll it back at the end unless it was committed. A read may fail at its end."""
-        with self._writing() if write else self._file.reading():
-            yield Transaction(self._connection, self._uid)
+        if write:
+            with self._writing():
+                yield Transaction(self._connection, self._uid)
+        else:
+            self._file.begin_read()
+            try:
+                yield Transaction(self._connection, self._uid)
+            finally:
+                self._file.end_read()
 
     def autocommit(self, sql: str, parameters: Sequence[object]) -> int:
         """Run one statement as its own transaction, and return the number of rows that it changed."""
@@ -73,8 +81,11 @@ class Database:
 
     def peek(self) -> Transaction:
         """Read the revision and the next lease expiry in one statement, without keeping a snapshot."""
-        with self._file.reading(begin=False):
+        try:
             return Transaction(self._connection, self._uid)
+        except Exception:  # The result is only a hint, but an error needs a verified snapshot.
+            with self.transaction(write=False) as transaction:
+                return transaction
 
     def has_changed(self) -> bool:
         """Return whether another connection has committed since the previous call."""
@@ -131,14 +142,12 @@ class Database:
     def _enable_log(self, connection: sqlite3.Connection) -> None:
         connection.execute("BEGIN")
         with connection:  # Validate first, because setting the journal mode writes to the file.
-            self._missing_statements(connection)
+            self._is_complete = not self._missing_statements(connection)
         if connection.execute("PRAGMA journal_mode = WAL").fetchall() != [("wal",)]:
             raise NotAStore(self._uid, "the file system does not support write-ahead logging; use a local disk")
 
     def _initialize(self) -> None:
-        with self._file.reading():
-            is_complete = not self._missing_statements(self._connection)
-        if not is_complete or self.peek().is_new_boot:
+        if not self._is_complete or self.peek().is_new_boot:
             with self._file.writing():
                 for statement in self._missing_statements(self._connection):  # Another process may have run them.
                     self._connection.execute(statement)

@@ -38,8 +38,12 @@ def begin(where: str, operation: str, *, write: bool) -> Generator[AdminTransact
             if _wait(url.timeout, lambda: read_metadata(file.sql)) is None:
                 yield None
                 return
-            _wait(url.timeout, lambda: stack.enter_context(file.writing() if write else file.reading()))
-            _wait(url.timeout, lambda: read_metadata(file.sql))  # BEGIN alone takes no read lock.
+            if write:
+                _wait(url.timeout, lambda: stack.enter_context(file.writing()))
+            else:
+                file.begin_read()
+                stack.callback(file.end_read)
+                _wait(url.timeout, lambda: read_metadata(file.sql))  # BEGIN alone takes no read lock.
             yield _Transaction(uid, file.sql)
             committing = write
             _wait(url.timeout, file.sql.commit)
