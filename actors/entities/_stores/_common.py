@@ -11,24 +11,28 @@ if TYPE_CHECKING:
 
     from ._protocol import EntityId, WriteBatch
 
-MESSAGE_COLUMNS: Final = "id, partition, kind, key, message_type, data, due, reminder, every, attempts, error"
+MESSAGE_COLUMNS: Final = (
+    "id, partition, kind, key, message_type, data, due, reminder, every, attempts, error, unfinished, scheduled"
+)
 """The columns of `tenure_entity_messages` in the field order of `StoredMessage`."""
 
-OWNERS_SUFFIX: Final = "-owners"
-"""Appended to the path of a SQLite store to name its default coordination store."""
+FENCED_RELEASE: Final = (
+    "a newer release of Tenure has upgraded this entity store to format 2; stop this process and start that release"
+)
+"""The error that a migrated store gives to a process of format 1 that is still running."""
 
 
 def is_empty(batch: WriteBatch) -> bool:
     """Return whether the batch has no writes."""
-    return not (batch.states or batch.replies or batch.added or batch.failed or batch.consumed)
+    return not (batch.states or batch.replies or batch.added or batch.updated or batch.consumed or batch.is_recorded)
 
 
 def single_state(epochs: Mapping[str, int], batch: WriteBatch) -> tuple[str, int, str, bytes, int, bytes] | None:
     """Return the partition, epoch, type, key, version and data if a commit writes only one state, besides replies."""
-    if len(epochs) != 1 or len(batch.states) != 1 or batch.added or batch.failed or batch.consumed:
+    if len(epochs) != 1 or len(batch.states) != 1 or batch.is_recorded or batch.added or batch.updated:
         return None
     [(partition, epoch)], [((kind, key), state)] = epochs.items(), batch.states.items()
-    return None if state is None else (partition, epoch, kind, key, state.version, state.data)
+    return None if state is None or batch.consumed else (partition, epoch, kind, key, state.version, state.data)
 
 
 def without_skipped_channels(partitions: Sequence[str], skip: Collection[EntityId]) -> Sequence[str]:

@@ -13,7 +13,7 @@ from lifecycle._util._struct import Struct
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-FORMAT: Final = 1
+FORMAT: Final = 2
 """Changing a schema requires a new version, a migration and a fixture in tests/formats."""
 
 SELECT_METADATA: Final = "SELECT * FROM tenure_entity_meta"
@@ -21,8 +21,9 @@ SELECT_METADATA: Final = "SELECT * FROM tenure_entity_meta"
 
 
 class StoreMetadata(Struct, frozen=True):
-    """A store's random ID and its number of partitions per entity type."""
+    """A store's format version, its random ID and its number of partitions per entity type."""
 
+    format: int
     id: str
     partitions: int
 
@@ -43,7 +44,7 @@ def check_metadata(uid: str, rows: Sequence[Sequence[Any]], partitions: int | No
     match rows:
         case [[int(version), *_]] if version > FORMAT:
             raise NewerFormat(uid, "tenure_entity_meta", version, FORMAT)
-        case [[int(), str(store_id), str(hash_name), int(seed), int(stored)]] if 1 <= stored <= MAX_PARTITIONS:
+        case [[int(version), str(store_id), str(hash_name), int(seed), int(stored)]] if 1 <= stored <= MAX_PARTITIONS:
             if (hash_name, seed) != (HASH, SEED):
                 raise InvalidSetting(
                     f"{uid} partitions its keys by {hash_name} with seed {seed}, but this version of Tenure uses "
@@ -54,6 +55,6 @@ def check_metadata(uid: str, rows: Sequence[Sequence[Any]], partitions: int | No
                     f"partitions must be {stored}, the count that {uid} was created with (got {partitions}). To "
                     "change it, copy the data to a new store with `tenure entities export` and `import --partitions`."
                 )
-            return StoreMetadata(store_id, stored)
+            return StoreMetadata(version, store_id, stored)
         case _:
             raise NotAStore(uid, "the table tenure_entity_meta is corrupt; restore the database from a backup")

@@ -54,19 +54,23 @@ class StoredMessage(Struct, frozen=True, gc=False):
     message_type: str
     data: bytes
     due: float | None = IMMEDIATELY
-    """Seconds since the epoch, or None for a dead letter."""
+    """The time of the next attempt in seconds since the epoch, or None for a dead letter."""
     reminder: bytes | None = None
     """The reminder's name, or None for an outbox message."""
     every: float | None = None
     """The period of a repeating reminder, in seconds."""
     attempts: int = 0
-    """The number of failed deliveries."""
+    """The number of deliveries. Each is counted before its handler starts."""
     error: str = ""
     """The last delivery error, as printable text."""
+    unfinished: int = 0
+    """The attempts that have recorded no outcome, because they are running or their process died."""
+    scheduled: float | None = None
+    """The time for which a reminder was set, once a retry has changed `due`."""
 
 
 class WriteBatch(Struct):
-    """The writes of one commit. A message ID occurs in at most one of `added`, `failed` and `consumed`."""
+    """The writes of one commit. The ID of an added message occurs in neither `updated` nor `consumed`."""
 
     states: dict[EntityId, StoredState | None]
     """States to insert or replace. None deletes the state."""
@@ -74,18 +78,51 @@ class WriteBatch(Struct):
     """Replies to insert or replace."""
     added: dict[bytes, StoredMessage]
     """Messages to insert in this order, by ID. They may belong to any partition."""
-    failed: dict[bytes, StoredMessage]
-    """Messages whose `due`, `attempts` and `error` change, by ID. Missing ones are ignored."""
+    updated: dict[bytes, StoredMessage]
+    """Messages whose `due`, `attempts`, `error`, `unfinished` and `scheduled` change. Missing ones are ignored."""
     consumed: list[bytes]
     """The IDs of messages to delete. Missing ones are ignored."""
+    number: int = 1
+    """Ascends with each batch of a host, and is the same in all attempts to commit one batch."""
+    is_recorded: bool = False
+    """Whether the commit raises `last_commit` of its partitions to `number`, so that no other attempt applies."""
+
+
+class Renewal(Struct):
+    """The changes of ownership that a host makes in one transaction, in field order."""
+
+    host: str
+    info: str | None
+    """The host's description, which is inserted or replaced and stamped with the store's clock. None deletes it."""
+    evict: dict[str, int]
+    """Hosts to delete, each only if it still has this stamp."""
+    moves: dict[str, tuple[int, str]]
+    """The expected epoch and the new owner of partitions. An empty owner frees the partition.
+
+    A move applies only if the epoch is as expected, and the owner is `host` or is not among the hosts. It issues an
+    epoch that the partition has never had, and resets `last_commit`. Other moves are skipped.
+    """
+
+
+class Owners(Struct):
+    """The hosts and partitions of a store. Times are milliseconds on the store's clock, whose origin is arbitrary."""
+
+    now: int
+    hosts: dict[str, tuple[int, str]]
+    """The stamp and the description of each host, by ID."""
+    partitions: dict[str, tuple[int, str]]
+    """The epoch and the owner by name. A missing partition has the epoch 0 and no owner.
+
+    The epoch is also 0 if an earlier run of the database server issued it, because a failover may have lost commits.
+    """
 
 
 class EntityStore(Protocol):
     """An open entity store. Tasks may call it concurrently, and a read sees every commit that has returned.
 
     Every call is a cancellable checkpoint, has a timeout, and reconnects if necessary. It raises only `StoreError`.
-    `OutcomeUnknown` and cancellation mean that a write may have been applied, or may be applied until the next
-    `acquire` of one of its partitions. After any other error, the write had no effect.
+    `OutcomeUnknown` and cancellation mean that a write may have been applied, or may be applied later if its
+    conditions still hold. After any other error, the write had no effect.
     """
 
     @property
@@ -95,7 +132,7 @@ class EntityStore(Protocol):
 
     @property
     def id(self) -> str:
-        """A random hexadecimal ID that is stored with the data. It scopes ownership in the coordination store."""
+        """A random hexadecimal ID that is stored with the data. It tells two stores apart."""
         ...
 
     @property
@@ -103,13 +140,8 @@ class EntityStore(Protocol):
         """The stored number of partitions per entity type."""
         ...
 
-    @property
-    def coordination_url(self) -> str | None:
-        """The coordination store that the processes of one machine share by default, if the store is a file."""
-        ...
-
-    async def acquire(self, partitions: Sequence[str]) -> dict[str, int]:
-        """Durably increment and return the epochs of `partitions`. Afterward, no commit of an older epoch applies."""
+    async def renew(self, renewal: Renewal) -> Owners:
+        """Apply `renewal` durably, and return the owners afterward. It must not wait behind this process's calls."""
         ...
 
     async def load(
@@ -121,7 +153,9 @@ class EntityStore(Protocol):
     async def commit(self, epochs: Mapping[str, int], batch: WriteBatch) -> Collection[str]:
         """Apply `batch` atomically and durably if all `epochs` are current. Otherwise return the stale partitions.
 
-        An empty batch only checks the epochs, without a write lock or fsync.
+        If `last_commit` of a partition has reached the batch's number, another attempt has applied it. Then this one
+        applies nothing, and returns once that attempt is durable. So after `OutcomeUnknown`, the caller can repeat the
+        batch with `is_recorded`. An empty batch that is not recorded only checks the epochs, without a lock or fsync.
         """
         ...
 
@@ -173,5 +207,5 @@ class AdminTransaction(Protocol):
         ...
 
     def block_writers(self) -> None:
-        """Make every `acquire` and `commit` wait until this transaction ends."""
+        """Make every commit and change of owner wait until this transaction ends."""
         ...
