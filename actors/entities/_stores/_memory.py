@@ -10,25 +10,25 @@ from typing import TYPE_CHECKING, TypeVar, final
 import trio
 
 from leases import OutcomeUnknown, StoreClosed, StoreUnavailable
+from lifecycle._util._struct import replace
 
 from ._common import is_empty
 from ._memory_tables import MemoryTables
 from ._metadata import check_metadata, new_metadata_row
-from ._protocol import WriteBatch
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping, Sequence
 
     from lifecycle._util._environment import EntityStoreConnection
 
-    from ._protocol import EntityId, RequestKey, StoredEntity, StoredMessage, StoredReply
+    from ._protocol import EntityId, Owners, Renewal, RequestKey, StoredEntity, StoredMessage, StoredReply, WriteBatch
 
 T = TypeVar("T")
 
 
 @final
 class Changes:
-    """A counter of commits that tasks can wait for."""
+    """A counter of writes that tasks can wait for."""
 
     def __init__(self) -> None:
         self._count = 0
@@ -83,21 +83,15 @@ class MemoryEntityClient:
     Arguments are copied because a simulated request can arrive after its call has ended.
     """
 
-    def __init__(
-        self,
-        store: MemoryEntityStore,
-        uid: str,
-        connection: EntityStoreConnection | None = None,
-        coordination_url: str | None = None,
-    ) -> None:
+    def __init__(self, store: MemoryEntityStore, uid: str, connection: EntityStoreConnection | None = None) -> None:
         self.uid = uid
         self.id: str = ""
         self.partitions: int = 0
-        self.coordination_url = coordination_url
         self._store = store
         self._tables = store._tables
         self._connection = connection
         self._closed = False
+        self._host = ""
 
     async def open(self, partitions: int | None) -> None:
         proposed = new_metadata_row(partitions)  # Only this task has the simulated host's random generator.
@@ -107,10 +101,18 @@ class MemoryEntityClient:
 
     def close(self) -> None:
         self._closed = True
+        if self._connection is None and self._tables.hosts.pop(self._host, None):  # No other run must wait for it.
+            self._store.changes_.notify()
 
-    async def acquire(self, partitions: Sequence[str]) -> dict[str, int]:
-        names = list(partitions)
-        return await self._call("acquire", lambda: self._tables.acquire(names), write=True)
+    async def renew(self, renewal: Renewal) -> Owners:
+        self._host = renewal.host
+
+        def renew() -> Owners:
+            if renewal.moves or self._tables.hosts.get(renewal.host, (0, None))[1] != renewal.info:
+                self._store.changes_.notify()
+            return self._tables.renew(renewal, self._store._now())
+
+        return await self._call("renew", renew, write=True)
 
     async def load(
         self, entities: Sequence[EntityId], requests: Sequence[RequestKey]
@@ -120,7 +122,7 @@ class MemoryEntityClient:
 
     async def commit(self, epochs: Mapping[str, int], batch: WriteBatch) -> Collection[str]:
         epochs = dict(epochs)
-        batch = WriteBatch({**batch.states}, {**batch.replies}, {**batch.added}, {**batch.failed}, [*batch.consumed])
+        batch = replace(batch)
         is_write = not is_empty(batch)
 
         def commit() -> list[str]:

@@ -9,20 +9,22 @@ from typing import TYPE_CHECKING, final
 
 from lifecycle._util._struct import replace
 
-from ._protocol import IMMEDIATELY, StoredEntity
+from ._protocol import IMMEDIATELY, Owners, StoredEntity
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Mapping, Sequence
 
-    from ._protocol import EntityId, RequestKey, StoredMessage, StoredReply, StoredState, WriteBatch
+    from ._protocol import EntityId, Renewal, RequestKey, StoredMessage, StoredReply, StoredState, WriteBatch
 
 
 @final
 class MemoryTables:
-    """Epochs, states, replies and messages. Arguments named `clock` are readings of the store's own clock."""
+    """Owners, states, replies and messages. Arguments named `clock` are readings of the store's own clock."""
 
     def __init__(self) -> None:
-        self._epochs: dict[str, int] = {}
+        self.hosts: dict[str, tuple[int, str]] = {}
+        self._partitions: dict[str, tuple[int, str]] = {}
+        self._last_commits: dict[str, int] = {}
         self._states: dict[EntityId, StoredState] = {}
         self._replies: dict[RequestKey, tuple[float, StoredReply]] = {}
         self._replies_by_expiry: list[tuple[float, RequestKey]] = []
@@ -31,10 +33,19 @@ class MemoryTables:
         self._reminders: dict[EntityId, dict[bytes, bytes]] = {}  # names by message ID
         self._sequence = count()
 
-    def acquire(self, partitions: Sequence[str]) -> dict[str, int]:
-        epochs = {name: self._epochs.get(name, 0) + 1 for name in partitions}
-        self._epochs.update(epochs)
-        return epochs
+    def renew(self, renewal: Renewal, clock: float) -> Owners:
+        hosts, now = self.hosts, int(clock * 1000)
+        hosts[renewal.host] = now, renewal.info or ""
+        for host, stamp in renewal.evict.items():
+            if host in hosts and hosts[host][0] == stamp:
+                del hosts[host]
+        for name, (expected, successor) in renewal.moves.items():
+            epoch, owner = self._partitions.get(name, (0, ""))
+            if epoch == expected and (owner == renewal.host or owner not in hosts):
+                self._partitions[name], self._last_commits[name] = (epoch + 1, successor), 0
+        if renewal.info is None:
+            del hosts[renewal.host]
+        return Owners(now, {**hosts}, {**self._partitions})
 
     def load(
         self, entities: Sequence[EntityId], requests: Sequence[RequestKey], clock: float
@@ -48,8 +59,12 @@ class MemoryTables:
         return found, {key: replace(reply, ttl=end - clock) for key, (end, reply) in stored.items() if end > clock}
 
     def commit(self, epochs: Mapping[str, int], batch: WriteBatch, clock: float) -> list[str]:
-        if stale := [name for name, epoch in epochs.items() if self._epochs.get(name) != epoch]:
+        if stale := [name for name, epoch in epochs.items() if self._partitions.get(name, (None,))[0] != epoch]:
             return stale
+        if any(self._last_commits[name] >= batch.number for name in epochs):
+            return []
+        if batch.is_recorded:
+            self._last_commits |= dict.fromkeys(epochs, batch.number)
         for entity, state in batch.states.items():
             if state is None:
                 self._states.pop(entity, None)
@@ -63,10 +78,9 @@ class MemoryTables:
         for message_id in batch.consumed:
             if message_id in self._messages:
                 self._remove(message_id)
-        for message_id, failed in batch.failed.items():
+        for message_id, updated in batch.updated.items():
             if message_id in self._messages:
-                sequence, message = self._remove(message_id)
-                self._insert(sequence, replace(message, due=failed.due, attempts=failed.attempts, error=failed.error))
+                self._insert(self._remove(message_id), updated)
         for message_id, message in batch.added.items():
             if message_id not in self._messages:
                 self._insert(next(self._sequence), message)
@@ -104,7 +118,7 @@ class MemoryTables:
         if message.reminder is not None:
             self._reminders.setdefault((message.kind, message.key), {})[message.id] = message.reminder
 
-    def _remove(self, message_id: bytes) -> tuple[int, StoredMessage]:
+    def _remove(self, message_id: bytes) -> int:
         sequence, message = self._messages.pop(message_id)
         if message.due is not None:
             del self._messages_by_due[bisect_left(self._messages_by_due, (message.due, sequence))]
@@ -113,4 +127,4 @@ class MemoryTables:
             del names[message_id]
             if not names:
                 del self._reminders[message.kind, message.key]
-        return sequence, message
+        return sequence

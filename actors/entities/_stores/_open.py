@@ -11,7 +11,6 @@ from leases import StoreUrlInvalid
 from lifecycle._util._environment import simulated_environment
 from lifecycle._util._parse import normalize_url
 
-from ._common import OWNERS_SUFFIX
 from ._memory import MemoryEntityClient, MemoryEntityStore
 from ._metadata import check_partitions
 
@@ -80,7 +79,7 @@ def _simulated_client(environment: Environment, url: str) -> MemoryEntityClient:
     local = location.startswith("sqlite:")
     uid = location if local else f"postgresql:///{location.partition('//')[2].partition('/')[2].strip('/')}"
     connection = environment.connect_entity_store(uid, MemoryEntityStore, local=local)
-    return MemoryEntityClient(connection.store, uid, connection, uid + OWNERS_SUFFIX if local else None)
+    return MemoryEntityClient(connection.store, uid, connection)
 
 
 @asynccontextmanager

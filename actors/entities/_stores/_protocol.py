@@ -79,7 +79,7 @@ class WriteBatch(Struct):
     added: dict[bytes, StoredMessage]
     """Messages to insert in this order, by ID. They may belong to any partition."""
     updated: dict[bytes, StoredMessage]
-    """Messages whose `due`, `attempts`, `error`, `unfinished` and `scheduled` change. Missing ones are ignored."""
+    """Messages in which only `due`, `attempts`, `error`, `unfinished` and `scheduled` change. Ignored if missing."""
     consumed: list[bytes]
     """The IDs of messages to delete. Missing ones are ignored."""
     number: int = 1

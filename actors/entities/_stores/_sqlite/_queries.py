@@ -10,23 +10,29 @@ from math import inf
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from msgspec import json
+from msgspec.structs import astuple
 
 from actors.entities._stores._common import MESSAGE_COLUMNS
-from actors.entities._stores._protocol import IMMEDIATELY, StoredEntity, StoredMessage, StoredReply, StoredState
+from actors.entities._stores._metadata import FORMAT, SELECT_METADATA
+from actors.entities._stores._protocol import IMMEDIATELY, Owners, StoredEntity, StoredMessage, StoredReply, StoredState
+from leases.sqlite._clock import uptime
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
     from sqlite3 import Connection
 
-    from actors.entities._stores._protocol import EntityId, RequestKey, WriteBatch
+    from actors.entities._stores._protocol import EntityId, Renewal, RequestKey, WriteBatch
 
 Rows: TypeAlias = "Sequence[tuple[Any, ...]]"
 
 _MAX_ROWS: Final = 256 if sqlite3.sqlite_version_info >= (3, 32) else 64  # Older versions allow 999 parameters.
 
 # `{}` stands for a list of rows. CROSS JOIN makes that list the outer loop.
-_ACQUIRE: Final = "INSERT INTO tenure_entity_partitions VALUES {} ON CONFLICT (name) DO UPDATE SET epoch = epoch + 1"
-_EPOCHS: Final = "SELECT name, epoch FROM tenure_entity_partitions WHERE name IN (VALUES {})"
+_MOVE_EPOCHS: Final = "REPLACE INTO tenure_entity_partitions VALUES {}"
+_MOVE_OWNERS: Final = "REPLACE INTO tenure_entity_owners VALUES {}"
+_LAST_COMMITS: Final = "SELECT last_commit FROM tenure_entity_owners WHERE name IN (VALUES {})"
+_RECORD: Final = """INSERT INTO tenure_entity_owners VALUES {}
+    ON CONFLICT (name) DO UPDATE SET last_commit = max(last_commit, excluded.last_commit)"""
 _STALE: Final = """SELECT column1 FROM (VALUES {})
     WHERE column2 IS NOT (SELECT epoch FROM tenure_entity_partitions WHERE name = column1)"""
 _LOAD_STATES: Final = """SELECT kind, key, version, data FROM (VALUES {})
@@ -41,15 +47,22 @@ _DELETE_STATES: Final = """DELETE FROM tenure_entity_states WHERE rowid IN (
     SELECT s.rowid FROM (VALUES {}) CROSS JOIN tenure_entity_states s ON kind = column1 AND key = column2)"""
 _PUT_REPLIES: Final = "REPLACE INTO tenure_entity_replies VALUES {}"
 _ADD: Final = f"INSERT INTO tenure_entity_messages ({MESSAGE_COLUMNS}) VALUES {{}} ON CONFLICT (id) DO NOTHING"
-_FAIL: Final = """WITH failed AS (VALUES {}) UPDATE tenure_entity_messages
-    SET (due, attempts, error) = (SELECT column2, column3, column4 FROM failed WHERE column1 = id)
-    WHERE id IN (SELECT column1 FROM failed)"""
+_UPDATE: Final = """WITH updated AS (VALUES {}) UPDATE tenure_entity_messages
+    SET (due, attempts, error, unfinished, scheduled)
+        = (SELECT column2, column3, column4, column5, column6 FROM updated WHERE column1 = id)
+    WHERE id IN (SELECT column1 FROM updated)"""
 _CONSUME: Final = "DELETE FROM tenure_entity_messages WHERE id IN (VALUES {})"
 
 PUT_ONE_STATE: Final = """INSERT INTO tenure_entity_states
     WITH fence AS (SELECT 1 FROM tenure_entity_partitions WHERE name = ? AND epoch = ?)
     SELECT ?, ?, ?, ? FROM fence WHERE true
     ON CONFLICT (kind, key) DO UPDATE SET version = excluded.version, data = excluded.data"""
+
+# One row, because fetching each row releases the GIL.
+_PARTITIONS: Final = """SELECT json_group_object(name, json_array(epoch, coalesce(owner, '')))
+    FROM tenure_entity_partitions LEFT JOIN tenure_entity_owners USING (name)"""
+_HOSTS: Final = "SELECT json_group_object(id, json_array(renewed, info)) FROM tenure_entity_hosts"
+_decode_pairs: Final = json.Decoder(dict[str, tuple[int, str]]).decode
 
 _DUE_SUMMARY: Final = """SELECT
     EXISTS (SELECT 1 FROM tenure_entity_messages WHERE due <= 0),
@@ -67,9 +80,29 @@ _BACKLOG: Final = """SELECT
     (SELECT count(*) FROM (SELECT 1 FROM tenure_entity_messages WHERE due IS NULL LIMIT :limit))"""
 
 
-def acquire(connection: Connection, partitions: Sequence[str]) -> dict[str, int]:
-    _execute(connection, _ACQUIRE, [(name, 1) for name in partitions])
-    return dict(_execute(connection, _EPOCHS, [(name,) for name in partitions]))
+def renew(connection: Connection, renewal: Renewal) -> tuple[Rows, Owners]:
+    """Return the rows of `tenure_entity_meta` and the owners. Stamps are the uptime, so a clock step has no effect."""
+    execute, now = connection.execute, int(uptime() * 1000)
+    if [row[0] for row in (metadata := execute(SELECT_METADATA).fetchall())] != [FORMAT]:
+        return metadata, Owners(now, {}, {})
+
+    def read() -> Owners:
+        return Owners(now, *map(_decode_pairs, execute(f"SELECT ({_HOSTS}), ({_PARTITIONS})").fetchone()))
+
+    execute("REPLACE INTO tenure_entity_hosts VALUES (?, ?, ?)", (renewal.host, now, renewal.info or ""))
+    for host in renewal.evict.items():
+        execute("DELETE FROM tenure_entity_hosts WHERE id = ? AND renewed = ?", host)
+    if renewal.moves:
+        before, moves = read(), list[tuple[str, int, str]]()
+        for name, (expected, successor) in renewal.moves.items():
+            epoch, owner = before.partitions.get(name, (0, ""))
+            if epoch == expected and (owner == renewal.host or owner not in before.hosts):
+                moves.append((name, max(epoch + 1, 2), successor))  # The epoch 1 identifies a process of format 1.
+        _execute(connection, _MOVE_EPOCHS, [(name, epoch) for name, epoch, _ in moves])
+        _execute(connection, _MOVE_OWNERS, [(name, successor, 0) for name, _, successor in moves])
+    if renewal.info is None:
+        execute("DELETE FROM tenure_entity_hosts WHERE id = ?", (renewal.host,))
+    return metadata, read()
 
 
 def load(
@@ -105,21 +138,24 @@ def plan_writes(batch: WriteBatch) -> tuple[list[tuple[str, Rows]], int]:
         writes.append((_PUT_REPLIES, [(*key, r.message_type, now + r.ttl, r.data) for key, r in batch.replies.items()]))
     if batch.consumed:
         writes.append((_CONSUME, [(message_id,) for message_id in batch.consumed]))
-    if batch.failed:
-        writes.append((_FAIL, [(m.id, m.due, m.attempts, m.error) for m in batch.failed.values()]))
+    if batch.updated:
+        updates = [(m.id, m.due, m.attempts, m.error, m.unfinished, m.scheduled) for m in batch.updated.values()]
+        writes.append((_UPDATE, updates))
     if batch.added:
         size += sum([len(message.data) for message in batch.added.values()])
-        messages = [
-            (m.id, m.partition, m.kind, m.key, m.message_type, m.data, m.due, m.reminder, m.every, m.attempts, m.error)
-            for m in batch.added.values()
-        ]
-        writes.append((_ADD, messages))
+        writes.append((_ADD, [*map(astuple, batch.added.values())]))
     return writes, size
 
 
-def commit(connection: Connection, epochs: Rows, writes: Sequence[tuple[str, Rows]]) -> list[str]:
+def commit(connection: Connection, epochs: Rows, number: int, writes: Sequence[tuple[str, Rows]]) -> list[str]:
+    """`number` is 0 unless the batch is recorded. No other batch checks it, because attempts run in order."""
     if stale := _execute(connection, _STALE, epochs):
         return [name for (name,) in stale]
+    if number:
+        recorded = _execute(connection, _LAST_COMMITS, [(name,) for name, _ in epochs])
+        _execute(connection, _RECORD, [(name, "", number) for name, _ in epochs])
+        if any(last >= number for (last,) in recorded):
+            return []
     for template, rows in writes:
         _execute(connection, template, rows)
     return []

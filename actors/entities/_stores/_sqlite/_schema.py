@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
+from actors.entities._stores._common import FENCED_RELEASE
 from actors.entities._stores._metadata import SELECT_METADATA, new_metadata_row
 
 if TYPE_CHECKING:
     from sqlite3 import Connection
 
 # Tables with values keep their rowid: a search of a WITHOUT ROWID table reads every large row that it passes.
-_SCHEMA: Final = (
+_FORMAT_1: Final = (
     """CREATE TABLE tenure_entity_meta (
         format INTEGER NOT NULL,
         id TEXT NOT NULL,
@@ -55,6 +56,23 @@ _SCHEMA: Final = (
     "CREATE INDEX tenure_entity_reminders ON tenure_entity_messages (kind, key) WHERE reminder IS NOT NULL",
 )
 
+# The owners have their own table so that the statement with which format 1 acquires partitions stays valid, and fails
+# with the trigger's message.
+_FORMAT_2: Final = (
+    "CREATE TABLE tenure_entity_hosts (id TEXT PRIMARY KEY, renewed INTEGER NOT NULL, info TEXT NOT NULL) WITHOUT ROWID",
+    """CREATE TABLE tenure_entity_owners (
+        name TEXT PRIMARY KEY,
+        owner TEXT NOT NULL,
+        last_commit INTEGER NOT NULL
+    ) WITHOUT ROWID""",
+    "ALTER TABLE tenure_entity_messages ADD unfinished INTEGER NOT NULL DEFAULT 0",
+    "ALTER TABLE tenure_entity_messages ADD scheduled REAL",
+    "UPDATE tenure_entity_partitions SET epoch = epoch + 1",
+    f"""CREATE TRIGGER tenure_entity_format_1 BEFORE INSERT ON tenure_entity_partitions WHEN new.epoch = 1
+        BEGIN SELECT raise(ABORT, '{FENCED_RELEASE}'); END""",
+    "UPDATE tenure_entity_meta SET format = 2",
+)
+
 
 def read_metadata(connection: Connection) -> list[Any] | None:
     """Return the rows of `tenure_entity_meta`, or None if the file has no entity tables."""
@@ -63,10 +81,13 @@ def read_metadata(connection: Connection) -> list[Any] | None:
     return connection.execute(SELECT_METADATA).fetchall()
 
 
-def create_schema(connection: Connection, partitions: int | None) -> list[Any]:
-    """Create the tables unless another process already has, and return the rows of `tenure_entity_meta`."""
+def migrate(connection: Connection, partitions: int | None) -> list[Any]:
+    """Create or upgrade the tables unless another process already has, and return the rows of `tenure_entity_meta`."""
     if read_metadata(connection) is None:
-        for statement in _SCHEMA:
+        for statement in _FORMAT_1:
             connection.execute(statement)
-        connection.execute("INSERT INTO tenure_entity_meta VALUES (?, ?, ?, ?, ?)", new_metadata_row(partitions))
+        connection.execute("INSERT INTO tenure_entity_meta VALUES (1, ?, ?, ?, ?)", new_metadata_row(partitions)[1:])
+    if connection.execute(SELECT_METADATA).fetchone()[0] == 1:
+        for statement in _FORMAT_2:
+            connection.execute(statement)
     return connection.execute(SELECT_METADATA).fetchall()

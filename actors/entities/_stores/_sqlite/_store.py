@@ -5,13 +5,12 @@ from __future__ import annotations
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, final
 
-from actors.entities._stores._common import OWNERS_SUFFIX, single_state, without_skipped_channels
-from actors.entities._stores._metadata import check_metadata
+from actors.entities._stores._common import single_state, without_skipped_channels
+from actors.entities._stores._metadata import FORMAT, check_metadata
 from leases import SqliteStore
 
 from . import _queries
-from ._owners_file import prepare_owners_file
-from ._schema import create_schema, read_metadata
+from ._schema import migrate, read_metadata
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Collection, Mapping, Sequence
@@ -20,6 +19,8 @@ if TYPE_CHECKING:
     from actors.entities._stores._protocol import (
         EntityId,
         EntityStore,
+        Owners,
+        Renewal,
         RequestKey,
         StoredEntity,
         StoredMessage,
@@ -30,14 +31,12 @@ if TYPE_CHECKING:
 
 @asynccontextmanager
 async def open_sqlite(url: str, partitions: int | None) -> AsyncGenerator[EntityStore]:
-    """Open the file, and create it or its entity tables if they are missing."""
+    """Open the file, and create or migrate its entity tables if necessary."""
     async with SqliteStore(url) as file:
         rows = await file.run_sql_("open", read_metadata)
-        if rows is None:
-            rows = await file.run_sql_("open", create_schema, partitions, write=True)
-        metadata = check_metadata(file.uid, rows, partitions)
-        await file.run_sql_("open", lambda _: prepare_owners_file(file.uid.removeprefix("sqlite:")))
-        yield SqliteEntityStore(file, metadata)
+        if rows is None or check_metadata(file.uid, rows, partitions).format < FORMAT:
+            rows = await file.run_sql_("open", migrate, partitions, write=True)
+        yield SqliteEntityStore(file, check_metadata(file.uid, rows, partitions))
 
 
 @final
@@ -48,11 +47,12 @@ class SqliteEntityStore:
         self.uid: str = file.uid
         self.id: str = metadata.id
         self.partitions: int = metadata.partitions
-        self.coordination_url: str = file.uid + OWNERS_SUFFIX
         self._file = file
 
-    async def acquire(self, partitions: Sequence[str]) -> dict[str, int]:
-        return await self._file.run_sql_("acquire", _queries.acquire, sorted(set(partitions)), write=True)
+    async def renew(self, renewal: Renewal) -> Owners:
+        metadata, owners = await self._file.run_sql_("renew", _queries.renew, renewal, write=True)
+        check_metadata(self.uid, metadata, None)  # A newer release may have migrated the store.
+        return owners
 
     async def load(
         self, entities: Sequence[EntityId], requests: Sequence[RequestKey]
@@ -63,8 +63,10 @@ class SqliteEntityStore:
         if not batch.replies and (row := single_state(epochs, batch)):
             return [] if await self._file.write_sql_("commit", _queries.PUT_ONE_STATE, row) else [row[0]]
         writes, size = _queries.plan_writes(batch)
-        fences = [*epochs.items()]
-        return await self._file.run_sql_("commit", _queries.commit, fences, writes, write=bool(writes), size=size)
+        number = batch.number if batch.is_recorded else 0
+        return await self._file.run_sql_(
+            "commit", _queries.commit, [*epochs.items()], number, writes, write=bool(writes or number), size=size
+        )
 
     async def due(
         self, partitions: Sequence[str], now: float, limit: int, skip: Collection[EntityId]

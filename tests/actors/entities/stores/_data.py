@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import count
 from math import inf
 
 from msgspec import msgpack
@@ -9,16 +10,29 @@ from msgspec.structs import replace
 
 from actors.entities._partition_map import partition_of, partitions_of
 from actors.entities._stores._open import open_entity_store
-from actors.entities._stores._protocol import StoredMessage, StoredReply, StoredState, WriteBatch
+from actors.entities._stores._protocol import Renewal, StoredMessage, StoredReply, StoredState, WriteBatch
 
 ALICE = ("Cart", b"alice")
 BOB = ("Cart", b"bob")
 
+NUMBERS = count(1)
 
-def batch(states=(), replies=(), added=(), failed=(), consumed=()):
-    return WriteBatch(
-        dict(states), dict(replies), {m.id: m for m in added}, {m.id: m for m in failed}, [m.id for m in consumed]
-    )
+
+def batch(states=(), replies=(), added=(), updated=(), consumed=(), is_recorded=False):
+    messages = {m.id: m for m in added}, {m.id: m for m in updated}, [m.id for m in consumed]
+    return WriteBatch(dict(states), dict(replies), *messages, next(NUMBERS), is_recorded)
+
+
+async def renew(store, host="host", info="{}", evict=(), moves=()):
+    return await store.renew(Renewal(host, info, dict(evict), dict(moves)))
+
+
+async def acquire(store, names):
+    """Take partitions for the one host of most tests, and return their new epochs."""
+    before = (await renew(store)).partitions
+    moves = {name: (before.get(name, (0,))[0], "host") for name in names}
+    after = (await renew(store, moves=moves)).partitions
+    return {name: after[name][0] for name in names}
 
 
 def message(number, to=ALICE, partition="Cart/0", data=b"\x01", **fields):
@@ -65,8 +79,9 @@ def sample(partitions):
 async def write(url, writes, partitions=8):
     """Commit a batch, and return the epochs of all `Cart` partitions."""
     async with open_entity_store(url, partitions) as store:
-        epochs = await store.acquire(partitions_of("Cart", partitions))
+        epochs = await acquire(store, partitions_of("Cart", partitions))
         assert not await store.commit(epochs, writes)
+        await renew(store, info=None)
         return epochs
 
 

@@ -15,7 +15,7 @@ from actors.entities._stores._memory import MemoryEntityStore
 from actors.entities._stores._open import open_entity_store
 from actors.entities._stores._protocol import StoredEntity, StoredReply, StoredState
 from leases import StoreClosed
-from tests.actors.entities.stores._data import ALICE, BOB, batch, message, put, read
+from tests.actors.entities.stores._data import ALICE, BOB, acquire, batch, message, put, read, renew
 
 PARTITIONS = ["Cart/0", "Cart/1"]
 REQUEST = (*ALICE, b"request-1")
@@ -36,12 +36,12 @@ async def store(where):
 
 @pytest.fixture
 async def epochs(store):
-    return await store.acquire(PARTITIONS)
+    return await acquire(store, PARTITIONS)
 
 
 async def test_data_and_identity_survive_reopening(where):
     async with open_entity_store(where, 8) as first:
-        assert not await first.commit(await first.acquire(PARTITIONS), put(b"tea"))
+        assert not await first.commit(await acquire(first, PARTITIONS), put(b"tea"))
     with pytest.raises(StoreClosed):
         await read(first)
     with pytest.raises(InvalidSetting, match=r"partitions must be 8.*got 16"):
@@ -49,20 +49,51 @@ async def test_data_and_identity_survive_reopening(where):
             pass
     async with open_entity_store(where, None) as second:
         assert (second.id, second.partitions, await read(second)) == (first.id, 8, b"tea")
-        assert await second.acquire(["Cart/1", "Cart/2", "Cart/1"]) == {"Cart/1": 2, "Cart/2": 1}
+        assert {name: owner for name, (_, owner) in (await renew(second)).partitions.items()} == dict.fromkeys(PARTITIONS, "host")
 
 
 async def test_concurrent_first_opens_create_one_store(where):
     seen = []
 
-    async def start():
+    async def start(host):
         async with open_entity_store(where, None) as store:
-            seen.append(((await store.acquire(PARTITIONS))["Cart/0"], store.id, store.partitions))
+            owners = await renew(store, host, moves=dict.fromkeys(PARTITIONS, (0, host)))
+            seen.append((owners.partitions["Cart/0"], store.id, store.partitions))
 
     async with trio.open_nursery() as nursery:
-        for _ in range(6):
-            nursery.start_soon(start)
-    assert sorted(seen) == [(epoch, seen[0][1], 64) for epoch in range(1, 7)]
+        for host in "abcdef":
+            nursery.start_soon(start, host)
+    assert seen == [(*seen[0][:2], 64)] * 6
+
+
+async def test_only_its_owner_moves_a_partition_until_the_owner_is_evicted(store):
+    async def move(host, successor, epoch, **options):
+        owners = await renew(store, host, moves={"Cart/0": (epoch, successor)}, **options)
+        return owners.partitions["Cart/0"]
+
+    first, _ = await move("a", "a", 0)
+    assert await move("b", "b", first) == (first, "a"), "a live owner was preempted"
+    assert await move("a", "b", first - 1) == (first, "a"), "a late move applied"
+    second, owner = await move("a", "b", first)
+    assert (second > first, owner) == (True, "b")
+    stamp, info = (await renew(store, "a")).hosts["b"]
+    assert info == "{}"
+    assert await move("a", "a", second, evict={"b": stamp - 1}) == (second, "b"), "a host that renewed was evicted"
+    third, owner = await move("a", "a", second, evict={"b": stamp})
+    assert (third > second, owner) == (True, "a")
+    assert (await renew(store, "a", info=None)).hosts == {}
+    assert (await move("b", "", third))[1] == ""
+
+
+async def test_a_recorded_batch_applies_once_however_often_it_is_repeated(store, epochs):
+    sent = batch({ALICE: StoredState(1, b"old")}, added=[message(1)], is_recorded=True)
+    assert not await store.commit(epochs, sent)
+    assert not await store.commit(epochs, batch({ALICE: StoredState(1, b"new")}, consumed=[message(1)]))
+    for fence in epochs, {"Cart/1": epochs["Cart/1"]}:
+        assert not await store.commit(fence, sent)
+    assert (await read(store), await store.due(PARTITIONS, 1, 9, ())) == (b"new", ([], inf))
+    assert not await store.commit(await acquire(store, PARTITIONS), replace(sent, number=1))
+    assert await read(store) == b"old", "the numbers of a new owner start again"
 
 
 async def test_states_are_inserted_replaced_and_deleted(store, epochs):
@@ -79,19 +110,19 @@ async def test_one_stale_partition_rejects_the_whole_batch(where, store, epochs)
     existing = [message(1), message(2)]
     await store.commit(epochs, batch({BOB: StoredState(1, b"kept")}, added=existing))
     async with open_entity_store(where, 8) as successor:
-        await successor.acquire(["Cart/1"])
+        await acquire(successor, ["Cart/1"])
     writes = batch(
         {ALICE: StoredState(1, b"stale"), BOB: None},
         {REQUEST: StoredReply("AddItem", b"", 600)},
         added=[message(3)],
-        failed=[message(1, due=None)],
+        updated=[message(1, due=None)],
         consumed=[message(2)],
     )
     for attempt in writes, put(b"stale"), batch():
         assert list(await store.commit(epochs, attempt)) == ["Cart/1"]
-        assert list(await store.commit({"Cart/1": 1}, attempt)) == ["Cart/1"]
+        assert list(await store.commit({"Cart/1": epochs["Cart/1"]}, attempt)) == ["Cart/1"]
         assert list(await store.commit({"Cart/7": 1}, attempt)) == ["Cart/7"]
-    assert not await store.commit({"Cart/0": 1}, batch())
+    assert not await store.commit({"Cart/0": epochs["Cart/0"]}, batch())
     assert await store.load([ALICE, BOB], [REQUEST]) == ({BOB: StoredEntity(StoredState(1, b"kept"), {})}, {})
     assert await store.due(PARTITIONS, 1, 10, ()) == (existing, inf)
 
@@ -99,7 +130,7 @@ async def test_one_stale_partition_rejects_the_whole_batch(where, store, epochs)
 async def test_a_single_turn_commits_its_state_and_reply_together(store, epochs):
     for epoch, data, stored in (1, b"first", b"first"), (1, b"", b""), (2, b"stale", b""):
         turn = batch({ALICE: StoredState(1, data)}, {REQUEST: StoredReply("AddItem", data, 3600)})
-        assert bool(await store.commit({"Cart/0": epoch}, turn)) == (epoch == 2)
+        assert bool(await store.commit({"Cart/0": epochs["Cart/0"] + epoch - 1}, turn)) == (epoch == 2)
         assert await store.load([ALICE], [REQUEST]) == (
             {ALICE: StoredEntity(StoredState(1, stored), {})},
             {REQUEST: StoredReply("AddItem", stored, pytest.approx(3600, abs=400))},
@@ -119,15 +150,15 @@ async def test_no_write_applies_after_a_concurrent_acquire(where, store, partiti
     async with open_entity_store(where, 8) as successor:
         for _ in range(15):
             async with trio.open_nursery() as nursery:
-                await nursery.start(write, await store.acquire(names))
-                await successor.acquire(names[::-1])
+                await nursery.start(write, await acquire(store, names))
+                await acquire(successor, names[::-1])
                 loaded = await read(successor)
             assert await read(successor) == loaded
 
 
 async def test_any_bytes_are_valid_keys_and_names(store):
     kind = "Warenkorb \"'\\{ü},%s"
-    epochs = await store.acquire([f"{kind}/0"])
+    epochs = await acquire(store, [f"{kind}/0"])
     keys = [b"", b"\0", b"a", b"a\0", b"a\0b", b"A", b"\xed\xa0\x80", b"1", Random(0).randbytes(MAX_KEY_BYTES)]
     states = {(kind, key): StoredState(1, key) for key in keys}
     replies = {(kind, key, key[:MAX_NAME_BYTES]): StoredReply("Größe", key, 600) for key in keys}
@@ -147,7 +178,7 @@ async def test_large_batches_and_values(store, epochs):
     assert {key: found.state for key, found in (await store.load(list(states), []))[0].items()} == states
     assert (await store.due(PARTITIONS, 1, 700, ()))[0] == added[:700]
     failed = [replace(m, due=1.0, attempts=n) for n, m in enumerate(added[:300])]
-    await store.commit(epochs, batch(dict.fromkeys(states), failed=failed, consumed=added[300:]))
+    await store.commit(epochs, batch(dict.fromkeys(states), updated=failed, consumed=added[300:]))
     assert await store.load(list(states), []) == ({}, {})
     assert (await store.due(PARTITIONS, 1, 700, ()))[0] == failed
 
@@ -183,11 +214,11 @@ async def test_a_skipped_channel_does_not_hide_others(store, epochs):
 async def test_failed_messages_keep_their_content_and_position(store, epochs):
     first, second = message(2, reminder=b"expire"), message(1)
     await store.commit(epochs, batch(added=[first, second]))
-    dead = replace(first, due=None, attempts=3, error="ValueError: größe")
-    await store.commit(epochs, batch(failed=[replace(dead, data=b"ignored"), message(3)], consumed=[message(4)]))
+    dead = replace(first, due=None, attempts=3, error="ValueError: größe", unfinished=2, scheduled=1.5)
+    await store.commit(epochs, batch(updated=[dead, message(3)], consumed=[message(4)]))
     assert await store.due(PARTITIONS, 1, 9, ()) == ([second], inf)
     assert await store.load([ALICE], []) == ({ALICE: StoredEntity(None, {b"expire": first.id})}, {})
-    await store.commit(epochs, batch(added=[second], failed=[replace(dead, due=0.0)]))
+    await store.commit(epochs, batch(added=[second], updated=[replace(dead, due=0.0)]))
     assert await store.due(PARTITIONS, 1, 9, ()) == ([replace(dead, due=0.0), second], inf)
 
 
@@ -201,7 +232,7 @@ async def test_a_reminder_is_replaced_in_one_commit(store, epochs):
 
 
 async def test_empty_arguments(store):
-    assert await store.acquire([]) == {}
+    assert await acquire(store, []) == {}
     assert await store.load([], []) == ({}, {})
     assert not await store.commit({}, batch())
     assert await store.due([], 1, 9, ()) == ([], inf)
@@ -212,7 +243,7 @@ async def test_a_call_in_a_cancelled_scope_has_no_effect(store, epochs):
         scope.cancel()
         await store.commit(epochs, put(b"tea"))
     assert scope.cancelled_caught
-    await store.acquire(PARTITIONS)
+    await acquire(store, PARTITIONS)
     assert await read(store) is None
 
 

@@ -24,5 +24,5 @@ def url(request, tmp_path):
 
 async def test_format_1(url):
     await assert_holds_sample(url)
-    assert set((await write(url, sample(8))).values()) == {2}
+    assert min((await write(url, sample(8))).values()) > 2
     await assert_holds_sample(url)
