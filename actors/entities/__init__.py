@@ -1,8 +1,8 @@
 """Durable entities: one actor per key, with state that survives crashes and moves between nodes.
 
-Start with `Entity` and `open_entities`. Keys hash to a fixed set of partitions (`_partition_map`). `_cluster` assigns
-partitions to nodes and forwards requests, `_runtime` runs and commits the turns of the local partitions, and `_stores`
-holds the data. Safety depends only on the store's epoch check; leases only decide who should serve a partition.
+Start with `Entity` and `open_entities`. Keys hash to a fixed set of partitions (`_partition_map`). `_hosts` assigns
+partitions to processes and forwards requests, `_runtime` runs and commits the turns of the local partitions, and
+`_stores` holds the data and the owners. Safety depends only on the store's epoch check, and never on a clock.
 """
 
 from __future__ import annotations

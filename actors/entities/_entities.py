@@ -147,8 +147,12 @@ class EntityRef(Generic[M_contra]):
         asker = current_cell()
         if asker is not None and isinstance(asker.target, EntityActor):
             await self._prepare_nested(call, asker.target)
-            with asker.target.activation.awaiting_entity():
+            partition = asker.target.activation.partition
+            partition.asking += 1
+            try:
                 reply = await self._route(call, asker)
+            finally:
+                partition.asking -= 1
         elif self._router.is_draining:
             raise ActorStopped(path_of(entity))
         else:
@@ -176,7 +180,7 @@ class EntityRef(Generic[M_contra]):
 
     async def _prepare_nested(self, call: Call, asker: EntityActor) -> None:
         """Check an ask from a handler for deadlock, and hold it until the state that it may reveal is committed."""
-        call.callers = asker.activation.call_chain()
+        call.callers, call.is_awaited = asker.activation.call_chain(), True
         if call.entity in call.callers:
             cycle = (call.callers[-1], *call.callers[call.callers.index(call.entity) :])
             raise AskCycle(tuple(map(path_of, cycle)))

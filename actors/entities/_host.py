@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, ClassVar, Never, final
+from typing import TYPE_CHECKING, ClassVar, Final, Never, final
 
 import trio
 
@@ -10,17 +10,19 @@ from actors._core._actor import Actor
 from actors._core._shutdown_order import wait_for_other_actors
 from actors._errors import ActorStopped
 from actors._supervision._policy import one_for_one
+from lifecycle import leaves
 
-from ._cluster._gateway import Gateway
-from ._cluster._ownership import Ownership
-from ._cluster._peers import Peers
-from ._cluster._protocol import register_messages
+from ._hosts._gateway import Gateway
+from ._hosts._links import ClusterLinks, LocalLinks
+from ._hosts._ownership import Ownership
+from ._hosts._peers import Peers
+from ._hosts._protocol import register_messages
 from ._runtime._activations import ActivationTable
 from ._runtime._committer import GroupCommitter
 from ._runtime._dispatcher import Dispatcher
 from ._runtime._loader import Loader
 from ._runtime._maintenance import maintain
-from ._runtime._partitions import HANDOVER_TIMEOUT, PartitionTable
+from ._runtime._partitions import PartitionTable
 
 if TYPE_CHECKING:
     from actors._core._message import Exit
@@ -31,6 +33,10 @@ if TYPE_CHECKING:
     from ._runtime._context import EntityContext
     from ._runtime._router import Router
     from ._snapshot import EntitiesSnapshot
+
+RELEASE_TIME: Final = 0.5
+"""The seconds before the shutdown deadline that are reserved for releasing the partitions."""
+DRAIN_POLL_INTERVAL: Final = 0.05
 
 
 @final
@@ -43,11 +49,9 @@ class EntityHost(Actor[Never]):
     def __init__(self, shared: EntityContext, router: Router, cluster: Cluster | None) -> None:
         self._shared = shared
         self._router = router
-        self._cluster = cluster
+        self._links = LocalLinks(shared) if cluster is None else ClusterLinks(shared, cluster)
         self._partitions = PartitionTable(shared)
-        self._loader = Loader(shared, self._partitions)
         self._committer = GroupCommitter(shared, self._partitions)
-        self._ownership: Ownership | None = None
 
     def snapshot(self) -> EntitiesSnapshot:
         """Return the statistics for the dashboard, which finds this actor in the tree."""
@@ -57,63 +61,67 @@ class EntityHost(Actor[Never]):
         # The shutdown runs here and not in `stopping`, because a stopping actor cannot activate entities.
         try:
             async with trio.open_nursery() as nursery:
-                await self._start(nursery)
+                ownership = await self._start(nursery)
                 async for _ in inbox:
                     pass
                 if self.context.stopping:
-                    await self._drain()
+                    await self._drain(ownership)
                 nursery.cancel_scope.cancel()
+        except ExceptionGroup as group:
+            if len(causes := leaves(group)) > 1:
+                raise
+            raise causes[0] from None  # Reports name the error, and not its group.
         finally:
             self._router.place({})
-            self._partitions.assign((), ())
+            self._partitions.close_all()
             self._committer.abort()
 
     async def stopping(self, reason: Exit) -> None:
         self._router.close()
 
-    async def _start(self, nursery: trio.Nursery) -> None:
-        shared, router, partitions, cluster = self._shared, self._router, self._partitions, self._cluster
+    async def _start(self, nursery: trio.Nursery) -> Ownership:
+        shared, router, links = self._shared, self._router, self._links
         supervision = await self.context.supervise(one_for_one(), name="active")
-        activations = ActivationTable(shared, partitions, self._loader, self._committer, supervision)
-        dispatcher = Dispatcher(shared, partitions, activations, self._committer)
-        partitions.on_acquired += [router.flush, dispatcher.wake]
-        self._committer.on_messages.append(dispatcher.notice)
         nursery.start_soon(_require, supervision.ref)
-        nursery.start_soon(maintain, shared)
-        for component in (partitions, self._loader, self._committer, activations, dispatcher):
+        local = ActivationTable(shared, self._partitions, Loader(shared), self._committer, supervision)
+        dispatcher, peers = Dispatcher(local), Peers(local, router, links, nursery)
+        self._committer.on_messages += [dispatcher.notice, peers.notice]
+        await nursery.start(links.run)
+        ownership = Ownership(links.record, local, router, peers, dispatcher.wake)
+        router.on_waiting = ownership.hurry
+        if links.node is not None:
+            register_messages(links.node.messages)
+            gateway = await self.context.spawn(Gateway, local, dispatcher.wake, ownership.hurry, name="gateway")
+            links.node.export(gateway, shared.host_id)
+            nursery.start_soon(_require, gateway)
+        for component in (local.loader, self._committer, local, dispatcher):
             nursery.start_soon(component.run)
-        if cluster is None:
-            router.place(dict.fromkeys(shared.partition_names, activations))
-            partitions.assign(shared.partition_names, shared.partition_names)
-            return
-        register_messages(cluster.node.messages)
-        gateway = await self.context.spawn(Gateway, shared, router, dispatcher, name="gateway")
-        cluster.node.export(gateway, shared.host_id)
-        nursery.start_soon(_require, gateway)
-        peers = Peers(shared, router, activations, cluster.node, nursery)
-        self._committer.on_messages.append(peers.notice)
-        self._ownership = Ownership(shared, cluster, partitions, peers.place)
-        await nursery.start(self._ownership.run)
+        await nursery.start(ownership.run)
+        nursery.start_soon(maintain, shared)
+        return ownership
 
-    async def _drain(self) -> None:
-        system, router = self._shared.system, self._router
+    async def _drain(self, ownership: Ownership) -> None:
+        system, router, partitions = self._shared.system, self._router, self._partitions
         started = trio.current_time()
 
-        def handover_time() -> float:
-            end = min(system.deadline.work, started + system.within_)
-            return end - min(HANDOVER_TIMEOUT, (end - started) / 4)
+        def end(reserve: float = 0.0) -> float:
+            deadline = min(system.deadline.work, started + system.within_)
+            return deadline - min(reserve, (deadline - started) / 4)
+
+        def is_drained() -> bool:
+            if partitions.has_lost_store:  # Nothing can commit, and other hosts may have taken over.
+                return not router.in_flight and not any(each.running for each in partitions.open.values())
+            return not router.in_flight and partitions.is_idle
 
         if system.stopping.is_set():
-            await wait_for_other_actors(system, lambda: not router.is_draining, handover_time, rank=self.outlasts_)
-        router.is_draining = True
-        with trio.move_on_at(handover_time()):
-            await router.wait_for_local_callers()
-        if self._ownership is None:
-            self._partitions.assign((), self._shared.partition_names)
-            await self._partitions.wait_empty()
-        else:
-            await self._ownership.leave()
-        await self._committer.wait_idle()
+            await wait_for_other_actors(system, lambda: not router.is_draining, lambda: end(5), rank=self.outlasts_)
+        router.is_draining = partitions.is_leaving = True
+        while not is_drained() and trio.current_time() < end(RELEASE_TIME):
+            ownership.hurry()
+            await trio.sleep_until(min(trio.current_time() + DRAIN_POLL_INTERVAL, end(RELEASE_TIME)))
+        await ownership.leave(end())
+        with trio.move_on_at(min(end(), trio.current_time() + RELEASE_TIME)):
+            await self._links.close()
 
 
 async def _require(child: AnyRef) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import asynccontextmanager
 from itertools import count
 from typing import TYPE_CHECKING, Any, Final
 
@@ -12,11 +12,11 @@ from actors._errors import InvalidSetting, StartFailed
 from actors._supervision._backoff import Backoff
 from actors._supervision._child import Child
 from actors._supervision._policy import one_for_one
+from leases import StoreError
 from lifecycle import leaves
 from lifecycle._metrics._discovery import observed
 from lifecycle._util._event_loop import require_trio
 
-from ._cluster._local import open_local_cluster
 from ._entities import Entities
 from ._entity_type import EntityType
 from ._host import EntityHost
@@ -53,14 +53,15 @@ async def open_entities(
 ) -> AsyncGenerator[Entities, None]:
     """Serve the entity `types` in `system` for the duration of an `async with` block.
 
-    Leaving the block finishes the requests in flight and hands the partitions over to the remaining processes. This is
+    Leaving the block finishes the running turns and the requests in flight, and hands the partitions over to the remaining processes. This is
     shielded from cancellation until the shutdown deadline. If the system shuts down first, the entities stay available
     while its other actors drain.
 
     Args:
         types: `Entity` subclasses. Use `functools.partial` to pass arguments to a constructor.
         store: `sqlite:PATH`, `postgresql://...`, `embedded:` (in memory) or a `MemoryEntityStore`.
-        cluster: A running cluster whose nodes share the store. The processes that share a SQLite file need none.
+        cluster: A running cluster whose nodes share the store. It provides fast links between machines. Any number of
+            processes can share a store without one.
         channels: Producers for `Entity.publish`, by name. They must stay open for the whole block.
         settings: Limits and timeouts.
 
@@ -75,17 +76,12 @@ async def open_entities(
     settings, channels = settings or EntitySettings(), dict(channels or {})
     registered = [EntityType(factory, settings.max_state_bytes) for factory in types]
     _check(registered, channels, cluster)
-    async with AsyncExitStack() as stack:
-        opened = await stack.enter_async_context(open_entity_store(store, settings.partitions))
-        children: Sequence[Child[Any]] = ()
-        if cluster is None and opened.coordination_url is not None:
-            cluster = await stack.enter_async_context(open_local_cluster(opened.coordination_url, opened.id))
-            children = cluster.children()
+    async with open_entity_store(store, settings.partitions) as opened:
         context = EntityContext(system, opened, registered, channels, settings)
         router = Router(context)
         context.entities = Entities(context, router)
         host = Child[Any](EntityHost, context, router, cluster, name="host", shutdown=system.within_)
-        supervision = await _supervise(system, (*children, host))
+        supervision = await _supervise(system, host)
         try:
             with observed("entities", context.entities):
                 yield context.entities
@@ -107,13 +103,13 @@ def _check(types: Sequence[EntityType], channels: Mapping[str, Producer], cluste
         raise InvalidSetting("The cluster is not running. Supervise cluster.children() before open_entities().")
 
 
-async def _supervise(system: System, children: Sequence[Child[Any]]) -> Supervision:
+async def _supervise(system: System, host: Child[Any]) -> Supervision:
     names = ("entities" if number == 1 else f"entities-{number}" for number in count(1))
     name = next(name for name in names if system.root.find(name) is None)
     try:
-        return await system.supervise(_STRATEGY, *children, name=name)
+        return await system.supervise(_STRATEGY, host, name=name)
     except StartFailed as error:
         for cause in leaves(error.cause):
-            if isinstance(cause, InvalidSetting):
+            if isinstance(cause, InvalidSetting | StoreError):
                 raise cause from None
         raise

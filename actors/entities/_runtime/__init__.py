@@ -4,7 +4,7 @@ A `Call` comes from the `Router` (requests) or the `Dispatcher` (stored reminder
 `Activation` runs the handler and passes the resulting `Turn` to the `GroupCommitter`, then continues with the next
 call. Every result, even an error, waits for that commit, because it may depend on an earlier uncommitted turn.
 
-There is one recovery path. Whenever memory may differ from the store, the partition is closed, which discards its
-activations and returns its uncommitted calls to their source. The `PartitionTable` then acquires a new epoch, which
-fences any write still in flight, and entities load again on demand.
+A store error repeats the read or the commit, and no handler. Memory is discarded only if the store rejects a commit,
+which closes its activations, or if an epoch is lost, which closes the partition. Their uncommitted calls return to
+their source, and entities load again on demand.
 """

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from collections import deque
+from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, final
 
@@ -12,23 +13,24 @@ import trio
 from actors._core._actor import Actor
 from actors._core._handlers import handles
 from actors._core._message import is_shielded
-from actors._errors import MessageRefused
+from actors._errors import MessageRefused, describe_error
 from actors.entities._errors import InvalidState, TurnFailed, path_of, rejected_by_store
 from actors.entities._partition_map import decode_text
 from actors.entities._stores._protocol import StoredReply, StoredState
 
+from ._attempts import failed
 from ._call import Call
 from ._effects import TurnEffects
 from ._turn import Turn
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Generator, Mapping
+    from collections.abc import Mapping
 
     from actors._core._cell import Cell
-    from actors._core._timer_queue import TimerEntry
     from actors.entities._entity import Entity
     from actors.entities._entity_type import MessageType
     from actors.entities._stores._protocol import EntityId
+    from leases import StoreError
 
     from ._activations import ActivationTable
     from ._loader import Lookup
@@ -36,9 +38,6 @@ if TYPE_CHECKING:
 
 GENERATED_ID_MARGIN: Final = 60.0
 """Seconds to keep the reply for a generated request ID after the request's deadline, when retries have stopped."""
-
-NESTED_ASK_GRACE: Final = 0.5
-"""Seconds that a turn can wait for another entity while it delays a handover."""
 
 
 class EntityActor(Actor[Call]):
@@ -59,10 +58,6 @@ class _Rejected(Exception):
         self.error = error
 
 
-class _Preempted(Exception):
-    """Rolls a turn back so that it runs again on the partition's next owner."""
-
-
 @final
 class Activation:
     """One entity's state and unfinished calls, valid for one epoch of its partition.
@@ -71,8 +66,8 @@ class Activation:
     """
 
     __slots__ = (
-        "_baseline", "_current", "_instance", "_is_loaded", "_reminders", "_replies", "_scope", "_state", "_table",
-        "_type", "_uncommitted", "cell", "entity", "partition", "queued",
+        "_baseline", "_current", "_instance", "_is_loaded", "_reminders", "_replies", "_state", "_table",
+        "_type", "_uncommitted", "cell", "entity", "is_closed", "partition", "queued",
     )  # fmt: skip
 
     def __init__(self, table: ActivationTable, partition: Partition, entity: EntityId) -> None:
@@ -82,12 +77,11 @@ class Activation:
         self.entity = entity
         self.cell: Cell | None = None
         """None while the activation waits for the table to have space."""
-        self.queued: dict[Call, None] = {}
+        self.is_closed = False
+        self.queued: deque[Call] = deque()
         """The calls that have not reached the committer, in order."""
         self._uncommitted = 0
         self._current: Call | None = None
-        self._scope: trio.CancelScope | None = None
-        """The scope of the running handler, unless its message is shielded."""
         self._replies: dict[bytes, Lookup] = {}
         """By request ID. An entry lives until its last call has committed, so a new lookup never misses a write."""
         self._is_loaded = False
@@ -107,7 +101,7 @@ class Activation:
 
     def submit(self, call: Call) -> None:
         self.partition.calls += 1
-        self.queued[call] = None
+        self.queued.append(call)
         request_id = call.request_id
         if request_id is not None:  # Start the read now, so that a hot key's lookups are batched.
             if request_id not in self._replies:
@@ -127,17 +121,43 @@ class Activation:
             and self.cell.box.waiter is not None
             and not self._type.messages[call.message_type].is_async
             and not self._table.committer.is_full
+            and trio.current_time() < self._table.partitions.valid_until
         )
 
-    def give_back(self, call: Call) -> None:
-        """Return a queued call to its source."""
-        del self.queued[call]
+    @property
+    def is_idle(self) -> bool:
+        return not self.queued and not self._uncommitted
+
+    def give_back_all(self) -> None:
+        """Return the queued calls to their sources. Keeping any would let it overtake an earlier one."""
+        while self.queued:
+            self._give_back()
+
+    def _give_back(self) -> None:
+        call = self.queued.popleft()
         self._call_ended(call)
         call.source.retry(call, "the partition is moving")
 
-    def _turn_ended(self, call: Call) -> None:
+    def _turn_ended(self, turn: Turn, failure: StoreError | str | None) -> None:
+        call, result = turn.call, turn.result
+        assert call is not None
+        if failure is not None:  # The state here is ahead of the store.
+            self._table.close(self)
         self._uncommitted -= 1
         self._call_ended(call)
+        if failure is None:
+            counters = self._table.context.type_counters[call.entity[0]]
+            if turn.is_duplicate:
+                counters.duplicates += 1
+            elif isinstance(result, bytes):
+                counters.turns += 1
+            else:
+                counters.failures += 1
+            call.source.finish(call, result)
+        elif isinstance(failure, str):
+            call.source.retry(call, failure)
+        else:
+            call.source.finish(call, rejected_by_store(call.entity, failure))
 
     def _call_ended(self, call: Call) -> None:
         if call.request_id is not None:
@@ -153,27 +173,6 @@ class Activation:
         """Return the entities that wait for the running turn, followed by this one."""
         return () if self._current is None else (*self._current.callers, self.entity)
 
-    @contextmanager
-    def awaiting_entity(self) -> Generator[None, None, None]:
-        """Preempt the running turn if this block delays a handover.
-
-        The other entity may be moving too, and its partition may be waiting for this one to drain.
-        """
-        timers, scope = self._table.context.system.timers, self._scope
-        timer: TimerEntry[Callable[[], None]]
-
-        def check() -> None:
-            nonlocal timer
-            timer = timers.call_after(NESTED_ASK_GRACE, check)
-            if scope is not None and self.partition.state == "draining":
-                self._table.context.system.interrupts.cancel(scope)
-
-        timer = timers.call_after(NESTED_ASK_GRACE, check)
-        try:
-            yield
-        finally:
-            timers.cancel(timer)
-
     async def wait_committed(self) -> None:
         """Wait until all earlier turns are durable. If one is discarded, the actor is killed instead."""
         while self._uncommitted:
@@ -184,29 +183,36 @@ class Activation:
 
     async def run_turn(self, call: Call) -> None:
         """Handle `call` and pass the outcome to the committer. If cancelled, the call stays in `queued`."""
-        committer = self._table.committer
-        turn = Turn(call, self.partition, self._turn_ended)
+        if not self.queued or self.queued[0] is not call:  # It was given back while it was in the mailbox.
+            return
+        committer, partitions = self._table.committer, self._table.partitions
+        turn = Turn(call, self.partition, self, self._turn_ended)
         try:
             if not call.is_abandoned and (not self._is_loaded or call.request_id is not None):
                 await self._load(call)
             while committer.is_full:
                 await committer.wait_for_commit()
-            if call.is_abandoned or self.partition.state != "serving":
-                self.give_back(call)
+            if (now := trio.current_time()) >= partitions.valid_until and not partitions.failures:
+                await partitions.wait_for_renewal()
+                now = trio.current_time()
+            if call.is_abandoned or now >= call.deadline:
+                self._give_back()
                 return
-            if not self._is_handled(turn):
+            # Another host may have taken over, and already be running this turn.
+            if now >= partitions.valid_until or self.is_closed or not partitions.admits(self.partition, call):
+                self.give_back_all()
+                return
+            call.has_started = True
+            if not self._is_handled(call, turn):
                 message_type, instance, message = self._begin(call)
                 if message_type.is_async or call.trace is not None:
                     reply = await self._call_handler(call, message_type, instance, message)
                 else:
                     reply = message_type.handler(instance, message)
                 self._succeed(turn, message_type, instance, reply)
-        except _Preempted:
-            self._roll_back()
-            self.give_back(call)
-            return
         except Exception as error:
-            self._fail(turn, error)
+            call.has_started = True
+            self._fail(call, turn, error)
         self._commit(turn)
 
     def _run_inline(self, call: Call) -> None:
@@ -215,19 +221,19 @@ class Activation:
         self.cell.vars.run(self._run_sync_turn, call)
 
     def _run_sync_turn(self, call: Call) -> None:
-        turn = Turn(call, self.partition, self._turn_ended)
+        turn = Turn(call, self.partition, self, self._turn_ended)
         try:
             message_type, instance, message = self._begin(call)
             self._succeed(turn, message_type, instance, message_type.handler(instance, message))
         except Exception as error:
-            self._fail(turn, error)
+            self._fail(call, turn, error)
         except BaseException:  # Such as KeyboardInterrupt, which goes to the caller.
             self._roll_back()
-            self.give_back(call)
+            self._give_back()
             raise
         self._commit(turn)
 
-    def _fail(self, turn: Turn, error: Exception) -> None:
+    def _fail(self, call: Call, turn: Turn, error: Exception) -> None:
         assert self.cell is not None
         context, path = self._table.context, path_of(self.entity)
         self._roll_back()
@@ -236,8 +242,11 @@ class Activation:
         else:
             context.system.count_crash(self.cell, error)
             if not (isinstance(error, InvalidState) and error.path == path):
-                error = TurnFailed(path, turn.call.message, error)
-        turn.fail(error, context.clock.now(), context.settings.max_attempts)
+                error = TurnFailed(path, call.message, error)
+        turn.result = error
+        if call.stored is not None:
+            text = describe_error(error.cause if isinstance(error, TurnFailed) else error)
+            turn.failed = (failed(call.stored, text, context.clock.now(), context.settings.max_attempts),)
 
     def _roll_back(self) -> None:
         """Discard the instance. The next turn restores it from `_state`, which undoes changes made in place."""
@@ -246,7 +255,7 @@ class Activation:
             self._instance = None
 
     def _commit(self, turn: Turn) -> None:
-        del self.queued[turn.call]
+        self.queued.popleft()
         self._uncommitted += 1
         self._table.committer.submit(turn)
 
@@ -266,9 +275,8 @@ class Activation:
             raise _Rejected(rejected_by_store(self.entity, lookup.error))
         return lookup
 
-    def _is_handled(self, turn: Turn) -> bool:
+    def _is_handled(self, call: Call, turn: Turn) -> bool:
         """Complete `turn` without the handler if it is a repeated request or a cancelled reminder."""
-        call = turn.call
         if call.request_id is not None and (reply := self._replies[call.request_id].reply) is not None:
             if reply.message_type != call.message_type:
                 request_id = decode_text(call.request_id)
@@ -322,7 +330,7 @@ class Activation:
         span: AbstractContextManager[object] = nullcontext()
         if tracer is not None and call.trace is not None:
             span = tracer.handling(attrs.evolve(call.trace, target=self._type.name, message=message))
-        self._current, self._scope = call, None if is_shielded(message) else scope
+        self._current, self.partition.running[self] = call, trio.current_time()
         with scope, span:
             try:
                 reply = message_type.handler(instance, message)
@@ -332,9 +340,8 @@ class Activation:
                 context.system.count_interrupted_(self.cell, raised)
                 raise
             finally:
-                self._current = self._scope = call.interrupt = None
-        if self.partition.state == "draining" and trio.current_time() < scope.deadline:
-            raise _Preempted
+                self._current = call.interrupt = None
+                self.partition.running.pop(self, None)
         raise _Rejected(trio.TooSlowError(f"Entity {path_of(self.entity)} timed out handling {message_type.name}"))
 
     def _restore(self) -> Entity[Any, Any]:
@@ -357,7 +364,7 @@ class Activation:
             turn.writes_state, turn.state = True, self._state
             turn.size += len(state)
         call = turn.call
-        if call.request_id is None:
+        if call is None or call.request_id is None:
             return
         if not call.has_generated_id:
             ttl = self._table.context.settings.request_window

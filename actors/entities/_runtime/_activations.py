@@ -13,7 +13,7 @@ import trio
 
 from actors._errors import ActorStopped, SystemStopped
 from actors._supervision._child import Child
-from actors.entities._errors import rejected_by_store
+from actors.entities._errors import TooManyRequests, path_of
 
 from ._activation import Activation, EntityActor
 from ._wakeup import Wakeup
@@ -36,10 +36,9 @@ PASSIVATIONS_PER_STEP: Final = 100
 class ActivationTable:
     """The destination for calls to local partitions.
 
-    An entity is passivated only when all its turns have committed, so its next activation can start at any time.
+    An entity is passivated only when all its turns have committed, so its next activation can start at any time. A
+    closed activation keeps its key until its handler has returned and all its calls have ended.
     """
-
-    is_local = True
 
     def __init__(
         self,
@@ -65,19 +64,24 @@ class ActivationTable:
         self._idle: OrderedDict[Activation, float] = OrderedDict()
         """The time at which each became idle, oldest first."""
         self._has_idle = Wakeup()
-        partitions.on_closed.append(self._start_waiting)
 
     def submit(self, call: Call, /) -> str | Exception | None:
         partition = self.partitions.open.get(call.partition)
-        if partition is None or partition.state != "serving":
-            error = self.partitions.error
-            return "its partition is not acquired yet" if error is None else rejected_by_store(call.entity, error)
+        if partition is None or not self.partitions.admits(partition, call):
+            return "the partition is moving"
+        if self.partitions.failures and self.partitions.has_lost_store:
+            return "its owner cannot reach the entity store"
         activation = self._activations.get(call.entity)
         if activation is None:
             activation = self._activations[call.entity] = Activation(self, partition, call.entity)
-            partition.on_close[activation] = partial(self._remove, activation)
+            partition.on_close[activation] = partial(self.close, activation)
             self._waiting[activation] = None
             self._start_waiting()
+        elif activation.is_closed:
+            return "a cancelled turn of this entity has not ended yet"
+        elif (depth := len(activation.queued)) >= self.context.settings.max_queued and call.stored is None:
+            self.context.counters.rejected += 1  # Each router enforces the limit only for its own calls.
+            return TooManyRequests(path_of(call.entity), depth, depth)
         else:
             self._idle.pop(activation, None)
         if call.callers and activation.cell is None:
@@ -87,11 +91,13 @@ class ActivationTable:
         return None
 
     def became_idle(self, activation: Activation) -> None:
-        if activation.partition.state != "closed":
+        if activation.is_closed:
+            del self._activations[activation.entity]
+        else:
             self._idle[activation] = trio.current_time()
             self._has_idle.set()
-            if len(self._activations) > self.context.settings.max_active:
-                self._start_waiting()
+        if self._waiting or len(self._activations) > self.context.settings.max_active:
+            self._start_waiting()
 
     async def run(self) -> None:
         """Passivate idle entities."""
@@ -104,13 +110,13 @@ class ActivationTable:
                 activation, since = next(iter(self._idle.items()))
                 if since + timeout > trio.current_time():
                     break
-                self._remove(activation)
+                self.close(activation)
 
     def _start_waiting(self) -> None:
         """Start waiting activations and get back within `max_active`, as far as passivating idle ones allows."""
         limit = self.context.settings.max_active
         while self._idle and len(self._activations) > limit:
-            self._remove(next(iter(self._idle)))
+            self.close(next(iter(self._idle)))
         while self._waiting and len(self._activations) - len(self._waiting) < limit:
             if not self._try_start(next(iter(self._waiting))):
                 return
@@ -135,23 +141,28 @@ class ActivationTable:
         counters.active += 1
         counters.activations += 1
 
-    def _remove(self, activation: Activation) -> None:
-        """Remove an activation that is idle, or whose partition has closed."""
-        del self._activations[activation.entity], activation.partition.on_close[activation]
+    def discard(self, entity: EntityId) -> None:
+        """Roll back the running turn of an entity, so that it runs again."""
+        if entity in self._activations:
+            self.close(self._activations[entity])
+
+    def close(self, activation: Activation) -> None:
+        """Discard an activation's memory, and return its uncommitted calls to their sources. Idempotent."""
+        if activation.is_closed:
+            return
+        activation.is_closed = True
+        del activation.partition.on_close[activation]
         self._idle.pop(activation, None)
+        if activation.is_idle:
+            del self._activations[activation.entity]
         if activation.cell is None:
             del self._waiting[activation]
-            self._give_back(activation)
+            activation.give_back_all()
         else:
             self.context.type_counters[activation.entity[0]].active -= 1
             activation.cell.end("kill" if activation.queued else "stop")
 
     def _actor_ended(self, activation: Activation, _cell: Cell) -> None:
-        if self._activations.get(activation.entity) is activation:  # Someone else stopped the actor.
-            self.partitions.reset([activation.partition])
-        self._give_back(activation)
+        self.close(activation)  # Someone else may have stopped the actor.
+        activation.give_back_all()
         activation.unload()
-
-    def _give_back(self, activation: Activation) -> None:
-        for call in list(activation.queued):
-            activation.give_back(call)

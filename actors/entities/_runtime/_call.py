@@ -34,15 +34,23 @@ class Call(Struct, eq=False):
     """Whether an earlier attempt had an unknown outcome."""
     callers: tuple[EntityId, ...] = ()
     """The entities whose turns wait for this call, outermost first."""
+    is_awaited: bool = False
+    """Whether a turn waits for this call, or for a later one of the same key."""
     trace: TracedMessage | None = None
     stored: StoredMessage | None = None
-    """The reminder or outbox message that this call delivers."""
+    """The reminder or outbox message that this call delivers, with this attempt counted."""
+    has_started: bool = False
     may_run_inline: bool = False
     """Whether the caller is on the stack, and offers to call `run_inline` as soon as the call is accepted."""
     run_inline: Callable[[Call], None] | None = None
     is_abandoned: bool = False
     interrupt: Callable[[], None] | None = None
     """Cancels the current attempt, if it can be cancelled."""
+
+    def abandon(self) -> None:
+        self.is_abandoned = True
+        if self.interrupt is not None:
+            self.interrupt()
 
 
 class CallSource(Protocol):
@@ -60,11 +68,9 @@ class CallSource(Protocol):
 class Destination(Protocol):
     """The local entities, or those of another process."""
 
-    is_local: bool
-
     def submit(self, call: Call, /) -> str | Exception | None:
         """Accept a call and return None. Otherwise return the reason to wait, or the error to fail it with.
 
-        This never calls the source.
+        This never calls the source. After it has returned a call, it starts no later one of that source and key.
         """
         ...

@@ -2,69 +2,55 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, final
+from typing import TYPE_CHECKING, Final
 
 import trio
 
-from actors._errors import ActorError
+from actors._errors import ActorError, describe_error
 from leases import LeasesError
 
-from ._turn import Turn
+from ._attempts import failed, started
 
 if TYPE_CHECKING:
-    from actors.mq import Outgoing, Producer
+    from collections.abc import Callable, Sequence
 
-    from ._call import Call
-    from ._committer import GroupCommitter
+    from actors.entities._stores._protocol import StoredMessage
+
     from ._context import EntityContext
-    from ._partitions import Partition, PartitionTable
 
 ID_HEADER: Final = "message_id"
+HANDOVER_DELAY: Final = 2.0
+"""The seconds for which a full or unavailable channel can delay a handover or shutdown."""
 
 
-@final
-class ChannelRelay:
-    """Puts messages into their channel, then deletes them from the outbox. A full channel makes it wait."""
+async def relay(
+    context: EntityContext, messages: Sequence[StoredMessage], must_stop: Callable[[], bool]
+) -> tuple[list[StoredMessage], list[bytes]]:
+    """Put the messages of one channel. Return those that it rejected, and the IDs of those that it accepted."""
+    producer, rejected, accepted = context.channels[messages[0].kind], list["StoredMessage"](), list[bytes]()
 
-    def __init__(self, context: EntityContext, partitions: PartitionTable, committer: GroupCommitter) -> None:
-        self._context = context
-        self._partitions = partitions
-        self._committer = committer
-
-    def start(self, nursery: trio.Nursery, partition: Partition, calls: list[Call]) -> None:
-        """Relay the messages of one channel in the background, unless `partition` closes first."""
-        scope = trio.CancelScope()
-        partition.on_close[scope] = scope.cancel
-        partition.calls += len(calls)
-        turns = [Turn(call, partition, lambda _: self._partitions.call_ended(partition)) for call in calls]
-        nursery.start_soon(self._relay, scope, turns)
-
-    async def _relay(self, scope: trio.CancelScope, turns: list[Turn]) -> None:
-        with scope:
-            await self._put(self._context.channels[turns[0].call.entity[0]], turns)
-        del turns[0].partition.on_close[scope]
-        for turn in turns:
-            self._committer.submit(turn)
-
-    async def _put(self, producer: Producer, turns: list[Turn]) -> None:
+    async def put(group: Sequence[StoredMessage]) -> None:
         try:
-            await producer.put_many([_outgoing(producer, turn.call) for turn in turns])
+            await producer.put_many([producer.deserialize_(each.data, {ID_HEADER: each.id.hex()}) for each in group])
         except (ActorError, LeasesError) as error:
-            if len(turns) == 1:
-                turns[0].fail(error, self._context.clock.now(), self._context.settings.max_attempts)
+            if len(group) == 1:
+                limit = context.settings.max_attempts
+                rejected.append(failed(started(group[0]), describe_error(error), context.clock.now(), limit))
                 return
         else:
-            for turn in turns:
-                turn.consumed = (_message_id(turn.call),)
+            accepted.extend(each.id for each in group)
             return
-        for turn in turns:  # Isolate the messages that the channel rejects.
-            await self._put(producer, [turn])
+        for each in group:  # Isolate the messages that the channel rejects.
+            await put([each])
 
+    async def give_up() -> None:
+        await trio.sleep(HANDOVER_DELAY)
+        while not must_stop():  # noqa: ASYNC110 (the interval is the grace period)
+            await trio.sleep(HANDOVER_DELAY)
+        nursery.cancel_scope.cancel()
 
-def _outgoing(producer: Producer, call: Call) -> Outgoing:
-    return producer.deserialize_(call.data, {ID_HEADER: _message_id(call).hex()})
-
-
-def _message_id(call: Call) -> bytes:
-    assert call.stored is not None
-    return call.stored.id
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(give_up)
+        await put(messages)
+        nursery.cancel_scope.cancel()
+    return rejected, accepted

@@ -8,11 +8,12 @@ from typing import TYPE_CHECKING, Final, final
 
 import trio
 
-from actors.entities._errors import path_of, rejected_by_store
+from actors.entities._errors import path_of
 from actors.entities._stores._protocol import WriteBatch
 from leases import OutcomeUnknown, StoreError
 
 from ._context import LOGGER, TRANSIENT_ERRORS
+from ._turn import Turn
 from ._wakeup import Wakeup
 
 if TYPE_CHECKING:
@@ -21,8 +22,7 @@ if TYPE_CHECKING:
     from actors.entities._stores._protocol import StoredMessage
 
     from ._context import EntityContext
-    from ._partitions import PartitionTable
-    from ._turn import Turn
+    from ._partitions import Partition, PartitionTable
 
 _log = logging.getLogger(LOGGER)
 
@@ -40,6 +40,7 @@ class GroupCommitter:
         self._queue: deque[Turn] = deque()
         self._queued_bytes = 0
         self._writing: list[Turn] = []
+        self._failures = 0
         self._wakeup = Wakeup()
         self._progress = trio.lowlevel.ParkingLot()
         self._is_aborted = False
@@ -56,31 +57,43 @@ class GroupCommitter:
         if self._is_aborted:
             self.abort()
 
+    async def write(
+        self,
+        partition: Partition,
+        *,
+        updated: Sequence[StoredMessage] = (),
+        failed: Sequence[StoredMessage] = (),
+        consumed: Sequence[bytes] = (),
+    ) -> bool:
+        """Update and delete stored messages in the next group, and return whether that committed."""
+        done, failures = trio.Event(), list[object]()
+
+        def on_end(_turn: Turn, failure: object) -> None:
+            failures.append(failure)
+            done.set()
+
+        self.submit(Turn(None, partition, partition, on_end, consumed=consumed, updated=updated, failed=failed))
+        await done.wait()
+        return failures == [None]
+
     async def wait_for_commit(self) -> None:
         """Wait until the current or next group has ended."""
         await self._progress.park()
 
-    async def wait_idle(self) -> None:
-        while self._queue or self._writing:
-            await self.wait_for_commit()
-
     def abort(self) -> None:
         """Return all turns to their sources, because `run` was cancelled."""
         self._is_aborted = True
-        for turn in self._writing:
-            turn.call.may_be_applied |= turn.has_effects
-        turns, self._writing = [*self._writing, *self._queue], []
+        self._mark_unknown()
+        self._writing += self._queue
         self._queue.clear()
-        for turn in turns:
-            self._retry(turn, "the entity host stopped")
+        self._end("the entity host stopped")
 
     async def run(self) -> None:
         while True:
             await self._wakeup.wait()
             while self._queue:
                 self._take_group()
-                while self._drop_closed():
-                    await self._commit()
+                await self._commit_group()
                 if self._progress:
                     self._progress.unpark_all()
 
@@ -92,65 +105,51 @@ class GroupCommitter:
         self._queued_bytes -= size
         self.is_full = self._queued_bytes >= MAX_BATCH_BYTES
 
-    def _drop_closed(self) -> bool:
-        """Discard the turns of closed partitions, which may depend on lost writes. Return whether any turns remain."""
-        closed = [turn for turn in self._writing if turn.partition.state == "closed"]
+    async def _commit_group(self) -> None:
+        """Repeat the commit until each turn is durable, rejected, or has lost its epoch. No handler runs again."""
+        context, number, is_unknown = self._context, next(self._context.commit_numbers), False
+        while self._drop_closed(is_unknown):
+            batch, epochs = WriteBatch({}, {}, {}, {}, [], number), dict[str, int]()
+            for turn in self._writing:
+                epochs[turn.partition.name] = turn.partition.epoch
+                turn.add_to(batch)
+            # Other writes can be applied twice, but an added message may have been consumed in between.
+            batch.is_recorded = is_unknown or bool(batch.added)
+            started = trio.current_time()
+            try:
+                stale = await context.store.commit(epochs, batch)
+            except StoreError as error:
+                is_unknown |= isinstance(error, OutcomeUnknown)
+                self._failed(error, is_unknown)
+                await context.back_off(self._failures)
+                continue
+            if not stale:
+                self._committed(batch, trio.current_time() - started)
+                return
+            self._partitions.lose({turn.partition: None for turn in self._writing if turn.partition.name in stale})
+
+    def _drop_closed(self, is_unknown: bool) -> bool:
+        """Discard the turns that may depend on lost writes. Return whether any turns remain."""
+        # After an unknown outcome, only a new epoch makes it safe to load the entity again.
+        closed = [turn for turn in self._writing if (turn.partition if is_unknown else turn.memory).is_closed]
         if closed:
-            self._writing = [turn for turn in self._writing if turn.partition.state != "closed"]
+            self._writing = [t for t in self._writing if not (t.partition if is_unknown else t.memory).is_closed]
             for turn in closed:
-                self._retry(turn, "its partition was closed")
+                turn.on_end(turn, "its entity is being reloaded")
         return bool(self._writing)
 
-    async def _commit(self) -> None:
-        """Try to commit the current group. Its turns remain if it was fenced."""
-        context, turns = self._context, self._writing
-        batch, epochs = WriteBatch({}, {}, {}, {}, []), dict[str, int]()
-        for turn in turns:
-            epochs[turn.partition.name] = turn.partition.epoch
-            turn.add_to(batch)
-        started = trio.current_time()
-        try:
-            stale = await context.store.commit(epochs, batch)
-        except StoreError as error:
-            self._writing = []
-            self._failed(turns, error)
-            return
-        if stale:
-            context.counters.fenced += len(stale)
-            context.log.warning(
-                "fenced",
-                "Another process acquired entity partition %s, so its turns will be retried. If this repeats, check "
-                "that all processes using %s are in one cluster.",
-                min(stale),
-                context.store.uid,
-            )
-            self._partitions.reset(turn.partition for turn in turns if turn.partition.name in stale)
-            return
-        self._writing = []
-        self._partitions.failures = 0
-        context.store_problem = ""
+    def _committed(self, batch: WriteBatch, seconds: float) -> None:
+        context = self._context
+        self._failures, context.store_problem = 0, ""
         context.counters.commits += 1
-        context.counters.commit_seconds += trio.current_time() - started
-        self._release(turns)
+        context.counters.commit_seconds += seconds
+        for turn in self._writing if batch.updated else ():
+            for message in turn.failed:
+                self._log_failed_delivery(message)
+        self._end(None)
         if batch.added:
             for callback in self.on_messages:
                 callback(list(batch.added.values()))
-
-    def _release(self, turns: list[Turn]) -> None:
-        type_counters = self._context.type_counters
-        for turn in turns:
-            call, result = turn.call, turn.result
-            counters = type_counters[call.entity[0]]
-            if turn.is_duplicate:
-                counters.duplicates += 1
-            elif isinstance(result, bytes):
-                counters.turns += 1
-            else:
-                counters.failures += 1
-                if turn.failed is not None:
-                    self._log_failed_delivery(turn.failed)
-            turn.on_end(call)
-            call.source.finish(call, result)
 
     def _log_failed_delivery(self, message: StoredMessage) -> None:
         details = message.message_type, path_of((message.kind, message.key)), message.attempts, message.error
@@ -161,19 +160,22 @@ class GroupCommitter:
             text = "Message %s for %s failed in attempt %d (%s). Retrying with backoff."
             self._context.log.warning(message.kind, text, *details)
 
-    def _failed(self, turns: list[Turn], error: StoreError) -> None:
+    def _failed(self, error: StoreError, is_unknown: bool) -> None:
+        self._failures += 1
+        if is_unknown:
+            self._mark_unknown()
+        if not isinstance(error, TRANSIENT_ERRORS):
+            for turn in self._writing if is_unknown else ():
+                self._partitions.close(turn.partition)
+            self._end(error)
         self._context.store_failed("commit entity turns", error)
-        self._partitions.reset(turn.partition for turn in turns)
-        for turn in turns:
-            call = turn.call
-            if isinstance(error, OutcomeUnknown):
-                call.may_be_applied |= turn.has_effects
-            if isinstance(error, TRANSIENT_ERRORS):
-                self._retry(turn, str(error))
-            else:
-                turn.on_end(call)
-                call.source.finish(call, rejected_by_store(call.entity, error))
 
-    def _retry(self, turn: Turn, reason: str) -> None:
-        turn.on_end(turn.call)
-        turn.call.source.retry(turn.call, reason)
+    def _mark_unknown(self) -> None:
+        for turn in self._writing:
+            if turn.call is not None:
+                turn.call.may_be_applied |= turn.has_effects
+
+    def _end(self, failure: StoreError | str | None) -> None:
+        turns, self._writing = self._writing, []
+        for turn in turns:
+            turn.on_end(turn, failure)

@@ -6,17 +6,19 @@ from itertools import count
 from typing import TYPE_CHECKING, Final, final
 
 import attrs
+import trio
 
 from actors._errors import InvalidSetting
 from actors.entities._partition_map import CHANNEL_PREFIX, partitions_of
 from actors.entities._snapshot import EntitiesSnapshot, EntityTypeSnapshot
-from leases import OutcomeUnknown, StoreBusy, StoreUnavailable
+from leases import NewerFormat, NotAStore, OutcomeUnknown, StoreBusy, StoreUnavailable
+from lifecycle._util._backoff import backoff_delay
 from lifecycle._util._environment import id_random
 from lifecycle._util._rate_limited_log import RateLimitedLog
 from lifecycle._util._wall_clock import WallClock
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Iterator, Mapping, Sequence
 
     from actors._core._system import System
     from actors.entities._entities import Entities
@@ -30,6 +32,11 @@ LOGGER: Final = "tenure.actors.entities"
 
 TRANSIENT_ERRORS: Final = (StoreUnavailable, StoreBusy, OutcomeUnknown)
 """Store errors that requests wait out. Others need an operator, so they are reported immediately."""
+FATAL_ERRORS: Final = (NotAStore, NewerFormat)
+"""Store errors from which only a restart can recover. They crash the host."""
+
+FIRST_RETRY_DELAY: Final = 0.01
+MAX_RETRY_DELAY: Final = 1.0
 
 
 @attrs.define
@@ -89,6 +96,11 @@ class EntityContext:
         self.type_counters: dict[str, TypeCounters] = {kind: TypeCounters() for kind in self.kinds}
         self.store_problem: str = ""
         """The last error of the entity store since it last worked, to explain timeouts."""
+        self.store_error: StoreError | None = None
+        """The reason why this process cannot own partitions, if waiting will not help."""
+        self.forwarded: int = 0
+        """The calls of other hosts that are in flight here."""
+        self.commit_numbers: Iterator[int] = count(1)
         self._id_prefix = id_random().randbytes(10)
         self._serials = count()
         self.host_id: str = f"entities-{self._id_prefix.hex()}"
@@ -105,11 +117,20 @@ class EntityContext:
             raise InvalidSetting(f"Unknown entity type {cls!r}. Pass it to open_entities().") from None
 
     def store_failed(self, action: str, error: StoreError) -> None:
-        """Count and log an error of the entity store."""
+        """Count and log an error of the entity store. Raises it if it is fatal."""
         self.counters.store_errors += 1
         self.store_problem = str(error)
+        if isinstance(error, FATAL_ERRORS):
+            self.store_error = error
+            raise error
         cause = f"{action}: {type(error).__name__}"
         self.log.warning(cause, "Cannot %s: %s", action, error)
+
+    async def back_off(self, failures: int) -> None:
+        """Wait before the next call to a failing store."""
+        await trio.sleep(
+            backoff_delay(failures, FIRST_RETRY_DELAY, MAX_RETRY_DELAY) * self.system.random.uniform(0.5, 1)
+        )
 
     def snapshot(self, in_flight: int) -> EntitiesSnapshot:
         types = tuple(EntityTypeSnapshot(name=name, **attrs.asdict(self.type_counters[name])) for name in self.types)
@@ -117,6 +138,6 @@ class EntityContext:
             store=self.store.uid,
             types=types,
             partitions=self.settings.partitions,
-            in_flight=in_flight,
+            in_flight=in_flight + self.forwarded,
             **attrs.asdict(self.counters),
         )

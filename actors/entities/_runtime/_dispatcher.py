@@ -1,4 +1,4 @@
-"""Deliver the due reminders and outbox messages of the local partitions.
+"""Find the due reminders and outbox messages of the local partitions.
 
 A sender's commit inserts a message into the recipient's partition, and the commit of the turn that handles it deletes
 it. So it takes effect once, with no deduplication window and no cursor that could skip rows.
@@ -6,37 +6,54 @@ it. So it takes effect once, with no deduplication window and no cursor that cou
 
 from __future__ import annotations
 
+from collections import Counter
 from math import inf
 from typing import TYPE_CHECKING, Final, final
 
+import attrs
 import trio
 
 from leases import StoreError
 
-from ._call import Call
-from ._channel_relay import ChannelRelay
+from ._delivery import Deliveries
 from ._wakeup import Wakeup
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Collection, Sequence
 
     from actors.entities._stores._protocol import EntityId, StoredMessage
 
     from ._activations import ActivationTable
-    from ._call import Result
-    from ._committer import GroupCommitter
-    from ._context import EntityContext
-    from ._partitions import PartitionTable
+    from ._partitions import Partition
 
 POLL_INTERVAL: Final = 1.0
 """Seconds between reads when idle. It bounds the delay if another process's notification is lost."""
+REFUSAL_DELAY: Final = 0.1
 
 PAGE_SIZE: Final = 256
+# The limits for each entity type.
 MAX_IN_FLIGHT: Final = 8192
 MAX_RECIPIENTS: Final = 512
 MAX_IN_FLIGHT_BYTES: Final = 64_000_000
 BACKLOG_MESSAGES: Final = PAGE_SIZE // 8
 """A recipient with this many messages in a full page probably has many more in the store."""
+
+
+@attrs.define
+class _InFlight:
+    """The deliveries of one entity type or channel."""
+
+    recipients: dict[EntityId, None] = attrs.Factory(dict["EntityId", None])
+    messages: int = 0
+    size: int = 0
+    has_backlog: bool = False
+    """Whether it fills pages. It then gets its own, so that it cannot delay the other types."""
+
+    @property
+    def is_saturated(self) -> bool:
+        return (
+            len(self.recipients) >= MAX_RECIPIENTS or self.size >= MAX_IN_FLIGHT_BYTES or self.messages >= MAX_IN_FLIGHT
+        )
 
 
 @final
@@ -46,17 +63,13 @@ class Dispatcher:
     It skips recipients that have deliveries in flight. That prevents duplicates, and a slow key cannot block others.
     """
 
-    def __init__(
-        self, context: EntityContext, partitions: PartitionTable, local: ActivationTable, committer: GroupCommitter
-    ) -> None:
-        self._context = context
-        self._partitions = partitions
-        self._local = local
-        self._relay = ChannelRelay(context, partitions, committer)
-        self._in_flight: dict[EntityId, int] = {}
+    def __init__(self, local: ActivationTable) -> None:
+        self._context = local.context
+        self._partitions = local.partitions
+        self._deliveries = Deliveries(local.context, local)
+        self._in_flight = {kind: _InFlight() for kind in local.context.kinds}
         self._backlogged: dict[EntityId, str] = {}
         self._next_backlog_scan = -inf
-        self._bytes = 0
         self._wakeup = Wakeup()
 
     def wake(self) -> None:
@@ -68,24 +81,13 @@ class Dispatcher:
         if any(each.due is not None and each.due <= horizon and each.partition in local for each in messages):
             self.wake()
 
-    def finish(self, call: Call, _result: Result | str, /) -> None:
-        self._bytes -= len(call.data)
-        self._in_flight[call.entity] -= 1
-        if not self._in_flight[call.entity]:
-            del self._in_flight[call.entity]
-            self._backlogged.pop(call.entity, None)
-            self.wake()
-
-    def retry(self, call: Call, reason: str, /) -> None:
-        self.finish(call, reason)  # Unless the turn committed, the message is still stored and will be read again.
-
     async def run(self) -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._poll)
             while True:
                 delay = POLL_INTERVAL
                 try:
-                    delay = await self._dispatch_page(nursery) - self._context.clock.now()
+                    delay = await self._dispatch(nursery) - self._context.clock.now()
                 except StoreError as error:
                     self._context.store_failed("read reminders and outbox messages", error)
                 # The minimum keeps rounding errors between the two clocks from causing a busy loop.
@@ -100,48 +102,58 @@ class Dispatcher:
             await trio.sleep(POLL_INTERVAL)
             self.wake()
 
-    async def _dispatch_page(self, nursery: trio.Nursery) -> float:
+    async def _dispatch(self, nursery: trio.Nursery) -> float:
         """Start the next deliveries, and return the wall-clock time at which to look again."""
-        context, in_flight = self._context, self._in_flight
-        serving = {name: each for name, each in self._partitions.open.items() if each.state == "serving"}
-        if not serving or self._is_saturated():
-            return inf
-        names = self._partitions_to_read(list(serving))
-        messages, next_due = await context.store.due(names, context.clock.now(), PAGE_SIZE, list(in_flight))
-        outgoing: dict[str, list[Call]] = {}
-        for message in messages:
-            if serving[message.partition].state != "serving":  # Another owner may have consumed it since the read.
-                continue
-            entity = (message.kind, message.key)
-            call = Call(entity, message.partition, message.message_type, message.data, self, inf, stored=message)
-            if message.kind in context.channels:
-                outgoing.setdefault(message.partition, []).append(call)
-            elif self._local.submit(call) is not None:
-                continue
-            in_flight[entity] = in_flight.get(entity, 0) + 1
-            self._bytes += len(message.data)
-            if in_flight[entity] == BACKLOG_MESSAGES and len(messages) >= PAGE_SIZE:
-                self._backlogged[entity] = message.partition
-        for name, calls in outgoing.items():
-            self._relay.start(nursery, serving[name], calls)
-        if len(messages) >= PAGE_SIZE:
-            return -inf
-        return min(next_due, context.clock.now() + POLL_INTERVAL) if self._backlogged else next_due
-
-    def _partitions_to_read(self, names: list[str]) -> list[str]:
-        """Include the partition of a busy, backlogged recipient only once per poll interval.
-
-        The store scans all due messages of a skipped recipient, so draining a backlog would take quadratic time.
-        """
+        partitions, next_poll = self._partitions, self._context.clock.now() + POLL_INTERVAL
+        if partitions.is_leaving or partitions.has_lost_store or partitions.exclusive_message is not None:
+            return next_poll
+        # The store scans all due messages of a skipped recipient, so draining a backlog would take quadratic time.
+        # Therefore, read the partition of a busy, backlogged recipient only once per poll interval.
         omitted = set(self._backlogged.values())
         if omitted and trio.current_time() >= self._next_backlog_scan:
-            self._next_backlog_scan = trio.current_time() + POLL_INTERVAL
-            return names
-        return [name for name in names if name not in omitted]
+            self._next_backlog_scan, omitted = trio.current_time() + POLL_INTERVAL, set[str]()
+        groups: dict[str, list[str]] = {}
+        for kind, in_flight in self._in_flight.items():
+            if not in_flight.is_saturated:
+                groups.setdefault(kind if in_flight.has_backlog else "", []).append(kind)
+        times = [await self._dispatch_page(nursery, kinds, omitted) for kinds in groups.values()]
+        return min(*times, inf, next_poll if self._backlogged else inf)
 
-    def _is_saturated(self) -> bool:
-        return (
-            len(self._in_flight) >= MAX_RECIPIENTS
-            or self._bytes >= MAX_IN_FLIGHT_BYTES
-            or sum(self._in_flight.values()) >= MAX_IN_FLIGHT
-        )
+    async def _dispatch_page(self, nursery: trio.Nursery, kinds: Collection[str], omitted: Collection[str]) -> float:
+        context, kind_of = self._context, self._context.partition_names
+        serving = {
+            name: partition
+            for name, partition in self._partitions.open.items()
+            if partition.is_serving and kind_of[name] in kinds and name not in omitted
+        }
+        if not serving:
+            return inf
+        skip = [entity for kind in kinds for entity in self._in_flight[kind].recipients]
+        messages, next_due = await context.store.due(list(serving), context.clock.now(), PAGE_SIZE, skip)
+        is_full, by_recipient = len(messages) >= PAGE_SIZE, dict["EntityId", list["StoredMessage"]]()
+        for message in messages:
+            by_recipient.setdefault((message.kind, message.key), []).append(message)
+        for entity, group in by_recipient.items():
+            if is_full and len(group) >= BACKLOG_MESSAGES:
+                self._backlogged[entity] = group[0].partition
+            self._count(entity, group, 1).recipients[entity] = None
+            nursery.start_soon(self._deliver, entity, serving[group[0].partition], group)
+        if is_full:
+            self._in_flight[Counter(each.kind for each in messages).most_common(1)[0][0]].has_backlog = True
+            return -inf
+        for kind in kinds:
+            self._in_flight[kind].has_backlog = False
+        return next_due
+
+    async def _deliver(self, entity: EntityId, partition: Partition, messages: list[StoredMessage]) -> None:
+        if not await self._deliveries.deliver(partition, messages):
+            await trio.sleep(REFUSAL_DELAY)
+        del self._count(entity, messages, -1).recipients[entity]
+        self._backlogged.pop(entity, None)
+        self.wake()
+
+    def _count(self, entity: EntityId, messages: Sequence[StoredMessage], sign: int) -> _InFlight:
+        in_flight = self._in_flight[entity[0]]
+        in_flight.messages += sign * len(messages)
+        in_flight.size += sign * sum(len(each.data) for each in messages)
+        return in_flight

@@ -19,6 +19,8 @@ from actors.entities._stores._protocol import IMMEDIATELY, StoredMessage
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._struct import Struct, replace
 
+from ._attempts import scheduled_time
+
 if TYPE_CHECKING:
     from collections.abc import Mapping
     from datetime import timedelta
@@ -53,12 +55,15 @@ class TurnEffects(Struct):
         """Delete the stored message that this turn handles, and schedule its next tick."""
         if message.reminder is None:
             self.consumed.append(message.id)
-        elif message.every is None or message.due is None:
+        elif message.every is None:
             self._remove_reminder(message.reminder)
         else:
-            now = max(self.context.clock.now(), message.due)
-            due = now + message.every - (now - message.due) % message.every
-            following = replace(message, id=self.context.new_id(), due=due, attempts=0, error="")
+            tick = scheduled_time(message)
+            now = max(self.context.clock.now(), tick)
+            due = now + message.every - (now - tick) % message.every
+            following = replace(
+                message, id=self.context.new_id(), due=due, attempts=0, error="", unfinished=0, scheduled=None
+            )
             self._set_reminder(message.reminder, following)
 
     def remind(

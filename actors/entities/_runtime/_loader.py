@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from actors.entities._stores._protocol import EntityId, StoredEntity, StoredReply
 
     from ._context import EntityContext
-    from ._partitions import Partition, PartitionTable
+    from ._partitions import Partition
 
 MAX_BATCH: Final = 512
 
@@ -41,9 +41,9 @@ class Lookup:
 class Loader:
     """Runs one read at a time, so that a burst of activations cannot overload the store."""
 
-    def __init__(self, context: EntityContext, partitions: PartitionTable) -> None:
+    def __init__(self, context: EntityContext) -> None:
         self._context = context
-        self._partitions = partitions
+        self._failures = 0
         self._queue: deque[Lookup] = deque()
         self._wakeup = Wakeup()
 
@@ -60,7 +60,7 @@ class Loader:
                 await self._load([self._queue.popleft() for _ in range(min(MAX_BATCH, len(self._queue)))])
 
     async def _load(self, lookups: list[Lookup]) -> None:
-        lookups = [each for each in lookups if each.partition.state != "closed"]
+        lookups = [each for each in lookups if not each.partition.is_closed]
         if not lookups:
             return
         try:
@@ -71,6 +71,7 @@ class Loader:
         except StoreError as error:
             failure = error
         else:
+            self._failures = 0
             for lookup in lookups:
                 if lookup.request_id is None:
                     lookup.stored = entities.get(lookup.entity)
@@ -80,7 +81,9 @@ class Loader:
             return
         self._context.store_failed("load entities", failure)
         if isinstance(failure, TRANSIENT_ERRORS):
-            self._partitions.reset(each.partition for each in lookups)
+            self._queue.extendleft(reversed(lookups))
+            self._failures += 1
+            await self._context.back_off(self._failures)
         elif len(lookups) == 1:
             lookups[0].error = failure
             lookups[0].done.set()

@@ -1,132 +1,138 @@
-"""Acquire, drain and close the partitions of this process in the entity store."""
+"""The partitions that this process serves, and the rules for starting a turn in them."""
 
 from __future__ import annotations
 
-from functools import partial
-from typing import TYPE_CHECKING, Final, Literal, final
+from math import inf
+from typing import TYPE_CHECKING, Literal, final
 
 import attrs
 import trio
 
-from leases import StoreError
-from lifecycle._util._backoff import backoff_delay
-
-from ._context import TRANSIENT_ERRORS
 from ._wakeup import Wakeup
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable
+    from collections.abc import Callable, Collection
 
+    from ._call import Call
     from ._context import EntityContext
-
-HANDOVER_TIMEOUT: Final = 5.0
-"""Seconds that a handover waits for running turns. They are then rolled back, and run again on the next owner."""
-
-FIRST_RETRY_DELAY: Final = 0.01
-MAX_RETRY_DELAY: Final = 1.0
 
 
 @attrs.define(eq=False)
 class Partition:
-    """One epoch of a partition. Its state only moves forward; acquiring the partition again creates a new object."""
+    """One epoch of a partition. Closing is final; acquiring the partition again creates a new object."""
 
     name: str
     epoch: int
-    state: Literal["serving", "draining", "closed"] = "serving"
+    is_closed: bool = False
+    draining_since: float = inf
     calls: int = 0
-    """The accepted calls that have not ended."""
+    """The accepted calls and deliveries that have not ended."""
+    has_served: bool = False
+    """Whether a call has ended. Handing the partition over sooner could starve all hosts that compete for it."""
+    running: dict[object, float] = attrs.field(factory=dict)
+    """The start time of each async handler, oldest first."""
+    asking: int = 0
+    """The asks of its handlers that wait for other entities."""
     on_close: dict[object, Callable[[], None]] = attrs.field(factory=dict)
     """Callbacks that discard what depends on this epoch, by owner."""
+
+    @property
+    def is_serving(self) -> bool:
+        return not self.is_closed and self.draining_since == inf
+
+    @property
+    def oldest_turn(self) -> float:
+        return next(iter(self.running.values()), inf)
 
 
 @final
 class PartitionTable:
-    """The open partitions. It keeps acquiring the assigned ones that are not open."""
+    """The open partitions. `Ownership` keeps it in agreement with the store."""
 
     def __init__(self, context: EntityContext) -> None:
         self._context = context
         self.open: dict[str, Partition] = {}
-        self.error: StoreError | None = None
-        """The reason why partitions cannot be acquired, if waiting will not help."""
-        self.on_acquired: list[Callable[[], None]] = []
-        self.on_closed: list[Callable[[], None]] = []
+        self.drained: set[str] = set()
+        """The partitions that were closed for a handover, and have not been opened since."""
+        self.valid_until: float = -inf
+        """The time until which no other host can take a partition."""
         self.failures = 0
-        """Resets and failed acquisitions since the last commit, for backoff."""
-        self._assigned: Collection[str] = ()
-        self._changed = Wakeup()
-        self._closed = Wakeup()
+        """The renewals that have failed in a row."""
+        self.is_leaving = False
+        self.exclusive_message: bytes | None = None
+        """The ID of a stored message that must run while no other does."""
+        self.must_renew = Wakeup()
+        self.renewed = trio.lowlevel.ParkingLot()
+        """Unparked when a renewal has succeeded or failed."""
 
-    def assign(self, serve: Collection[str], owned: Collection[str]) -> None:
-        """Serve the partitions in `serve`, drain the others in `owned`, and close the rest immediately."""
-        self._assigned = serve
-        for name, partition in list(self.open.items()):
-            if name not in owned or (name not in serve and not partition.calls):
-                self.close(partition)
-            elif name not in serve and partition.state == "serving":
-                partition.state = "draining"
-                self._context.system.timers.call_after(HANDOVER_TIMEOUT, partial(self._force_handover, partition))
-        self._changed.set()
+    @property
+    def is_overdue(self) -> bool:
+        return trio.current_time() >= self.valid_until
 
-    def _force_handover(self, partition: Partition) -> None:
-        if partition.state != "closed":
-            text = "Cancelling the turns of partition %s, which have delayed its handover for %g s"
-            self._context.log.warning("handover", text, partition.name, HANDOVER_TIMEOUT)
+    @property
+    def has_lost_store(self) -> bool:
+        return self.failures > 0 and self.is_overdue
+
+    @property
+    def is_idle(self) -> bool:
+        return not any(partition.calls for partition in self.open.values())
+
+    def admits(self, partition: Partition, call: Call) -> bool:
+        if call.stored is not None and (self.is_leaving or self.exclusive_message not in (None, call.stored.id)):
+            return False
+        if partition.draining_since == inf:
+            return True
+        # Refusing a handler's ask could deadlock two draining partitions, but the asks must not prolong the drain.
+        return call.is_awaited and (partition.asking > 0 or partition.oldest_turn <= partition.draining_since)
+
+    async def wait_for_renewal(self) -> None:
+        self.must_renew.set()
+        await self.renewed.park()
+
+    def add(self, name: str, epoch: int) -> None:
+        self.open[name] = Partition(name, epoch)
+        self.drained.discard(name)
+        self._count(name, 1)
+
+    def drain(self, partition: Partition) -> None:
+        """Start no more turns, and close the partition when the running ones have committed."""
+        partition.draining_since = min(partition.draining_since, trio.current_time())
+        if not partition.calls and not partition.is_closed:
+            self.drained.add(partition.name)
             self.close(partition)
 
     def call_ended(self, partition: Partition) -> None:
         partition.calls -= 1
-        if partition.state == "draining" and not partition.calls:
-            self.close(partition)
-
-    def reset(self, partitions: Iterable[Partition]) -> None:
-        """Close partitions after a failure. They are acquired again after a backoff."""
-        self.failures += 1
-        for partition in partitions:
-            self.close(partition)
+        partition.has_served = True
+        if partition.draining_since != inf:
+            self.drain(partition)
 
     def close(self, partition: Partition) -> None:
-        if partition.state == "closed":
+        """Cancel the partition's turns and discard its memory. It needs a new epoch before it can be served again."""
+        if partition.is_closed:
             return
-        partition.state = "closed"
+        partition.is_closed = True
         del self.open[partition.name]
         self._count(partition.name, -1)
-        for callback in (*partition.on_close.values(), *self.on_closed):
+        for callback in list(partition.on_close.values()):
             callback()
-        self._changed.set()
-        self._closed.set()
+        self.must_renew.set()
 
-    async def wait_empty(self) -> None:
-        while self.open:
-            await self._closed.wait()
+    def lose(self, partitions: Collection[Partition]) -> None:
+        """Close partitions whose epoch the store no longer accepts."""
+        if lost := [partition for partition in partitions if not partition.is_closed]:
+            self._context.counters.fenced += len(lost)
+            text = (
+                "Lost %d entity partitions, such as %s, so their unfinished turns will run again. The cause is a "
+                "takeover while this process was blocked or cut off, a database restart, or `tenure entities`."
+            )
+            self._context.log.warning("fenced", text, len(lost), lost[0].name)
+        for partition in lost:
+            self.close(partition)
 
-    async def run(self) -> None:
-        while True:
-            await self._changed.wait()
-            if self.failures and self._missing():
-                delay = backoff_delay(self.failures, FIRST_RETRY_DELAY, MAX_RETRY_DELAY)
-                await trio.sleep(delay * self._context.system.random.uniform(0.5, 1))
-            if missing := self._missing():
-                await self._acquire(missing)
-
-    def _missing(self) -> list[str]:
-        return sorted(name for name in self._assigned if name not in self.open)
-
-    async def _acquire(self, names: list[str]) -> None:
-        try:
-            epochs = await self._context.store.acquire(names)
-        except StoreError as error:
-            self._context.store_failed("acquire entity partitions", error)
-            self.error = None if isinstance(error, TRANSIENT_ERRORS) else error
-            self.failures += 1
-            self._changed.set()
-            return
-        self.error = None
-        for name in names:
-            if name in self._assigned:
-                self.open[name] = Partition(name, epochs[name])
-                self._count(name, 1)
-        for callback in self.on_acquired:
-            callback()
+    def close_all(self) -> None:
+        for partition in list(self.open.values()):
+            self.close(partition)
 
     def _count(self, name: str, change: int) -> None:
         self._context.type_counters[self._context.partition_names[name]].partitions += change

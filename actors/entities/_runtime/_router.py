@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 from itertools import count
-from math import inf
 from typing import TYPE_CHECKING, Final, TypeAlias, final
 
 import trio
@@ -13,13 +12,11 @@ from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
 
 from actors._core._timer_queue import TimerEntry
 from actors._errors import ActorCrashed, ActorStopped, MailboxFull
-from actors.entities._errors import TooManyRequests, path_of
+from actors.entities._errors import TooManyRequests, path_of, rejected_by_store
 from actors.node import DeliveryUnknown, NotDelivered
 from lifecycle._util._backoff import backoff_delay
 from lifecycle._util._error_observers import report_received
 from lifecycle._util._struct import Struct
-
-from ._wakeup import Wakeup
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -37,18 +34,12 @@ TOTAL_LIMIT_FACTOR: Final = 10
 """How many keys must reach `max_queued` before requests for other keys are rejected."""
 
 
-class NotOwner(Exception):
-    """A forwarded request must be routed again by its sender. Applications never see this."""
-
-
 class _Request(Struct):
     """A call whose caller is still waiting."""
 
     sequence: int
     deliver: Callable[[Result], None]
     timer: _Timer
-    sender_revision: float | None
-    """For a forwarded request, the revision of the placement that its sender used."""
 
 
 class _Route(Struct):
@@ -66,24 +57,21 @@ class _Route(Struct):
 
 @final
 class Router:
-    """The source of all requests, from local callers and from other nodes."""
+    """The source of this process's requests, and the only place where they wait for an owner."""
 
     def __init__(self, context: EntityContext) -> None:
         self._context = context
         self._timers = context.system.timers
         self._limit = context.settings.max_queued
         self._placement: Mapping[str, Destination] = {}
-        self.revision: float = inf
-        """The coordination store's revision of the placement."""
+        self.on_waiting: Callable[[], None] = lambda: None
         self._routes: dict[EntityId, _Route] = {}
         self._requests: dict[Call, _Request] = {}
         self._dispatched = 0
         """Includes abandoned calls, which use memory until their entity skips them."""
         self._sequence = count()
-        self._local_callers = 0
-        self._callers_done = Wakeup()
         self.is_draining: bool = False
-        """Whether new requests are accepted only from entities and other nodes."""
+        """Whether new requests are accepted only from entities."""
         self._is_closed = False
 
     @property
@@ -93,7 +81,7 @@ class Router:
     # -- callers
 
     async def request(self, call: Call) -> bytes:
-        """Route a local caller's request and return the reply. Cancellation abandons it."""
+        """Route a request and return the reply. Cancellation abandons it."""
         task = current_task()
         results: list[Result] = []
 
@@ -106,7 +94,7 @@ class Router:
             return Abort.SUCCEEDED
 
         call.may_run_inline = self._context.system.inline
-        self.submit(call, deliver)
+        self._submit(call, deliver)
         call.may_run_inline = False
         if call.run_inline is not None:
             try:
@@ -114,13 +102,7 @@ class Router:
             except BaseException:
                 self.abandon(call)
                 raise
-        self._local_callers += 1
-        try:
-            await wait_task_rescheduled(abort)
-        finally:
-            self._local_callers -= 1
-            if not self._local_callers:
-                self._callers_done.set()
+        await wait_task_rescheduled(abort)
         result = results.pop()
         if isinstance(result, bytes):
             return result
@@ -133,7 +115,7 @@ class Router:
         finally:
             del result  # Avoid a reference cycle between the frame and the exception.
 
-    def submit(self, call: Call, deliver: Callable[[Result], None], sender_revision: float | None = None) -> None:
+    def _submit(self, call: Call, deliver: Callable[[Result], None]) -> None:
         """Accept a call, and pass its result to `deliver` later. Raises `ActorStopped` or `MailboxFull`."""
         if self._is_closed:
             raise ActorStopped(path_of(call.entity))
@@ -148,8 +130,8 @@ class Router:
             self._context.counters.rejected += 1
             raise TooManyRequests(path_of(call.entity), self._limit, self._limit)
         timer = self._timers.add(call.deadline, partial(self._expire, call))
-        self._requests[call] = _Request(next(self._sequence), deliver, timer, sender_revision)
-        if route.waiting or self._dispatch(route, call, sender_revision) is not None:
+        self._requests[call] = _Request(next(self._sequence), deliver, timer)
+        if route.waiting or self._dispatch(route, call) is not None:
             route.waiting[call] = None  # An error is delivered by the first retry.
             self._advance(route)
 
@@ -159,13 +141,11 @@ class Router:
         if request is None:
             return
         self._timers.cancel(request.timer)
-        call.is_abandoned = True
         route = self._routes[call.entity]
         if call in route.waiting:
             del route.waiting[call]
             self._advance(route)
-        elif call.interrupt is not None:
-            call.interrupt()
+        call.abandon()
 
     def _expire(self, call: Call) -> None:
         if call in self._requests:
@@ -212,10 +192,18 @@ class Router:
 
     # -- routing
 
-    def place(self, placement: Mapping[str, Destination], revision: float = inf) -> None:
+    def place(self, placement: Mapping[str, Destination]) -> None:
         """Replace the destinations of all partitions."""
-        self._placement, self.revision = placement, revision
+        self._placement = placement
         self.flush()
+
+    def waiting(self) -> dict[str, list[EntityId]]:
+        """Return the partitions for which calls are waiting, each with the entities whose turns made those calls."""
+        found: dict[str, list[EntityId]] = {}
+        for route in self._routes.values():
+            for call in route.waiting:
+                found.setdefault(call.partition, []).extend(call.callers)
+        return found
 
     def flush(self) -> None:
         """Retry all waiting calls now."""
@@ -228,12 +216,13 @@ class Router:
             route.timer = None
         if route.in_flight or not route.waiting:  # Calls in flight may still come back, and would be overtaken.
             return
-        for call in sorted(route.waiting, key=lambda call: self._requests[call].sequence):
-            refusal = self._dispatch(route, call, self._requests[call].sender_revision)
+        calls, is_awaited = sorted(route.waiting, key=lambda call: self._requests[call].sequence), False
+        for call in reversed(calls):
+            call.is_awaited = is_awaited = is_awaited or call.is_awaited
+        for call in calls:
+            refusal = self._dispatch(route, call)
             if isinstance(refusal, str):
                 route.reason = refusal
-                if self._requests[call].sender_revision is None:
-                    self._return_forwarded(route)
                 break
             del route.waiting[call]
             if refusal is not None:
@@ -242,30 +231,14 @@ class Router:
             route.reason = ""
         self._advance(route)
 
-    def _return_forwarded(self, route: _Route) -> None:
-        """Do not let misrouted calls wait behind a local one: their senders may be able to reach the owner."""
-        for call in list(route.waiting):
-            if self._is_misrouted(call, self._requests[call].sender_revision):
-                del route.waiting[call]
-                self._deliver(call, NotOwner())
-
-    def _is_misrouted(self, call: Call, sender_revision: float | None) -> bool:
-        if sender_revision is None or self.revision < sender_revision:
-            return False
-        destination = self._placement.get(call.partition)
-        return destination is None or not destination.is_local
-
-    def _dispatch(self, route: _Route, call: Call, sender_revision: float | None) -> str | Exception | None:
+    def _dispatch(self, route: _Route, call: Call) -> str | Exception | None:
         """Try to send a call. The result is that of `Destination.submit`."""
-        destination = self._placement.get(call.partition)
-        if sender_revision is not None and (destination is None or not destination.is_local):
-            # A sender with a newer placement is probably right, so wait for this node to catch up.
-            return NotOwner() if self._is_misrouted(call, sender_revision) else "the partition is moving"
-        if destination is None:
-            return "its partition has no owner; check the coordination store"
+        destination, error = self._placement.get(call.partition), self._context.store_error
         if route.in_flight and destination is not route.destination:
             return "the partition is moving"
-        refusal = destination.submit(call)
+        refusal = "its partition has no owner yet" if destination is None else destination.submit(call)
+        if error is not None and isinstance(refusal, str):
+            return rejected_by_store(call.entity, error)
         if refusal is None:
             route.destination = destination
             route.in_flight += 1
@@ -282,12 +255,9 @@ class Router:
             route.retries += 1
             delay = backoff_delay(route.retries, FIRST_RETRY_DELAY, MAX_RETRY_DELAY)
             route.timer = self._timers.call_after(delay, partial(self._flush, route))
+            self.on_waiting()
 
     # -- shutdown
-
-    async def wait_for_local_callers(self) -> None:
-        while self._local_callers:
-            await self._callers_done.wait()
 
     def close(self) -> None:
         """Fail all current and future requests."""
@@ -295,7 +265,5 @@ class Router:
         for call in list(self._requests):
             if call in self._requests:  # Failing one call may abandon those of its handler.
                 is_unsent = call in self._routes[call.entity].waiting and not call.may_be_applied
-                # NotDelivered is final, but the sender of a forwarded call should try the next owner.
-                is_local = self._requests[call].sender_revision is None
-                error = NotDelivered if is_unsent and is_local else DeliveryUnknown
+                error = NotDelivered if is_unsent else DeliveryUnknown
                 self._give_up(call, error(path_of(call.entity), "the entities were shut down"))

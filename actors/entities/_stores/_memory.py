@@ -56,6 +56,7 @@ class MemoryEntityStore:
 
     def __init__(self) -> None:
         self.changes_: Changes = Changes()
+        self._owner_changes = Changes()
         self._tables = MemoryTables()
         self._metadata_row: Sequence[object] | None = None
         self._clock: trio.abc.Clock | None = None
@@ -87,6 +88,7 @@ class MemoryEntityClient:
         self.uid = uid
         self.id: str = ""
         self.partitions: int = 0
+        self.owner_changes: Changes = store._owner_changes
         self._store = store
         self._tables = store._tables
         self._connection = connection
@@ -102,14 +104,14 @@ class MemoryEntityClient:
     def close(self) -> None:
         self._closed = True
         if self._connection is None and self._tables.hosts.pop(self._host, None):  # No other run must wait for it.
-            self._store.changes_.notify()
+            self.owner_changes.notify()
 
     async def renew(self, renewal: Renewal) -> Owners:
         self._host = renewal.host
 
         def renew() -> Owners:
             if renewal.moves or self._tables.hosts.get(renewal.host, (0, None))[1] != renewal.info:
-                self._store.changes_.notify()
+                self.owner_changes.notify()
             return self._tables.renew(renewal, self._store._now())
 
         return await self._call("renew", renew, write=True)

@@ -9,6 +9,8 @@ from lifecycle._util._struct import Struct
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Mapping, Sequence
 
+    from ._memory import Changes
+
 EntityId: TypeAlias = tuple[str, bytes]
 """An entity's type name and key."""
 
@@ -138,6 +140,11 @@ class EntityStore(Protocol):
     @property
     def partitions(self) -> int:
         """The stored number of partitions per entity type."""
+        ...
+
+    @property
+    def owner_changes(self) -> Changes | None:
+        """The notifications of the in-memory store for new hosts and moves. Other stores must be polled."""
         ...
 
     async def renew(self, renewal: Renewal) -> Owners:

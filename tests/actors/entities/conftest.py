@@ -54,7 +54,7 @@ class StoreFaults:
 
     def __init__(self, monkeypatch):
         self.delay = 0.0
-        self.errors = {"commit": [], "load": [], "acquire": [], "due": []}
+        self.errors = {"commit": [], "load": [], "renew": [], "due": []}
         self.applies_failed_calls = False
         self.calls = {name: [] for name in self.errors}
         self.failed = []

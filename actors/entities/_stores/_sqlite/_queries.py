@@ -83,7 +83,8 @@ _BACKLOG: Final = """SELECT
 def renew(connection: Connection, renewal: Renewal) -> tuple[Rows, Owners]:
     """Return the rows of `tenure_entity_meta` and the owners. Stamps are the uptime, so a clock step has no effect."""
     execute, now = connection.execute, int(uptime() * 1000)
-    if [row[0] for row in (metadata := execute(SELECT_METADATA).fetchall())] != [FORMAT]:
+    metadata = execute(SELECT_METADATA).fetchall()
+    if [row[0] for row in metadata] != [FORMAT]:
         return metadata, Owners(now, {}, {})
 
     def read() -> Owners:

@@ -47,6 +47,7 @@ class SqliteEntityStore:
         self.uid: str = file.uid
         self.id: str = metadata.id
         self.partitions: int = metadata.partitions
+        self.owner_changes: None = None
         self._file = file
 
     async def renew(self, renewal: Renewal) -> Owners:

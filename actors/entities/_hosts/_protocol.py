@@ -32,7 +32,11 @@ class Response:
 
 @attrs.frozen
 class Invoke(Request[Response]):
-    """A forwarded `Call`. `timeout` is the remaining seconds, and `revision` is that of the sender's placement."""
+    """A forwarded `Call`. `timeout` is the remaining seconds.
+
+    `attempt` is unique. `after` is the previous attempt for this key, if that is still in flight. Unless the receiver
+    has accepted that one, it refuses this one, so that calls cannot overtake each other.
+    """
 
     data: bytes
     kind: str
@@ -42,8 +46,10 @@ class Invoke(Request[Response]):
     has_generated_id: bool
     may_be_applied: bool
     callers: tuple[tuple[str, bytes], ...]
+    is_awaited: bool
     timeout: float
-    revision: float
+    attempt: bytes
+    after: bytes
 
 
 @attrs.frozen
@@ -51,13 +57,20 @@ class MessagesDue:
     """A hint that the receiver's partitions have new outbox messages. Losing it only delays them."""
 
 
+@attrs.frozen
+class PartitionsMoved:
+    """A hint to read the owners from the store again."""
+
+
 def register_messages(messages: Messages) -> None:
     if Invoke not in messages:
         messages.add(Invoke, name="tenure.entities.Invoke", answer=Response)
         messages.add(MessagesDue, name="tenure.entities.MessagesDue")
+        messages.add(PartitionsMoved, name="tenure.entities.PartitionsMoved")
 
 
-def encode_result(call: Call, result: Result) -> Response:
+def encode_result(call: Call, result: Result | str) -> Response:
+    """Encode the result of a forwarded call, or the reason to retry it."""
     if isinstance(result, bytes):
         return Response(result)
     code, *details = _encode_error(result)
@@ -65,7 +78,7 @@ def encode_result(call: Call, result: Result) -> Response:
     return Response(b"", code, texts, call.may_be_applied or isinstance(result, DeliveryUnknown | trio.TooSlowError))
 
 
-def _encode_error(error: Exception) -> tuple[str, ...]:
+def _encode_error(error: Exception | str) -> tuple[str, ...]:
     match error:
         case TurnFailed(cause=cause):
             kind, _, text = describe_error(cause).partition(": ")
@@ -81,7 +94,7 @@ def _encode_error(error: Exception) -> tuple[str, ...]:
         case ValueError():
             return "invalid_request", str(error)
         case _:
-            return "retry", str(error) or "the partition is moving"
+            return "retry", str(error)
 
 
 def decode_result(call: Call, response: Response) -> Result | str:

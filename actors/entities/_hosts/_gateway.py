@@ -1,0 +1,117 @@
+"""The exported actor through which other hosts reach this host's entities."""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from typing import TYPE_CHECKING, ClassVar, Final, final
+
+import trio
+
+from actors._core._actor import Actor
+from actors._core._handlers import handles
+from actors._telemetry._trace_hooks import trace_of
+from actors.entities._errors import TooManyRequests, path_of
+from actors.entities._partition_map import partition_of
+from actors.entities._runtime._call import Call
+from actors.entities._runtime._router import TOTAL_LIMIT_FACTOR
+from actors.node._remoting._remote_cell import RemoteAsk
+
+from ._protocol import Invoke, MessagesDue, PartitionsMoved, Response, encode_result
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from actors._core._reply import Ask, Later
+    from actors.entities._runtime._activations import ActivationTable
+    from actors.entities._runtime._call import Result
+
+MAX_REMEMBERED: Final = 10_000
+
+
+@final
+class Gateway(Actor[Invoke | MessagesDue | PartitionsMoved]):
+    """The source of forwarded calls. It never holds one: a call that cannot run here goes back to its sender."""
+
+    inline: ClassVar[bool] = False
+
+    def __init__(self, local: ActivationTable, on_due: Callable[[], None], on_refusal: Callable[[], None]) -> None:
+        self._shared = local.context
+        self._local = local
+        self._on_due = on_due
+        self._on_refusal = on_refusal
+        self._pending: dict[Call, tuple[Ask, Later[Response], bytes]] = {}
+        self._accepted: OrderedDict[bytes, None] = OrderedDict()
+        """The attempts that a later call of their key may follow. Forgetting one only costs a retry."""
+
+    @handles(Invoke)
+    def invoke(self, msg: Invoke) -> Later[Response]:
+        cell, shared = self.context.cell_, self._shared
+        assert cell.current is not None
+        _, _, ask = cell.current
+        later = self.context.later(msg)
+        if not isinstance(ask, RemoteAsk):
+            return later  # Hosts only ask.
+        call = Call(
+            (msg.kind, msg.key),
+            partition_of(msg.kind, msg.key, shared.settings.partitions),
+            msg.message_type,
+            msg.data,
+            self,
+            trio.current_time() + msg.timeout,
+            request_id=msg.request_id,
+            has_generated_id=msg.has_generated_id,
+            may_be_applied=msg.may_be_applied,
+            callers=msg.callers,
+            is_awaited=msg.is_awaited,
+            trace=trace_of(cell.current),
+        )
+
+        def abandon() -> None:
+            if ask.session.is_up:
+                call.abandon()
+            else:  # The link broke. The sender will repeat the call, and must then find this turn's reply.
+                call.may_be_applied = True
+
+        refusal = self._submit(call, msg.after)
+        if refusal is not None:
+            later.set(encode_result(call, refusal))
+            return later
+        cell.extras.forwarded[ask] = abandon
+        self._pending[call] = ask, later, msg.attempt
+        shared.forwarded += 1
+        self._accepted[msg.attempt] = None
+        if len(self._accepted) > MAX_REMEMBERED:
+            self._accepted.popitem(last=False)
+        return later
+
+    def _submit(self, call: Call, after: bytes) -> str | Exception | None:
+        if after:
+            if after not in self._accepted:
+                return "an earlier request to this entity is being retried"
+            del self._accepted[after]
+        if (total := len(self._pending)) >= self._shared.settings.max_queued * TOTAL_LIMIT_FACTOR:
+            self._shared.counters.rejected += 1
+            return TooManyRequests(path_of(call.entity), total, total)
+        refusal = self._local.submit(call)
+        if isinstance(refusal, str):  # The sender may have seen a handover to this host first.
+            self._on_refusal()
+        return refusal
+
+    def finish(self, call: Call, result: Result | str, /) -> None:
+        ask, later, _ = self._pending.pop(call)
+        self._shared.forwarded -= 1
+        self.context.cell_.extras.forwarded.pop(ask, None)
+        if not later.done:
+            later.set(encode_result(call, result))
+
+    def retry(self, call: Call, reason: str, /) -> None:
+        self._accepted.pop(self._pending[call][2], None)
+        self.finish(call, reason)
+
+    @handles(MessagesDue)
+    def messages_due(self, msg: MessagesDue) -> None:
+        self._on_due()
+
+    @handles(PartitionsMoved)
+    def partitions_moved(self, msg: PartitionsMoved) -> None:
+        self._local.partitions.must_renew.set()

@@ -1,0 +1,242 @@
+"""Renew this host in the entity store, and acquire and hand over its partitions."""
+
+from __future__ import annotations
+
+from math import inf
+from typing import TYPE_CHECKING, Final, final
+
+import msgspec
+import trio
+
+from actors.entities._partition_map import partition_of, partitions_of
+from actors.entities._runtime._context import TRANSIENT_ERRORS
+from actors.entities._stores._protocol import Renewal
+from leases import StoreError
+from lifecycle._util._struct import replace
+
+from ._peers import LINK_TIMEOUT
+from ._placement import Host, HostRecord, Placement, closes_cycle, observe
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection, Mapping
+
+    from actors.entities._runtime._activations import ActivationTable
+    from actors.entities._runtime._partitions import Partition
+    from actors.entities._runtime._router import Router
+    from actors.entities._stores._protocol import EntityId, Owners
+
+    from ._peers import Peers
+
+# All in seconds.
+MAX_RENEWAL_INTERVAL: Final = 1.0
+FIRST_POLL_INTERVAL: Final = 0.02
+"""While a partition is moving, the interval starts at this value and doubles up to the next."""
+MAX_POLL_INTERVAL: Final = 0.25
+SETTLING_TIME: Final = 10.0
+LONG_TURN: Final = 0.5
+"""A turn of this length postpones rebalancing, because a drain stalls the other keys of its partition."""
+LEAVE_TIMEOUT: Final = 2.0
+
+
+@final
+class Ownership:
+    """Plans each renewal from the result of the last one, so a renewal with an unknown outcome needs no recovery."""
+
+    def __init__(
+        self, record: HostRecord, local: ActivationTable, router: Router, peers: Peers, on_serving: Callable[[], None]
+    ) -> None:
+        self._context = local.context
+        self._partitions = local.partitions
+        self._local = local
+        self._router = router
+        self._peers = peers
+        self._on_serving = on_serving
+        self._record = record
+        self._interval = min(record.ttl / 5, MAX_RENEWAL_INTERVAL)
+        self._settles_at = trio.current_time() + SETTLING_TIME
+        self._renewed_at = -inf
+        self._others: dict[str, Host] | None = None
+        self._owners: Mapping[str, tuple[int, str]] = {}
+        self._is_moving = False
+        """Whether a partition is draining, or a request is waiting for one."""
+        self._poll_interval = FIRST_POLL_INTERVAL
+        self._scope = trio.CancelScope()
+
+    def hurry(self) -> None:
+        """Renew now, because a request is waiting for a partition, unless renewals are frequent already."""
+        if not self._is_moving:
+            self._partitions.must_renew.set()
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Run until `leave`. Reports `started` once the host has the partitions that are free. Raises `StoreError`."""
+        with self._scope:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._watch_memory_store)
+                await self._renew_until_stable()
+                if self._context.store_error is not None:  # A mistake in the set-up must not look like an outage.
+                    raise self._context.store_error
+                task_status.started()
+                while True:
+                    await self._pause()
+                    await self._renew_until_stable()
+
+    async def leave(self, deadline: float) -> None:
+        """Stop renewing, and free the remaining partitions."""
+        self._scope.cancel()
+        self._partitions.close_all()
+        try:
+            with trio.fail_at(min(deadline, trio.current_time() + LEAVE_TIMEOUT)):
+                await self._context.store.renew(Renewal(self._context.host_id, None, {}, {}))
+        except (StoreError, trio.TooSlowError) as error:
+            text = "Cannot release the entity partitions, so they fail over within %g s: %r"
+            self._context.log.warning("leave", text, self._record.ttl, error)
+        self._peers.announce_move()
+
+    # -- timing
+
+    async def _watch_memory_store(self) -> None:
+        changes, seen = self._context.store.owner_changes, -1
+        while changes is not None:
+            seen = await changes.wait(seen)
+            self._partitions.must_renew.set()
+
+    async def _pause(self) -> None:
+        partitions, others = self._partitions, self._others or {}
+        if partitions.failures:
+            await self._context.back_off(partitions.failures)
+            return
+        if self._is_moving:
+            delay, self._poll_interval = self._poll_interval, min(2 * self._poll_interval, MAX_POLL_INTERVAL)
+        else:  # A host without a link cannot announce that it needs a partition.
+            delay = inf if len(self._peers.linked()) == len(others) else MAX_POLL_INTERVAL
+            self._poll_interval = FIRST_POLL_INTERVAL
+        expiries = (host.record.ttl - host.silence + 0.001 for host in others.values())
+        with trio.move_on_after(min(delay, self._interval, *expiries)):
+            await partitions.must_renew.wait()
+            return
+        if self._context.store.owner_changes is not None and not others and partitions.is_idle:
+            partitions.valid_until = -inf  # The next turn renews first, which keeps idle virtual time free.
+            await partitions.must_renew.wait()
+
+    # -- renewals
+
+    async def _renew_until_stable(self) -> None:
+        """Renew, and repeat while that leads to changes."""
+        renewal = self._plan()
+        while await self._renew(renewal):
+            last, renewal = renewal.info, self._plan()
+            if renewal.info == last and not renewal.moves and not renewal.evict:
+                break
+
+    async def _renew(self, renewal: Renewal) -> bool:
+        context, partitions, sent = self._context, self._partitions, trio.current_time()
+        try:
+            owners = await context.store.renew(renewal)
+        except StoreError as error:
+            context.store_error = None if isinstance(error, TRANSIENT_ERRORS) else error
+            context.store_failed("renew the ownership of entity partitions", error)
+            partitions.failures += 1
+        else:
+            # The others may have been locked out for as long as this host was.
+            elapsed = None if partitions.failures else min(trio.current_time() - self._renewed_at, 1.5 * self._interval)
+            if partitions.failures:
+                context.store_problem, partitions.failures = "", 0
+            self._renewed_at, partitions.valid_until = trio.current_time(), sent + self._record.ttl
+            self._apply(renewal, owners, elapsed)
+        partitions.renewed.unpark_all()
+        return not partitions.failures
+
+    def _apply(self, renewal: Renewal, owners: Owners, elapsed: float | None) -> None:
+        context, partitions, me = self._context, self._partitions, self._context.host_id
+        context.store_error = None
+        before, self._others = self._others, observe(self._others, owners, elapsed)
+        self._others.pop(me, None)
+        for host in (before or {}).values():
+            if host.id in renewal.evict and host.id not in self._others:
+                text = "Host %s has not renewed its entity partitions for %g s. Taking them over."
+                context.log.warning(f"evicted {host.id}", text, host.record.node, host.record.ttl)
+        if not self._peers.update(self._others) and owners.partitions == self._owners and not renewal.moves:
+            return
+        self._owners = owners.partitions
+        partitions.lose([each for name, each in partitions.open.items() if self._owners.get(name) != (each.epoch, me)])
+        for name, (expected, successor) in renewal.moves.items():
+            epoch, owner = self._owners.get(name, (0, ""))
+            if successor == owner == me and epoch not in (0, expected):
+                partitions.add(name, epoch)
+        if any(successor != me for _, successor in renewal.moves.values()):
+            self._peers.announce_move()
+        self._poll_interval = FIRST_POLL_INTERVAL
+        self._peers.route({name: owner for name, (_, owner) in self._owners.items()})
+        self._on_serving()
+
+    # -- decisions
+
+    def _plan(self) -> Renewal:
+        """Start and call off drains, and return the changes to make in the store."""
+        context, partitions, me = self._context, self._partitions, self._context.host_id
+        expired = {host.id: host.stamp for host in (self._others or {}).values() if host.silence >= host.record.ttl}
+        others = {host.id: host for host in (self._others or {}).values() if host.id not in expired}
+        waiting, linked = self._router.waiting(), self._peers.linked()
+        self._is_moving = bool(waiting)
+        self._record = record = self._describe(waiting, others)
+        moves: dict[str, tuple[int, str]] = {}
+        for kind in context.kinds if self._others is not None else ():
+            placement = Placement(Host(me, 0, record, 0), others.values(), kind, linked)
+            for name in partitions_of(kind, context.settings.partitions):
+                if name in partitions.open and (others or partitions.open[name].draining_since != inf):
+                    self._drain_or_resume(partitions.open[name], placement)
+                epoch, owner = self._owners.get(name, (0, ""))
+                if name in partitions.open or owner in others:
+                    continue
+                if owner == me:
+                    is_free_to_go = name in partitions.drained or name not in waiting
+                    moves[name] = epoch, (is_free_to_go and self._successor(name, placement)) or me
+                elif name in waiting or placement.heir(name) == me:
+                    moves[name] = epoch, me
+        partitions.drained -= {name for name in partitions.drained if self._owners[name][1] != me}
+        return Renewal(me, msgspec.json.encode(record).decode(), expired, moves)
+
+    def _successor(self, name: str, placement: Placement) -> str:
+        return placement.requester(name) or (placement.heir if self._record.is_leaving else placement.share)(name)
+
+    def _drain_or_resume(self, partition: Partition, placement: Placement) -> None:
+        is_optional = not self._record.is_leaving and not placement.requester(partition.name)
+        is_postponed = is_optional and partition.oldest_turn < trio.current_time() - LONG_TURN
+        if self._successor(partition.name, placement) and not is_postponed:
+            self._is_moving = True
+            if partition.has_served or not partition.calls or self._record.is_leaving:
+                self._partitions.drain(partition)
+        elif partition.draining_since != inf:
+            partition.draining_since = inf
+            self._router.flush()
+            self._on_serving()
+
+    def _describe(self, waiting: Mapping[str, Collection[EntityId]], others: Mapping[str, Host]) -> HostRecord:
+        """Return this host's record. If its turns and those of others need each other's partitions, roll one back."""
+        context, unreachable = self._context, self._peers.unreachable()
+        needs = tuple(name for name in sorted(waiting) if self._owners.get(name, (0, ""))[1] in unreachable)
+        owners = {self._owners[name][1] for name in needs}
+        for host in [host for host in others.values() if host.id in owners and host.silence < LINK_TIMEOUT]:
+            text = (
+                "Cannot connect to entity host %s, so this process asks it for the partitions that it needs. That is "
+                "slow. For processes on different machines or of different users, pass cluster= to open_entities()."
+            )
+            context.log.warning("unreachable", text, host.record.node)
+        callers = [(partition_of(*e, context.settings.partitions), name, e) for name in needs for e in waiting[name]]
+        callers = [each for each in callers if each[0] in self._partitions.open]
+        waits = {(held, needed) for held, needed, _ in callers}
+        all_waits = waits.union(*(host.record.waits for host in others.values()))
+        deadlocked = {wait for wait in waits if closes_cycle(*wait, all_waits)}
+        for held, needed, entity in callers:
+            if (held, needed) in deadlocked:
+                text = "Rolling back a turn in %s that needs %s, whose owner needs this partition and has no link."
+                context.log.warning("deadlock", text, held, needed)
+                self._partitions.open[held].has_served = True
+                self._local.discard(entity)
+        return replace(
+            self._record,
+            is_settled=trio.current_time() >= self._settles_at,
+            is_leaving=self._partitions.is_leaving,
+            needs=needs,
+            waits=tuple(sorted(waits - deadlocked)),
+        )

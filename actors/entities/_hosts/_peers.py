@@ -1,0 +1,214 @@
+"""Forward requests to the gateways of other hosts."""
+
+from __future__ import annotations
+
+from math import inf
+from typing import TYPE_CHECKING, Any, Final, cast, final
+
+import trio
+
+from actors._core._actor import Actor
+from actors._core._reply import Ask
+from actors._errors import ActorError
+from actors.entities._errors import path_of
+from actors.node import NotDelivered, NotPortable
+
+from ._protocol import Invoke, MessagesDue, PartitionsMoved, Response, decode_result
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from actors._core._cell import Cell
+    from actors._core._ref import Ref
+    from actors.entities._runtime._activations import ActivationTable
+    from actors.entities._runtime._call import Call, Destination, Result
+    from actors.entities._runtime._context import EntityContext
+    from actors.entities._runtime._router import Router
+    from actors.entities._stores._protocol import EntityId, StoredMessage
+
+    from ._links import Links
+    from ._placement import Host, HostRecord
+
+_ANY_ACTOR: Final = cast("type[Actor[Any]]", Actor)
+"""Looking a gateway up by its base class keeps its private module path out of the wire format."""
+
+LOOKUP_RETRY_DELAY: Final = 0.25
+LINK_TIMEOUT: Final = 1.0
+"""Seconds without a link after which a host counts as unreachable."""
+LAST_REPLY_TIMEOUT: Final = 0.5
+"""Seconds for which replies may still arrive from a host that is no longer in the store."""
+GENERATED_ID_PREFIX: Final = b"\xff"
+"""Invalid in UTF-8, so that a generated request ID cannot collide with an application's."""
+
+
+@final
+class Peers:
+    """Turns the hosts and owners in the store into the router's destinations."""
+
+    def __init__(self, local: ActivationTable, router: Router, links: Links, nursery: trio.Nursery) -> None:
+        self._context = local.context
+        self._router = router
+        self._local = local
+        self._links = links
+        self._nursery = nursery
+        self._peers: dict[str, Peer] = {}
+        self._by_partition: dict[str, Peer] = {}
+        self._is_new = True
+
+    def update(self, others: Mapping[str, Host]) -> bool:
+        """Connect to new hosts and drop those that are gone. Return whether there were any."""
+        before = dict(self._peers)
+        for host_id, peer in before.items():
+            if host_id not in others or others[host_id].record.address != peer.record.address:
+                self._peers.pop(host_id).scope.relative_deadline = LAST_REPLY_TIMEOUT
+        for host in others.values():
+            if host.id not in self._peers:
+                self._peers[host.id] = peer = Peer(self._context, host)
+                self._nursery.start_soon(peer.run, self._links, self._router, self._is_new)
+        self._is_new = False
+        return before != self._peers
+
+    def route(self, owners: Mapping[str, str]) -> None:
+        self._by_partition = {name: self._peers[owner] for name, owner in owners.items() if owner in self._peers}
+        local: dict[str, Destination] = dict.fromkeys(self._local.partitions.open, self._local)
+        self._router.place(local | self._by_partition)
+
+    def linked(self) -> set[str]:
+        return {host_id for host_id, peer in self._peers.items() if peer.is_linked}
+
+    def unreachable(self) -> set[str]:
+        return {host_id for host_id, peer in self._peers.items() if peer.is_unreachable()}
+
+    def notice(self, messages: Sequence[StoredMessage]) -> None:
+        """Notify the hosts that have new messages."""
+        for peer in dict.fromkeys(self._by_partition.get(each.partition) for each in messages) if self._peers else ():
+            if peer is not None:
+                peer.tell(MessagesDue())
+
+    def announce_move(self) -> None:
+        for peer in self._peers.values():
+            peer.tell(PartitionsMoved())
+
+
+@final
+class Peer:
+    """The destination for the partitions of one other host."""
+
+    def __init__(self, context: EntityContext, host: Host) -> None:
+        self._context = context
+        self._id = host.id
+        self.record: HostRecord = host.record
+        self.scope = trio.CancelScope()
+        self._gateway: Ref[Any] | None = None
+        self._unreachable_at = inf
+        self.in_flight: dict[EntityId, dict[bytes, _ForwardedCall]] = {}
+        """The attempts of each key by ID, in order."""
+
+    @property
+    def is_linked(self) -> bool:
+        return self._gateway is not None and self._gateway.box_.is_running
+
+    def is_unreachable(self) -> bool:
+        now = trio.current_time()
+        self._unreachable_at = inf if self.is_linked else min(self._unreachable_at, now + LINK_TIMEOUT)
+        return now >= self._unreachable_at
+
+    async def run(self, links: Links, router: Router, dials_first: bool) -> None:
+        """Stay connected until `scope` is cancelled, then take back the calls that have no reply."""
+        try:
+            with self.scope, links.connect(self.record, dials_first) as node:
+                if node is None:
+                    self._unreachable_at = -inf
+                    await trio.sleep_forever()
+                while node is not None:
+                    try:
+                        self._gateway = gateway = await node.find(self._id, _ANY_ACTOR, at=self.record.node)
+                    except ActorError:
+                        pass  # One of the nodes is restarting.
+                    else:
+                        router.flush()
+                        await gateway.box_.cell.wait_ended()
+                    await trio.sleep(LOOKUP_RETRY_DELAY)
+        finally:
+            self._gateway = None
+            for ask in [ask for asks in self.in_flight.values() for ask in asks.values()]:
+                ask.cancel("its owner stopped renewing its partitions")
+
+    def tell(self, hint: object) -> None:
+        if self._gateway is not None and self.is_linked:
+            self._gateway.box_.offer((hint, None, None))
+
+    def submit(self, call: Call, /) -> str | Exception | None:
+        if self._gateway is None or not self._gateway.box_.is_running:
+            return f"its owner, node {self.record.node!r}, is unreachable"
+        attempt = self._context.new_id()
+        if call.request_id is None:  # With an ID, the call can be retried even if the link breaks before the reply.
+            call.request_id, call.has_generated_id = GENERATED_ID_PREFIX + attempt, True
+        invoke = Invoke(
+            call.data,
+            *call.entity,
+            call.message_type,
+            call.request_id,
+            call.has_generated_id,
+            call.may_be_applied,
+            call.callers,
+            call.is_awaited,
+            call.deadline - trio.current_time(),
+            attempt,
+            next(reversed(self.in_flight.get(call.entity, ())), b""),
+        )
+        box = self._gateway.box_
+        ask = _ForwardedCall(invoke, box.cell, call, self)
+        try:
+            if not box.offer((invoke, None, ask)):
+                box.add_blocked_send((invoke, None, ask))
+        except NotPortable as error:
+            return NotDelivered(path_of(call.entity), error.problem)
+        self.in_flight.setdefault(call.entity, {})[attempt] = ask
+        call.interrupt = ask.cancel
+        return None
+
+
+@final
+class _ForwardedCall(Ask):
+    """An ask that no task waits for. Sending it is synchronous, which keeps the calls of a key in order."""
+
+    __slots__ = ("_attempt", "_call", "_peer")
+
+    def __init__(self, invoke: Invoke, cell: Cell, call: Call, peer: Peer) -> None:
+        super().__init__(invoke, None, cell)
+        self._attempt = invoke.attempt
+        self._call = call
+        self._peer = peer
+        if call.trace is not None:
+            self.trace = call.trace
+
+    def settle(self, value: object) -> None:
+        assert isinstance(value, Response)
+        self._end(decode_result(self._call, value), value.may_be_applied)
+
+    def fail(self, error: BaseException) -> None:
+        if isinstance(error, NotPortable):  # It is over the peer's size limit.
+            self._end(NotDelivered(path_of(self._call.entity), error.problem), False)
+        else:
+            self._end(str(error), not isinstance(error, NotDelivered))
+
+    def cancel(self, reason: str = "the request was cancelled") -> None:
+        self.abandoned = True
+        self.cell.on_ask_abandoned(self)
+        self._end(reason, True)
+
+    def _end(self, result: Result | str, may_be_applied: bool) -> None:
+        if self.done:
+            return
+        self.done = True
+        call, in_flight = self._call, self._peer.in_flight
+        del in_flight[call.entity][self._attempt]
+        if not in_flight[call.entity]:
+            del in_flight[call.entity]
+        call.interrupt = None
+        call.may_be_applied |= may_be_applied
+        if isinstance(result, str):
+            call.source.retry(call, result)
+        else:
+            call.source.finish(call, result)

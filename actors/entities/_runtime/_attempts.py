@@ -1,0 +1,43 @@
+"""Count the attempts of a stored message, and schedule its retries. Sans-I/O."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from lifecycle._util._backoff import backoff_delay
+from lifecycle._util._struct import replace
+
+if TYPE_CHECKING:
+    from actors.entities._stores._protocol import StoredMessage
+
+FIRST_RETRY_DELAY: Final = 1.0
+MAX_RETRY_DELAY: Final = 3600.0
+
+SUSPECT: Final = 2
+"""After this many unfinished attempts, a message runs in isolation. A crash interrupts innocent messages too, so only
+an unfinished attempt in isolation counts as its own failure."""
+
+UNFINISHED_ERROR: Final = "its process died, or blocked past the ownership TTL, while the handler was running"
+
+
+def started(message: StoredMessage) -> StoredMessage:
+    """Return the message as it is stored while its handler runs. Changing `due` would let a crash reorder the outbox."""
+    return replace(message, attempts=message.attempts + 1, unfinished=message.unfinished + 1)
+
+
+def failed(message: StoredMessage, error: str | None, now: float, max_attempts: int) -> StoredMessage:
+    """Return a started message as scheduled for a retry, or as a dead letter. No `error` means it did not finish."""
+    due = now + backoff_delay(message.attempts, FIRST_RETRY_DELAY, MAX_RETRY_DELAY)
+    text = error or UNFINISHED_ERROR
+    return replace(
+        message,
+        due=due if message.attempts < max_attempts else None,
+        error=text if text.isprintable() else ascii(text),
+        unfinished=0 if error else SUSPECT,
+        scheduled=None if message.every is None else scheduled_time(message),
+    )
+
+
+def scheduled_time(message: StoredMessage) -> float:
+    """Return the time for which a due message was set, before any retry."""
+    return (message.due or 0.0) if message.scheduled is None else message.scheduled
