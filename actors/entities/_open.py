@@ -53,9 +53,9 @@ async def open_entities(
 ) -> AsyncGenerator[Entities, None]:
     """Serve the entity `types` in `system` for the duration of an `async with` block.
 
-    Leaving the block finishes the running turns and the requests in flight, and hands the partitions over to the remaining processes. This is
-    shielded from cancellation until the shutdown deadline. If the system shuts down first, the entities stay available
-    while its other actors drain.
+    Leaving the block finishes the running turns and the requests in flight, and hands the partitions over to the
+    remaining processes. This is shielded from cancellation until the shutdown deadline. If the system shuts down first,
+    the entities stay available while its other actors drain.
 
     Args:
         types: `Entity` subclasses. Use `functools.partial` to pass arguments to a constructor.

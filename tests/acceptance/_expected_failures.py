@@ -15,13 +15,6 @@ RULES = {
     "workers 6": "a due message has a bounded wait, however many producers come and go",
     "workers 7": "a deploy can change a setting without deleting the channel",
     "workers 8": "stalls and failures name their cause, and idle channels are cheap",
-    "entities 1": "answers do not depend on whether the entity left memory",
-    "entities 2": "stored data loads as it was written or is refused, and an unused new field can be rolled back",
-    "entities 3": "healthy processes on one store serve every key and never repeat each other's turns",
-    "entities 4": "only its caller, its timeout, the shutdown deadline or a takeover ends a turn",
-    "entities 5": "every start counts as an attempt, and neither retries nor other types delay a message",
-    "entities 6": "a reply means a confirmed commit, and lost commits take their consequences with them",
-    "entities 7": "no backend outlives its call, and a store that cannot recover fails readiness",
 }
 
 # Scenario: (rule, {checker: pattern}). Each checker must report its pattern, and no checker may report anything else.
@@ -40,25 +33,6 @@ EXPECTED_FAILURES = {
     "job_that_blocks_for_long-sqlite": ("workers 8", {"diagnosis": "no warning names its handler"}),
     "full_channel-sqlite": ("workers 8", {"diagnosis": "stalled .* without a warning"}),
     "idle_channels-sqlite": ("workers 8", {"cost": "of a core while idle"}),
-    "passivation-sqlite": ("entities 1", {"safety": "an earlier read of the same state"}),
-    "rollback_with_a_new_reminder_field-sqlite": ("entities 2", {"safety": "other contents .*'percent': 100"}),
-    "rollback_with_a_new_state_field-sqlite": ("entities 2", {"availability": "'label'", "diagnosis": "'label'"}),
-    "hosts_without_a_cluster-postgresql": ("entities 3", {"once": "ran again|was aborted"}),
-    "hosts_in_separate_network_namespaces-containers": ("entities 3", {"availability": "TooSlowError"}),
-    "host_loses_the_entity_store-cluster": ("entities 3", {"availability": "in host-2 .* TooSlowError"}),
-    "host_joins_during_long_turns-sqlite": ("entities 4", {"once": "was aborted"}),
-    "script_joins_during_long_turns-sqlite": ("entities 4", {"once": "was aborted"}),
-    "host_stops_during_long_turns-sqlite": ("entities 4", {"once": "was aborted"}),
-    "lone_host_blocks_past_its_lease-sqlite": ("entities 4", {"once": "was aborted|ran again"}),
-    "failed_commit_of_another_key-postgresql": ("entities 4", {"safety": "overlapped|overtook"}),
-    "reminder_that_kills_its_process-sqlite": ("entities 5", {"attempts": "limit of 3"}),
-    "reminder_that_blocks_past_the_lease-sqlite": ("entities 5", {"attempts": "limit of 3"}),
-    "repeating_reminder_with_a_retried_tick-sqlite": ("entities 5", {"delay": "for its next tick"}),
-    "slow_reminders_of_another_type-sqlite": ("entities 5", {"delay": "credit waited"}),
-    "cancelled_wait_for_a_standby-postgresql": ("entities 6", {"safety": "no synchronous standby"}),
-    "failover_that_loses_commits-postgresql": ("entities 6", {"safety": "credits were lost"}),
-    "standby_outage-postgresql": ("entities 7", {"cost": "connections"}),
-    "store_that_cannot_recover-sqlite": ("entities 7", {"diagnosis": "reports that it is ready"}),
 }
 
 

@@ -131,7 +131,7 @@ class Ownership:
     async def _renew(self, renewal: Renewal) -> bool:
         context, partitions, sent = self._context, self._partitions, trio.current_time()
         try:
-            owners = await context.store.renew(renewal)
+            owners = await self._send(renewal)
         except StoreError as error:
             context.store_error = None if isinstance(error, TRANSIENT_ERRORS) else error
             context.store_failed("renew the ownership of entity partitions", error)
@@ -146,6 +146,12 @@ class Ownership:
         partitions.renewed.unpark_all()
         return not partitions.failures
 
+    async def _send(self, renewal: Renewal) -> Owners:
+        # One lost reply must not use up the TTL. The second attempt has the store's own timeout.
+        with trio.move_on_after(0.4 * self._record.ttl):
+            return await self._context.store.renew(renewal)
+        return await self._context.store.renew(renewal)
+
     def _apply(self, renewal: Renewal, owners: Owners, elapsed: float | None) -> None:
         context, partitions, me = self._context, self._partitions, self._context.host_id
         context.store_error = None
@@ -154,7 +160,7 @@ class Ownership:
         for host in (before or {}).values():
             if host.id in renewal.evict and host.id not in self._others:
                 text = "Host %s has not renewed its entity partitions for %g s. Taking them over."
-                context.log.warning(f"evicted {host.id}", text, host.record.node, host.record.ttl)
+                context.log.warning(host.id, text, host.record.node, host.record.ttl)
         if not self._peers.update(self._others) and owners.partitions == self._owners and not renewal.moves:
             return
         self._owners = owners.partitions

@@ -21,7 +21,7 @@ UNFINISHED_ERROR: Final = "its process died, or blocked past the ownership TTL, 
 
 
 def started(message: StoredMessage) -> StoredMessage:
-    """Return the message as it is stored while its handler runs. Changing `due` would let a crash reorder the outbox."""
+    """Return the message as stored while its handler runs. Changing `due` would let a crash reorder the outbox."""
     return replace(message, attempts=message.attempts + 1, unfinished=message.unfinished + 1)
 
 

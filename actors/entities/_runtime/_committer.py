@@ -40,6 +40,7 @@ class GroupCommitter:
         self._queue: deque[Turn] = deque()
         self._queued_bytes = 0
         self._writing: list[Turn] = []
+        self._is_in_flight = False
         self._failures = 0
         self._wakeup = Wakeup()
         self._progress = trio.lowlevel.ParkingLot()
@@ -83,7 +84,8 @@ class GroupCommitter:
     def abort(self) -> None:
         """Return all turns to their sources, because `run` was cancelled."""
         self._is_aborted = True
-        self._mark_unknown()
+        if self._is_in_flight:
+            self._mark_unknown()
         self._writing += self._queue
         self._queue.clear()
         self._end("the entity host stopped")
@@ -115,14 +117,15 @@ class GroupCommitter:
                 turn.add_to(batch)
             # Other writes can be applied twice, but an added message may have been consumed in between.
             batch.is_recorded = is_unknown or bool(batch.added)
-            started = trio.current_time()
+            started, self._is_in_flight = trio.current_time(), True
             try:
                 stale = await context.store.commit(epochs, batch)
             except StoreError as error:
-                is_unknown |= isinstance(error, OutcomeUnknown)
+                is_unknown, self._is_in_flight = is_unknown or isinstance(error, OutcomeUnknown), False
                 self._failed(error, is_unknown)
                 await context.back_off(self._failures)
                 continue
+            self._is_in_flight = False
             if not stale:
                 self._committed(batch, trio.current_time() - started)
                 return

@@ -59,7 +59,11 @@ _FORMAT_1: Final = (
 # The owners have their own table so that the statement with which format 1 acquires partitions stays valid, and fails
 # with the trigger's message.
 _FORMAT_2: Final = (
-    "CREATE TABLE tenure_entity_hosts (id TEXT PRIMARY KEY, renewed INTEGER NOT NULL, info TEXT NOT NULL) WITHOUT ROWID",
+    """CREATE TABLE tenure_entity_hosts (
+        id TEXT PRIMARY KEY,
+        renewed INTEGER NOT NULL,
+        info TEXT NOT NULL
+    ) WITHOUT ROWID""",
     """CREATE TABLE tenure_entity_owners (
         name TEXT PRIMARY KEY,
         owner TEXT NOT NULL,
