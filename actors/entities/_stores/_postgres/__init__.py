@@ -1,4 +1,4 @@
-"""The PostgreSQL entity store: libpq's non-blocking API, through `psycopg.pq`, on Trio."""
+"""The PostgreSQL entity store, on the connection layer in `leases.postgres`."""
 
 from __future__ import annotations
 

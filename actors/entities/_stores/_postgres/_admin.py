@@ -3,20 +3,26 @@
 from __future__ import annotations
 
 from contextlib import closing, contextmanager
+from functools import partial
 from itertools import count
 from math import ceil
 from typing import TYPE_CHECKING, Any, final
 
 import psycopg
 import trio
-from psycopg.conninfo import make_conninfo
 
-from ._error_mapping import StatementFailed, connect_error, statement_error
-from ._schema import HAS_SCHEMA, session_script
-from ._url import PostgresUrl
+from leases.postgres._connect import connect
+from leases.postgres._connection import note_warning
+from leases.postgres._error_mapping import READ_ONLY, StatementFailed, statement_error
+from leases.postgres._settings import script_settings
+from leases.postgres._url import PostgresUrl
+
+from ._schema import HAS_SCHEMA
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Iterator, Sequence
+
+    from psycopg.pq.abc import PGconn
 
     from actors.entities._stores._protocol import AdminTransaction
 
@@ -25,33 +31,43 @@ if TYPE_CHECKING:
 def begin(where: str, operation: str, *, write: bool) -> Generator[AdminTransaction | None]:
     """Yield a transaction that commits unless the block raises, or None if there is no entity store."""
     url = PostgresUrl.parse(where)
-    parameters = trio.run(url.parameters) | {"connect_timeout": str(ceil(url.timeout))}
+    session = trio.run(connect, url, operation)
+    transaction, committing = _Transaction(url.uid, session.pgconn), False
+    mode = "READ COMMITTED" if write else "REPEATABLE READ READ ONLY"
     try:
-        connection = psycopg.connect(make_conninfo("", **parameters), autocommit=True)
-    except (psycopg.Error, UnicodeError) as error:
-        raise connect_error(url, operation, str(error)) from None
-    transaction, committing = _Transaction(url.uid, connection), False
-    try:
-        with closing(connection):
-            transaction.execute(session_script(url.timeout))
+        with closing(session):
+            transaction.execute(f"BEGIN; {script_settings(url.timeout, mode)}")
             # A suspended command must not keep partitions locked, but a reader may wait for a pager indefinitely.
-            transaction.execute(f"SET idle_in_transaction_session_timeout = {ceil(url.timeout * 1000) if write else 0}")
-            transaction.execute("BEGIN" if write else "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
+            idle_timeout = ceil(url.timeout * 1000) if write else 0
+            transaction.execute(f"SET LOCAL idle_in_transaction_session_timeout = {idle_timeout}")
+            if transaction.execute("SELECT WHERE pg_is_in_recovery()"):
+                raise StatementFailed(READ_ONLY)
             yield transaction if transaction.execute(HAS_SCHEMA) else None
             committing = write
-            transaction.execute("COMMIT")
+            transaction.commit(write=write)
+    except StatementFailed as failure:
+        raise statement_error(url, operation, failure, write_sent=committing) from None
     except psycopg.Error as error:
         sqlstate = error.sqlstate if error.diag.severity_nonlocalized == "ERROR" else None
-        failure = StatementFailed(error.diag.message_primary or str(error), sqlstate or "")
-        raise statement_error(url, operation, failure, write_sent=committing) from None
+        failed = StatementFailed(error.diag.message_primary or str(error), sqlstate or "")
+        raise statement_error(url, operation, failed, write_sent=committing) from None
 
 
 @final
 class _Transaction:
-    def __init__(self, uid: str, connection: psycopg.Connection) -> None:
+    def __init__(self, uid: str, pgconn: PGconn) -> None:
         self.uid = uid
-        self._connection = connection
+        self._connection = psycopg.Connection(pgconn)
+        self._connection.autocommit = True
+        self._connection.prepare_threshold = None
         self._cursors = count()
+
+    def commit(self, *, write: bool) -> None:
+        warnings: list[str] = []
+        self._connection.pgconn.notice_handler = partial(note_warning, warnings)
+        self.execute("COMMIT")
+        if write and warnings:
+            raise StatementFailed(warnings[0])
 
     def execute(self, sql: str, parameters: Sequence[object] = ()) -> int:
         return self._connection.execute(sql.replace("?", "%s").encode(), parameters).rowcount

@@ -1,24 +1,20 @@
-"""The tables and procedures of a PostgreSQL store.
-
-Writes are procedures that end with COMMIT. An ordinary prepared statement holds its row locks until the client's Sync
-message arrives, so a client that is paused or cut off just before that message would block a takeover indefinitely.
-Both procedures lock partitions in array order, and callers sort the array, so they cannot deadlock.
-"""
+"""The tables of a PostgreSQL store, and the scripts that create, migrate and check them."""
 
 from __future__ import annotations
 
 from typing import Final
 
-from actors.entities._stores._common import MESSAGE_COLUMNS
+from actors.entities._stores._common import FENCED_RELEASE
 from actors.entities._stores._metadata import new_metadata_row
 
-NOW: Final = "date_part('epoch', now())"
+from ._routines import ROUTINES
+
 HAS_SCHEMA: Final = "SELECT 1 WHERE to_regclass('tenure_entity_meta') IS NOT NULL"
 
-_CREATION_LOCK: Final = int.from_bytes(b"Tenure")
+_SCHEMA_LOCK: Final = int.from_bytes(b"Tenure")
 
 # The "C" collation is the fastest, and its indexes stay valid when the operating system's locale data changes.
-_TABLES: Final = """
+_FORMAT_1: Final = """
 CREATE TABLE tenure_entity_meta (
     format bigint NOT NULL,
     id text PRIMARY KEY,
@@ -63,93 +59,73 @@ CREATE INDEX tenure_entity_messages_by_due ON tenure_entity_messages (due);
 CREATE INDEX tenure_entity_reminders ON tenure_entity_messages (kind, key) WHERE reminder IS NOT NULL;
 """
 
-_PROCEDURES: Final = f"""
-CREATE OR REPLACE PROCEDURE tenure_entity_acquire(INOUT epochs json, names text[]) LANGUAGE plpgsql AS $$
-BEGIN
-    WITH acquired AS (
-        INSERT INTO tenure_entity_partitions AS p SELECT unnest(names), 1
-        ON CONFLICT (name) DO UPDATE SET epoch = p.epoch + 1 RETURNING name, epoch
-    ) SELECT json_object_agg(name, epoch) INTO epochs FROM acquired;
-    COMMIT;
-END $$;
-
-CREATE OR REPLACE PROCEDURE tenure_entity_commit(
-    INOUT stale json, names text[], epochs bigint[],
-    state_kinds text[], state_keys bytea[], state_versions bigint[], state_data bytea[],
-    deleted_kinds text[], deleted_keys bytea[],
-    reply_kinds text[], reply_keys bytea[], reply_ids bytea[], reply_types text[], reply_ttls float8[],
-    reply_data bytea[],
-    consumed_ids bytea[],
-    failed_ids bytea[], failed_due float8[], failed_attempts bigint[], failed_errors text[],
-    added_ids bytea[], added_partitions text[], added_kinds text[], added_keys bytea[], added_types text[],
-    added_data bytea[], added_due float8[], added_reminders bytea[], added_every float8[], added_attempts bigint[],
-    added_errors text[]
-) LANGUAGE plpgsql AS $$
-BEGIN
-    SELECT json_agg(f.name) INTO stale FROM (SELECT unnest(names), unnest(epochs)) f (name, epoch)
-    WHERE f.epoch IS DISTINCT FROM (SELECT epoch FROM tenure_entity_partitions WHERE name = f.name FOR SHARE);
-    IF stale IS NOT NULL THEN
-        ROLLBACK;
-        RETURN;
-    END IF;
-    IF state_keys IS NOT NULL THEN
-        INSERT INTO tenure_entity_states
-        SELECT unnest(state_kinds), unnest(state_keys), unnest(state_versions), unnest(state_data)
-        ON CONFLICT (kind, key) DO UPDATE SET version = excluded.version, data = excluded.data;
-    END IF;
-    IF deleted_keys IS NOT NULL THEN
-        FOR i IN 1 .. cardinality(deleted_keys) LOOP
-            DELETE FROM tenure_entity_states WHERE kind = deleted_kinds[i] AND key = deleted_keys[i];
-        END LOOP;
-    END IF;
-    IF reply_ids IS NOT NULL THEN
-        INSERT INTO tenure_entity_replies
-        SELECT unnest(reply_kinds), unnest(reply_keys), unnest(reply_ids), unnest(reply_types),
-            {NOW} + unnest(reply_ttls), unnest(reply_data)
-        ON CONFLICT (kind, key, request_id)
-        DO UPDATE SET message_type = excluded.message_type, expires = excluded.expires, data = excluded.data;
-    END IF;
-    IF consumed_ids IS NOT NULL THEN
-        DELETE FROM tenure_entity_messages WHERE id = ANY (consumed_ids);
-    END IF;
-    IF failed_ids IS NOT NULL THEN
-        FOR i IN 1 .. cardinality(failed_ids) LOOP
-            UPDATE tenure_entity_messages
-            SET due = failed_due[i], attempts = failed_attempts[i], error = failed_errors[i] WHERE id = failed_ids[i];
-        END LOOP;
-    END IF;
-    IF added_ids IS NOT NULL THEN
-        INSERT INTO tenure_entity_messages ({MESSAGE_COLUMNS})
-        SELECT unnest(added_ids), unnest(added_partitions), unnest(added_kinds), unnest(added_keys),
-            unnest(added_types), unnest(added_data), unnest(added_due), unnest(added_reminders), unnest(added_every),
-            unnest(added_attempts), unnest(added_errors)
-        ON CONFLICT (id) DO NOTHING;
-    END IF;
-    COMMIT;
-END $$;
+# The partitions are locked first, as in a commit. `run` is the start time of the server that issued the epoch. The
+# check rejects an acquisition of format 1 that was already waiting for this lock, because that proposes the epoch 1.
+_FORMAT_2: Final = """
+ALTER TABLE tenure_entity_partitions
+    ADD owner text COLLATE "C" NOT NULL DEFAULT '', ADD last_commit bigint NOT NULL DEFAULT 0, ADD run timestamptz;
+UPDATE tenure_entity_partitions SET epoch = epoch + 1;
+ALTER TABLE tenure_entity_partitions ADD CONSTRAINT store_was_upgraded_to_format_2 CHECK (epoch > 1);
+ALTER TABLE tenure_entity_messages ADD unfinished bigint NOT NULL DEFAULT 0, ADD scheduled float8;
+CREATE TABLE tenure_entity_hosts (id text COLLATE "C" PRIMARY KEY, renewed bigint NOT NULL, info text NOT NULL)
+    WITH (vacuum_truncate = off);
 """
+
+_OUR_ROUTINES: Final = f"""pg_proc WHERE proname IN {tuple(ROUTINES)!r}
+    AND pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = 'tenure_entity_meta'::regclass)"""
+
+# New objects get the owner and the privileges of an old one, whoever migrates.
+_COPY_PRIVILEGES: Final = f"""
+FOR command IN
+    WITH copies (object, owner, acl) AS (
+        SELECT 'TABLE tenure_entity_hosts', relowner, relacl FROM pg_class WHERE oid = 'tenure_entity_states'::regclass
+        UNION ALL
+        SELECT 'ROUTINE ' || added.oid::regprocedure, proowner, coalesce(proacl, acldefault('f', proowner))
+        FROM pg_proc, (SELECT oid FROM {_OUR_ROUTINES}) added WHERE pg_proc.oid = 'tenure_entity_acquire'::regproc
+    )
+    SELECT format('ALTER %s OWNER TO %s', object, owner::regrole) FROM copies
+    UNION ALL
+    SELECT format('GRANT %s ON %s TO %s', privilege_type, object, coalesce(nullif(grantee, 0)::regrole::text, 'PUBLIC'))
+    FROM copies, aclexplode(acl)
+LOOP
+    EXECUTE command;
+END LOOP;
+"""
+
+# The old `tenure_entity_commit` stays. It finds its epochs stale, so its caller goes on to the error below.
+MIGRATION: Final = f"""DO $migrate$ DECLARE command text; BEGIN
+    PERFORM pg_advisory_xact_lock({_SCHEMA_LOCK});
+    IF (SELECT format FROM tenure_entity_meta) = 1 THEN
+        PERFORM set_config('search_path', relnamespace::regnamespace::text, true)
+        FROM pg_class WHERE oid = 'tenure_entity_meta'::regclass;
+        {_FORMAT_2}
+        {"".join(ROUTINES.values())}
+        CREATE OR REPLACE PROCEDURE tenure_entity_acquire(INOUT epochs json, names text[]) LANGUAGE plpgsql AS $$
+            BEGIN RAISE '{FENCED_RELEASE}'; END $$;
+        {_COPY_PRIVILEGES}
+        UPDATE tenure_entity_meta SET format = 2;
+    END IF;
+END $migrate$"""
+
+MISSING_PRIVILEGES: Final = f"""
+    SELECT privilege || ' on ' || name
+    FROM unnest('{{partitions,hosts,states,replies,messages}}'::text[]) suffix, concat('tenure_entity_', suffix) name,
+        unnest('{{SELECT,INSERT,UPDATE,DELETE}}'::text[]) privilege
+    WHERE NOT has_table_privilege(name, privilege) AND (suffix, privilege) <> ('partitions', 'DELETE')
+    UNION ALL
+    SELECT 'EXECUTE on ' || proname FROM {_OUR_ROUTINES} AND NOT has_function_privilege(oid, 'EXECUTE')"""
 
 
 def creation_script(partitions: int | None) -> str:
     """Return a script that creates the schema, unless a concurrent client already has."""
     # `to_regclass` would answer from a cache that waiting for the lock does not refresh.
     return f"""DO $create$ BEGIN
-        PERFORM pg_advisory_xact_lock({_CREATION_LOCK});
+        PERFORM pg_advisory_xact_lock({_SCHEMA_LOCK});
         PERFORM FROM pg_tables WHERE schemaname = current_schema() AND tablename = 'tenure_entity_meta';
         IF NOT FOUND THEN
-            {_TABLES}
-            {_PROCEDURES}
+            {_FORMAT_1}
+            {_FORMAT_2}
+            {"".join(ROUTINES.values())}
             INSERT INTO tenure_entity_meta VALUES {new_metadata_row(partitions)!r};
         END IF;
     END $create$"""
-
-
-def session_script(timeout: float) -> str:
-    """Return the settings that make a session's writes safe, whatever the server's defaults are."""
-    # The lock timeout is below the client's, so that a blocked write has a known outcome. A statement timeout could
-    # interrupt the wait for a synchronous standby, which PostgreSQL reports as success.
-    return f"""
-        SET default_transaction_isolation = 'read committed';
-        SET lock_timeout = {max(1, int(timeout * 800))};
-        SET statement_timeout = 0;
-        SELECT set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), false);"""

@@ -9,29 +9,40 @@ from typing import TYPE_CHECKING, Final, final
 from msgspec import json
 
 from actors.entities._stores._common import is_empty, without_skipped_channels
-from actors.entities._stores._metadata import SELECT_METADATA, check_metadata
-from actors.entities._stores._protocol import IMMEDIATELY, StoredEntity, StoredMessage, StoredReply, StoredState
-from leases import NotAStore
+from actors.entities._stores._metadata import FORMAT, SELECT_METADATA, check_metadata
+from actors.entities._stores._protocol import (
+    IMMEDIATELY,
+    Owners,
+    StoredEntity,
+    StoredMessage,
+    StoredReply,
+    StoredState,
+)
+from leases import NotAStore, PermissionRefused
+from leases.postgres._binary import bigint, bigint_array, boolean, decode_rows, double, text_array
+from leases.postgres._pool import ConnectionPool
+from leases.postgres._settings import lock_timeout, script_settings
+from leases.postgres._url import PostgresUrl
 
-from . import _queries
-from ._binary import bigint, bigint_array, decode_rows, double, text_array
-from ._pool import ConnectionPool
-from ._schema import HAS_SCHEMA, creation_script, session_script
-from ._url import PostgresUrl
+from . import _routines
+from ._arguments import batch_arrays, entity_arrays, renewal_arguments, request_arrays, turn_arguments
+from ._schema import HAS_SCHEMA, MIGRATION, MISSING_PRIVILEGES, creation_script
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Collection, Mapping, Sequence
 
-    from actors.entities._stores._protocol import EntityId, EntityStore, RequestKey, WriteBatch
+    from psycopg.pq.abc import PGresult
 
-    from ._connection import Connection
+    from actors.entities._stores._protocol import EntityId, EntityStore, Renewal, RequestKey, WriteBatch
+    from leases.postgres._connection import Connection
 
-_OLDEST_SERVER: Final = 13
+MAX_CONNECTIONS: Final = 4
+"""One of them is reserved for renewals."""
 
 
 @asynccontextmanager
 async def open_postgres(url: str, partitions: int | None) -> AsyncGenerator[EntityStore]:
-    """Connect to the database, and create the entity tables if they are missing."""
+    """Connect to the database, and create or migrate the entity tables if necessary."""
     with closing(PostgresEntityStore(PostgresUrl.parse(url))) as store:
         await store.open(partitions)
         yield store
@@ -45,39 +56,58 @@ class PostgresEntityStore:
         self.uid: str = url.uid
         self.id: str = ""
         self.partitions: int = 0
-        self.coordination_url: None = None
-        self._settings = session_script(url.timeout) + _queries.PLANNER_SETTINGS
-        self._pool = ConnectionPool(url, self._set_up)
+        self._url = url
+        self._lock_timeout = bigint(lock_timeout(url.timeout))
+        self._pool = ConnectionPool(url, MAX_CONNECTIONS - 1, self._set_up)
+        self._renewals = ConnectionPool(url, 1, self._set_up)
 
     async def open(self, partitions: int | None) -> None:
-        if not (await self._pool.run("open", HAS_SCHEMA, None)).ntuples:
-            await self._pool.run("open", creation_script(partitions), None)
-        metadata = check_metadata(self.uid, decode_rows(await self._pool.run("open", SELECT_METADATA, ())), partitions)
+        run = self._pool.run
+        if not (await run("open", HAS_SCHEMA, None)).ntuples:
+            await self._change_schema("create", creation_script(partitions))
+        metadata = check_metadata(self.uid, decode_rows(await run("open", SELECT_METADATA, ())), partitions)
+        if metadata.format < FORMAT:
+            await self._change_schema("migrate", MIGRATION)
+        if missing := [name for (name,) in decode_rows(await run("open", MISSING_PRIVILEGES, ()))]:
+            raise PermissionRefused(self.uid, self._url.user, f"open: it needs {', '.join(missing)}")
         self.id, self.partitions = metadata.id, metadata.partitions
+        self._pool.is_open = self._renewals.is_open = True
 
     def close(self) -> None:
         self._pool.close()
+        self._renewals.close()
+
+    async def _change_schema(self, operation: str, script: str) -> None:
+        # The outcome may stay unknown: the script can be repeated, and the first renewal waits until it is durable.
+        try:
+            await self._pool.run(operation, script_settings(self._url.timeout) + script, None)
+        except PermissionRefused as error:
+            advice = f"to {operation} the entity tables, run `tenure entities migrate URL` as their owner"
+            raise PermissionRefused(self.uid, error.user, f"{error.operation}; {advice}") from None
 
     async def _set_up(self, connection: Connection) -> None:
-        if (version := connection.pgconn.server_version // 10000) < _OLDEST_SERVER:
-            raise NotAStore(self.uid, f"PostgreSQL {_OLDEST_SERVER} or newer is required (found {version})")
-        if connection.pgconn.parameter_status(b"server_encoding") not in (b"UTF8", b"SQL_ASCII"):
-            raise NotAStore(self.uid, "the database's encoding must be UTF8")
-        await connection.execute_script(self._settings)
-        if self.id:  # The address may now lead to another database, where this process's epochs mean nothing.
-            rows = decode_rows(await connection.execute(await connection.prepare(SELECT_METADATA)))
-            if check_metadata(self.uid, rows, None).id != self.id:
-                raise NotAStore(self.uid, "the database was replaced while it was open; restart this process")
+        if self.id:
+            self._check_identity(await connection.execute(SELECT_METADATA, ()))
 
-    async def acquire(self, partitions: Sequence[str]) -> dict[str, int]:
-        result = await self._pool.run("acquire", _queries.ACQUIRE, [text_array(sorted(set(partitions)))], write=True)
-        return json.decode(result.get_value(0, 0) or b"{}", type=dict[str, int])
+    def _check_identity(self, metadata: PGresult) -> None:
+        """The address may now lead to another database, where this process's epochs mean nothing."""
+        if check_metadata(self.uid, decode_rows(metadata), None).id != self.id:
+            raise NotAStore(self.uid, "the database was replaced while it was open; restart this process")
+
+    async def renew(self, renewal: Renewal) -> Owners:
+        arguments = [self.id.encode(), bigint(FORMAT), *renewal_arguments(renewal), self._lock_timeout]
+        try:
+            result = await self._renewals.run("renew", _routines.RENEW, arguments, write=True)
+        except NotAStore:  # The cause may be a newer format.
+            self._check_identity(await self._renewals.run("renew", SELECT_METADATA, ()))
+            raise
+        return json.decode(result.get_value(0, 0) or b"", type=Owners)
 
     async def load(
         self, entities: Sequence[EntityId], requests: Sequence[RequestKey]
     ) -> tuple[dict[EntityId, StoredEntity], dict[RequestKey, StoredReply]]:
-        parameters = [*_queries.entity_arrays(entities), *_queries.request_arrays(requests)]
-        rows = decode_rows(await self._pool.run("load", _queries.LOAD, parameters))
+        parameters = [*entity_arrays(entities), *request_arrays(requests)]
+        rows = decode_rows(await self._pool.run("load", _routines.LOAD, parameters))
         states: dict[EntityId, StoredState] = {}
         reminders: dict[EntityId, dict[bytes, bytes]] = {}
         replies: dict[RequestKey, StoredReply] = {}
@@ -93,15 +123,17 @@ class PostgresEntityStore:
         }, replies
 
     async def commit(self, epochs: Mapping[str, int], batch: WriteBatch) -> Collection[str]:
-        names = sorted(epochs)
-        if small := _queries.small_commit(epochs, batch):
-            return [] if (await self._pool.run("commit", *small, write=True)).command_tuples else names
-        fence = text_array(names), bigint_array([epochs[name] for name in names])
-        if is_empty(batch):
-            result = await self._pool.run("commit", _queries.CHECK_EPOCHS, fence)
+        if turn := turn_arguments(epochs, batch):
+            result = await self._pool.run("commit", _routines.COMMIT_TURN, [*turn, self._lock_timeout], write=True)
         else:
-            parameters = [*fence, *_queries.batch_arrays(batch)]
-            result = await self._pool.run("commit", _queries.COMMIT, parameters, write=True)
+            names = sorted(epochs)
+            fence = text_array(names), bigint_array([epochs[name] for name in names])
+            if is_empty(batch):
+                result = await self._pool.run("commit", _routines.CHECK_EPOCHS, fence)
+            else:
+                attempt = bigint(batch.number), boolean(batch.is_recorded)
+                parameters = [*fence, *attempt, *batch_arrays(batch), self._lock_timeout]
+                result = await self._pool.run("commit", _routines.COMMIT_BATCH, parameters, write=True)
         stale = result.get_value(0, 0)
         return [] if stale is None else json.decode(stale, type=list[str])
 
@@ -109,17 +141,20 @@ class PostgresEntityStore:
         self, partitions: Sequence[str], now: float, limit: int, skip: Collection[EntityId]
     ) -> tuple[list[StoredMessage], float]:
         names = text_array(set(without_skipped_channels(partitions, skip)))
-        parameters = [names, double(max(now, IMMEDIATELY)), bigint(limit), *_queries.entity_arrays(skip)]
-        rows = decode_rows(await self._pool.run("due", _queries.DUE, parameters))
+        parameters = [names, double(max(now, IMMEDIATELY)), bigint(limit), *entity_arrays(skip)]
+        rows = decode_rows(await self._pool.run("due", _routines.DUE, parameters))
         *messages, upcoming = [StoredMessage(*row[1:]) for row in rows]
         return messages, inf if upcoming.due is None else upcoming.due
 
     async def purge_replies(self, limit: int) -> int:
-        return (await self._pool.run("purge", _queries.PURGE.format(limit), None, write=True)).command_tuples or 0
+        script = script_settings(self._url.timeout) + _routines.PURGE.format(limit)
+        return (await self._pool.run("purge", script, None, write=True)).command_tuples or 0
 
     async def wait_for_change(self, seen: int) -> int:
         return seen
 
     async def backlog(self, now: float, limit: int) -> tuple[int, int]:
-        [(pending, dead)] = decode_rows(await self._pool.run("backlog", _queries.BACKLOG, [double(now), bigint(limit)]))
+        [(pending, dead)] = decode_rows(
+            await self._pool.run("backlog", _routines.BACKLOG, [double(now), bigint(limit)])
+        )
         return pending, dead

@@ -10,17 +10,16 @@ import attrs
 import psycopg
 from psycopg.conninfo import conninfo_to_dict
 
-from leases import LoginRefused, StoreUrlInvalid
-from leases._net._credentials import Credentials
-from leases._net._url import StoreUrl, redact
 from lifecycle._util._parse import normalize_url
+
+from .._errors import LoginRefused, StoreUrlInvalid
+from .._net._credentials import Credentials
+from .._net._url import StoreUrl, redact
 
 _ALIASES: Final = {"ca": "sslrootcert", "cert": "sslcert", "key": "sslkey"}
 _OWN_OPTIONS: Final = ("timeout", "password_file", "password_env")
 _ENVIRONMENT: Final = {"host": "PGHOST", "hostaddr": "PGHOSTADDR", "port": "PGPORT", "user": "PGUSER"}
 _DEFAULTS: Final = {"fallback_application_name": "tenure", "keepalives_idle": "30", "keepalives_interval": "5"}
-# A standby would serve stale reads, so only the primary is acceptable.
-_REQUIRED: Final = {"client_encoding": "UTF8", "target_session_attrs": "read-write"}
 _ESCAPE_HINT: Final = "percent-encode '@', '/', '?', '&', '%' and spaces in the user name, password and options"
 
 
@@ -47,7 +46,7 @@ class PostgresUrl:
             if sum(map(bool, (file, variable, parameters.get("password")))) > 1:
                 raise ValueError("give only one of a password, password-file= and password-env=")
             credentials = Credentials("", file or None, variable or None) if file or variable else None
-            return cls(uid, timeout, _split_servers(parameters), _DEFAULTS | parameters | _REQUIRED, credentials)
+            return cls(uid, timeout, _split_servers(parameters), _DEFAULTS | parameters, credentials)
         except ValueError as error:
             problem = error.problem if isinstance(error, StoreUrlInvalid) else str(error)
         # In `postgresql://user:password/database`, the password is where a port would be.
@@ -89,8 +88,11 @@ def _parse_parameters(url: str) -> dict[str, str]:
         parameters[_ALIASES.get(name, name)] = unquote(value)
         if name in _ALIASES:
             parameters.setdefault("sslmode", "verify-full")
-    if "service" in parameters or "PGSERVICE" in os.environ:  # A service file takes precedence over the environment.
-        return parameters
+    # `connect` finds the primary itself, because libpq trusts a status that PgBouncer still reports after a promotion.
+    parameters |= {"client_encoding": "UTF8", "target_session_attrs": "any"}
+    if "service" in parameters or "PGSERVICE" in os.environ:
+        # A service file takes precedence over the environment, and only libpq knows the servers that it lists.
+        return parameters | {"target_session_attrs": "read-write"}
     return {name: os.environ[key] for name, key in _ENVIRONMENT.items() if os.environ.get(key)} | parameters
 
 

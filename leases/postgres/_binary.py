@@ -1,4 +1,4 @@
-"""PostgreSQL's binary format for the four column types of the store, and for arrays of them."""
+"""PostgreSQL's binary format for the column types of the stores, and for arrays of them."""
 
 from __future__ import annotations
 
@@ -19,6 +19,7 @@ _bigint_element: Final = Struct("!iq").pack
 _double_element: Final = Struct("!id").pack
 _unpack_double: Final = Struct("!d").unpack
 
+boolean: Final = Struct("?").pack
 bigint: Final = Struct("!q").pack
 double: Final = Struct("!d").pack
 

@@ -1,0 +1,265 @@
+"""The stored functions and procedures, which cache their plans. Changing one requires a new format.
+
+Writers lock partitions in array order, and callers sort the array, so they cannot deadlock.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from actors.entities._stores._common import MESSAGE_COLUMNS
+from leases.postgres._settings import write_procedure
+
+NOW: Final = "date_part('epoch', now())"
+
+# Each statement is planned once per server session, often while the tables are still empty. These settings, and the
+# LATERAL subqueries below, leave the planner only index lookups, whatever the statistics say.
+_INDEX_LOOKUPS: Final = {"plan_cache_mode": "force_generic_plan", "enable_seqscan": "off"}
+_PLANNER: Final = _INDEX_LOOKUPS | {
+    "enable_bitmapscan": "off",
+    "enable_sort": "off",
+    "enable_incremental_sort": "off",
+    "max_parallel_workers_per_gather": "0",
+    "jit": "off",
+}
+
+# A failover may have lost commits, so an epoch is valid only in the server run that issued it.
+_THIS_RUN: Final = "run = pg_postmaster_start_time()"
+_EPOCH: Final = f"CASE WHEN {_THIS_RUN} THEN epoch ELSE 0 END"
+_CLOCK: Final = "date_part('epoch', clock_timestamp())"
+_FENCES: Final = "(SELECT unnest(names), unnest(epochs)) f (name, epoch)"
+_CURRENT: Final = f"FROM tenure_entity_partitions WHERE name = f.name AND epoch = f.epoch AND {_THIS_RUN}"
+
+ROUTINES: Final[dict[str, str]] = {}
+"""The definitions by name."""
+
+
+def set_locally(settings: dict[str, str] = _PLANNER) -> str:
+    """Return an expression that applies planner settings until the transaction ends."""
+    return " || ".join(f"set_config('{name}', '{value}', true)" for name, value in settings.items())
+
+
+def _procedure(name: str, parameters: str, variables: str, body: str, planner: dict[str, str] = _PLANNER) -> str:
+    """Define a write, and return the statement that calls it. Its first parameter is its result."""
+    ROUTINES[name] = write_procedure(name, parameters, variables, f"\n    settings := {set_locally(planner)};{body}")
+    return f"CALL {name}(NULL, {_placeholders(parameters)})"
+
+
+def _function(name: str, parameters: str, columns: str, query: str, planner: dict[str, str] = _PLANNER) -> str:
+    """Define a read, and return the statement that calls it. A proxy can switch to a standby at any time."""
+    ROUTINES[name] = f"""CREATE FUNCTION {name}({parameters}) RETURNS TABLE ({columns}) LANGUAGE plpgsql STABLE
+    {" ".join(f"SET {setting} = {value}" for setting, value in planner.items())} AS $$
+#variable_conflict use_column
+BEGIN
+    IF pg_is_in_recovery() THEN
+        RAISE read_only_sql_transaction USING MESSAGE = 'the server is a standby';
+    END IF;
+    RETURN QUERY {query};
+END $$;
+"""
+    return f"SELECT * FROM {name}({_placeholders(parameters)})"
+
+
+def _placeholders(parameters: str) -> str:
+    return ", ".join(f"${number + 1}" for number in range(parameters.count(",") + 1))
+
+
+# An eviction skips a locked host, which is renewing or being evicted. Waiting for it could deadlock. Epochs follow the
+# clock, so that none is issued again after a failover has lost the latest ones.
+RENEW: Final = _procedure(
+    "tenure_entity_renew",
+    """INOUT owners json, store_id text, store_format bigint, host text, host_info text,
+    evicted_ids text[], evicted_stamps bigint[], names text[], epochs bigint[], new_owners text[]""",
+    "change record;",
+    f"""
+    IF NOT EXISTS (SELECT FROM tenure_entity_meta WHERE id = store_id AND format = store_format) THEN
+        RAISE undefined_table USING MESSAGE = 'the entity store was replaced while it was open';
+    END IF;
+    INSERT INTO tenure_entity_hosts AS h VALUES (host, floor({_CLOCK} * 1e3), coalesce(host_info, ''))
+    ON CONFLICT (id) DO UPDATE
+    SET renewed = excluded.renewed + (excluded.renewed = h.renewed)::integer, info = excluded.info;
+    IF host_info IS NULL THEN
+        DELETE FROM tenure_entity_hosts WHERE id = host;
+    END IF;
+    FOR i IN 1 .. cardinality(evicted_ids) LOOP
+        DELETE FROM tenure_entity_hosts WHERE id = (
+            SELECT id FROM tenure_entity_hosts WHERE id = evicted_ids[i] AND renewed = evicted_stamps[i]
+            FOR UPDATE SKIP LOCKED);
+    END LOOP;
+    FOR change IN SELECT * FROM unnest(names, epochs, new_owners) m (name, epoch, owner) LOOP
+        IF change.epoch = 0 THEN
+            INSERT INTO tenure_entity_partitions (name, epoch) VALUES (change.name, 2) ON CONFLICT DO NOTHING;
+        END IF;
+        UPDATE tenure_entity_partitions
+        SET epoch = greatest(epoch + 1, ({_CLOCK} * 1e6)::bigint), {_THIS_RUN}, owner = change.owner, last_commit = 0
+        WHERE name = change.name AND {_EPOCH} = change.epoch
+            AND (owner = host OR NOT EXISTS (SELECT FROM tenure_entity_hosts WHERE id = owner));
+    END LOOP;
+    SELECT json_build_object(
+        'now', floor({_CLOCK} * 1e3)::bigint,
+        'hosts', (SELECT coalesce(json_object_agg(id, json_build_array(renewed, info)), '{{}}')
+            FROM tenure_entity_hosts),
+        'partitions', (SELECT coalesce(json_object_agg(name, json_build_array({_EPOCH}, owner)), '{{}}')
+            FROM tenure_entity_partitions)
+    ) INTO owners;""",
+)
+
+_REPLACE_STATE: Final = "ON CONFLICT (kind, key) DO UPDATE SET version = excluded.version, data = excluded.data"
+_REPLACE_REPLY: Final = """ON CONFLICT (kind, key, request_id)
+        DO UPDATE SET message_type = excluded.message_type, expires = excluded.expires, data = excluded.data"""
+_LOCK_FENCES: Final = f"""SELECT json_agg(name) FILTER (WHERE latest IS NULL), max(latest) INTO stale, applied
+        FROM (SELECT f.name, (SELECT last_commit {_CURRENT} FOR {{}}) AS latest FROM {_FENCES} OFFSET 0) locked"""
+
+# A recorded commit writes its partitions even if it finds itself applied, so that it waits for a synchronous standby.
+COMMIT_BATCH: Final = _procedure(
+    "tenure_entity_commit_batch",
+    """INOUT stale json, names text[], epochs bigint[], number bigint, is_recorded boolean,
+    state_kinds text[], state_keys bytea[], state_versions bigint[], state_data bytea[],
+    deleted_kinds text[], deleted_keys bytea[],
+    reply_kinds text[], reply_keys bytea[], reply_ids bytea[], reply_types text[], reply_ttls float8[],
+    reply_data bytea[],
+    consumed_ids bytea[],
+    updated_ids bytea[], updated_due float8[], updated_attempts bigint[], updated_errors text[],
+    updated_unfinished bigint[], updated_scheduled float8[],
+    added_ids bytea[], added_partitions text[], added_kinds text[], added_keys bytea[], added_types text[],
+    added_data bytea[], added_due float8[], added_reminders bytea[], added_every float8[], added_attempts bigint[],
+    added_errors text[], added_unfinished bigint[], added_scheduled float8[]""",
+    "applied bigint; change record;",
+    f"""
+    IF is_recorded THEN
+        {_LOCK_FENCES.format("NO KEY UPDATE")};
+    ELSE
+        {_LOCK_FENCES.format("SHARE")};
+    END IF;
+    IF stale IS NOT NULL THEN
+        ROLLBACK;
+        RETURN;
+    END IF;
+    IF is_recorded THEN
+        UPDATE tenure_entity_partitions SET last_commit = greatest(last_commit, number) WHERE name = ANY (names);
+    END IF;
+    IF applied >= number THEN
+        COMMIT;
+        RETURN;
+    END IF;
+    IF state_keys IS NOT NULL THEN
+        INSERT INTO tenure_entity_states
+        SELECT unnest(state_kinds), unnest(state_keys), unnest(state_versions), unnest(state_data)
+        {_REPLACE_STATE};
+    END IF;
+    IF deleted_keys IS NOT NULL THEN
+        FOR i IN 1 .. cardinality(deleted_keys) LOOP
+            DELETE FROM tenure_entity_states WHERE kind = deleted_kinds[i] AND key = deleted_keys[i];
+        END LOOP;
+    END IF;
+    IF reply_ids IS NOT NULL THEN
+        INSERT INTO tenure_entity_replies
+        SELECT unnest(reply_kinds), unnest(reply_keys), unnest(reply_ids), unnest(reply_types),
+            {NOW} + unnest(reply_ttls), unnest(reply_data)
+        {_REPLACE_REPLY};
+    END IF;
+    IF consumed_ids IS NOT NULL THEN
+        DELETE FROM tenure_entity_messages WHERE id = ANY (consumed_ids);
+    END IF;
+    IF updated_ids IS NOT NULL THEN
+        FOR change IN SELECT * FROM unnest(
+            updated_ids, updated_due, updated_attempts, updated_errors, updated_unfinished, updated_scheduled
+        ) u (id, due, attempts, error, unfinished, scheduled) LOOP
+            UPDATE tenure_entity_messages SET due = change.due, attempts = change.attempts, error = change.error,
+                unfinished = change.unfinished, scheduled = change.scheduled WHERE id = change.id;
+        END LOOP;
+    END IF;
+    IF added_ids IS NOT NULL THEN
+        INSERT INTO tenure_entity_messages ({MESSAGE_COLUMNS})
+        SELECT unnest(added_ids), unnest(added_partitions), unnest(added_kinds), unnest(added_keys),
+            unnest(added_types), unnest(added_data), unnest(added_due), unnest(added_reminders), unnest(added_every),
+            unnest(added_attempts), unnest(added_errors), unnest(added_unfinished), unnest(added_scheduled)
+        ON CONFLICT (id) DO NOTHING;
+    END IF;""",
+)
+
+# The most common commit of a lightly loaded host: one state and at most one reply.
+COMMIT_TURN: Final = _procedure(
+    "tenure_entity_commit_turn",
+    """INOUT stale json, number bigint, fence_name text, fence_epoch bigint,
+    state_kind text, state_key bytea, state_version bigint, state_data bytea,
+    reply_kind text, reply_key bytea, reply_id bytea, reply_type text, reply_ttl float8, reply_data bytea""",
+    "",
+    f"""
+    INSERT INTO tenure_entity_states SELECT state_kind, state_key, state_version, state_data
+    FROM tenure_entity_partitions
+    WHERE name = fence_name AND epoch = fence_epoch AND {_THIS_RUN} AND last_commit < number FOR SHARE
+    {_REPLACE_STATE};
+    IF NOT FOUND THEN
+        SELECT json_agg(name) INTO stale FROM (VALUES (fence_name, fence_epoch)) f (name, epoch)
+        WHERE NOT EXISTS (SELECT {_CURRENT});
+    ELSIF reply_id IS NOT NULL THEN
+        INSERT INTO tenure_entity_replies
+        VALUES (reply_kind, reply_key, reply_id, reply_type, {NOW} + reply_ttl, reply_data) {_REPLACE_REPLY};
+    END IF;""",
+    _INDEX_LOOKUPS,
+)
+
+CHECK_EPOCHS: Final = _function(
+    "tenure_entity_check_epochs",
+    "names text[], epochs bigint[]",
+    "stale json",
+    f"SELECT json_agg(f.name) FROM {_FENCES} WHERE (SELECT epoch {_CURRENT}) IS NULL",
+    _INDEX_LOOKUPS,
+)
+
+# One statement, so that states, reminders and replies come from one snapshot.
+LOAD: Final = _function(
+    "tenure_entity_load",
+    "text[], bytea[], text[], bytea[], bytea[]",
+    "kind text, key bytea, data bytea, version bigint, name bytea, message_type text, ttl float8",
+    f"""
+    SELECT e.kind, e.key, hit.* FROM unnest($1::text[], $2::bytea[]) e (kind, key), LATERAL (
+        SELECT data, version, NULL::bytea, NULL::text, NULL::float8 FROM tenure_entity_states
+        WHERE kind = e.kind AND key = e.key
+        UNION ALL
+        SELECT id, NULL, reminder, NULL, NULL FROM tenure_entity_messages
+        WHERE kind = e.kind AND key = e.key AND reminder IS NOT NULL OFFSET 0
+    ) hit
+    UNION ALL
+    SELECT r.kind, r.key, hit.* FROM unnest($3::text[], $4::bytea[], $5::bytea[]) r (kind, key, id), LATERAL (
+        SELECT data, NULL::bigint, request_id, message_type, expires - {NOW} AS ttl FROM tenure_entity_replies
+        WHERE kind = r.kind AND key = r.key AND request_id = r.id LIMIT 1
+    ) hit WHERE ttl > 0""",
+)
+
+_FIRST_DUE_AFTER: Final = "(SELECT due FROM tenure_entity_messages WHERE due > {} ORDER BY due LIMIT 1)"
+# Searching by partition makes the cost independent of the backlog of other nodes. The last row has the next due time.
+DUE: Final = _function(
+    "tenure_entity_due",
+    "text[], float8, bigint, text[], bytea[]",
+    """seq bigint, id bytea, partition text, kind text, key bytea, message_type text, data bytea, due float8,
+    reminder bytea, every float8, attempts bigint, error text, unfinished bigint, scheduled float8""",
+    f"""
+    SELECT page.* FROM (VALUES ('-infinity'::float8, 0::float8), (0, $2::float8)) span (after, until), LATERAL (
+        SELECT m.* FROM unnest($1::text[]) p (name), LATERAL (
+            SELECT seq, {MESSAGE_COLUMNS} FROM tenure_entity_messages
+            WHERE partition = p.name AND due > span.after AND due <= span.until
+                AND (kind, key) NOT IN (SELECT unnest($4::text[]), unnest($5::bytea[]))
+            ORDER BY due, seq LIMIT $3
+        ) m
+        WHERE {_FIRST_DUE_AFTER.format("span.after")} <= span.until
+        ORDER BY due, seq LIMIT $3
+    ) page
+    UNION ALL
+    SELECT NULL, NULL, NULL, NULL, NULL, NULL, NULL, {_FIRST_DUE_AFTER.format("$2")}, NULL, NULL, NULL, NULL,
+        NULL, NULL
+    ORDER BY due, seq""",
+)
+
+BACKLOG: Final = _function(
+    "tenure_entity_backlog",
+    "float8, bigint",
+    "pending bigint, dead bigint",
+    """SELECT
+    (SELECT count(*) FROM (SELECT FROM tenure_entity_messages WHERE due <= $1 ORDER BY due LIMIT $2) pending),
+    (SELECT count(*) FROM (SELECT FROM tenure_entity_messages WHERE due IS NULL ORDER BY due LIMIT $2) dead)""",
+)
+
+PURGE: Final = f"""SELECT {set_locally()}; DELETE FROM tenure_entity_replies WHERE ctid = ANY (ARRAY(
+    SELECT ctid FROM tenure_entity_replies WHERE expires <= {NOW} LIMIT {{:d}} FOR UPDATE SKIP LOCKED))"""

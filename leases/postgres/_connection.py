@@ -1,0 +1,160 @@
+"""One libpq connection on Trio."""
+
+from __future__ import annotations
+
+import select
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING, Final, final
+
+import psycopg
+import trio
+from psycopg import pq
+from trio.lowlevel import wait_readable, wait_writable
+
+from ._error_mapping import StatementFailed
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from psycopg.pq.abc import PGcancelConn, PGconn, PGresult
+
+_BINARY: Final = int(pq.Format.BINARY)
+_SUCCEEDED: Final = (int(pq.ExecStatus.TUPLES_OK), int(pq.ExecStatus.COMMAND_OK))
+# With a fixed timeout, a large batch would time out and be retried forever.
+_BYTES_PER_EXTRA_SECOND: Final = 4 * 1024**2
+_CANCEL_TIMEOUT: Final = 2.0
+# The seconds to wait after each cancel request. The server ignores one that overtakes its statement.
+_CANCEL_WAITS: Final = (0.1, 0.4, 1.0, 2.0)
+
+
+class StatementTimedOut(StatementFailed):
+    """The server did not respond in time."""
+
+
+@final
+class Connection:
+    """Runs one statement at a time. Close it after `StatementFailed`, and `cancel` a statement that is abandoned."""
+
+    def __init__(self, pgconn: PGconn, timeout: float) -> None:
+        self.pgconn = pgconn
+        self._timeout = timeout
+        self._socket = pgconn.socket
+        self.is_busy = False
+        """Whether the server may still be running a statement."""
+        self._cancel_waits = iter(_CANCEL_WAITS)
+        self._warnings: list[str] = []
+        self._poll = select.poll()
+        self._poll.register(self._socket, select.POLLIN)
+        pgconn.nonblocking = 1
+        pgconn.notice_handler = partial(note_warning, self._warnings)
+
+    def close(self) -> None:
+        """Disconnect without waiting. A statement in flight may still commit."""
+        self.is_busy = False
+        self.pgconn.finish()
+
+    def is_stale(self) -> bool:
+        """Return whether the server sent anything while the connection was idle, as it does when it disconnects."""
+        return bool(self._poll.poll(0))
+
+    async def execute(self, sql: str, parameters: Sequence[bytes | None] | None, *, write: bool = False) -> PGresult:
+        """Run an unnamed statement, whose parameters and results are in binary format. A warning fails a `write`.
+
+        If `parameters` is None, run a script as one transaction, which commits without waiting for the client, and
+        return its last result as text.
+        """
+        self._warnings.clear()
+        if parameters is None:
+            result = await self._round_trip(partial(self.pgconn.send_query, sql.encode()), 0)
+        else:
+            formats = [_BINARY] * len(parameters)
+            send = partial(self.pgconn.send_query_params, sql.encode(), [*parameters], None, formats, _BINARY)
+            result = await self._round_trip(send, sum(map(len, filter(None, parameters))))
+        if write and self._warnings:
+            raise StatementFailed(self._warnings[0])
+        return result
+
+    async def cancel(self) -> None:
+        """End the running statement and disconnect. If the caller is cancelled, another call continues the work.
+
+        Disconnecting alone does not end a backend that waits for a lock or a standby. This gives up if the server is
+        unreachable, or if the statement outlasts several requests.
+        """
+        with suppress(psycopg.OperationalError, trio.TooSlowError):
+            for wait in self._cancel_waits:
+                with trio.fail_after(_CANCEL_TIMEOUT):
+                    await self._request_cancel()
+                with trio.move_on_after(wait):
+                    while self.pgconn.is_busy():
+                        await wait_readable(self._socket)
+                        self.pgconn.consume_input()
+                    break
+        self.close()
+
+    async def _request_cancel(self) -> None:
+        if not psycopg.capabilities.has_cancel_safe():  # Before version 17, libpq has only a blocking call.
+            await trio.to_thread.run_sync(self.pgconn.get_cancel().cancel, abandon_on_cancel=True)
+            return
+        request = self.pgconn.cancel_conn()
+        try:
+            request.start()
+            await poll_until_connected(request, request.poll)
+        finally:
+            request.finish()
+
+    async def _round_trip(self, send: Callable[[], None], size: int) -> PGresult:
+        """Send a request and read its results. The timeout restarts whenever data is transferred."""
+        pgconn, timeout = self.pgconn, self._timeout + size // _BYTES_PER_EXTRA_SECOND
+        last: PGresult | None = None
+        try:
+            self.is_busy = True
+            send()
+            while pgconn.flush():
+                with trio.move_on_after(timeout):
+                    await wait_writable(self._socket)
+                    continue
+                raise StatementTimedOut(f"timed out after {timeout:g} s while sending")
+            while True:
+                while pgconn.is_busy():
+                    with trio.move_on_after(timeout) as scope:
+                        await wait_readable(self._socket)
+                    # If this process was paused, the reply may have arrived long ago.
+                    if scope.cancelled_caught and not self._poll.poll(0):
+                        raise StatementTimedOut(f"no reply within {timeout:g} s")
+                    pgconn.consume_input()
+                if (result := pgconn.get_result()) is None:
+                    assert last is not None
+                    self.is_busy = False
+                    return last
+                if result.status not in _SUCCEEDED:
+                    self.is_busy = False
+                    raise _failure(result)
+                last = result
+        except psycopg.OperationalError as error:
+            self.is_busy = False
+            raise StatementFailed(str(error)) from None
+
+
+async def poll_until_connected(connection: PGconn | PGcancelConn, poll: Callable[[], int]) -> None:
+    """Drive libpq's handshake for a connection or a cancel request. Raises `psycopg.OperationalError`."""
+    status: int = pq.PollingStatus.WRITING
+    while status != pq.PollingStatus.OK:
+        if connection.status == pq.ConnStatus.BAD:
+            raise psycopg.OperationalError(connection.error_message.decode(errors="replace"))
+        await (wait_readable if status == pq.PollingStatus.READING else wait_writable)(connection.socket)
+        status = poll()
+
+
+def note_warning(warnings: list[str], notice: PGresult) -> None:
+    """Keep the last warning. It is the only sign of a commit that a synchronous standby may lack."""
+    if notice.error_field(pq.DiagnosticField.SEVERITY_NONLOCALIZED) == b"WARNING":
+        warnings[:] = [f"the server warned: {_failure(notice)}"]
+
+
+def _failure(result: PGresult) -> StatementFailed:
+    """Describe an error without its DETAIL field, which can quote stored values."""
+    field = pq.DiagnosticField
+    message = result.error_field(field.MESSAGE_PRIMARY) or result.error_message
+    sqlstate = result.error_field(field.SEVERITY_NONLOCALIZED) == b"ERROR" and result.error_field(field.SQLSTATE)
+    return StatementFailed(message.decode(errors="replace"), (sqlstate or b"").decode())

@@ -1,0 +1,45 @@
+"""Transaction-local settings that make a write safe, whatever the server's defaults are."""
+
+from __future__ import annotations
+
+
+def lock_timeout(timeout: float) -> int:
+    """Return milliseconds below the client's `timeout` in seconds, so that a blocked write has a known outcome."""
+    return max(1, int(timeout * 800))
+
+
+def _write_settings(lock_milliseconds: str) -> str:
+    # PostgreSQL reports an interrupted wait for a synchronous standby as a success with a warning, which
+    # `client_min_messages` could hide.
+    return f"""set_config('lock_timeout', {lock_milliseconds}::text, true)
+        || set_config('client_min_messages', 'warning', true)
+        || set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true)"""
+
+
+def script_settings(timeout: float, mode: str = "READ COMMITTED") -> str:
+    """Return the first statements of a transaction that is sent as text. `mode` starts with an isolation level."""
+    return f"""SET TRANSACTION ISOLATION LEVEL {mode};
+        SET LOCAL statement_timeout = 0;
+        SELECT {_write_settings(str(lock_timeout(timeout)))};"""
+
+
+def write_procedure(name: str, parameters: str, variables: str, body: str) -> str:
+    """Return the definition of a procedure that runs `body` in read committed mode, and commits.
+
+    An ordinary statement holds its row locks until the client's Sync message arrives, so a client that is paused or cut
+    off just before that message would block others indefinitely. The procedure's last parameter is `lock_timeout`.
+    A `statement_timeout` still applies, because its timer starts before the procedure does.
+    """
+    # An assignment is much cheaper than PERFORM or SET LOCAL, and a procedure with a SET clause cannot commit.
+    return f"""CREATE PROCEDURE {name}({parameters}, lock_timeout bigint) LANGUAGE plpgsql AS $$
+DECLARE
+    settings text; {variables}
+BEGIN
+    IF current_setting('transaction_isolation') <> 'read committed' THEN
+        COMMIT;
+        SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+    END IF;
+    settings := {_write_settings("lock_timeout")};{body}
+    COMMIT;
+END $$;
+"""
