@@ -23,6 +23,7 @@ SUBCOMMANDS = {
     "redrive": "Make dead letters due again.",
     "export": "Write a consistent snapshot of the store to a JSON Lines file.",
     "import": "Import an export file into a new or empty store, in one transaction.",
+    "migrate": "Create the store's tables, or upgrade them to this release's format. That fences older processes.",
 }
 
 
@@ -79,5 +80,7 @@ def subcommand_parser(name: str) -> Parser:
             "--partitions", type=integer(1, 1024), metavar="N", help="Partitions of a new store (default: as exported)."
         )
         add("--replace", action="store_true", help="Delete all entities in the store, in the same transaction.")
+    elif name == "migrate":
+        add("--partitions", type=integer(1, 1024), metavar="N", help="Partitions of a new store (default: 64).")
     add("--json", dest="as_json", action="store_true", help="Print JSON.")
     return parser

@@ -28,7 +28,7 @@ from ._session import AdminError
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-EXPORT_FORMAT: Final = 1
+EXPORT_FORMAT: Final = 2
 MAX_LINE_LENGTH: Final = 32 * 1024**2
 
 
@@ -113,20 +113,23 @@ class MessageRecord(_Line, tag="message"):
     every: Annotated[float, Meta(gt=0)] | Literal["inf"] | None = None
     attempts: _Count = 0
     error: Annotated[str, Meta(pattern=r"\A[^\x00]*\Z")] = ""
+    unfinished: _Count = 0
+    scheduled: float | None = None
 
     @classmethod
     def from_row(cls, row: Sequence[Any]) -> Self:
-        message_id, _, kind, key, message_type, data, due, reminder, every, attempts, error = row
+        message_id, _, kind, key, message_type, data, due, reminder, every, *attempts = row
         name = None if reminder is None else _to_text(reminder)
         schedule = _finite(due), name, _finite(every)
-        return cls(kind, _to_text(key), message_id.hex(), message_type, data, *schedule, attempts, error)
+        return cls(kind, _to_text(key), message_id.hex(), message_type, data, *schedule, *attempts)
 
     def to_row(self, partitions: int) -> Sequence[object]:
         key = _to_bytes("key", self.key, 0 if self.type.startswith(CHANNEL_PREFIX) else MAX_KEY_BYTES)
         name = None if self.reminder is None else _to_bytes("reminder", self.reminder, MAX_NAME_BYTES)
         due, every = (None if value is None else float(value) for value in (self.due, self.every))
         address = bytes.fromhex(self.id), partition_of(self.type, key, partitions), self.type, key
-        return *address, self.message_type, self.data, due, name, every, self.attempts, self.error
+        attempts = self.attempts, self.error, self.unfinished, self.scheduled
+        return *address, self.message_type, self.data, due, name, every, *attempts
 
 
 Record: TypeAlias = StateRecord | ReplyRecord | MessageRecord

@@ -15,7 +15,7 @@ from actors.entities._stores._common import MESSAGE_COLUMNS
 from actors.entities._stores._protocol import IMMEDIATELY, StoredMessage
 from transport.wire._values import plain_value
 
-from ._session import AdminError, open_spool, open_transaction
+from ._session import AdminError, open_spool, open_transaction, readable
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -58,8 +58,8 @@ def list_entities(
 
 def show_entity(url: str, entity: Selection, limit: int) -> dict[str, Any]:
     """Describe one entity, with up to `limit` each of its reminders, pending messages and dead letters."""
-    with open_transaction(url, "show") as (transaction, partitions):
-        where, parameters, partition = entity.where, entity.parameters, entity.partition(partitions)
+    with open_transaction(url, "show") as (transaction, metadata):
+        where, parameters, partition = entity.where, entity.parameters, entity.partition(metadata.partitions)
         states = [*transaction.rows(f"SELECT version, data FROM tenure_entity_states WHERE {where}", parameters)]
         [(replies,)] = transaction.rows(f"SELECT count(*) FROM tenure_entity_replies WHERE {where}", parameters)
         counts = {"replies": replies}
@@ -74,7 +74,7 @@ def show_entity(url: str, entity: Selection, limit: int) -> dict[str, Any]:
         for group, condition in _GROUPS.items():
             source = f"FROM tenure_entity_messages WHERE {where} AND partition = ? AND {condition}"
             [(counts[group],)] = transaction.rows(f"SELECT count(*) {source}", [*parameters, partition])
-            query = f"SELECT {MESSAGE_COLUMNS} {source} ORDER BY due, seq LIMIT {limit:d}"
+            query = f"SELECT {readable(MESSAGE_COLUMNS, metadata)} {source} ORDER BY due, seq LIMIT {limit:d}"
             details[group] = [
                 _describe(StoredMessage(*row)) for row in transaction.rows(query, [*parameters, partition])
             ]

@@ -12,14 +12,14 @@ from ._session import AdminError, open_transaction
 if TYPE_CHECKING:
     from ._session import Selection
 
-_FENCE: Final = """INSERT INTO tenure_entity_partitions AS p VALUES (?, 1)
+_FENCE: Final = """INSERT INTO tenure_entity_partitions AS p (name, epoch) VALUES (?, 2)
     ON CONFLICT (name) DO UPDATE SET epoch = p.epoch + 1"""
 
 
 def delete_entity(url: str, entity: Selection, *, dead_letters: bool) -> dict[str, int]:
     """Delete all records of an entity, or only its dead letters. Return the number deleted from each table."""
-    with open_transaction(url, "delete", write=True) as (transaction, partitions):
-        where, parameters, partition = entity.where, entity.parameters, entity.partition(partitions)
+    with open_transaction(url, "delete", write=True) as (transaction, metadata):
+        where, parameters, partition = entity.where, entity.parameters, entity.partition(metadata.partitions)
         # The owner's next commit fails, so it reloads the entity instead of writing its cached state back.
         transaction.execute(_FENCE, [partition])
         messages = f"DELETE FROM tenure_entity_messages WHERE {where} AND partition = ?"
@@ -38,9 +38,10 @@ def delete_entity(url: str, entity: Selection, *, dead_letters: bool) -> dict[st
 
 def redrive(url: str, selection: Selection) -> dict[str, int]:
     """Make dead letters due again, and return their number. No fence is needed, because owners do not cache them."""
-    # A repeating reminder counts its period from its due time.
-    statement = f"""UPDATE tenure_entity_messages
-        SET due = CASE WHEN reminder IS NULL THEN 0 ELSE ? END, attempts = 0, error = ''
-        WHERE due IS NULL AND {selection.where}"""
-    with open_transaction(url, "redrive", write=True) as (transaction, _):
+    with open_transaction(url, "redrive", write=True) as (transaction, metadata):
+        # A repeating reminder that has no scheduled time counts its period from its due time.
+        statement = f"""UPDATE tenure_entity_messages
+            SET due = CASE WHEN reminder IS NULL THEN 0 ELSE ? END, attempts = 0, error = ''
+                {", unfinished = 0" if metadata.format > 1 else ""}
+            WHERE due IS NULL AND {selection.where}"""
         return {"dead_letters": transaction.execute(statement, [wall_time(), *selection.parameters])}

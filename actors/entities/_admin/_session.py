@@ -14,6 +14,7 @@ from lifecycle._util._struct import Struct
 if TYPE_CHECKING:
     from collections.abc import Generator
 
+    from actors.entities._stores._metadata import StoreMetadata
     from actors.entities._stores._protocol import AdminTransaction
 
 
@@ -62,6 +63,18 @@ def is_storable(text: str) -> bool:
     return "\0" not in text and text.encode(errors="ignore").decode() == text
 
 
+def require_sql_store(url: str) -> str:
+    """Return the backend of `url`."""
+    if (backend := backend_of(url)) == "memory":
+        raise AdminError("an embedded store is private to its process; use a sqlite: or postgresql:// URL")
+    return backend
+
+
+def readable(columns: str, metadata: StoreMetadata) -> str:
+    """Substitute defaults for the columns that a store of format 1 lacks."""
+    return columns.replace("unfinished, scheduled", "0, NULL") if metadata.format == 1 else columns
+
+
 def open_spool() -> IO[bytes]:
     """Return a temporary file for the output of a transaction, which is in memory while it is small.
 
@@ -71,11 +84,11 @@ def open_spool() -> IO[bytes]:
 
 
 @contextmanager
-def open_transaction(url: str, operation: str, *, write: bool = False) -> Generator[tuple[AdminTransaction, int]]:
-    """Yield a transaction and the store's partition count. A read transaction sees one snapshot. Creates nothing."""
-    backend = backend_of(url)
-    if backend == "memory":
-        raise AdminError("an embedded store is private to its process; use a sqlite: or postgresql:// URL")
+def open_transaction(
+    url: str, operation: str, *, write: bool = False
+) -> Generator[tuple[AdminTransaction, StoreMetadata]]:
+    """Yield a transaction and the store's metadata. A read sees one snapshot. Creates and migrates nothing."""
+    backend = require_sql_store(url)
     if backend == "sqlite":
         from actors.entities._stores._sqlite._admin import begin
     else:
@@ -84,4 +97,4 @@ def open_transaction(url: str, operation: str, *, write: bool = False) -> Genera
         if transaction is None:
             hint = "the path and its permissions" if backend == "sqlite" else "the database name and search_path"
             raise StoreMissing(f"there is no entity store at this URL; check {hint}")
-        yield transaction, check_metadata(transaction.uid, [*transaction.rows(SELECT_METADATA)], None).partitions
+        yield transaction, check_metadata(transaction.uid, [*transaction.rows(SELECT_METADATA)], None)

@@ -1,4 +1,4 @@
-"""Export a store to a file, and import one."""
+"""Export a store to a file, import one, and create or upgrade its tables."""
 
 from __future__ import annotations
 
@@ -13,10 +13,11 @@ from typing import IO, TYPE_CHECKING, Final
 import trio
 from msgspec import msgpack
 
+from actors.entities._stores._metadata import FORMAT
 from actors.entities._stores._open import open_entity_store
 
 from ._export_format import EXPORT_FORMAT, RECORD_TYPES, ExportReader, Footer, Header, encode_line
-from ._session import AdminError, StoreMissing, open_spool, open_transaction
+from ._session import AdminError, StoreMissing, open_spool, open_transaction, readable, require_sql_store
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -44,10 +45,11 @@ def export_store(url: str, output: IO[bytes]) -> dict[str, int]:
 
 def _write_snapshot(url: str, output: IO[bytes]) -> dict[str, int]:
     counts = {cls.table: 0 for cls in RECORD_TYPES}
-    with open_transaction(url, "export") as (transaction, partitions):
-        output.write(encode_line(Header(EXPORT_FORMAT, partitions)))
+    with open_transaction(url, "export") as (transaction, metadata):
+        output.write(encode_line(Header(EXPORT_FORMAT, metadata.partitions)))
         for cls in RECORD_TYPES:
-            for row in transaction.rows(f"SELECT {cls.columns} FROM tenure_entity_{cls.table} ORDER BY {cls.order}"):
+            columns = readable(cls.columns, metadata)
+            for row in transaction.rows(f"SELECT {columns} FROM tenure_entity_{cls.table} ORDER BY {cls.order}"):
                 output.write(encode_line(cls.from_row(row)))
                 counts[cls.table] += 1
     output.write(encode_line(Footer(sum(counts.values()))))
@@ -79,7 +81,7 @@ def import_store(url: str, file: BufferedReader, partitions: int | None, *, repl
     `partitions` defaults to the count of the store, or to that of the export if the store is new.
     """
     with suppress(StoreMissing), open_transaction(url, "import") as (transaction, stored):
-        partitions = partitions or stored
+        partitions = partitions or stored.partitions
         if not replace:
             _check_empty(transaction)
     reader = ExportReader(file)
@@ -92,7 +94,7 @@ def import_store(url: str, file: BufferedReader, partitions: int | None, *, repl
             spool.write(len(page).to_bytes(4) + page)
             counts[cls.table] += len(rows)
         spool.seek(0)
-        trio.run(_create_store, url, partitions)
+        migrate_store(url, partitions)
         with open_transaction(url, "import", write=True) as (transaction, _):
             transaction.block_writers()
             transaction.execute("UPDATE tenure_entity_partitions SET epoch = epoch + 1")
@@ -126,6 +128,12 @@ def _check_empty(transaction: AdminTransaction) -> None:
         raise AdminError(f"{transaction.uid} already has entities; use an empty store, or --replace to delete them all")
 
 
-async def _create_store(url: str, partitions: int) -> None:
-    async with open_entity_store(url, partitions):
-        pass
+def migrate_store(url: str, partitions: int | None) -> dict[str, int]:
+    """Create the store or upgrade it to the current format, and return its format and partition count."""
+
+    async def open_once() -> int:
+        async with open_entity_store(url, partitions) as store:
+            return store.partitions
+
+    require_sql_store(url)
+    return {"format": FORMAT, "partitions": trio.run(open_once)}

@@ -56,6 +56,7 @@ class PostgresEntityStore:
         self.uid: str = url.uid
         self.id: str = ""
         self.partitions: int = 0
+        self.owner_changes: None = None
         self._url = url
         self._lock_timeout = bigint(lock_timeout(url.timeout))
         self._pool = ConnectionPool(url, MAX_CONNECTIONS - 1, self._set_up)
