@@ -6,7 +6,7 @@ from math import inf
 
 import attrs
 
-from tests.acceptance._delay import delay
+from tests.acceptance._delay import STEP, delay
 from tests.acceptance._events import PLANNED_FAILURE, DeadLetter, Logged, Measured
 from tests.acceptance._excuses import (
     COMMIT_WITHIN,
@@ -37,11 +37,20 @@ def once(history):
     for executions in history.executions_of.values():
         for each, following in zip(executions, [*executions[1:], None], strict=True):
             work = each.work
-            if each.outcome == "ok" and (following is None or following.start - each.start > work.every / 2 > 0):
+            if each.outcome == "ok" and (following is None or _is_later_tick(history, each, following)):
                 continue
             if not (_has_failed(each) or excuses.is_interrupted(each) or excuses.is_taken_over(each)):
                 what = "ran again after it succeeded" if each.outcome == "ok" else f"was aborted ({each.outcome})"
                 yield f"{work.id} {what} in {each.process.name} at {history.at(each.end)}"
+
+
+def _is_later_tick(history, earlier, later):
+    """Return whether a repeating reminder became due again between two of its starts. A retry can end just before."""
+    work = earlier.work
+    if not work.every:
+        return False
+    first = history.executions_of[f"{work.id}/schedule"][-1].start + work.after - STEP
+    return (earlier.start - first) // work.every < (later.start - first) // work.every
 
 
 def _has_failed(execution):

@@ -76,6 +76,12 @@ class StoreFaults:
         return call
 
 
+def fence(store):
+    """Increment all epochs of a memory store behind its hosts' backs, as `tenure entities` does."""
+    partitions = store._tables._partitions
+    partitions.update({name: (epoch + 1, owner) for name, (epoch, owner) in partitions.items()})
+
+
 @pytest.fixture
 def faults(monkeypatch):
     return StoreFaults(monkeypatch)

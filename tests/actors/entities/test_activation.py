@@ -49,7 +49,7 @@ async def test_burst_of_keys_is_loaded_in_batches_within_the_limit(autojump_cloc
         assert 10 < max(len(keys) for (keys, _), _ in faults.calls["load"]) <= 50
         await trio.sleep(1)
         gc.collect()
-        assert sum(type(each) is Activation and each.partition.state == "serving" for each in gc.get_objects()) < 55
+        assert sum(type(each) is Activation and not each.partition.is_closed for each in gc.get_objects()) < 55
 
 
 @pytest.mark.parametrize("callee", ["new", "key9"])

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import pytest
 import trio
 
 from actors.entities._stores._memory import MemoryEntityClient
-from leases import StoreUnavailable
+from actors.node import NotDelivered
+from leases import StoreFull
 
-from ._journal import Journal, Script, Write, read
+from ._journal import Journal, Script, Write, in_order, read
+from .conftest import fence
 
 
 async def test_outbox_message_read_before_a_takeover_is_not_applied_twice(autojump_clock, serve, monkeypatch):
@@ -25,23 +28,45 @@ async def test_outbox_message_read_before_a_takeover_is_not_applied_twice(autoju
         await old.ref(Journal, "a").ask(Script(tell=(("b", "once"),)))
         await arrived.wait()
         async with serve(partitions=1) as new:
+            await read(new, "b")  # This request moves the partition.
             await trio.sleep(2)
             assert await read(new, "b") == ["once"]
-        assert await read(old, "b") == ["once"]  # This request makes it acquire the partition again.
+        assert await read(old, "b") == ["once"]
         released.set()
         await trio.sleep(2)
         assert await read(old, "b") == ["once"]
 
 
 async def test_turn_that_follows_a_failed_commit_is_not_committed(autojump_clock, serve, faults):
-    """Its state contains the failed turn, which is going to run again."""
-    async with serve() as entities:
-        assert await read(entities, "a") == []
-        faults.delay = 1
-        faults.errors["commit"] = [StoreUnavailable("db", "commit", "connection refused")]
-        faults.errors["acquire"] = [StoreUnavailable("db", "acquire", "connection refused")] * 10
+    """Its state contains the failed turn. Other keys of the partition are not affected."""
+    async with serve(partitions=1) as entities:
+        ref, faults.delay, faults.errors["commit"] = entities.ref(Journal, "a"), 1, [StoreFull("db", "commit")]
+        slow = entities.ref(Journal, "slow").ask(Script(sleep=10), timeout=11.5)
+        error, *replies = await in_order(ref.ask(Write("1")), ref.ask(Script(write="2", sleep=0.5)), slow)
+        assert (type(error), replies) == (NotDelivered, [["2"], []])
+
+
+@pytest.mark.parametrize("interval", [0.3, 1.1, 4])
+async def test_requests_wait_for_a_cancelled_turn_and_keep_their_order(autojump_clock, serve, interval):
+    running = []
+
+    class SlowToCancel(Journal):
+        async def script(self, msg):
+            running.append(msg)
+            try:
+                assert running == [msg]
+                return await super().script(msg)
+            finally:
+                with trio.CancelScope(shield=True):
+                    await trio.sleep(msg.sleep)
+                running.remove(msg)
+
+    async with serve(SlowToCancel) as entities:
+        ref = entities.ref(SlowToCancel, "a")
         async with trio.open_nursery() as nursery:
-            for line in "12":
-                nursery.start_soon(entities.ref(Journal, "a").ask, Write(line))
-                await trio.sleep(0.5)
-        assert await read(entities, "a") == ["1", "2"]
+            for number in range(6):
+                nursery.start_soon(ref.ask, Script(write=str(number), sleep=0 if number else 5))
+                await trio.sleep(interval)
+                if number == 0:
+                    fence(serve.store)
+        assert await ref.ask(Script()) == list("012345")

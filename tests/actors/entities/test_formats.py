@@ -9,9 +9,9 @@ from pathlib import Path
 
 import msgspec
 import pytest
-
 from actors.entities._cluster._placement import HostRecord, place
 from actors.entities._cluster._protocol import Invoke, MessagesDue, Response, register_messages
+
 from actors.mq._payload._codec import unpack_contiguous
 from transport.wire import Messages, NamesReceived
 from transport.wire._values import ValueCodec

@@ -15,6 +15,7 @@ from actors.mq import open_kv_client
 from leases import OutcomeUnknown, StoreUnavailable
 
 from ._journal import Journal, Lines, Read, Script, Write, in_order, read
+from .conftest import fence
 
 
 async def test_reminder_fires_once_on_time(autojump_clock, serve):
@@ -178,7 +179,8 @@ async def test_published_message_is_repeated_with_the_same_id(autojump_clock, se
         with pytest.raises(ActorCrashed):
             await ref.ask(Script(publish="rolled back", fail=True))
         await ref.ask(Script(publish="first"))
-        faults.errors["commit"] = [OutcomeUnknown("db", "commit", "connection reset")]
+        await trio.sleep(0.05)
+        fence(serve.store)
         await trio.sleep(5)
         await ref.ask(Script(publish="second"))
         messages = [await consumer.get() for _ in range(3)]

@@ -1,94 +1,155 @@
-"""A node serves a partition only while its record in the coordination store says so."""
+"""Processes on one store never repeat each other's turns, with or without links between them."""
 
 from __future__ import annotations
 
 import pytest
 import trio
 
-from actors.entities._cluster._ownership import Ownership
-from actors.entities._stores._memory import MemoryEntityClient
-from leases import Leases
+from actors.entities._partition_map import partition_of
+from tests._scale import scaled
 
-from ._journal import Journal, Script, in_order
-from .test_cluster import KEYS, TTL, Server, start
+from ._journal import Read, Script, Write, in_order
+from ._servers import KEYS, REBALANCING, TTL, Server, counting, each, start
 
-pytestmark = pytest.mark.tenure_simulation(seeds=1)
+pytestmark = pytest.mark.tenure_simulation(seeds=scaled(1, 5), check_replay=False)
 
-# A simulation repeats its test without undoing patches in between.
-WRITE, ACQUIRE, GRANT = Ownership._write, MemoryEntityClient.acquire, Leases.grant
+with_and_without_links = pytest.mark.parametrize("links", [True, False], ids=["links", "no-links"])
 
 
-def counting(runs):
-    """Return a journal that appends its key to `runs` whenever a script starts."""
+@with_and_without_links
+async def test_every_process_serves_every_key_and_repeats_no_turn(simulation, links, caplog):
+    runs = []
+    servers = await start(simulation, "abc", counting(runs), links=links)
+    results = await in_order(*(server.ask_all(Script(write="x", sleep=0.3)) for server in servers * 2))
+    assert [sorted(map(len, replies)) for replies in zip(*results, strict=True)] == each([1, 2, 3, 4, 5, 6])
+    await servers[0].ask_all(Script(remind="r", after=1))
+    await trio.sleep(3)
+    assert await servers[1].ask_all(Read()) == each([*"xxxxxxr"])
+    assert sorted(runs) == sorted(KEYS * 7)
+    assert ("asks it for the partitions" in caplog.text) != links
+    assert not any(server.entities.snapshot().fenced for server in servers)
 
-    class Counting(Journal):
-        async def script(self, msg):
-            runs.append(self.key)
-            return await super().script(msg)
 
-    return Counting
-
-
-async def test_late_claim_takes_no_partition_from_its_owner(simulation, monkeypatch):
-    delays, runs = [5], []
-
-    async def delay_first_claim(ownership, lease, record, version):
-        await trio.sleep(delays.pop() if record.owns and delays else 0)
-        return await WRITE(ownership, lease, record, version)
-
-    monkeypatch.setattr(Ownership, "_write", delay_first_claim)
+@with_and_without_links
+async def test_handover_never_overlaps_turns(simulation, links):
+    """A process joins during long turns, and the owner then stops. Queued turns move; running ones finish."""
+    runs = []
     cls = counting(runs)
-    _, owner = [await Server(name, [cls]).start(simulation) for name in "ab"]
-    await owner.ask_all(Script(sleep=4), cls)
-    assert sorted(runs) == sorted(KEYS)
+    (a,) = await start(simulation, "a", cls, links=links)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(a.ask_all, Script(write="x", sleep=25))
+        b = await Server("b", [cls], links=links).start(simulation)
+        await trio.sleep(REBALANCING)
+        assert (b.partitions > 0) == links, "partitions without long turns are shared"
+        nursery.start_soon(b.ask_all, Script(write="y"))
+        await a.stop()
+    assert await b.ask_all(Read()) == each(["x", "y"])
+    assert sorted(runs) == sorted(KEYS * 2)
+    assert b.partitions == 64
 
 
-async def test_late_acquisition_does_not_open_a_partition_that_has_moved(simulation, monkeypatch):
-    delays = [5]
-
-    async def delay_first_reply(client, names):
-        epochs = await ACQUIRE(client, names)
-        await trio.sleep(delays.pop() if delays else 0)
-        return epochs
-
-    monkeypatch.setattr(MemoryEntityClient, "acquire", delay_first_reply)
-    a, b = await start(simulation, "ab")
+async def test_long_turn_postpones_rebalancing_instead_of_stalling_its_partition(simulation):
+    (a,) = await start(simulation, "a")
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(a.ask_all, Script(sleep=25), map(str, range(400)))
+        b = await Server("b").start(simulation)
+        await trio.sleep(REBALANCING)
+        assert (await b.ask_all(Write("x"), timeout=0.5), b.partitions) == (each(1), 0)
     await trio.sleep(2)
-    assert 0 < b.partitions == 64 - a.partitions
+    assert 16 < b.partitions < 48
 
 
-async def test_node_serves_partitions_only_under_its_current_lease(simulation, monkeypatch):
-    handles, runs = [], []
-
-    async def record_grant(leases, ttl, *, label=""):
-        handle = await GRANT(leases, ttl, label=label)
-        if label == "entity partitions":
-            handles.append(handle)
-        return handle
-
-    async def lose_lease(entities):
-        handles.pop().release()  # The store keeps the lease, and the record, for up to one more TTL.
-        await trio.sleep(0.1)
-        assert a.partitions == 0
+async def test_owner_resumes_when_a_request_for_its_partition_is_withdrawn(simulation):
+    a, b = await start(simulation, "ab", links=False, partitions=1)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(a.ask_all, Script(sleep=20), ["slow"])
         await trio.sleep(1)
-
-    monkeypatch.setattr(Leases, "grant", record_grant)
-    cls = counting(runs)
-    a = await Server("a", [cls]).start(simulation)
-    await a.run(lose_lease)
-    await a.run(lambda entities: entities.ref(cls, "key").ask(Script(sleep=TTL)))
-    assert runs == ["key"], "the expiry of the old lease interrupted the turn"
+        assert {type(error) for error in await b.ask_all(Read(), timeout=2)} == {trio.TooSlowError}
+        assert await a.ask_all(Write("x"), timeout=2) == each(1)
 
 
 async def test_handover_starts_no_queued_turn_on_the_old_owner(simulation):
-    """Queued turns would delay the handover until it times out, which makes the running turn repeat."""
-    runs, keys = [], KEYS[:8]
-    cls = counting(runs)
-    a = await Server("a", [cls]).start(simulation)
+    a, b = await start(simulation, "ab", links=False, partitions=1)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(
-            a.run, lambda entities: in_order(*(entities.ref(cls, key).ask(Script(sleep=4)) for key in keys * 3))
-        )
-        await trio.sleep(0.5)
-        await Server("b", [cls]).start(simulation)
-    assert sorted(runs) == sorted(keys * 3)
+        nursery.start_soon(a.ask_all, Script(sleep=4), ["slow"] * 5)
+        await trio.sleep(1)
+        assert await b.ask_all(Write("x"), timeout=5) == each(1)
+
+
+async def test_turns_that_need_each_others_partitions_do_not_deadlock(simulation):
+    a, b = await start(simulation, "ab", links=False)
+    ours, theirs = (
+        [key for key in map(str, range(300)) if partition_of("", key.encode(), 64) == f"/{n}"] for n in "01"
+    )
+    await b.ask_all(Read(), theirs)
+    results = await in_order(
+        a.ask_all(Script(write="x", sleep=1, ask=(theirs[1],)), ours[:1], timeout=6),
+        b.ask_all(Script(write="x", sleep=1, ask=(ours[1],)), theirs[:1], timeout=6),
+    )
+    assert results == [[[]], [[]]]
+    assert await a.ask_all(Read(), [ours[0], theirs[0]]) == [["x"], ["x"]]
+
+
+@with_and_without_links
+async def test_host_that_loses_the_store_loses_its_partitions_and_starts_no_turn(simulation, links):
+    runs = []
+    a, b = await start(simulation, "ab", counting(runs), links=links)
+    await a.ask_all(Read())
+    async with trio.open_nursery() as nursery:
+        simulation.partition(["a"], ["store:postgresql"])
+        assert await b.ask_all(Write("x"), timeout=TTL + 2) == each(1)
+        nursery.start_soon(a.ask_all, Script(write="y"))
+        await trio.sleep(3)
+        assert not runs or links, "a stale owner started a turn"
+        simulation.heal()
+    assert await b.ask_all(Read()) == each(["x", "y"])
+    assert sorted(runs) == sorted(KEYS)
+
+
+@pytest.mark.parametrize("fault", ["outage", "pause"])
+async def test_turns_continue_after_the_ttl_if_nobody_has_taken_over(simulation, fault):
+    runs = []
+    servers = await start(simulation, "ab" if fault == "outage" else "a", counting(runs))
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(servers[0].ask_all, Script(write="x", sleep=3))
+        await trio.sleep(1)
+        simulation.partition(["a", "b"], ["store:postgresql"]) if fault == "outage" else servers[0].host.pause()
+        await trio.sleep(2 * TTL)
+        simulation.heal() if fault == "outage" else servers[0].host.resume()
+    assert await servers[0].ask_all(Read()) == each(["x"])
+    assert sorted(runs) == sorted(KEYS)
+
+
+async def test_paused_owner_starts_no_queued_turn_after_a_takeover(simulation):
+    runs = []
+    a, b = await start(simulation, "ab", counting(runs), links=False, partitions=1)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(a.ask_all, Script(write="x", sleep=2), ["key"] * 2)
+        await trio.sleep(1)
+        a.host.pause()
+        await b.ask_all(Write("x"), ["other"])
+        simulation.set_latency(0.2)
+        a.host.resume()
+    assert runs == ["key"] * 3, "only the interrupted turn runs again"
+
+
+@pytest.mark.parametrize("delay", [0, 4, 60])
+async def test_replacement_waits_only_for_the_rest_of_the_ttl(simulation, delay):
+    (a,) = await start(simulation, "a", links=False)
+    await a.ask_all(Write("x"))
+    a.host.crash()
+    await trio.sleep(delay)
+    b = await Server("b", links=False).start(simulation)
+    assert await b.ask_all(Write("x"), timeout=max(TTL - delay, 0.5)) == each(2)
+
+
+async def test_lost_replies_of_the_store_repeat_no_turn(simulation):
+    runs = []
+    (a,) = await start(simulation, "a", counting(runs), links=False, timeout=600)
+    simulation.lose_store_replies(0.3)
+    for count in range(1, 6):
+        assert await a.ask_all(Script(write="x", tell=(("sink", "y"),))) == each(["x"] * count)
+    simulation.lose_store_replies(0)
+    await trio.sleep(20)
+    assert await a.ask_all(Read(), ["sink"]) == [each("y") * 5]
+    assert sorted(runs) == sorted(KEYS * 5)

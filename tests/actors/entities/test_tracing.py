@@ -48,7 +48,8 @@ def provider(spans):
     return provider
 
 
-async def test_trace_and_baggage_reach_local_and_remote_handlers(provider, spans):
+async def test_trace_and_baggage_reach_local_and_remote_handlers(provider, spans, monkeypatch):
+    monkeypatch.setattr("actors.entities._hosts._ownership.SETTLING_TIME", 0)
     store, coordination = MemoryEntityStore(), MemoryStore()
 
     @asynccontextmanager

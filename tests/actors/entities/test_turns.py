@@ -7,11 +7,13 @@ from datetime import timedelta
 import pytest
 import trio
 
-from actors import ActorCrashed, AskCycle, MessageRefused
+from actors import ActorCrashed, ActorStopped, AskCycle, MessageRefused, open_system
+from actors.entities import open_entities
 from actors.node import DeliveryUnknown, NotDelivered, NotPortable
-from leases import OutcomeUnknown, PermissionRefused, StoreUnavailable
+from leases import NotAStore, OutcomeUnknown, PermissionRefused, StoreUnavailable
 
 from ._journal import Journal, Read, Script, Shielded, Write, in_order, read
+from .conftest import fence
 
 UNKNOWN = OutcomeUnknown("db", "commit", "connection reset")
 DOWN = StoreUnavailable("db", "connect", "connection refused")
@@ -134,26 +136,39 @@ async def test_repeated_request_id_returns_the_stored_reply_within_the_window(au
 
 
 @pytest.mark.parametrize("applied", [False, True])
-async def test_unknown_outcome_is_resolved_by_request_id(autojump_clock, serve, faults, applied):
-    faults.errors["commit"], faults.applies_failed_calls = [UNKNOWN], applied
-    async with serve() as entities:
-        assert await entities.ref(Journal, "a").ask(Script(write="x", tell=(("b", "y"),)), request_id="id") == ["x"]
-        await trio.sleep(2)
-        assert (await read(entities, "a"), await read(entities, "b")) == (["x"], ["y"])
+@pytest.mark.parametrize("tell", [(), (("b", "y"),)], ids=["state", "outbox"])
+async def test_unknown_outcome_is_resolved_without_repeating_a_turn(autojump_clock, serve, faults, applied, tell):
+    faults.errors["commit"], faults.applies_failed_calls, faults.delay = [UNKNOWN], applied, 2
+    async with serve(partitions=1) as entities:
+        ref = entities.ref(Journal, "a")
+        slow = entities.ref(Journal, "slow").ask(Script(sleep=20), timeout=23)
+        assert await in_order(ref.ask(Script(write="x", tell=tell)), slow) == [["x"], []]
+        await ref.ask(Write("z"))
+        await faults.failed[0]()  # The first attempt arrives late.
+    async with serve(partitions=1) as entities:
+        await trio.sleep(9)
+        assert (await read(entities, "a"), await read(entities, "b")) == (["x", "z"], ["y"] * len(tell))
 
 
+@pytest.mark.parametrize("request_id", [None, "id"])
 @pytest.mark.parametrize("applied", [False, True])
-async def test_unknown_outcome_without_id_is_reported_and_fenced(autojump_clock, serve, faults, applied):
+async def test_unknown_outcome_before_a_lost_epoch_needs_a_request_id(
+    autojump_clock, serve, faults, applied, request_id
+):
+    async def lose_epoch():
+        await trio.sleep(1.5)
+        fence(serve.store)
+
     faults.errors["commit"], faults.applies_failed_calls, faults.delay = [UNKNOWN], applied, 1
     async with serve() as entities:
         ref = entities.ref(Journal, "a")
-        error, lines = await in_order(ref.ask(Write("x")), ref.ask(Read()))
-        assert isinstance(error, DeliveryUnknown)
-        assert lines == ["x"] * applied
+        reply, lines, _ = await in_order(ref.ask(Write("x"), request_id=request_id), ref.ask(Read()), lose_epoch())
+        assert reply == 1 if request_id else isinstance(reply, DeliveryUnknown)
+        assert lines == ["x"] * (applied or bool(request_id))
         assert await faults.failed[0](), "the delayed write must be refused"
 
 
-@pytest.mark.parametrize("step", ["acquire", "load", "commit"])
+@pytest.mark.parametrize("step", ["renew", "load", "commit"])
 async def test_requests_wait_out_an_outage_in_order(autojump_clock, serve, faults, step, caplog):
     faults.errors[step], faults.delay = [DOWN] * 8, 0.1
     async with serve() as entities:
@@ -164,18 +179,19 @@ async def test_requests_wait_out_an_outage_in_order(autojump_clock, serve, fault
 
 
 async def test_timeout_names_the_store_error(autojump_clock, serve, faults):
-    faults.errors["acquire"] = [DOWN] * 1000
+    faults.errors["renew"] = [DOWN] * 1000
     async with serve() as entities:
         with pytest.raises(trio.TooSlowError, match="connection refused"):
             await read(entities, "a")
         assert entities.snapshot().in_flight == 0
 
 
-@pytest.mark.parametrize("step", ["acquire", "load", "commit"])
+@pytest.mark.parametrize("step", ["renew", "load", "commit"])
 async def test_permanent_store_error_is_reported_and_heals(autojump_clock, serve, faults, step):
     denied = PermissionRefused("db", step, "alice")
-    faults.errors[step] = [denied] * 100
     async with serve() as entities:
+        await trio.sleep(10)
+        faults.errors[step] = [denied] * 100
         with pytest.raises(NotDelivered) as caught:
             await entities.ref(Journal, "a").ask(Write("x"), timeout=1)
         assert caught.value.__cause__ is denied
@@ -184,15 +200,36 @@ async def test_permanent_store_error_is_reported_and_heals(autojump_clock, serve
         assert await read(entities, "a") == []
 
 
-async def test_replaced_owner_neither_reads_nor_writes_stale_state(autojump_clock, serve):
-    async with serve() as old:
-        await old.ref(Journal, "a").ask(Write("1"))
-        async with serve() as new:
-            assert await new.ref(Journal, "a").ask(Write("2")) == 2
-            assert await read(old, "a") == ["1", "2"]
-            assert await old.ref(Journal, "a").ask(Write("3")) == 3
-            assert await new.ref(Journal, "a").ask(Write("4")) == 4
-            assert old.snapshot().fenced == new.snapshot().fenced == 1
+async def test_permanent_error_at_the_start_is_raised(autojump_clock, serve, faults):
+    faults.errors["renew"] = [PermissionRefused("db", "renew", "alice")]
+    async with open_system() as system:
+        with pytest.raises(PermissionRefused):
+            async with open_entities(system, Journal, store="embedded:"):
+                pass
+
+
+@pytest.mark.parametrize("step", ["renew", "load", "commit"])
+async def test_store_that_cannot_recover_stops_the_system(autojump_clock, faults, step):
+    with pytest.RaisesGroup(
+        Exception, flatten_subgroups=True, allow_unwrapped=True, check=lambda e: "replaced" in repr(e)
+    ):
+        async with open_system() as system, open_entities(system, Journal, store="embedded:") as entities:
+            await trio.sleep(10)
+            faults.errors[step] = [NotAStore("db", "the file was replaced")] * 1000
+            for _ in range(20):
+                (error,) = await in_order(entities.ref(Journal, "a").ask(Write("x")))
+                assert isinstance(error, NotDelivered | ActorStopped)
+                await trio.sleep(1)
+
+
+@pytest.mark.parametrize("message", [Read(), Write("3")], ids=["read", "write"])
+async def test_replaced_owner_neither_reads_nor_writes_stale_state(autojump_clock, serve, message):
+    async with serve() as entities:
+        await entities.ref(Journal, "a").ask(Write("1"))
+        fence(serve.store)
+        serve.store._tables._states.clear()
+        assert await entities.ref(Journal, "a").ask(message) in ([], 1)
+        assert entities.snapshot().fenced
 
 
 async def test_handler_can_ask_other_entities_but_not_in_a_cycle(autojump_clock, serve):

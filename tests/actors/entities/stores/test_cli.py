@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import json
+import shutil
 import sqlite3
 import subprocess
 import sys
@@ -21,6 +22,7 @@ from actors import open_system
 from actors.cli import main
 from actors.entities import EntitySettings, open_entities
 from actors.entities._admin import _transfer
+from actors.entities._admin._session import open_transaction
 from actors.entities._partition_map import partition_of
 from actors.entities._stores._open import open_entity_store
 from actors.entities._stores._protocol import StoredState
@@ -158,7 +160,27 @@ def test_format_1_export_round_trips_exactly(cli, url, tmp_path):
     copy = tmp_path / "copy.jsonl"
     cli("export", url, copy)
     assert "File exists" in cli("export", url, copy, status=2)
-    assert (copy.read_text(), copy.stat().st_mode & 0o077) == (TEXT, 0)
+    assert (copy.read_text(), copy.stat().st_mode & 0o077) == (TEXT.replace('"entities":1', '"entities":2'), 0)
+
+
+def test_format_2_export_round_trips_exactly(cli, url):
+    export = ROOT / "tests/formats/entities-2/export.jsonl"
+    cli("import", url, export)
+    assert cli("export", url, "-") == export.read_text()
+
+
+def test_only_migrate_changes_the_format_of_a_store(cli, url, tmp_path):
+    if url.startswith("sqlite:"):
+        shutil.copy(EXPORT.with_name("shop.db"), tmp_path)
+    else:
+        sql(url, EXPORT.with_name("postgres.sql").read_bytes())
+    before = cli("export", url, "-")
+    assert cli("show", url, "Cart", "alice", "--json")["counts"]["dead_letters"] == 1
+    assert cli("redrive", url, "Order", "--json") == {"dead_letters": 0}
+    with open_transaction(url, "test") as (_, metadata):
+        assert metadata.format == 1
+    assert cli("migrate", url) == "The store has format: 2, partitions: 8.\n"
+    assert cli("export", url, "-") == before
 
 
 def test_a_pipe_moves_sqlite_to_postgres_with_another_partition_count(cli, sqlite_url, postgres_url):
@@ -248,7 +270,7 @@ def test_a_failed_import_rolls_back(cli, url, tmp_path):
 INVALID = {
     "it is empty": "",
     "invalid export header": '{"tubes":1,"jobs":0,"next":1}',
-    "format 2": '{"entities":2}',
+    "format 3": '{"entities":3}',
     "without an end record": "".join(LINES[:-1]),
     "truncated": TEXT[:-5],
     "found 11 records": TEXT.replace(LINES[3], ""),

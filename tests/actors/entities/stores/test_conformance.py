@@ -49,7 +49,9 @@ async def test_data_and_identity_survive_reopening(where):
             pass
     async with open_entity_store(where, None) as second:
         assert (second.id, second.partitions, await read(second)) == (first.id, 8, b"tea")
-        assert {name: owner for name, (_, owner) in (await renew(second)).partitions.items()} == dict.fromkeys(PARTITIONS, "host")
+        assert {name: owner for name, (_, owner) in (await renew(second)).partitions.items()} == dict.fromkeys(
+            PARTITIONS, "host"
+        )
 
 
 async def test_concurrent_first_opens_create_one_store(where):

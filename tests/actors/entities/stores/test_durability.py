@@ -16,7 +16,7 @@ from actors.entities._stores._open import open_entity_store
 from leases import StoreError
 from tests._fsyncs import record_fsyncs
 from tests._postgres import sql
-from tests.actors.entities.stores._data import ALICE, put, read, sample, write
+from tests.actors.entities.stores._data import ALICE, acquire, put, read, sample, write
 from tools.conformance import ROOT
 
 SQLITE_FULL = 2
@@ -75,13 +75,13 @@ async def assert_blocks_acquire(url, function, *args):
             while not await trio.to_thread.run_sync(sql, url, waiting):
                 assert time.monotonic() < deadline
             with pytest.raises(StoreError, match="lock"):
-                await successor.acquire(["Cart/0"])
+                await acquire(successor, ["Cart/0"])
 
 
 @pytest.mark.parametrize("value", [b"tea", b"tea" * 1000], ids=["statement", "procedure"])
 async def test_no_partition_is_acquired_between_an_epoch_check_and_its_commit(postgres_url, mock_clock, value):
     async with open_entity_store(postgres_url, 8) as store:
-        await assert_blocks_acquire(postgres_url, store.commit, await store.acquire(["Cart/0"]), put(value))
+        await assert_blocks_acquire(postgres_url, store.commit, await acquire(store, ["Cart/0"]), put(value))
         assert await read(store) == value
 
 

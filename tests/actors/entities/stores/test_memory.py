@@ -11,7 +11,7 @@ from actors.entities._stores._open import open_entity_store
 from actors.entities._stores._protocol import StoredReply
 from actors.testing import run_simulation
 from leases import OutcomeUnknown, StoreUnavailable
-from tests.actors.entities.stores._data import ALICE, batch, put, read, write
+from tests.actors.entities.stores._data import ALICE, acquire, batch, put, read, write
 
 pytestmark = pytest.mark.tenure_simulation(seeds=2)
 
@@ -52,7 +52,7 @@ async def test_a_database_is_shared_and_a_file_belongs_to_its_host(simulation, u
 
 async def test_outages_and_partitions(simulation):
     async with open_entity_store(POSTGRES, 8) as store:
-        epochs = await store.acquire(["Cart/0"])
+        epochs = await acquire(store, ["Cart/0"])
         simulation.stop_store()
         with pytest.raises(StoreUnavailable, match="down"):
             await store.commit(epochs, put(b"rejected"))
@@ -72,7 +72,7 @@ def test_timed_out_writes_apply_early_or_late_and_replay_exactly():
 
     async def main(simulation):
         async with open_entity_store(POSTGRES, 8) as store:
-            epochs, was_early = await store.acquire(["Cart/0"]), []
+            epochs, was_early = await acquire(store, ["Cart/0"]), []
             for value in map(bytes, range(100)):
                 simulation.lose_store_replies(1)
                 with pytest.raises(OutcomeUnknown):

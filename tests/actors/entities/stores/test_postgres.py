@@ -16,10 +16,10 @@ from functools import partial
 import psycopg
 import pytest
 import trio
+from actors.entities._stores._postgres._pool import MAX_CONNECTIONS
 
 from actors import InvalidSetting
 from actors.entities._stores._open import open_entity_store
-from actors.entities._stores._postgres._pool import MAX_CONNECTIONS
 from leases import (
     CertificateRefused,
     LoginRefused,

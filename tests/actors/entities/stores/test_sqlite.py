@@ -1,7 +1,8 @@
-"""SQLite: sharing the file, its permissions, and unusable files."""
+"""SQLite: sharing the file, migration, and unusable files."""
 
 from __future__ import annotations
 
+import shutil
 import sqlite3
 import sys
 import threading
@@ -15,7 +16,8 @@ from actors import InvalidSetting
 from actors.entities._stores._open import open_entity_store
 from leases import NO_LEASE, NewerFormat, NotAStore, StoreFull, StoreUnavailable, open_store
 from tests._subprocess import running
-from tests.actors.entities.stores._data import assert_holds_sample, batch, put, read, sample, write
+from tests.actors.entities.stores._data import acquire, assert_holds_sample, batch, put, read, sample, write
+from tools.conformance import ROOT
 
 
 @pytest.fixture
@@ -44,11 +46,11 @@ async def test_one_file_holds_entities_and_leases(url, entities_first):
 WORKER = """
 import sys, trio
 from actors.entities._stores._sqlite._store import open_sqlite
-from tests.actors.entities.stores._data import put
+from tests.actors.entities.stores._data import acquire, put
 
 async def main(url, name):
     async with open_sqlite(url, 8) as store:
-        await store.commit(await store.acquire([name]), put(store.id.encode(), (name, b"")))
+        await store.commit(await acquire(store, [name]), put(store.id.encode(), (name, b"")))
         print(end="c", flush=True)
         await trio.sleep_forever()
 
@@ -69,16 +71,27 @@ async def test_processes_start_at_once_and_their_commits_survive_a_kill(url):
         assert [await read(store, (name, b"")) for name in "ABC"] == [store.id.encode()] * 3
 
 
-@pytest.mark.parametrize("exists", [False, True])
-@pytest.mark.parametrize(("mode", "expected"), [(0o644, 0o600), (0o664, 0o660), (0o666, 0o666)])
-async def test_only_writers_of_the_database_can_read_the_owners_file(path, url, mode, expected, exists):
-    owners = path.with_name("shop.db-owners")
-    for file, initial in [(path, mode), (owners, 0o666)][: 1 + exists]:
-        file.touch()
-        file.chmod(initial)
-    async with open_entity_store(url, 8) as store, open_store(f"{store.coordination_url}?timeout=60"):
-        assert store.coordination_url == f"sqlite:{owners}"
-        assert [file.stat().st_mode & 0o777 for file in path.parent.glob("*-owners*")] == [expected] * 3
+def test_a_running_process_of_format_1_is_fenced_with_a_clear_error(path, url):
+    shutil.copy(ROOT / "tests/formats/entities-1/shop.db", path)
+    epochs = "SELECT name, epoch FROM tenure_entity_partitions"
+    with closing(sqlite3.connect(path)) as old:
+        before = old.execute(epochs).fetchall()
+        trio.run(assert_holds_sample, url)
+        assert set(before).isdisjoint(old.execute(epochs))
+        for name in before[0][0], "New/0":
+            with pytest.raises(sqlite3.Error, match="upgraded this entity store to format 2; stop this process"):
+                old.execute(
+                    "INSERT INTO tenure_entity_partitions VALUES (?, 1) ON CONFLICT (name) DO UPDATE SET epoch = epoch + 1",
+                    [name],
+                )
+
+
+async def test_a_running_process_notices_a_newer_format(path, url):
+    async with open_entity_store(url, 8) as store:
+        with closing(sqlite3.connect(path)) as newer:
+            newer.executescript("UPDATE tenure_entity_meta SET format = 3; DROP TABLE tenure_entity_hosts")
+        with pytest.raises(NewerFormat):
+            await acquire(store, ["Cart/0"])
 
 
 @pytest.mark.parametrize(
@@ -86,7 +99,7 @@ async def test_only_writers_of_the_database_can_read_the_owners_file(path, url, 
     [
         ("UPDATE tenure_entity_meta SET partitions = 9", InvalidSetting),
         ("UPDATE tenure_entity_meta SET hash = 'crc32'", InvalidSetting),
-        ("UPDATE tenure_entity_meta SET format = 2; ALTER TABLE tenure_entity_meta ADD extra", NewerFormat),
+        ("UPDATE tenure_entity_meta SET format = 3; ALTER TABLE tenure_entity_meta ADD extra", NewerFormat),
         ("DELETE FROM tenure_entity_meta", NotAStore),
         ("PRAGMA application_id = 7", NotAStore),
         (None, NotAStore),
@@ -121,7 +134,7 @@ async def test_a_held_write_lock_fails_only_writes(path, url, mock_clock, partit
                 for _ in range(3):  # By the third read, the worker has found the lock taken.
                     assert not await store.commit(epochs, batch())
                 mock_clock.jump(61)
-        await store.acquire(["Cart/0"])
+        await acquire(store, ["Cart/0"])
         assert await read(store) == b"old"
 
 

@@ -6,10 +6,10 @@ import traceback
 from pathlib import Path
 
 import pytest
+from actors.entities._stores._postgres._url import PostgresUrl
 
 from actors import InvalidSetting
 from actors.entities._stores._open import backend_of, open_entity_store
-from actors.entities._stores._postgres._url import PostgresUrl
 from leases import StoreUrlInvalid
 
 

@@ -91,7 +91,7 @@ def reply_before_commit(patch):
     submit = GroupCommitter.submit
 
     def reply_and_submit(self, turn):
-        if turn.call.stored is None:
+        if turn.call is not None and hasattr(turn.call.source, "_deliver"):
             turn.call.source._deliver(turn.call, turn.result)
             turn.call.is_abandoned = True
         submit(self, turn)
