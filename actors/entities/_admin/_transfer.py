@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from ._export_format import Record
 
 _PAGE_BYTES: Final = 1024**2
+_NEEDS_FORMAT_2: Final = "SELECT 1 FROM tenure_entity_messages WHERE unfinished > 0 OR scheduled IS NOT NULL LIMIT 1"
 _DUPLICATE_REMINDER: Final = """SELECT 1 FROM tenure_entity_messages WHERE reminder IS NOT NULL
     GROUP BY kind, key, reminder HAVING count(*) > 1 LIMIT 1"""
 
@@ -46,7 +47,9 @@ def export_store(url: str, output: IO[bytes]) -> dict[str, int]:
 def _write_snapshot(url: str, output: IO[bytes]) -> dict[str, int]:
     counts = {cls.table: 0 for cls in RECORD_TYPES}
     with open_transaction(url, "export") as (transaction, metadata):
-        output.write(encode_line(Header(EXPORT_FORMAT, metadata.partitions)))
+        # Format 1 lets an older release import the file.
+        version = EXPORT_FORMAT if metadata.format > 1 and [*transaction.rows(_NEEDS_FORMAT_2)] else 1
+        output.write(encode_line(Header(version, metadata.partitions)))
         for cls in RECORD_TYPES:
             columns = readable(cls.columns, metadata)
             for row in transaction.rows(f"SELECT {columns} FROM tenure_entity_{cls.table} ORDER BY {cls.order}"):

@@ -237,7 +237,6 @@ class Ownership:
             if (held, needed) in deadlocked:
                 text = "Rolling back a turn in %s that needs %s, whose owner needs this partition and has no link."
                 context.log.warning("deadlock", text, held, needed)
-                self._partitions.open[held].has_served = True
                 self._local.discard(entity)
         return replace(
             self._record,

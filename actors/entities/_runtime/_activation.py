@@ -330,7 +330,7 @@ class Activation:
         span: AbstractContextManager[object] = nullcontext()
         if tracer is not None and call.trace is not None:
             span = tracer.handling(attrs.evolve(call.trace, target=self._type.name, message=message))
-        self._current, self.partition.running[self] = call, trio.current_time()
+        self._current, self.partition.running[self], self.partition.has_served = call, trio.current_time(), True
         with scope, span:
             try:
                 reply = message_type.handler(instance, message)

@@ -28,7 +28,7 @@ class Partition:
     calls: int = 0
     """The accepted calls and deliveries that have not ended."""
     has_served: bool = False
-    """Whether a call has ended. Handing the partition over sooner could starve all hosts that compete for it."""
+    """Whether a turn has run. Handing the partition over sooner could starve all hosts that compete for it."""
     running: dict[object, float] = attrs.field(factory=dict)
     """The start time of each async handler, oldest first."""
     asking: int = 0

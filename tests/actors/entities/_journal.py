@@ -68,7 +68,7 @@ class Journal(Entity[Read | Write | Script | Shielded, Lines]):
         if msg.write is not None:
             self.state.lines.append(msg.write)
         for key, line in msg.tell:
-            self.tell(Journal, key, Write(line))
+            self.tell(type(self), key, Write(line))
         if msg.remind is not None:
             self.remind(msg.remind, Write(msg.remind), after=msg.after, every=msg.every)
         await trio.sleep(msg.sleep)

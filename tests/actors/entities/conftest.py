@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from contextlib import asynccontextmanager
 
 import pytest
@@ -74,6 +75,15 @@ class StoreFaults:
             return result
 
         return call
+
+
+@pytest.fixture
+def log(caplog):
+    """Like `caplog`, but also in a simulation, whose records do not propagate."""
+    logger = logging.getLogger("tenure.actors.entities")
+    logger.addHandler(caplog.handler)
+    yield caplog
+    logger.removeHandler(caplog.handler)
 
 
 def fence(store):

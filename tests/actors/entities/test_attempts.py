@@ -65,7 +65,7 @@ async def crash_on(server, starts, is_poison, seconds):
 
 
 @pytest.mark.parametrize(("max_attempts", "expected"), [(1, 3), (2, 3), (5, 5)])
-async def test_message_that_kills_its_process_becomes_a_dead_letter_alone(simulation, max_attempts, expected, caplog):
+async def test_message_that_kills_its_process_becomes_a_dead_letter_alone(simulation, max_attempts, expected, log):
     starts = []
     server = await Server("a", [partial(Worker, starts)], links=False, max_attempts=max_attempts).start(simulation)
     await send(server, "other", Work("innocent", 3), after=1)
@@ -77,7 +77,7 @@ async def test_message_that_kills_its_process_becomes_a_dead_letter_alone(simula
     assert [counts[f"{name} ended"] for name in ("innocent", "second", "third")] == [1, 1, 1]
     assert starts.index("second") < starts.index("third")
     assert server.entities.snapshot().dead_letters == 2
-    assert f"dead letter after {expected} attempts (its process died" in caplog.text
+    assert f"dead letter after {expected} attempts (its process died" in log.text
 
 
 async def test_crash_keeps_the_order_of_the_outbox(simulation):

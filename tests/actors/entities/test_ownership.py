@@ -17,7 +17,7 @@ with_and_without_links = pytest.mark.parametrize("links", [True, False], ids=["l
 
 
 @with_and_without_links
-async def test_every_process_serves_every_key_and_repeats_no_turn(simulation, links, caplog):
+async def test_every_process_serves_every_key_and_repeats_no_turn(simulation, links, log):
     runs = []
     servers = await start(simulation, "abc", counting(runs), links=links)
     results = await in_order(*(server.ask_all(Script(write="x", sleep=0.3)) for server in servers * 2))
@@ -26,7 +26,7 @@ async def test_every_process_serves_every_key_and_repeats_no_turn(simulation, li
     await trio.sleep(3)
     assert await servers[1].ask_all(Read()) == each([*"xxxxxxr"])
     assert sorted(runs) == sorted(KEYS * 7)
-    assert ("asks it for the partitions" in caplog.text) != links
+    assert ("asks it for the partitions" in log.text) != links
     assert not any(server.entities.snapshot().fenced for server in servers)
 
 
@@ -78,9 +78,8 @@ async def test_handover_starts_no_queued_turn_on_the_old_owner(simulation):
 
 async def test_turns_that_need_each_others_partitions_do_not_deadlock(simulation):
     a, b = await start(simulation, "ab", links=False)
-    ours, theirs = (
-        [key for key in map(str, range(300)) if partition_of("", key.encode(), 64) == f"/{n}"] for n in "01"
-    )
+    keys = [*map(str, range(300))]
+    ours, theirs = ([key for key in keys if partition_of("", key.encode(), 64) == name] for name in ("/0", "/1"))
     await b.ask_all(Read(), theirs)
     results = await in_order(
         a.ask_all(Script(write="x", sleep=1, ask=(theirs[1],)), ours[:1], timeout=6),

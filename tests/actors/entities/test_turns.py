@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import traceback
 from datetime import timedelta
 
 import pytest
@@ -152,9 +153,7 @@ async def test_unknown_outcome_is_resolved_without_repeating_a_turn(autojump_clo
 
 @pytest.mark.parametrize("request_id", [None, "id"])
 @pytest.mark.parametrize("applied", [False, True])
-async def test_unknown_outcome_before_a_lost_epoch_needs_a_request_id(
-    autojump_clock, serve, faults, applied, request_id
-):
+async def test_unknown_outcome_and_a_lost_epoch_need_a_request_id(autojump_clock, serve, faults, applied, request_id):
     async def lose_epoch():
         await trio.sleep(1.5)
         fence(serve.store)
@@ -210,16 +209,20 @@ async def test_permanent_error_at_the_start_is_raised(autojump_clock, serve, fau
 
 @pytest.mark.parametrize("step", ["renew", "load", "commit"])
 async def test_store_that_cannot_recover_stops_the_system(autojump_clock, faults, step):
-    with pytest.RaisesGroup(
-        Exception, flatten_subgroups=True, allow_unwrapped=True, check=lambda e: "replaced" in repr(e)
-    ):
+    errors = []
+
+    async def main():
         async with open_system() as system, open_entities(system, Journal, store="embedded:") as entities:
             await trio.sleep(10)
             faults.errors[step] = [NotAStore("db", "the file was replaced")] * 1000
-            for _ in range(20):
-                (error,) = await in_order(entities.ref(Journal, "a").ask(Write("x")))
-                assert isinstance(error, NotDelivered | ActorStopped)
+            while not system.stopping.is_set():
+                errors.extend(await in_order(entities.ref(Journal, "a").ask(Write("x"))))
                 await trio.sleep(1)
+
+    with trio.fail_after(60):
+        (error,) = await in_order(main())
+    assert "the file was replaced" in "".join(traceback.format_exception(error))
+    assert {type(error) for error in errors} - {ActorStopped} == {NotDelivered}
 
 
 @pytest.mark.parametrize("message", [Read(), Write("3")], ids=["read", "write"])

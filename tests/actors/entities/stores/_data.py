@@ -76,6 +76,14 @@ def sample(partitions):
     return batch(states, replies, added)
 
 
+def sample_2(partitions):
+    """Return the batch that tests/formats/entities-2 holds. It must never change."""
+    writes = sample(partitions)
+    tick = (6).to_bytes(16)
+    writes.added[tick] = replace(writes.added[tick], attempts=3, unfinished=2, scheduled=1893455000.5)
+    return writes
+
+
 async def write(url, writes, partitions=8):
     """Commit a batch, and return the epochs of all `Cart` partitions."""
     async with open_entity_store(url, partitions) as store:
@@ -85,7 +93,7 @@ async def write(url, writes, partitions=8):
         return epochs
 
 
-async def assert_holds_sample(url, partitions=8):
+async def assert_holds_sample(url, partitions=8, sample=sample):
     expected = sample(partitions)
     messages = list(expected.added.values())
     async with open_entity_store(url, partitions) as store:

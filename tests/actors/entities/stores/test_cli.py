@@ -160,7 +160,7 @@ def test_format_1_export_round_trips_exactly(cli, url, tmp_path):
     copy = tmp_path / "copy.jsonl"
     cli("export", url, copy)
     assert "File exists" in cli("export", url, copy, status=2)
-    assert (copy.read_text(), copy.stat().st_mode & 0o077) == (TEXT.replace('"entities":1', '"entities":2'), 0)
+    assert (copy.read_text(), copy.stat().st_mode & 0o077) == (TEXT, 0)
 
 
 def test_format_2_export_round_trips_exactly(cli, url):

@@ -1,4 +1,4 @@
-"""Stores written in format 1 open whole and accept writes. test_cli.py covers the export format."""
+"""Stores of each format open whole and accept writes. test_cli.py covers the export format."""
 
 from __future__ import annotations
 
@@ -7,22 +7,22 @@ import shutil
 import pytest
 
 from tests._postgres import sql
-from tests.actors.entities.stores._data import assert_holds_sample, sample, write
+from tests.actors.entities.stores._data import assert_holds_sample, sample, sample_2, write
 from tools.conformance import ROOT
-
-FIXTURES = ROOT / "tests/formats/entities-1"
 
 
 @pytest.fixture(params=["sqlite", "postgres"])
-def url(request, tmp_path):
+def url(request, tmp_path, version):
+    fixtures = ROOT / f"tests/formats/entities-{version}"
     if request.param == "sqlite":
-        return f"sqlite:{shutil.copy(FIXTURES / 'shop.db', tmp_path)}?timeout=60"
+        return f"sqlite:{shutil.copy(fixtures / 'shop.db', tmp_path)}?timeout=60"
     url = request.getfixturevalue("postgres_url")
-    sql(url, (FIXTURES / "postgres.sql").read_bytes())
+    sql(url, (fixtures / "postgres.sql").read_bytes())
     return url
 
 
-async def test_format_1(url):
-    await assert_holds_sample(url)
-    assert min((await write(url, sample(8))).values()) > 2
-    await assert_holds_sample(url)
+@pytest.mark.parametrize(("version", "expected"), [(1, sample), (2, sample_2)])
+async def test_stored_format(url, expected):
+    await assert_holds_sample(url, sample=expected)
+    assert min((await write(url, expected(8))).values()) > 2
+    await assert_holds_sample(url, sample=expected)

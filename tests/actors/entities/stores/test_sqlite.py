@@ -74,16 +74,14 @@ async def test_processes_start_at_once_and_their_commits_survive_a_kill(url):
 def test_a_running_process_of_format_1_is_fenced_with_a_clear_error(path, url):
     shutil.copy(ROOT / "tests/formats/entities-1/shop.db", path)
     epochs = "SELECT name, epoch FROM tenure_entity_partitions"
+    insert = "INSERT INTO tenure_entity_partitions VALUES (?, 1)"
     with closing(sqlite3.connect(path)) as old:
         before = old.execute(epochs).fetchall()
         trio.run(assert_holds_sample, url)
         assert set(before).isdisjoint(old.execute(epochs))
         for name in before[0][0], "New/0":
             with pytest.raises(sqlite3.Error, match="upgraded this entity store to format 2; stop this process"):
-                old.execute(
-                    "INSERT INTO tenure_entity_partitions VALUES (?, 1) ON CONFLICT (name) DO UPDATE SET epoch = epoch + 1",
-                    [name],
-                )
+                old.execute(f"{insert} ON CONFLICT (name) DO UPDATE SET epoch = epoch + 1", [name])
 
 
 async def test_a_running_process_notices_a_newer_format(path, url):
