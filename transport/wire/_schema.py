@@ -2,7 +2,7 @@
 
 It tells a release with other classes what the writer meant. It is the same for all values of a type, so it costs no
 time per value. The last outermost class instance of a value holds it, as `"__unset__": {"schema": extension 1}`,
-because readers without schemas ignore that key. The extension contains `[checksum, Shape, [Record, ...]]`.
+because readers without schemas ignore that key. The extension contains `[checksum, Shape, [Record, ...], hooks]`.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from ._type_check import Kind, UnsupportedType, arguments_of, class_of, field_ki
 from ._union_tags import UntaggedResolver
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable, Iterable, Iterator
 
 SCHEMA_KEY: Final = "schema"
 """The key within `UNSET`. Pydantic's paths there are empty or start with a dot."""
@@ -79,6 +79,8 @@ class StoredSchema(NamedTuple):
     """Covers the types that the rest leaves out, so that equal bytes mean equal types."""
     root: Shape
     records: list[Record]
+    hooks: bytes = b""
+    """See `Schema.hooks`."""
 
 
 _unpack_schema: Final = msgspec.msgpack.Decoder(StoredSchema).decode
@@ -95,13 +97,15 @@ class Schema:
 
     def __init__(self, kind: Kind) -> None:
         self.records: list[Record] = []
-        self.runs_user_code = False
-        """Whether loading calls code that can change a value, and that another release may define differently."""
+        self._hooks: set[str] = set()
         self._described: list[tuple[Kind, bool]] = []
         self._types: list[str] = []
         self.root = self._shape([kind], False)
         checksum = blake2b(pack(self._types), digest_size=8).digest()
-        self.extension = Ext(_EXTENSION, pack((checksum, self.root, [record[:3] for record in self.records])))
+        self.hooks = fingerprint(pack(sorted(self._hooks))) if self._hooks else b""
+        """Identifies the application's code that can change a value while it is loaded, by name. Empty if none can."""
+        stored = checksum, self.root, [record[:3] for record in self.records]
+        self.extension = Ext(_EXTENSION, pack((*stored, self.hooks) if self.hooks else stored))
 
     def attach(self, data: Any, shape: Shape) -> bool:
         """Add the schema to plain `data`. Return False if it contains no class instance to hold the schema."""
@@ -143,8 +147,6 @@ class Schema:
                 keys, values = [*keys, *arguments[:1]], [*values, *(arguments[1:] or [Any])]
             elif issubclass(cls, Collection):
                 items += arguments[:1]
-                has_classes = any(class_of(one) for item in items for one in _members(item))
-                self.runs_user_code |= has_classes and cls is not list  # A set calls `__eq__`.
         shape.items = self._shape(items, in_model, enclosing) if items else None
         if values:
             shape.keys, shape.values = self._shape(keys, in_model, enclosing), self._shape(values, in_model, enclosing)
@@ -171,7 +173,11 @@ class Schema:
         )
         self.records.append(record)  # Before the fields, which may refer to this class.
         in_model = in_model or is_model(cls)
-        self.runs_user_code = self.runs_user_code or in_model or has_init_logic(cls)
+        if is_model(cls):
+            self._hooks.update(_pydantic_hooks(cls.__pydantic_core_schema__))
+            self._hooks.update([cls.__name__] if cls.__pydantic_post_init__ else ())
+        elif class_of(kind) and has_init_logic(cls):
+            self._hooks.add(cls.__name__)
         for name, field in kinds.items():
             record.fields[name] = shape = self._shape([field], in_model)
             if default := defaults.get(name):
@@ -191,6 +197,21 @@ def detach_schema(data: Any) -> StoredSchema | None:
         return _unpack_schema(extension.data)
     children = data.values() if cls is dict else data if cls is list else ()
     return next(filter(None, map(detach_schema, reversed(children))), None)
+
+
+def _pydantic_hooks(node: Any) -> Iterator[str]:
+    """Yield the names of the functions and options in a core schema that transform a value."""
+    if node.__class__ is dict:
+        for name, child in node.items():
+            if name == "function" and callable(child):
+                yield getattr(child, "__name__", name)
+            elif child is True and str(name).removeprefix("str_") in ("to_lower", "to_upper", "strip_whitespace"):
+                yield name
+            elif name not in ("default", "metadata"):
+                yield from _pydantic_hooks(child)
+    elif node.__class__ in (list, tuple):
+        for child in node:
+            yield from _pydantic_hooks(child)
 
 
 def _members(kind: Kind) -> list[Kind]:

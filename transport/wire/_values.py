@@ -15,7 +15,7 @@ from ._evolution import Adapter, UnknownFields, check_fields_kept, check_values_
 from ._hooks import UnionMismatch, explain
 from ._pydantic import UNSET, is_model
 from ._schema import SCHEMA_KEY, UNKNOWN, Schema, StoredSchema, detach_schema
-from ._type_check import UnsupportedType, class_of, nested_kinds, omitted_fields, origin_of
+from ._type_check import UnsupportedType, class_of, omitted_fields
 from ._union_tags import UntaggedResolver
 
 if TYPE_CHECKING:
@@ -23,9 +23,6 @@ if TYPE_CHECKING:
 
 __all__ = ["Loaded", "UnknownFields", "ValueCodec", "plain_value"]
 
-_MAX_REMEMBERED: Final = 1024
-_EXACT_TYPES: Final = (type(None), bool, int, str, bytes, list, dict)
-"""The types that msgspec never converts from another."""
 _unpack: Final = msgspec.msgpack.Decoder().decode
 
 
@@ -50,7 +47,6 @@ class ValueCodec:
         "_read",
         "_schema",
         "_suffix",
-        "_written",
         "omitted_fields",
     )
 
@@ -69,16 +65,12 @@ class ValueCodec:
         if (cls := class_of(annotation)) and not is_model(cls):
             count = len(schema.records[0].fields)
             self._header = _map_header(count + 1), slice(len(_map_header(count)), None), entry
-        is_exact = all((origin_of(one) or one) in _EXACT_TYPES for one in nested_kinds(annotation))
-        needs_checks = schema.runs_user_code if schema.records else not is_exact
-        self._written: set[int] | None = set() if needs_checks else None
-        """The hashes of recent results of `encode`, or None if an equal schema is enough to skip the checks."""
         self._max_bytes = max_bytes
         self.omitted_fields = omitted_fields(annotation)
         """The fields that are not serialized, because they have `init=False`."""
 
     def encode(self, value: object, is_limited: bool = True) -> bytes:
-        """Serialize `value`. Loading the result and serializing it again gives the same bytes.
+        """Serialize `value` as its declared type.
 
         The size limit, which applies if `is_limited`, does not count the schema.
         """
@@ -100,10 +92,6 @@ class ValueCodec:
             raise ValueError(explain(error)) from error
         if size > self._max_bytes and is_limited:
             raise ValueError(f"its size of {size} bytes exceeds the limit of {self._max_bytes} bytes")
-        if self._written is not None:
-            if len(self._written) >= _MAX_REMEMBERED:
-                self._written.clear()
-            self._written.add(hash(data))
         return data
 
     def decode_own(self, data: bytes) -> Any:
@@ -115,8 +103,7 @@ class ValueCodec:
 
     def decode(self, data: bytes) -> Any:
         """Deserialize a value that any release may have written. Raises `ValueError` if it would be changed."""
-        written = self._written
-        if data.endswith(self._suffix) if written is None else hash(data) in written:
+        if data.endswith(self._suffix):
             try:
                 return self._read(data)
             except Exception:  # `load` explains it.
@@ -135,7 +122,9 @@ class ValueCodec:
         """
         if upgrade is None and (data.endswith(self._suffix) or len(data) < len(self._suffix)):
             with suppress(Exception):
-                if self.encode(value := self._read(data), False) == data:
+                value = self._read(data)
+                # A hook also runs between two turns, so refusing its changes would make passivation matter.
+                if (self._schema.hooks and len(data) > len(self._suffix)) or self.encode(value, False) == data:
                     return Loaded(value, data)
         plain, written = _split(data)
         if upgrade is not None:
@@ -147,11 +136,11 @@ class ValueCodec:
             if adapter.unknown:
                 raise UnknownFields(adapter.unknown)
             rewritten = self.encode(value, False)
-            # An upgrade function accepts conversions, and so did the release that stored classes without a schema.
-            compares = upgrade is None and (written is not None or not self._suffix)
-            if (
-                compares and self.encode(value, False) == rewritten
-            ):  # A serializer that encrypts never repeats its result.
+            # Conversions are accepted after an upgrade, without a schema, and if the writer had the same hooks.
+            hooks = self._schema.hooks
+            compares = upgrade is None and written is not None and not (hooks and written.hooks == hooks)
+            # A serializer that encrypts never repeats its result.
+            if compares and self.encode(value, False) == rewritten:
                 check_values_kept(plain, plain_value(rewritten), value)
             else:
                 check_fields_kept(plain, plain_value(rewritten))

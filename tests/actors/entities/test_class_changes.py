@@ -296,6 +296,27 @@ async def test_passivation_does_not_change_answers(autojump_clock, serve, pause)
     assert seen[1].isoformat() == "2030-03-02T01:00:00+00:00"
 
 
+def prune(self):
+    self.expiries = [each for each in self.expiries if each > trio.current_time()]
+    return self
+
+
+def pruned(kind, **more):
+    fields = {"expiries": (list[int], list if kind == "dataclass" else []), **more}
+    if kind == "dataclass":
+        return record("State", namespace={"__post_init__": prune}, **fields)
+    validators = {"prune": pydantic.model_validator(mode="after")(prune)}
+    return pydantic.create_model("State", __validators__=validators, **fields)
+
+
+@pytest.mark.parametrize("kind", ["dataclass", "pydantic"])
+@pytest.mark.parametrize("more", [{}, {"added": (int, 0)}], ids=["same class", "field added"])
+async def test_hook_that_the_writer_had_may_change_the_state(autojump_clock, serve, kind, more):
+    await visit(serve, pruned(kind), lambda entity: entity.state.expiries.extend([50, 500]))
+    await trio.sleep(100)
+    assert await visit(serve, pruned(kind, **more), lambda entity: entity.state.expiries) == [500]
+
+
 OldRefund, NewRefund = record("Refund", order=str), record("Refund", order=str, percent=(int, 100))
 
 
