@@ -47,7 +47,7 @@ class Gateway(Actor[Invoke | MessagesDue | PartitionsMoved]):
     def invoke(self, msg: Invoke) -> Later[Response]:
         cell, shared = self.context.cell_, self._shared
         assert cell.current is not None
-        _, _, ask = cell.current
+        _, _, ask = item = cell.current
         later = self.context.later(msg)
         if not isinstance(ask, RemoteAsk):
             return later  # Hosts only ask.
@@ -63,7 +63,7 @@ class Gateway(Actor[Invoke | MessagesDue | PartitionsMoved]):
             may_be_applied=msg.may_be_applied,
             callers=msg.callers,
             is_awaited=msg.is_awaited,
-            trace=trace_of(cell.current),
+            trace=trace_of(item),
         )
 
         def abandon() -> None:
