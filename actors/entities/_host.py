@@ -116,8 +116,9 @@ class EntityHost(Actor[Never]):
         if system.stopping.is_set():
             await wait_for_other_actors(system, lambda: not router.is_draining, lambda: end(5), rank=self.outlasts_)
         router.is_draining = partitions.is_leaving = True
-        while not is_drained() and trio.current_time() < end(RELEASE_TIME):
-            ownership.hurry()
+        if not is_drained():
+            partitions.must_renew.set()
+        while not is_drained() and trio.current_time() < end(RELEASE_TIME):  # noqa: ASYNC110 (the deadline can move)
             await trio.sleep_until(min(trio.current_time() + DRAIN_POLL_INTERVAL, end(RELEASE_TIME)))
         await ownership.leave(end())
         with trio.move_on_at(min(end(), trio.current_time() + RELEASE_TIME)):

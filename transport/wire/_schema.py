@@ -204,7 +204,7 @@ def _pydantic_hooks(node: Any) -> Iterator[str]:
     if node.__class__ is dict:
         for name, child in node.items():
             if name == "function" and callable(child):
-                yield getattr(child, "__name__", name)
+                yield str(getattr(child, "__name__", name))
             elif child is True and str(name).removeprefix("str_") in ("to_lower", "to_upper", "strip_whitespace"):
                 yield name
             elif name not in ("default", "metadata"):

@@ -60,6 +60,7 @@ class Ownership:
         self._is_moving = False
         """Whether a partition is draining, or a request is waiting for one."""
         self._poll_interval = FIRST_POLL_INTERVAL
+        self._sending = trio.Lock()
         self._scope = trio.CancelScope()
 
     def hurry(self) -> None:
@@ -82,10 +83,13 @@ class Ownership:
 
     async def leave(self, deadline: float) -> None:
         """Stop renewing, and free the remaining partitions."""
-        self._scope.cancel()
-        self._partitions.close_all()
         try:
             with trio.fail_at(min(deadline, trio.current_time() + LEAVE_TIMEOUT)):
+                try:
+                    await self._sending.acquire()  # A renewal that is in flight could register this host again.
+                finally:
+                    self._scope.cancel()
+                    self._partitions.close_all()
                 await self._context.store.renew(Renewal(self._context.host_id, None, {}, {}))
         except (StoreError, trio.TooSlowError) as error:
             text = "Cannot release the entity partitions, so they fail over within %g s: %r"
@@ -148,9 +152,10 @@ class Ownership:
 
     async def _send(self, renewal: Renewal) -> Owners:
         # One lost reply must not use up the TTL. The second attempt has the store's own timeout.
-        with trio.move_on_after(0.4 * self._record.ttl):
+        async with self._sending:
+            with trio.move_on_after(0.4 * self._record.ttl):
+                return await self._context.store.renew(renewal)
             return await self._context.store.renew(renewal)
-        return await self._context.store.renew(renewal)
 
     def _apply(self, renewal: Renewal, owners: Owners, elapsed: float | None) -> None:
         context, partitions, me = self._context, self._partitions, self._context.host_id

@@ -119,8 +119,8 @@ class Peer:
             with self.scope, links.connect(self.record, dials_first) as node:
                 if node is None:
                     self._unreachable_at = -inf
-                    await trio.sleep_forever()
-                while node is not None:
+                    return await trio.sleep_forever()
+                while True:
                     try:
                         self._gateway = gateway = await node.find(self._id, _ANY_ACTOR, at=self.record.node)
                     except ActorError:

@@ -82,12 +82,11 @@ class Placement:
     """The decisions of the host `me` for the partitions of one kind. Each method returns a host ID, or ""."""
 
     def __init__(self, me: Host, others: Iterable[Host], kind: str, linked: Collection[str]) -> None:
-        others = [host for host in others if kind in host.record.kinds]
-        responsive = [host for host in others if host.is_responsive]
+        responsive = [host for host in others if kind in host.record.kinds and host.is_responsive]
         staying = [host for host in (me, *responsive) if not host.record.is_leaving]
         self._heirs = _names([host for host in staying if host.record.is_settled] or staying)
-        self._shares = _names([me, *(host for host in others if host.record.is_settled and not host.record.is_leaving)])
-        self._linked = {host.id for host in responsive if host.id in linked}
+        self._shares = _names([me, *(host for host in staying if host.record.is_settled and host.id in linked)])
+        self._me = me.id
         # Passing a partition on in the circular order of IDs starves none of the hosts that need it.
         circle = sorted(responsive, key=lambda host: (host.id < me.id, host.id), reverse=True)
         self._requesters = {name: host.id for host in circle for name in host.record.needs}
@@ -101,9 +100,9 @@ class Placement:
         return self._requesters.get(partition, "")
 
     def share(self, partition: str) -> str:
-        """Return the other host that would balance the load, if requests can still reach the partition there."""
-        host = _rendezvous(partition, self._shares) if self._linked else ""
-        return host if host in self._linked else ""
+        """Choose another host to balance the load. Without a link, requests would only take the partition back."""
+        host = _rendezvous(partition, self._shares)
+        return "" if host == self._me else host
 
 
 def _names(hosts: Iterable[Host]) -> tuple[tuple[str, str], ...]:

@@ -103,7 +103,8 @@ class MemoryEntityClient:
 
     def close(self) -> None:
         self._closed = True
-        if self._connection is None and self._tables.hosts.pop(self._host, None):  # No other run must wait for it.
+        if self._connection is None and self._host in self._tables.hosts:  # A later run must not wait for its TTL.
+            del self._tables.hosts[self._host]
             self.owner_changes.notify()
 
     async def renew(self, renewal: Renewal) -> Owners:

@@ -7,10 +7,10 @@ import time
 from functools import cache
 from itertools import chain
 from math import inf
+from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from msgspec import json
-from msgspec.structs import astuple
 
 from actors.entities._stores._common import MESSAGE_COLUMNS
 from actors.entities._stores._metadata import FORMAT, SELECT_METADATA
@@ -62,6 +62,7 @@ PUT_ONE_STATE: Final = """INSERT INTO tenure_entity_states
 _PARTITIONS: Final = """SELECT json_group_object(name, json_array(epoch, coalesce(owner, '')))
     FROM tenure_entity_partitions LEFT JOIN tenure_entity_owners USING (name)"""
 _HOSTS: Final = "SELECT json_group_object(id, json_array(renewed, info)) FROM tenure_entity_hosts"
+_message_row: Final = attrgetter(*MESSAGE_COLUMNS.split(", "))
 _decode_pairs: Final = json.Decoder(dict[str, tuple[int, str]]).decode
 
 _DUE_SUMMARY: Final = """SELECT
@@ -144,7 +145,7 @@ def plan_writes(batch: WriteBatch) -> tuple[list[tuple[str, Rows]], int]:
         writes.append((_UPDATE, updates))
     if batch.added:
         size += sum([len(message.data) for message in batch.added.values()])
-        writes.append((_ADD, [*map(astuple, batch.added.values())]))
+        writes.append((_ADD, [*map(_message_row, batch.added.values())]))
     return writes, size
 
 
