@@ -34,7 +34,9 @@ class EntitySettings:
     """How long a request ID and its reply are remembered."""
 
     max_attempts: int = 20
-    """Deliveries of a reminder or outbox message before it becomes a dead letter. The default takes about 8 hours."""
+    """Starts of a reminder or outbox message before it becomes a dead letter. The default takes about 8 hours.
+
+    A message whose process dies or loses its partition during the handler gets at least three."""
 
     max_state_bytes: int = MAX_VALUE_BYTES
     """The maximum size of one entity's serialized state. The default is the highest value."""

@@ -81,7 +81,7 @@ class Excuses:
         """Return whether something other than its handler may have kept an execution from taking effect."""
         history, work, process, end = self._history, execution.work, execution.process, execution.end
         settled = end + COMMIT_WITHIN + history.slack(end, end + 2 * COMMIT_WITHIN)
-        # test_channel_matches_model, test_unknown_outcome_without_id_is_reported_and_fenced
+        # test_channel_matches_model, test_unknown_outcome_and_a_lost_epoch_need_a_request_id
         fault = self._fault_of(process, work, execution.start, settled)
         if fault and not (fault.kind == "kill" and work.action == "kill"):
             return True

@@ -50,7 +50,7 @@ class MemoryEntityStore:
     """An entity store in memory, for tests.
 
     Pass the same instance as `store=` to several `open_entities` blocks to keep the data across a restart, or to share
-    it between the nodes of a cluster in one process. It does no I/O and uses Trio's clock, so it works with virtual
+    it between several systems in one process. It does no I/O and uses Trio's clock, so it works with virtual
     time. It is not thread-safe.
     """
 

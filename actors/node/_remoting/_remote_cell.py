@@ -58,6 +58,7 @@ class RemoteQueue(MessageQueue):
     __slots__ = ("bulk", "credit", "load", "outbound")
 
     cell: RemoteCell  # pyright: ignore[reportIncompatibleVariableOverride]  # set once
+    waiting: deque[BlockedSend] | None
     SPEC: ClassVar[Mailbox] = Mailbox(limit=WINDOW)
 
     def __init__(self, cell: RemoteCell, system: System) -> None:

@@ -7,6 +7,7 @@ import trio
 
 from actors import ActorCrashed, open_system
 from actors.entities import InvalidState, open_entities
+from actors.entities._runtime._activations import ActivationTable
 from actors.node import RemoteFailure
 from tests._scale import scaled
 
@@ -14,6 +15,8 @@ from ._journal import Journal, Read, Script, Write, in_order, read
 from ._servers import KEYS, REBALANCING, TTL, Server, counting, each, start
 
 pytestmark = pytest.mark.tenure_simulation(seeds=scaled(1, 3), check_replay=False)
+
+SUBMIT = ActivationTable.submit  # A simulation repeats its test without undoing patches in between.
 
 
 async def test_partitions_are_spread_and_refs_work_everywhere(simulation):
@@ -107,6 +110,22 @@ async def test_request_without_id_applies_once_when_the_link_breaks(simulation):
             assert await a.ask_all(Script(write="x", sleep=0.3)) == each(["x"] * count)
     assert sorted(runs) == sorted(KEYS * 20), "a link reset cancelled a turn"
     assert b.entities.snapshot().types[0].duplicates
+
+
+async def test_forwarded_request_does_not_overtake_a_refused_one(simulation, monkeypatch):
+    """An owner refuses a request and accepts the next one if, for example, a handover is called off in between."""
+    refused = set()
+
+    def refuse_once(table, call):
+        if call.has_generated_id and call.entity not in refused:
+            refused.add(call.entity)
+            return "the partition is moving"
+        return SUBMIT(table, call)
+
+    monkeypatch.setattr(ActivationTable, "submit", refuse_once)
+    a, _ = await start(simulation, "ab")
+    assert await a.ask_all(Write("x"), KEYS * 3) == each(1) + each(2) + each(3)
+    assert refused
 
 
 async def test_requests_wait_out_a_store_outage_longer_than_the_ttl(simulation):

@@ -152,3 +152,17 @@ async def test_lost_replies_of_the_store_repeat_no_turn(simulation):
     await trio.sleep(20)
     assert await a.ask_all(Read(), ["sink"]) == [each("y") * 5]
     assert sorted(runs) == sorted(KEYS * 5)
+
+
+async def test_outbox_message_of_a_repeated_commit_is_delivered_once(simulation):
+    """The recipient's owner consumes the message before the sender learns that its commit was applied."""
+    a, b = await start(simulation, "ab", links=False)
+    await b.ask_all(Read(), ["sink"])
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(a.ask_all, Script(tell=(("sink", "x"),), sleep=1), ["sender"])
+        await trio.sleep(0.9)
+        simulation.partition(["store:postgresql"], ["a"], one_way=True)
+        await trio.sleep(0.4)
+        simulation.heal()
+    await trio.sleep(3)
+    assert await b.ask_all(Read(), ["sink"]) == [["x"]]

@@ -258,7 +258,7 @@ async def bank(simulation):
             members = Cluster(node, Leases(store), ttl=6)
             await system.supervise(one_for_one(), *members.children())
             if name == "c" and simulation.seed % 4 == 1:
-                members = None  # A permanent split brain. Leases alone make a stale owner too rare to test the fence.
+                members = None  # Without links, it asks the others for their partitions.
             options = {"store": "postgresql://store/bank", "cluster": members, "settings": settings}
             async with open_entities(system, partial(Account, failed_credits), **options) as entities:
                 await make_requests(Client(entities, accounts, ids, attempts.append, trio.current_time, (0.2, 30, 30)))

@@ -8,6 +8,7 @@ import sys
 from unittest.mock import Mock
 
 import pytest
+from msgspec.structs import replace
 
 from actors import Terminated
 from actors._mailbox._queue import MessageQueue
@@ -73,12 +74,36 @@ def notify_watchers_twice(patch):
     patch(MessageQueue, "post", post_twice)
 
 
+def split_the_brain(patch, seconds=6):
+    """Hide the hosts from each other for a while. Faults alone make a stale owner too rare to test the fence."""
+    renew, views = MemoryTables.renew, {}
+
+    def renew_alone(self, renewal, clock):
+        if clock > seconds:
+            return renew(self, renewal, clock)
+        self.hosts.clear()
+        moves = {name: (self._partitions.get(name, (0,))[0], renewal.host) for name in renewal.moves}
+        owners = renew(self, replace(renewal, moves=moves), clock)
+        view = views.setdefault((self, renewal.host), {})
+        view.update({name: owners.partitions[name] for name in moves})
+        return replace(owners, partitions={**view})
+
+    patch(MemoryTables, "renew", renew_alone)
+
+
+def test_the_fence_keeps_entities_safe_in_a_split_brain(monkeypatch):
+    split_the_brain(monkeypatch.setattr)
+    run_simulation(SCENARIOS["bank"], seeds=scaled(1, 10), check_replay=False)
+
+
 def commit_without_the_fence(patch):
+    split_the_brain(patch)
     commit = MemoryTables.commit
     patch(MemoryTables, "commit", lambda self, epochs, *args: commit(self, {}, *args))
 
 
 def read_without_the_fence(patch):
+    split_the_brain(patch, 1000)
     commit = MemoryTables.commit
     patch(
         MemoryTables,
@@ -88,6 +113,7 @@ def read_without_the_fence(patch):
 
 
 def reply_before_commit(patch):
+    split_the_brain(patch)
     submit = GroupCommitter.submit
 
     def reply_and_submit(self, turn):
@@ -143,6 +169,4 @@ def test_a_planted_bug_is_caught(plant, scenario, problem, monkeypatch):
 def test_a_planted_entity_bug_is_caught(plant, problem, monkeypatch):
     plant(monkeypatch.setattr)
     with pytest.raises(SimulationFailed, match=problem):
-        # These seeds have a split brain. A stale read is the one bug that the first of them misses.
-        seeds = range(5 if plant is read_without_the_fence else 1, 160, 4)
-        run_simulation(SCENARIOS["bank"], seeds=seeds, faults=range(1000))
+        run_simulation(SCENARIOS["bank"], seeds=40, faults=range(1000))
