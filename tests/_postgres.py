@@ -1,4 +1,4 @@
-"""Real PostgreSQL servers for tests and benchmarks. The methods block.
+"""Real PostgreSQL and PgBouncer servers for tests and benchmarks. The methods block.
 
 The programs come from the directory `$TENURE_TEST_POSTGRES`, PATH, Debian's package or `.servers`.
 """
@@ -9,16 +9,18 @@ import os
 import pwd
 import shutil
 import signal
+import socket
 import subprocess
 import tempfile
 import time
 import weakref
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from itertools import count
 from pathlib import Path
 
 import psycopg
 import pytest
+import trio
 
 from tests._ports import free_ports
 from tests._temp_dirs import quick_place
@@ -32,6 +34,7 @@ local all tenure trust
 host all tenure 127.0.0.1/32 trust
 hostssl all certified 127.0.0.1/32 cert
 host all all 127.0.0.1/32 scram-sha-256
+local replication tenure trust
 """
 
 
@@ -41,8 +44,7 @@ def require_postgres():
     path = os.environ.get("TENURE_TEST_POSTGRES") or os.pathsep.join([*os.get_exec_path(), *map(str, packaged)])
     initdb = shutil.which("initdb", path=path)
     if initdb is None:
-        report = pytest.fail if os.environ.get("CI") else pytest.skip
-        report("PostgreSQL was not found: run `make servers`, or set TENURE_TEST_POSTGRES")
+        _missing("PostgreSQL was not found: run `make servers`, or set TENURE_TEST_POSTGRES")
     return Path(initdb).resolve().parent
 
 
@@ -50,9 +52,10 @@ class PostgresServer:
     """A server on a loopback port, whose data and port persist across restarts. A `with` block starts and deletes it.
 
     `settings` are server parameters. `tls` is a `Certificates`. `parent` holds the data, by default in memory.
+    With a running `primary`, this server is its standby.
     """
 
-    def __init__(self, *, tls=None, parent=None, **settings):
+    def __init__(self, *, tls=None, parent=None, primary=None, **settings):
         self.programs = require_postgres()
         self.place = Path(tempfile.mkdtemp(prefix="tenure-postgres-", dir=parent or quick_place()))
         (self.port,) = free_ports(1)
@@ -80,7 +83,11 @@ class PostgresServer:
             self._options |= {"user": user.pw_uid, "group": user.pw_gid, "extra_groups": []}
             for path in self.place, *self.place.iterdir():
                 os.chown(path, user.pw_uid, user.pw_gid)
-        self.run("initdb", "-D", "data", "-U", "tenure", "-A", "trust", "-E", "UTF8", "--no-locale", "--no-sync")
+        if primary is None:
+            self.run("initdb", "-D", "data", "-U", "tenure", "-A", "trust", "-E", "UTF8", "--no-locale", "--no-sync")
+        else:
+            source = f"host={primary.place} port={primary.port} user=tenure"
+            self.run("pg_basebackup", "-D", "data", "-d", source, "-R", "--checkpoint=fast", "--no-sync")
 
     def _use_unpacked_packages(self):
         root = UNPACKED.resolve()
@@ -116,6 +123,27 @@ class PostgresServer:
         sql(self.url(), f"CREATE DATABASE {name} {options}")
         return self.url(name)
 
+    @contextmanager
+    def pooler(self, mode="transaction", databases="*", **settings):
+        """Run PgBouncer in front of this server, and yield its endpoint. It knows only the user `tenure`."""
+        path = os.pathsep.join([*os.get_exec_path(), "/usr/sbin", str(UNPACKED.parent / "bin")])
+        program = shutil.which("pgbouncer", path=path) or _missing("PgBouncer was not found: run `make servers`")
+        (port,) = free_ports(1)
+        users, config = self.place / "users", self.place / f"pooler-{port}.ini"
+        users.write_text('"tenure" ""\n')
+        settings = {"listen_addr": "127.0.0.1", "listen_port": port, "unix_socket_dir": "", "pool_mode": mode} | settings
+        settings = {"auth_type": "trust", "auth_file": users} | settings
+        if "user" in self._options:  # It changes its user itself, after loading libraries that `nobody` may not read.
+            settings["user"] = "nobody"
+        lines = "[databases]", f"{databases} = host=127.0.0.1 port={self.port}", "[pgbouncer]"
+        config.write_text("\n".join([*lines, *(f"{name} = {value}" for name, value in settings.items()), ""]))
+        with (self.place / "log").open("ab") as log, subprocess.Popen([program, config], stderr=log) as process:
+            try:
+                self._wait_until(process, lambda: _is_listening(port))
+                yield f"127.0.0.1:{port}"
+            finally:
+                process.kill()
+
     def run(self, program, *arguments):
         """Run one of PostgreSQL's programs and return its output."""
         done = subprocess.run([self.programs / program, *arguments], capture_output=True, text=True, **self._options)
@@ -128,10 +156,14 @@ class PostgresServer:
         command = [self.programs / "postgres", "-D", "data", *(f"--{n}={value}" for n, value in self._settings.items())]
         with (self.place / "log").open("ab") as log:
             self._processes.append(subprocess.Popen(command, stdout=log, stderr=log, **self._options))
+        address = f"{self.url()}?connect_timeout=10".encode()
+        self._wait_until(self._processes[0], lambda: psycopg.pq.PGconn.ping(address) == psycopg.pq.Ping.OK)
+
+    def _wait_until(self, process, is_ready):
         deadline = time.monotonic() + TIMEOUT
-        while psycopg.pq.PGconn.ping(f"{self.url()}?connect_timeout=10".encode()) != psycopg.pq.Ping.OK:
-            assert self._processes[0].poll() is None, (self.place / "log").read_text()
-            assert time.monotonic() < deadline, "PostgreSQL did not start in time"
+        while not is_ready():
+            assert process.poll() is None, (self.place / "log").read_text()
+            assert time.monotonic() < deadline, "the server did not start in time"
             time.sleep(0.02)
 
     def stop(self):
@@ -154,6 +186,23 @@ def sql(url, statement):
     with psycopg.connect(url.partition("?")[0], autocommit=True) as connection:
         cursor = connection.execute(statement)
         return cursor.fetchall() if cursor.description else None
+
+
+async def until(url, query):
+    """Wait until a query returns a row, whatever Trio's clock does."""
+    deadline = time.monotonic() + TIMEOUT
+    while not await trio.to_thread.run_sync(sql, url, query):
+        assert time.monotonic() < deadline, query
+        await trio.to_thread.run_sync(time.sleep, 0.01)
+
+
+def _missing(problem):
+    (pytest.fail if os.environ.get("CI") else pytest.skip)(problem)
+
+
+def _is_listening(port):
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
 def _running_children(parent):

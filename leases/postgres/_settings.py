@@ -2,25 +2,24 @@
 
 from __future__ import annotations
 
+from typing import Final
+
+# An interrupted wait for a synchronous standby is a success with a warning, which must reach the client.
+_CONFIRM_COMMITS: Final = """set_config('client_min_messages', 'warning', true),
+        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true)"""
+
 
 def lock_timeout(timeout: float) -> int:
     """Return milliseconds below the client's `timeout` in seconds, so that a blocked write has a known outcome."""
     return max(1, int(timeout * 800))
 
 
-def _write_settings(lock_milliseconds: str) -> str:
-    # PostgreSQL reports an interrupted wait for a synchronous standby as a success with a warning, which
-    # `client_min_messages` could hide.
-    return f"""set_config('lock_timeout', {lock_milliseconds}::text, true)
-        || set_config('client_min_messages', 'warning', true)
-        || set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true)"""
-
-
 def script_settings(timeout: float, mode: str = "READ COMMITTED") -> str:
     """Return the first statements of a transaction that is sent as text. `mode` starts with an isolation level."""
     return f"""SET TRANSACTION ISOLATION LEVEL {mode};
         SET LOCAL statement_timeout = 0;
-        SELECT {_write_settings(str(lock_timeout(timeout)))};"""
+        SET LOCAL lock_timeout = {lock_timeout(timeout)};
+        SELECT {_CONFIRM_COMMITS};"""
 
 
 def write_procedure(name: str, parameters: str, variables: str, body: str) -> str:
@@ -35,11 +34,13 @@ def write_procedure(name: str, parameters: str, variables: str, body: str) -> st
 DECLARE
     settings text; {variables}
 BEGIN
-    IF current_setting('transaction_isolation') <> 'read committed' THEN
+    IF current_setting('transaction_isolation') <> 'read committed' OR current_setting('synchronous_commit') = 'off'
+        OR current_setting('client_min_messages') = 'error' THEN
         COMMIT;
         SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+        PERFORM {_CONFIRM_COMMITS};
     END IF;
-    settings := {_write_settings("lock_timeout")};{body}
+    settings := set_config('lock_timeout', lock_timeout::text, true);{body}
     COMMIT;
 END $$;
 """

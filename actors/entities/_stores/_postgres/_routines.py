@@ -14,14 +14,16 @@ NOW: Final = "date_part('epoch', now())"
 
 # Each statement is planned once per server session, often while the tables are still empty. These settings, and the
 # LATERAL subqueries below, leave the planner only index lookups, whatever the statistics say.
-_INDEX_LOOKUPS: Final = {"plan_cache_mode": "force_generic_plan", "enable_seqscan": "off"}
-_PLANNER: Final = _INDEX_LOOKUPS | {
+_PLANNER: Final = {
+    "plan_cache_mode": "force_generic_plan",
+    "enable_seqscan": "off",
     "enable_bitmapscan": "off",
     "enable_sort": "off",
     "enable_incremental_sort": "off",
     "max_parallel_workers_per_gather": "0",
     "jit": "off",
 }
+_SET_PLANNER: Final = " || ".join(f"set_config('{name}', '{value}', true)" for name, value in _PLANNER.items())
 
 # A failover may have lost commits, so an epoch is valid only in the server run that issued it.
 _THIS_RUN: Final = "run = pg_postmaster_start_time()"
@@ -34,21 +36,16 @@ ROUTINES: Final[dict[str, str]] = {}
 """The definitions by name."""
 
 
-def set_locally(settings: dict[str, str] = _PLANNER) -> str:
-    """Return an expression that applies planner settings until the transaction ends."""
-    return " || ".join(f"set_config('{name}', '{value}', true)" for name, value in settings.items())
-
-
-def _procedure(name: str, parameters: str, variables: str, body: str, planner: dict[str, str] = _PLANNER) -> str:
+def _procedure(name: str, parameters: str, variables: str, body: str) -> str:
     """Define a write, and return the statement that calls it. Its first parameter is its result."""
-    ROUTINES[name] = write_procedure(name, parameters, variables, f"\n    settings := {set_locally(planner)};{body}")
+    ROUTINES[name] = write_procedure(name, parameters, variables, body)
     return f"CALL {name}(NULL, {_placeholders(parameters)})"
 
 
-def _function(name: str, parameters: str, columns: str, query: str, planner: dict[str, str] = _PLANNER) -> str:
+def _function(name: str, parameters: str, columns: str, query: str) -> str:
     """Define a read, and return the statement that calls it. A proxy can switch to a standby at any time."""
     ROUTINES[name] = f"""CREATE FUNCTION {name}({parameters}) RETURNS TABLE ({columns}) LANGUAGE plpgsql STABLE
-    {" ".join(f"SET {setting} = {value}" for setting, value in planner.items())} AS $$
+    {" ".join(f"SET {setting} = {value}" for setting, value in _PLANNER.items())} AS $$
 #variable_conflict use_column
 BEGIN
     IF pg_is_in_recovery() THEN
@@ -72,6 +69,7 @@ RENEW: Final = _procedure(
     evicted_ids text[], evicted_stamps bigint[], names text[], epochs bigint[], new_owners text[]""",
     "change record;",
     f"""
+    settings := {_SET_PLANNER};
     IF NOT EXISTS (SELECT FROM tenure_entity_meta WHERE id = store_id AND format = store_format) THEN
         RAISE undefined_table USING MESSAGE = 'the entity store was replaced while it was open';
     END IF;
@@ -126,6 +124,7 @@ COMMIT_BATCH: Final = _procedure(
     added_errors text[], added_unfinished bigint[], added_scheduled float8[]""",
     "applied bigint; change record;",
     f"""
+    settings := {_SET_PLANNER};
     IF is_recorded THEN
         {_LOCK_FENCES.format("NO KEY UPDATE")};
     ELSE
@@ -178,7 +177,7 @@ COMMIT_BATCH: Final = _procedure(
     END IF;""",
 )
 
-# The most common commit of a lightly loaded host: one state and at most one reply.
+# The most common commit of a lightly loaded host: one state and at most one reply. It needs no planner settings.
 COMMIT_TURN: Final = _procedure(
     "tenure_entity_commit_turn",
     """INOUT stale json, number bigint, fence_name text, fence_epoch bigint,
@@ -197,7 +196,6 @@ COMMIT_TURN: Final = _procedure(
         INSERT INTO tenure_entity_replies
         VALUES (reply_kind, reply_key, reply_id, reply_type, {NOW} + reply_ttl, reply_data) {_REPLACE_REPLY};
     END IF;""",
-    _INDEX_LOOKUPS,
 )
 
 CHECK_EPOCHS: Final = _function(
@@ -205,7 +203,6 @@ CHECK_EPOCHS: Final = _function(
     "names text[], epochs bigint[]",
     "stale json",
     f"SELECT json_agg(f.name) FROM {_FENCES} WHERE (SELECT epoch {_CURRENT}) IS NULL",
-    _INDEX_LOOKUPS,
 )
 
 # One statement, so that states, reminders and replies come from one snapshot.
@@ -261,5 +258,5 @@ BACKLOG: Final = _function(
     (SELECT count(*) FROM (SELECT FROM tenure_entity_messages WHERE due IS NULL ORDER BY due LIMIT $2) dead)""",
 )
 
-PURGE: Final = f"""SELECT {set_locally()}; DELETE FROM tenure_entity_replies WHERE ctid = ANY (ARRAY(
+PURGE: Final = f"""SELECT {_SET_PLANNER}; DELETE FROM tenure_entity_replies WHERE ctid = ANY (ARRAY(
     SELECT ctid FROM tenure_entity_replies WHERE expires <= {NOW} LIMIT {{:d}} FOR UPDATE SKIP LOCKED))"""
