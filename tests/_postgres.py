@@ -131,7 +131,12 @@ class PostgresServer:
         (port,) = free_ports(1)
         users, config = self.place / "users", self.place / f"pooler-{port}.ini"
         users.write_text('"tenure" ""\n')
-        settings = {"listen_addr": "127.0.0.1", "listen_port": port, "unix_socket_dir": "", "pool_mode": mode} | settings
+        settings = {
+            "listen_addr": "127.0.0.1",
+            "listen_port": port,
+            "unix_socket_dir": "",
+            "pool_mode": mode,
+        } | settings
         settings = {"auth_type": "trust", "auth_file": users} | settings
         if "user" in self._options:  # It changes its user itself, after loading libraries that `nobody` may not read.
             settings["user"] = "nobody"

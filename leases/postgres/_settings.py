@@ -22,15 +22,24 @@ def script_settings(timeout: float, mode: str = "READ COMMITTED") -> str:
         SELECT {_CONFIRM_COMMITS};"""
 
 
-def write_procedure(name: str, parameters: str, variables: str, body: str) -> str:
+def lock_timeout_domain(name: str) -> str:
+    """Return the definition of a type for a procedure's `lock_timeout` that also turns `statement_timeout` off.
+
+    A procedure cannot stop its own timer. But the server checks a parameter before it executes the statement, and reads
+    the setting again in between.
+    """
+    return f"CREATE DOMAIN {name} bigint CHECK (set_config('statement_timeout', '0', true) = '0');"
+
+
+def write_procedure(name: str, parameters: str, variables: str, body: str, timeout_type: str) -> str:
     """Return the definition of a procedure that runs `body` in read committed mode, and commits.
 
     An ordinary statement holds its row locks until the client's Sync message arrives, so a client that is paused or cut
-    off just before that message would block others indefinitely. The procedure's last parameter is `lock_timeout`.
-    A `statement_timeout` still applies, because its timer starts before the procedure does.
+    off just before that message would block others indefinitely. The procedure's last parameter is `lock_timeout`,
+    whose type is bigint or a `lock_timeout_domain`.
     """
     # An assignment is much cheaper than PERFORM or SET LOCAL, and a procedure with a SET clause cannot commit.
-    return f"""CREATE PROCEDURE {name}({parameters}, lock_timeout bigint) LANGUAGE plpgsql AS $$
+    return f"""CREATE PROCEDURE {name}({parameters}, lock_timeout {timeout_type}) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; {variables}
 BEGIN

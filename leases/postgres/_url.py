@@ -82,7 +82,7 @@ def _parse_parameters(url: str) -> dict[str, str]:
     for option in filter(None, query.split("&")):
         given, equals, value = option.partition("=")
         name = given.lower().replace("-", "_")
-        if name not in known or not equals:
+        if name not in known or name == "replication" or not equals:
             shown = f"; {_ESCAPE_HINT}" if "password=" in query.lower() else f" {given!r}"
             raise ValueError(f"unknown or incomplete option{shown}")
         parameters[_ALIASES.get(name, name)] = unquote(value)

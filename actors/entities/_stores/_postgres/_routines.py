@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 from actors.entities._stores._common import MESSAGE_COLUMNS
-from leases.postgres._settings import write_procedure
+from leases.postgres._settings import lock_timeout_domain, write_procedure
 
 NOW: Final = "date_part('epoch', now())"
 
@@ -32,13 +32,14 @@ _CLOCK: Final = "date_part('epoch', clock_timestamp())"
 _FENCES: Final = "(SELECT unnest(names), unnest(epochs)) f (name, epoch)"
 _CURRENT: Final = f"FROM tenure_entity_partitions WHERE name = f.name AND epoch = f.epoch AND {_THIS_RUN}"
 
-ROUTINES: Final[dict[str, str]] = {}
-"""The definitions by name."""
+DOMAIN: Final = "tenure_entity_lock_timeout"
+ROUTINES: Final = {DOMAIN: lock_timeout_domain(DOMAIN)}
+"""The definitions of the routines and their domain, by name."""
 
 
-def _procedure(name: str, parameters: str, variables: str, body: str) -> str:
+def _procedure(name: str, parameters: str, variables: str, body: str, timeout_type: str = DOMAIN) -> str:
     """Define a write, and return the statement that calls it. Its first parameter is its result."""
-    ROUTINES[name] = write_procedure(name, parameters, variables, body)
+    ROUTINES[name] = write_procedure(name, parameters, variables, body, timeout_type)
     return f"CALL {name}(NULL, {_placeholders(parameters)})"
 
 
@@ -177,7 +178,8 @@ COMMIT_BATCH: Final = _procedure(
     END IF;""",
 )
 
-# The most common commit of a lightly loaded host: one state and at most one reply. It needs no planner settings.
+# The most common commit of a lightly loaded host: one state and at most one reply. It needs no planner settings,
+# and saves the cost of the domain: if a `statement_timeout` ends it, the next attempt is a recorded batch.
 COMMIT_TURN: Final = _procedure(
     "tenure_entity_commit_turn",
     """INOUT stale json, number bigint, fence_name text, fence_epoch bigint,
@@ -196,6 +198,7 @@ COMMIT_TURN: Final = _procedure(
         INSERT INTO tenure_entity_replies
         VALUES (reply_kind, reply_key, reply_id, reply_type, {NOW} + reply_ttl, reply_data) {_REPLACE_REPLY};
     END IF;""",
+    "bigint",
 )
 
 CHECK_EPOCHS: Final = _function(

@@ -7,7 +7,7 @@ from typing import Final
 from actors.entities._stores._common import FENCED_RELEASE
 from actors.entities._stores._metadata import new_metadata_row
 
-from ._routines import ROUTINES
+from ._routines import DOMAIN, ROUTINES
 
 HAS_SCHEMA: Final = "SELECT 1 WHERE to_regclass('tenure_entity_meta') IS NOT NULL"
 
@@ -84,6 +84,8 @@ FOR command IN
         FROM pg_proc, (SELECT oid FROM {_OUR_ROUTINES}) added WHERE pg_proc.oid = 'tenure_entity_acquire'::regproc
     )
     SELECT format('ALTER %s OWNER TO %s', object, owner::regrole) FROM copies
+    UNION ALL
+    (SELECT format('ALTER DOMAIN {DOMAIN} OWNER TO %s', owner::regrole) FROM copies LIMIT 1)
     UNION ALL
     SELECT format('GRANT %s ON %s TO %s', privilege_type, object, coalesce(nullif(grantee, 0)::regrole::text, 'PUBLIC'))
     FROM copies, aclexplode(acl)

@@ -1,134 +1,149 @@
-"""PostgreSQL: restarts, network faults, locks, TLS and authentication.
+"""PostgreSQL: restarts, network faults, locks and poolers.
 
 Trio's clock is frozen, so a client times out only when a test advances it.
 """
 
 from __future__ import annotations
 
-import socket
-import subprocess
-import sys
-import time
-import traceback
-from contextlib import closing, contextmanager, suppress
+from contextlib import suppress
 from functools import partial
 
 import psycopg
 import pytest
 import trio
-from actors.entities._stores._postgres._pool import MAX_CONNECTIONS
+from msgspec.structs import replace
 
-from actors import InvalidSetting
+from actors.cli import main
 from actors.entities._stores._open import open_entity_store
-from leases import (
-    CertificateRefused,
-    LoginRefused,
-    NewerFormat,
-    NotAStore,
-    OutcomeUnknown,
-    PermissionRefused,
-    StoreFull,
-    StoreUnavailable,
+from actors.entities._stores._postgres._store import MAX_CONNECTIONS
+from leases import NewerFormat, NotAStore, OutcomeUnknown, StoreFull, StoreUnavailable
+from tests._postgres import PostgresServer, sql, until
+from tests.actors.entities.stores._data import (
+    ALICE,
+    acquire,
+    assert_holds_sample,
+    batch,
+    message,
+    put,
+    read,
+    renew,
+    sample,
+    write,
 )
-from tests._postgres import PostgresServer, sql
-from tests.actors.entities.stores._data import ALICE, assert_holds_sample, batch, message, put, read, sample, write
-from tests.leases._certificates import Certificates
+from tests.actors.entities.stores._postgres import both_commit_paths, fails, locked, put_in_batch, until_blocked
 from tests.leases._proxy import open_proxy
 
 pytestmark = pytest.mark.usefixtures("mock_clock")
 
-LARGE = b"tea" * 1000
-both_commit_paths = pytest.mark.parametrize("value", [b"tea", LARGE], ids=["statement", "procedure"])
 SYNC = b"S\0\0\0\4"
 
 
-async def until(url, query):
-    deadline = time.monotonic() + 60
-    while not await trio.to_thread.run_sync(sql, url, query):
-        assert time.monotonic() < deadline, query
-
-
-async def until_blocked(url, count):
-    waiting = "FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"
-    await until(url, f"SELECT 1 {waiting} HAVING count(*) = {count}")
-
-
-@contextmanager
-def locked_states(url):
-    with closing(psycopg.connect(url.partition("?")[0])) as connection:
-        connection.execute("SELECT FROM tenure_entity_states FOR UPDATE")
-        yield
-        connection.rollback()
-
-
-async def fails(error, match, function, *arguments):
-    with pytest.raises(error, match=match) as caught:
-        await function(*arguments)
-    return "".join(traceback.format_exception(caught.value, limit=0))
-
-
-async def connect(url):
-    await write(url, batch())
-
-
 async def test_commits_survive_restarts_and_crashes_even_if_the_server_default_is_asynchronous():
-    defaults = {"synchronous_commit": "off", "wal_writer_delay": "10s", "default_transaction_isolation": "serializable"}
-    with PostgresServer(**defaults) as server:
+    with PostgresServer(synchronous_commit="off", wal_writer_delay="10s") as server:
         async with open_entity_store(server.url(), 8) as store:
-            epochs = await store.acquire(["Cart/0"])
-            for end, value in (server.stop, b"first"), (server.kill, b"second"), (server.kill, LARGE):
-                await store.commit(epochs, put(value))
+            for end, writes in (server.stop, put(b"1")), (server.kill, put(b"2")), (server.kill, put_in_batch(b"3")):
+                epochs = await acquire(store, ["Cart/0"])
+                await store.commit(epochs, writes)
                 end()
                 server.start()
-                assert not await store.commit(epochs, put(value, ("Cart", b"other")))  # not an unknown outcome
-                assert await read(store) == value
+                for late in put(b"late"), put_in_batch(b"late"), batch():
+                    assert await store.commit(epochs, late) == ["Cart/0"]  # not an unknown outcome
+                assert (await renew(store)).partitions == {"Cart/0": (0, "host")}
+                assert await read(store) == writes.states[ALICE].data
             server.stop()
             await fails(StoreUnavailable, "had no effect", store.commit, epochs, put(b"rejected"))
             server.start()
-            assert await read(store) == LARGE
+            assert await read(store) == b"3"
 
 
 @both_commit_paths
-async def test_a_lost_reply_is_unknown_for_a_write_and_retried_for_a_read(postgres, postgres_url, value):
+async def test_a_lost_reply_is_unknown_for_a_write_and_retried_for_a_read(postgres, postgres_url, put):
     async with (
         open_proxy(postgres.endpoint) as proxy,
         open_entity_store(postgres_url.replace(postgres.endpoint, proxy.endpoint), 8) as store,
     ):
-        epochs = await store.acquire(["Cart/0"])
+        epochs = await acquire(store, ["Cart/0"])
         proxy.cut_answer(request=b"alice")
-        await fails(OutcomeUnknown, "commit", store.commit, epochs, put(value))
-        await store.acquire(["Cart/0"])
+        await fails(OutcomeUnknown, "commit", store.commit, epochs, put(b"tea"))
+        await read(store)
         cut = proxy.cut_answer(request=b"alice")
-        assert await read(store) == value
+        assert await read(store) == b"tea"
         assert cut.done.is_set()
 
 
 @both_commit_paths
 @pytest.mark.parametrize("end", ["timeout", "cancel"])
-async def test_acquire_waits_for_an_abandoned_commit_that_passed_the_fence(postgres_url, mock_clock, value, end):
-    epochs = {"Cart/0": (await write(postgres_url, put(b"old")))["Cart/0"]}
+async def test_an_abandoned_commit_is_canceled_on_the_server(postgres_url, mock_clock, put, end):
     async with open_entity_store(postgres_url, 8) as store:
-        async with trio.open_nursery() as takeover:
-            with locked_states(postgres_url):
-                async with trio.open_nursery() as nursery:
-                    nursery.start_soon(fails, OutcomeUnknown, "no reply within 60 s", store.commit, epochs, put(value))
-                    await until_blocked(postgres_url, 1)
-                    mock_clock.jump(61) if end == "timeout" else nursery.cancel_scope.cancel()
-                takeover.start_soon(store.acquire, ["Cart/0"])
-                await until_blocked(postgres_url, 2)
-        assert await read(store) == value
-
-
-@both_commit_paths
-async def test_a_lock_timeout_has_a_known_outcome(postgres_url, value):
-    await write(postgres_url, put(b"old"))
-    async with open_entity_store(postgres_url.replace("timeout=60", "timeout=100ms"), 8) as store:
-        with locked_states(postgres_url):
-            await fails(StoreUnavailable, "lock timeout", store.commit, {"Cart/0": 1}, put(value))
+        epochs = await acquire(store, ["Cart/0"])
+        await store.commit(epochs, put(b"old"))
+        with locked(postgres_url):
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(fails, OutcomeUnknown, "no reply within 60 s", store.commit, epochs, put(b"tea"))
+                await until_blocked(postgres_url, 1)
+                mock_clock.jump(61) if end == "timeout" else nursery.cancel_scope.cancel()
+            await acquire(store, ["Cart/0"])
         assert await read(store) == b"old"
 
 
-@pytest.mark.parametrize("operation", ["acquire", "commit"])
+@both_commit_paths
+async def test_a_move_waits_for_a_commit_that_passed_the_fence(postgres_url, put):
+    async with open_entity_store(f"{postgres_url}&timeout=100ms", 8) as successor:
+        async with open_entity_store(postgres_url, 8) as store, trio.open_nursery() as nursery:
+            epochs = await acquire(store, ["Cart/0"])
+            await store.commit(epochs, put(b"old"))
+            with locked(postgres_url):
+                nursery.start_soon(store.commit, epochs, put(b"tea"))
+                await until_blocked(postgres_url, 1)
+                await fails(StoreUnavailable, "lock timeout", acquire, successor, ["Cart/0"])
+        assert await read(successor) == b"tea"
+
+
+@both_commit_paths
+async def test_a_lock_timeout_has_a_known_outcome(postgres_url, put):
+    async with open_entity_store(f"{postgres_url}&timeout=100ms", 8) as store:
+        epochs = await acquire(store, ["Cart/0"])
+        await store.commit(epochs, put(b"old"))
+        with locked(postgres_url):
+            await fails(StoreUnavailable, "lock timeout", store.commit, epochs, put(b"tea"))
+        assert await read(store) == b"old"
+
+
+@both_commit_paths
+async def test_a_late_attempt_that_waited_for_its_retry_applies_nothing(postgres_url, put):
+    url = f"{postgres_url}&options=-cdefault_transaction_isolation=serializable"
+    async with open_entity_store(url, 8) as store:
+        epochs = await acquire(store, ["Cart/0"])
+        await store.commit(epochs, put(b"old"))
+        late = put(b"late")
+
+        async def commit(writes):
+            assert await store.commit(epochs, writes) == []
+
+        async with trio.open_nursery() as nursery:
+            with locked(postgres_url):
+                nursery.start_soon(commit, replace(put(b"retry"), number=late.number, is_recorded=True))
+                await until_blocked(postgres_url, 1)
+                nursery.start_soon(commit, late)
+                await until_blocked(postgres_url, 2)
+        assert await read(store) == b"retry"
+
+
+async def test_a_renewal_waits_for_no_other_call_partition_or_host(postgres_url):
+    async with open_entity_store(postgres_url, 8) as store, trio.open_nursery() as nursery:
+        epochs = await acquire(store, ["Cart/0"])
+        stamp, _ = (await renew(store, "busy")).hosts["busy"]
+        busy = "SELECT FROM tenure_entity_hosts WHERE id = 'busy' FOR UPDATE"
+        with locked(postgres_url, f"LOCK tenure_entity_partitions IN EXCLUSIVE MODE; {busy}"):
+            for _ in range(2 * MAX_CONNECTIONS):
+                nursery.start_soon(store.commit, epochs, put(b"tea"))
+            await until_blocked(postgres_url, MAX_CONNECTIONS - 1)
+            assert (await renew(store, evict={"busy": stamp})).hosts.keys() == {"host", "busy"}
+            ours = "FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'tenure'"
+            assert sql(postgres_url, f"SELECT count(*) {ours}") == [(MAX_CONNECTIONS,)]
+
+
+@pytest.mark.parametrize("operation", ["renew", "turn", "batch"])
 async def test_a_client_that_stops_before_its_sync_message_blocks_no_takeover(postgres, postgres_url, operation):
     stall = False
 
@@ -146,16 +161,17 @@ async def test_a_client_that_stops_before_its_sync_message_blocks_no_takeover(po
         (listener,) = await nursery.start(partial(trio.serve_tcp, relay, 0, host="127.0.0.1"))
         url = postgres_url.replace(postgres.endpoint, f"127.0.0.1:{listener.socket.getsockname()[1]}")
         async with open_entity_store(url, 8) as store:
-            epochs = await store.acquire(["Cart/0"])
-            await store.commit(epochs, put(LARGE))
+            epochs = await acquire(store, ["Cart/0"])
+            writes = put if operation == "turn" else put_in_batch
+            await store.commit(epochs, writes(b"old"))
             stall = True
-            if operation == "acquire":
-                nursery.start_soon(store.acquire, ["Cart/0"])
-                await until(postgres_url, "SELECT 1 FROM tenure_entity_partitions WHERE epoch = 2")
+            if operation == "renew":
+                nursery.start_soon(partial(renew, store, moves={"Cart/0": (epochs["Cart/0"], "")}))
+                await until(postgres_url, "SELECT 1 FROM tenure_entity_partitions WHERE owner = ''")
             else:
-                nursery.start_soon(store.commit, epochs, put(LARGE * 2))
-                await until(postgres_url, f"SELECT 1 FROM tenure_entity_states WHERE length(data) > {len(LARGE)}")
-            assert (await write(postgres_url, put(b"successor")))["Cart/0"] > 1
+                nursery.start_soon(store.commit, epochs, writes(b"tea"))
+                await until(postgres_url, "SELECT 1 FROM tenure_entity_states WHERE data = 'tea'")
+            assert (await write(postgres_url, put(b"successor")))["Cart/0"] > epochs["Cart/0"]
         nursery.cancel_scope.cancel()
 
 
@@ -178,7 +194,7 @@ async def test_message_that_commits_out_of_sequence_is_not_skipped(postgres_url)
     early, late = message(1), message(2)
     columns = "id, partition, kind, key, message_type, data, due, attempts, error"
     async with open_entity_store(postgres_url, 8) as store:
-        epochs = await store.acquire(["Cart/0"])
+        epochs = await acquire(store, ["Cart/0"])
         with psycopg.connect(postgres_url.partition("?")[0]) as slow_sender:
             row = [getattr(early, column) for column in columns.split(", ")]
             slow_sender.execute(f"INSERT INTO tenure_entity_messages ({columns}) VALUES (%s{', %s' * 8})", row)
@@ -188,75 +204,47 @@ async def test_message_that_commits_out_of_sequence_is_not_skipped(postgres_url)
         assert (await store.due(["Cart/0"], 1, 10, ()))[0] == [early]
 
 
-async def test_several_hosts_and_unix_sockets(postgres, postgres_url):
-    with socket.socket() as refusing:
-        refusing.bind(("127.0.0.1", 0))
-        await write(postgres_url.replace("@", f"@127.0.0.1:{refusing.getsockname()[1]},"), sample(8))
-    await assert_holds_sample(
-        postgres_url.replace(postgres.endpoint, "") + f"&host={postgres.place}&port={postgres.port}"
-    )
-
-
-async def test_tls(postgres_url):
-    ours, theirs = Certificates(), Certificates()
-    await fails(CertificateRefused, "does not support SSL", connect, f"{postgres_url}&sslmode=require")
-    with PostgresServer(tls=ours) as server:
-        url = server.url().replace("127.0.0.1", "localhost")
-        async with open_entity_store(f"{url}?sslmode=verify-full&sslrootcert={ours.ca}", 8) as store:
-            await store.commit(await store.acquire(["Cart/0"]), put(LARGE * 3000))
-            assert await read(store) == LARGE * 3000
-            query = "SELECT ssl FROM pg_stat_ssl JOIN pg_stat_activity USING (pid) WHERE application_name = 'tenure'"
-            assert sql(server.url(), query) == [(True,)]
-        await fails(CertificateRefused, "verify failed", connect, f"{url}?ca={theirs.ca}")
-        await fails(CertificateRefused, "does not match host name", connect, f"{server.url()}?ca={ours.ca}")
-        sql(server.url(), "CREATE USER certified SUPERUSER")
-        url, pair = url.replace("tenure@", "certified@") + f"?ca={ours.ca}", ours.client("certified")
-        await fails(CertificateRefused, "client certificate", connect, url)
-        await connect(f"{url}&cert={pair.cert}&key={pair.key}")
-
-
-async def test_passwords_and_minimal_privileges(postgres_url, tmp_path, monkeypatch):
-    sql(postgres_url, "CREATE USER shop PASSWORD 'p@ss w/rd'")
-    url = postgres_url.replace("tenure@", "shop@")
-    inline = url.replace("@", ":p%40ss%20w%2Frd@")
-    assert "hunter2" not in await fails(LoginRefused, "'shop'", connect, url.replace("@", ":hunter2@"))
-    await fails(LoginRefused, "unreadable", connect, f"{url}&password-file={tmp_path}/password")
-    await connect(postgres_url)
-    await fails(PermissionRefused, "tenure_entity_meta", connect, inline)
-    sql(postgres_url, "GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA public TO shop")
-    await write(inline, sample(8))
-    (tmp_path / "password").write_text("p@ss w/rd\n")
-    await assert_holds_sample(f"{url}&password-file={tmp_path}/password")
-    monkeypatch.setenv("SHOP_PASSWORD", "p@ss w/rd")
-    await assert_holds_sample(f"{url}&password-env=SHOP_PASSWORD")
-
-
-async def test_schemas_separate_stores(postgres_url):
-    await write(postgres_url, put(b"public"), 4)
-    url = f"{postgres_url}&options=-csearch_path=shop"
-    await fails(NotAStore, "search_path", connect, url)
-    sql(postgres_url, "CREATE SCHEMA shop")
-    await write(url, sample(8))
-    assert sql(postgres_url, "SELECT data FROM public.tenure_entity_states") == [(b"public",)]
-
-
-async def test_unusable_databases(postgres, postgres_url):
-    await fails(NotAStore, "CREATE DATABASE", connect, postgres.url("missing"))
-    await fails(NotAStore, "UTF8", connect, postgres.create_database("TEMPLATE template0 ENCODING LATIN1"))
-    await fails(StoreUnavailable, "read-only", connect, f"{postgres_url}&options=-cdefault_transaction_read_only=on")
-    await connect(postgres_url)
-    for change, error in ("seed = 1", InvalidSetting), ("format = 2", NewerFormat):
-        sql(postgres_url, f"UPDATE tenure_entity_meta SET {change}")
-        await fails(error, "Nothing was", connect, postgres_url)
-
-
 async def test_reconnecting_to_another_store_is_refused(postgres_url):
     async with open_entity_store(postgres_url, 8) as store:
-        epochs = await store.acquire(["Cart/0"])
+        epochs = await acquire(store, ["Cart/0"])
         sql(postgres_url, "DROP SCHEMA public CASCADE; CREATE SCHEMA public")
         await fails(NotAStore, "does not exist", read, store)
-        await connect(postgres_url)
+        await write(postgres_url, batch())
         await fails(NotAStore, "replaced", store.commit, epochs, put(b"tea"))
+
+
+@pytest.mark.parametrize(
+    ("change", "error", "match"), [("id = 'other'", NotAStore, "replaced"), ("format = 3", NewerFormat, "3")]
+)
+async def test_a_renewal_notices_another_store_without_a_reconnect(postgres_url, change, error, match):
+    async with open_entity_store(postgres_url, 8) as store:
+        await renew(store)
+        sql(postgres_url, f"UPDATE tenure_entity_meta SET {change}")
+        await fails(error, match, renew, store, "late")
+        assert sql(postgres_url, "SELECT id FROM tenure_entity_hosts") == [("host",)]
+
+
+@pytest.mark.parametrize("mode", ["session", "transaction"])
+async def test_pgbouncer_keeps_no_setting_or_statement(postgres, postgres_url, mode):
+    database = postgres_url.partition("?")[0].rpartition("/")[2]
+    for setting in (
+        "default_transaction_isolation = serializable",
+        "synchronous_commit = off",
+        "statement_timeout = 9e4",
+    ):
+        sql(postgres_url, f"ALTER DATABASE {database} SET {setting}")
+    # Without a reset, the next client gets whatever the last one left in the session.
+    with postgres.pooler(mode, server_reset_query="", default_pool_size=1 if mode == "transaction" else 2) as endpoint:
+        url = postgres_url.replace(postgres.endpoint, endpoint)
+        state = """SELECT name FROM pg_settings WHERE source = 'session' AND name <> 'application_name'
+            UNION SELECT name FROM pg_prepared_statements"""
+        await write(url, sample(8))
+        await assert_holds_sample(url)
+        await write(url, put(b"tea"))
+        assert await trio.to_thread.run_sync(main, ["entities", "redrive", url]) == 0
+        async with open_entity_store(url, 8) as store:
+            assert (await store.purge_replies(1), await read(store)) == (0, b"tea")
+        assert sql(url, state) == []
 
 
 async def test_a_server_error_rolls_back_the_whole_batch(postgres_url):
@@ -266,12 +254,5 @@ async def test_a_server_error_rolls_back_the_whole_batch(postgres_url):
             """CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE disk_full; END';
             CREATE TRIGGER fail BEFORE INSERT ON tenure_entity_messages EXECUTE FUNCTION fail()""",
         )
-        await fails(StoreFull, "free disk space", store.commit, await store.acquire(["Cart/0"]), sample(8))
+        await fails(StoreFull, "free disk space", store.commit, await acquire(store, ["Cart/0"]), sample(8))
         assert await read(store) is None
-
-
-def test_a_missing_extra_is_explained(postgres):
-    program = "import sys; sys.modules['psycopg'] = None; from actors.cli import main; sys.exit(main())"
-    done = subprocess.run([sys.executable, "-c", program, "entities", "list", postgres.url()], capture_output=True)
-    assert done.returncode == 2
-    assert b"pip install 'psycopg[binary]'" in done.stderr

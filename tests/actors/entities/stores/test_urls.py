@@ -11,6 +11,7 @@ from actors.entities._stores._postgres._url import PostgresUrl
 from actors import InvalidSetting
 from actors.entities._stores._open import backend_of, open_entity_store
 from leases import StoreUrlInvalid
+from leases.postgres._url import PostgresUrl
 
 
 @pytest.mark.parametrize(
@@ -39,6 +40,7 @@ async def test_postgres_spellings(url):
         "postgres://shop:hunter@db:99999/carts",
         "postgres://shop:hunter@db/carts?timeout=0",
         "postgres://shop:hunter@db/carts?sslmod=require",
+        "postgres://shop:hunter@db/carts?replication=database",
         "postgres://shop:hunter@db/carts?password-env=A",
         "postgres://db/carts?password=hunter&hunter",
         "postgres://db/carts?password=hunter\udcff",
