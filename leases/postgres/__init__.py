@@ -1,5 +1,5 @@
 """The connection layer of the stores on PostgreSQL: libpq's non-blocking API, through `psycopg.pq`, on Trio.
 
-It has no public names, and its modules need the extra `postgres`. Nothing is kept in a server session, so a pooler may
-run each statement on another connection, or even on another server.
+It has no public names, and its modules need the extra `postgres`. Settings are local to a transaction, and only direct
+connections have named statements, so a pooler may run each statement in another session or on another server.
 """

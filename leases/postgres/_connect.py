@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from ._url import PostgresUrl
 
 _OLDEST_SERVER: Final = 13
-_IS_READ_ONLY: Final = "SELECT 1 WHERE current_setting('transaction_read_only')::boolean"
+_SESSION: Final = "SELECT current_setting('transaction_read_only'), pg_backend_pid()"
 _VERBOSE_ERRORS: Final = 2
 _PROBE_TIMEOUT: Final = 1.0
 
@@ -79,8 +79,10 @@ async def _log_in(url: PostgresUrl, parameters: dict[str, str], threads: trio.Ca
         _show_sqlstate(pgconn)
         await poll_until_connected(pgconn, pgconn.connect_poll)
         connection = Connection(pgconn, url.timeout)
-        if (await connection.execute(_IS_READ_ONLY, None)).ntuples:
+        session = await connection.execute(_SESSION, None)
+        if session.get_value(0, 0) == b"on":
             raise StatementFailed(READ_ONLY)
+        connection.is_direct = session.get_value(0, 1) == b"%d" % pgconn.backend_pid  # A pooler makes up an ID.
         if (version := pgconn.server_version // 10000) < _OLDEST_SERVER:
             raise NotAStore(url.uid, f"PostgreSQL {_OLDEST_SERVER} or newer is required (found {version})")
         if pgconn.parameter_status(b"server_encoding") not in (b"UTF8", b"SQL_ASCII"):

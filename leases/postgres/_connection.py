@@ -42,6 +42,9 @@ class Connection:
         self._socket = pgconn.socket
         self.is_busy = False
         """Whether the server may still be running a statement."""
+        self.is_direct = False
+        """Whether the server session is this connection's alone, and ends with it."""
+        self._prepared: dict[str, bytes] = {}
         self._cancel_waits = iter(_CANCEL_WAITS)
         self._warnings: list[str] = []
         self._poll = select.poll()
@@ -58,8 +61,15 @@ class Connection:
         """Return whether the server sent anything while the connection was idle, as it does when it disconnects."""
         return bool(self._poll.poll(0))
 
+    async def prepare(self, sql: str) -> None:
+        """Save the server from parsing a statement each time, unless a pooler may share the session."""
+        if self.is_direct and sql not in self._prepared:
+            name = b"tenure_%d" % len(self._prepared)
+            await self._round_trip(partial(self.pgconn.send_prepare, name, sql.encode()), 0)
+            self._prepared[sql] = name
+
     async def execute(self, sql: str, parameters: Sequence[bytes | None] | None, *, write: bool = False) -> PGresult:
-        """Run an unnamed statement, whose parameters and results are in binary format. A warning fails a `write`.
+        """Run a statement, whose parameters and results are in binary format. A warning fails a `write`.
 
         If `parameters` is None, run a script as one transaction, which commits without waiting for the client, and
         return its last result as text.
@@ -68,8 +78,11 @@ class Connection:
         if parameters is None:
             result = await self._round_trip(partial(self.pgconn.send_query, sql.encode()), 0)
         else:
-            formats = [_BINARY] * len(parameters)
-            send = partial(self.pgconn.send_query_params, sql.encode(), [*parameters], None, formats, _BINARY)
+            values, formats = [*parameters], [_BINARY] * len(parameters)
+            if name := self._prepared.get(sql):
+                send = partial(self.pgconn.send_query_prepared, name, values, formats, _BINARY)
+            else:
+                send = partial(self.pgconn.send_query_params, sql.encode(), values, None, formats, _BINARY)
             result = await self._round_trip(send, sum(map(len, filter(None, parameters))))
         if write and self._warnings:
             raise StatementFailed(self._warnings[0])

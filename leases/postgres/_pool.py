@@ -66,6 +66,8 @@ class ConnectionPool:
                 try:
                     if idle is None:
                         await self._set_up(connection)
+                    if parameters is not None:
+                        await connection.prepare(sql)
                     write_sent = write
                     result = await connection.execute(sql, parameters, write=write)
                     succeeded = True

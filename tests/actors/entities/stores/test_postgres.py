@@ -236,7 +236,7 @@ async def test_pgbouncer_keeps_no_setting_or_statement(postgres, postgres_url, m
     # Without a reset, the next client gets whatever the last one left in the session.
     with postgres.pooler(mode, server_reset_query="", default_pool_size=1 if mode == "transaction" else 2) as endpoint:
         url = postgres_url.replace(postgres.endpoint, endpoint)
-        state = """SELECT name FROM pg_settings WHERE source = 'session' AND name <> 'application_name'
+        state = """SELECT name FROM pg_settings WHERE source = 'session' AND name !~ 'application_name|^transaction_'
             UNION SELECT name FROM pg_prepared_statements"""
         await write(url, sample(8))
         await assert_holds_sample(url)

@@ -21,14 +21,10 @@ OLD_ACQUIRE = "CALL tenure_entity_acquire(NULL, '{Cart/0,Order/0}')"
 OLD_COMMIT = f"CALL tenure_entity_commit(NULL, '{{Cart/0}}', '{{1}}'{', NULL' * 28})"
 
 
-def restore(url, version):
-    sql(url, (ROOT / f"tests/formats/entities-{version}/postgres.sql").read_bytes())
-    return url
-
-
 @pytest.fixture
 def url(postgres_url):
-    return restore(postgres_url, 1)
+    sql(postgres_url, (ROOT / "tests/formats/entities-1/postgres.sql").read_bytes())
+    return postgres_url
 
 
 async def test_concurrent_migrations_fence_an_old_process(url):
