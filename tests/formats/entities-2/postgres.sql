@@ -1,0 +1,383 @@
+SET statement_timeout = 0;
+SET lock_timeout = 0;
+SET idle_in_transaction_session_timeout = 0;
+SET client_encoding = 'UTF8';
+SET standard_conforming_strings = on;
+SELECT pg_catalog.set_config('search_path', '', false);
+SET check_function_bodies = false;
+SET xmloption = content;
+SET client_min_messages = warning;
+SET row_security = off;
+
+CREATE DOMAIN public.tenure_entity_lock_timeout AS bigint
+	CONSTRAINT tenure_entity_lock_timeout_check CHECK ((set_config('statement_timeout'::text, '0'::text, true) = '0'::text));
+
+CREATE FUNCTION public.tenure_entity_backlog(double precision, bigint) RETURNS TABLE(pending bigint, dead bigint)
+    LANGUAGE plpgsql STABLE
+    SET plan_cache_mode TO 'force_generic_plan'
+    SET enable_seqscan TO 'off'
+    SET enable_bitmapscan TO 'off'
+    SET enable_sort TO 'off'
+    SET enable_incremental_sort TO 'off'
+    SET max_parallel_workers_per_gather TO '0'
+    SET jit TO 'off'
+    AS $_$
+#variable_conflict use_column
+BEGIN
+    IF pg_is_in_recovery() THEN
+        RAISE read_only_sql_transaction USING MESSAGE = 'the server is a standby';
+    END IF;
+    RETURN QUERY SELECT
+    (SELECT count(*) FROM (SELECT FROM tenure_entity_messages WHERE due <= $1 ORDER BY due LIMIT $2) pending),
+    (SELECT count(*) FROM (SELECT FROM tenure_entity_messages WHERE due IS NULL ORDER BY due LIMIT $2) dead);
+END $_$;
+
+CREATE FUNCTION public.tenure_entity_check_epochs(names text[], epochs bigint[]) RETURNS TABLE(stale json)
+    LANGUAGE plpgsql STABLE
+    SET plan_cache_mode TO 'force_generic_plan'
+    SET enable_seqscan TO 'off'
+    SET enable_bitmapscan TO 'off'
+    SET enable_sort TO 'off'
+    SET enable_incremental_sort TO 'off'
+    SET max_parallel_workers_per_gather TO '0'
+    SET jit TO 'off'
+    AS $$
+#variable_conflict use_column
+BEGIN
+    IF pg_is_in_recovery() THEN
+        RAISE read_only_sql_transaction USING MESSAGE = 'the server is a standby';
+    END IF;
+    RETURN QUERY SELECT json_agg(f.name) FROM (SELECT unnest(names), unnest(epochs)) f (name, epoch) WHERE (SELECT epoch FROM tenure_entity_partitions WHERE name = f.name AND epoch = f.epoch AND run = pg_postmaster_start_time()) IS NULL;
+END $$;
+
+CREATE PROCEDURE public.tenure_entity_commit_batch(INOUT stale json, IN names text[], IN epochs bigint[], IN number bigint, IN is_recorded boolean, IN state_kinds text[], IN state_keys bytea[], IN state_versions bigint[], IN state_data bytea[], IN deleted_kinds text[], IN deleted_keys bytea[], IN reply_kinds text[], IN reply_keys bytea[], IN reply_ids bytea[], IN reply_types text[], IN reply_ttls double precision[], IN reply_data bytea[], IN consumed_ids bytea[], IN updated_ids bytea[], IN updated_due double precision[], IN updated_attempts bigint[], IN updated_errors text[], IN updated_unfinished bigint[], IN updated_scheduled double precision[], IN added_ids bytea[], IN added_partitions text[], IN added_kinds text[], IN added_keys bytea[], IN added_types text[], IN added_data bytea[], IN added_due double precision[], IN added_reminders bytea[], IN added_every double precision[], IN added_attempts bigint[], IN added_errors text[], IN added_unfinished bigint[], IN added_scheduled double precision[], IN lock_timeout public.tenure_entity_lock_timeout)
+    LANGUAGE plpgsql
+    AS $$
+DECLARE
+    settings text; applied bigint; change record;
+BEGIN
+    IF current_setting('transaction_isolation') <> 'read committed' OR current_setting('synchronous_commit') = 'off'
+        OR current_setting('client_min_messages') = 'error' THEN
+        COMMIT;
+        SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+        PERFORM set_config('client_min_messages', 'warning', true),
+        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true);
+    END IF;
+    settings := set_config('lock_timeout', lock_timeout::text, true);
+    settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true);
+    IF is_recorded THEN
+        SELECT json_agg(name) FILTER (WHERE latest IS NULL), max(latest) INTO stale, applied
+        FROM (SELECT f.name, (SELECT last_commit FROM tenure_entity_partitions WHERE name = f.name AND epoch = f.epoch AND run = pg_postmaster_start_time() FOR NO KEY UPDATE) AS latest FROM (SELECT unnest(names), unnest(epochs)) f (name, epoch) OFFSET 0) locked;
+    ELSE
+        SELECT json_agg(name) FILTER (WHERE latest IS NULL), max(latest) INTO stale, applied
+        FROM (SELECT f.name, (SELECT last_commit FROM tenure_entity_partitions WHERE name = f.name AND epoch = f.epoch AND run = pg_postmaster_start_time() FOR SHARE) AS latest FROM (SELECT unnest(names), unnest(epochs)) f (name, epoch) OFFSET 0) locked;
+    END IF;
+    IF stale IS NOT NULL THEN
+        ROLLBACK;
+        RETURN;
+    END IF;
+    IF is_recorded THEN
+        UPDATE tenure_entity_partitions SET last_commit = greatest(last_commit, number) WHERE name = ANY (names);
+    END IF;
+    IF applied >= number THEN
+        COMMIT;
+        RETURN;
+    END IF;
+    IF state_keys IS NOT NULL THEN
+        INSERT INTO tenure_entity_states
+        SELECT unnest(state_kinds), unnest(state_keys), unnest(state_versions), unnest(state_data)
+        ON CONFLICT (kind, key) DO UPDATE SET version = excluded.version, data = excluded.data;
+    END IF;
+    IF deleted_keys IS NOT NULL THEN
+        FOR i IN 1 .. cardinality(deleted_keys) LOOP
+            DELETE FROM tenure_entity_states WHERE kind = deleted_kinds[i] AND key = deleted_keys[i];
+        END LOOP;
+    END IF;
+    IF reply_ids IS NOT NULL THEN
+        INSERT INTO tenure_entity_replies
+        SELECT unnest(reply_kinds), unnest(reply_keys), unnest(reply_ids), unnest(reply_types),
+            date_part('epoch', now()) + unnest(reply_ttls), unnest(reply_data)
+        ON CONFLICT (kind, key, request_id)
+        DO UPDATE SET message_type = excluded.message_type, expires = excluded.expires, data = excluded.data;
+    END IF;
+    IF consumed_ids IS NOT NULL THEN
+        DELETE FROM tenure_entity_messages WHERE id = ANY (consumed_ids);
+    END IF;
+    IF updated_ids IS NOT NULL THEN
+        FOR change IN SELECT * FROM unnest(
+            updated_ids, updated_due, updated_attempts, updated_errors, updated_unfinished, updated_scheduled
+        ) u (id, due, attempts, error, unfinished, scheduled) LOOP
+            UPDATE tenure_entity_messages SET due = change.due, attempts = change.attempts, error = change.error,
+                unfinished = change.unfinished, scheduled = change.scheduled WHERE id = change.id;
+        END LOOP;
+    END IF;
+    IF added_ids IS NOT NULL THEN
+        INSERT INTO tenure_entity_messages (id, partition, kind, key, message_type, data, due, reminder, every, attempts, error, unfinished, scheduled)
+        SELECT unnest(added_ids), unnest(added_partitions), unnest(added_kinds), unnest(added_keys),
+            unnest(added_types), unnest(added_data), unnest(added_due), unnest(added_reminders), unnest(added_every),
+            unnest(added_attempts), unnest(added_errors), unnest(added_unfinished), unnest(added_scheduled)
+        ON CONFLICT (id) DO NOTHING;
+    END IF;
+    COMMIT;
+END $$;
+
+CREATE PROCEDURE public.tenure_entity_commit_turn(INOUT stale json, IN number bigint, IN fence_name text, IN fence_epoch bigint, IN state_kind text, IN state_key bytea, IN state_version bigint, IN state_data bytea, IN reply_kind text, IN reply_key bytea, IN reply_id bytea, IN reply_type text, IN reply_ttl double precision, IN reply_data bytea, IN lock_timeout bigint)
+    LANGUAGE plpgsql
+    AS $$
+DECLARE
+    settings text; 
+BEGIN
+    IF current_setting('transaction_isolation') <> 'read committed' OR current_setting('synchronous_commit') = 'off'
+        OR current_setting('client_min_messages') = 'error' THEN
+        COMMIT;
+        SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+        PERFORM set_config('client_min_messages', 'warning', true),
+        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true);
+    END IF;
+    settings := set_config('lock_timeout', lock_timeout::text, true);
+    INSERT INTO tenure_entity_states SELECT state_kind, state_key, state_version, state_data
+    FROM tenure_entity_partitions
+    WHERE name = fence_name AND epoch = fence_epoch AND run = pg_postmaster_start_time() AND last_commit < number FOR SHARE
+    ON CONFLICT (kind, key) DO UPDATE SET version = excluded.version, data = excluded.data;
+    IF NOT FOUND THEN
+        SELECT json_agg(name) INTO stale FROM (VALUES (fence_name, fence_epoch)) f (name, epoch)
+        WHERE NOT EXISTS (SELECT FROM tenure_entity_partitions WHERE name = f.name AND epoch = f.epoch AND run = pg_postmaster_start_time());
+    ELSIF reply_id IS NOT NULL THEN
+        INSERT INTO tenure_entity_replies
+        VALUES (reply_kind, reply_key, reply_id, reply_type, date_part('epoch', now()) + reply_ttl, reply_data) ON CONFLICT (kind, key, request_id)
+        DO UPDATE SET message_type = excluded.message_type, expires = excluded.expires, data = excluded.data;
+    END IF;
+    COMMIT;
+END $$;
+
+CREATE FUNCTION public.tenure_entity_due(text[], double precision, bigint, text[], bytea[]) RETURNS TABLE(seq bigint, id bytea, partition text, kind text, key bytea, message_type text, data bytea, due double precision, reminder bytea, every double precision, attempts bigint, error text, unfinished bigint, scheduled double precision)
+    LANGUAGE plpgsql STABLE
+    SET plan_cache_mode TO 'force_generic_plan'
+    SET enable_seqscan TO 'off'
+    SET enable_bitmapscan TO 'off'
+    SET enable_sort TO 'off'
+    SET enable_incremental_sort TO 'off'
+    SET max_parallel_workers_per_gather TO '0'
+    SET jit TO 'off'
+    AS $_$
+#variable_conflict use_column
+BEGIN
+    IF pg_is_in_recovery() THEN
+        RAISE read_only_sql_transaction USING MESSAGE = 'the server is a standby';
+    END IF;
+    RETURN QUERY 
+    SELECT page.* FROM (VALUES ('-infinity'::float8, 0::float8), (0, $2::float8)) span (after, until), LATERAL (
+        SELECT m.* FROM unnest($1::text[]) p (name), LATERAL (
+            SELECT seq, id, partition, kind, key, message_type, data, due, reminder, every, attempts, error, unfinished, scheduled FROM tenure_entity_messages
+            WHERE partition = p.name AND due > span.after AND due <= span.until
+                AND (kind, key) NOT IN (SELECT unnest($4::text[]), unnest($5::bytea[]))
+            ORDER BY due, seq LIMIT $3
+        ) m
+        WHERE (SELECT due FROM tenure_entity_messages WHERE due > span.after ORDER BY due LIMIT 1) <= span.until
+        ORDER BY due, seq LIMIT $3
+    ) page
+    UNION ALL
+    SELECT NULL, NULL, NULL, NULL, NULL, NULL, NULL, (SELECT due FROM tenure_entity_messages WHERE due > $2 ORDER BY due LIMIT 1), NULL, NULL, NULL, NULL,
+        NULL, NULL
+    ORDER BY due, seq;
+END $_$;
+
+CREATE FUNCTION public.tenure_entity_load(text[], bytea[], text[], bytea[], bytea[]) RETURNS TABLE(kind text, key bytea, data bytea, version bigint, name bytea, message_type text, ttl double precision)
+    LANGUAGE plpgsql STABLE
+    SET plan_cache_mode TO 'force_generic_plan'
+    SET enable_seqscan TO 'off'
+    SET enable_bitmapscan TO 'off'
+    SET enable_sort TO 'off'
+    SET enable_incremental_sort TO 'off'
+    SET max_parallel_workers_per_gather TO '0'
+    SET jit TO 'off'
+    AS $_$
+#variable_conflict use_column
+BEGIN
+    IF pg_is_in_recovery() THEN
+        RAISE read_only_sql_transaction USING MESSAGE = 'the server is a standby';
+    END IF;
+    RETURN QUERY 
+    SELECT e.kind, e.key, hit.* FROM unnest($1::text[], $2::bytea[]) e (kind, key), LATERAL (
+        SELECT data, version, NULL::bytea, NULL::text, NULL::float8 FROM tenure_entity_states
+        WHERE kind = e.kind AND key = e.key
+        UNION ALL
+        SELECT id, NULL, reminder, NULL, NULL FROM tenure_entity_messages
+        WHERE kind = e.kind AND key = e.key AND reminder IS NOT NULL OFFSET 0
+    ) hit
+    UNION ALL
+    SELECT r.kind, r.key, hit.* FROM unnest($3::text[], $4::bytea[], $5::bytea[]) r (kind, key, id), LATERAL (
+        SELECT data, NULL::bigint, request_id, message_type, expires - date_part('epoch', now()) AS ttl FROM tenure_entity_replies
+        WHERE kind = r.kind AND key = r.key AND request_id = r.id LIMIT 1
+    ) hit WHERE ttl > 0;
+END $_$;
+
+CREATE PROCEDURE public.tenure_entity_renew(INOUT owners json, IN store_id text, IN store_format bigint, IN host text, IN host_info text, IN evicted_ids text[], IN evicted_stamps bigint[], IN names text[], IN epochs bigint[], IN new_owners text[], IN lock_timeout public.tenure_entity_lock_timeout)
+    LANGUAGE plpgsql
+    AS $$
+DECLARE
+    settings text; change record;
+BEGIN
+    IF current_setting('transaction_isolation') <> 'read committed' OR current_setting('synchronous_commit') = 'off'
+        OR current_setting('client_min_messages') = 'error' THEN
+        COMMIT;
+        SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+        PERFORM set_config('client_min_messages', 'warning', true),
+        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true);
+    END IF;
+    settings := set_config('lock_timeout', lock_timeout::text, true);
+    settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true);
+    IF NOT EXISTS (SELECT FROM tenure_entity_meta WHERE id = store_id AND format = store_format) THEN
+        RAISE undefined_table USING MESSAGE = 'the entity store was replaced while it was open';
+    END IF;
+    INSERT INTO tenure_entity_hosts AS h VALUES (host, floor(date_part('epoch', clock_timestamp()) * 1e3), coalesce(host_info, ''))
+    ON CONFLICT (id) DO UPDATE
+    SET renewed = excluded.renewed + (excluded.renewed = h.renewed)::integer, info = excluded.info;
+    IF host_info IS NULL THEN
+        DELETE FROM tenure_entity_hosts WHERE id = host;
+    END IF;
+    FOR i IN 1 .. cardinality(evicted_ids) LOOP
+        DELETE FROM tenure_entity_hosts WHERE id = (
+            SELECT id FROM tenure_entity_hosts WHERE id = evicted_ids[i] AND renewed = evicted_stamps[i]
+            FOR UPDATE SKIP LOCKED);
+    END LOOP;
+    FOR change IN SELECT * FROM unnest(names, epochs, new_owners) m (name, epoch, owner) LOOP
+        IF change.epoch = 0 THEN
+            INSERT INTO tenure_entity_partitions (name, epoch) VALUES (change.name, 2) ON CONFLICT DO NOTHING;
+        END IF;
+        UPDATE tenure_entity_partitions
+        SET epoch = greatest(epoch + 1, (date_part('epoch', clock_timestamp()) * 1e6)::bigint), run = pg_postmaster_start_time(), owner = change.owner, last_commit = 0
+        WHERE name = change.name AND CASE WHEN run = pg_postmaster_start_time() THEN epoch ELSE 0 END = change.epoch
+            AND (owner = host OR NOT EXISTS (SELECT FROM tenure_entity_hosts WHERE id = owner));
+    END LOOP;
+    SELECT json_build_object(
+        'now', floor(date_part('epoch', clock_timestamp()) * 1e3)::bigint,
+        'hosts', (SELECT coalesce(json_object_agg(id, json_build_array(renewed, info)), '{}')
+            FROM tenure_entity_hosts),
+        'partitions', (SELECT coalesce(json_object_agg(name, json_build_array(CASE WHEN run = pg_postmaster_start_time() THEN epoch ELSE 0 END, owner)), '{}')
+            FROM tenure_entity_partitions)
+    ) INTO owners;
+    COMMIT;
+END $$;
+
+CREATE TABLE public.tenure_entity_hosts (
+    id text NOT NULL COLLATE pg_catalog."C",
+    renewed bigint NOT NULL,
+    info text NOT NULL
+)
+WITH (vacuum_truncate=off);
+
+CREATE TABLE public.tenure_entity_messages (
+    seq bigint NOT NULL,
+    id bytea NOT NULL,
+    partition text NOT NULL COLLATE pg_catalog."C",
+    kind text NOT NULL COLLATE pg_catalog."C",
+    key bytea NOT NULL,
+    message_type text NOT NULL,
+    due double precision,
+    reminder bytea,
+    every double precision,
+    attempts bigint NOT NULL,
+    error text NOT NULL,
+    data bytea NOT NULL,
+    unfinished bigint DEFAULT 0 NOT NULL,
+    scheduled double precision
+)
+WITH (autovacuum_vacuum_scale_factor='0.01', vacuum_index_cleanup='on', vacuum_truncate=off);
+
+ALTER TABLE public.tenure_entity_messages ALTER COLUMN seq ADD GENERATED BY DEFAULT AS IDENTITY (
+    SEQUENCE NAME public.tenure_entity_messages_seq_seq
+    START WITH 1
+    INCREMENT BY 1
+    NO MINVALUE
+    NO MAXVALUE
+    CACHE 1
+);
+
+CREATE TABLE public.tenure_entity_meta (
+    format bigint NOT NULL,
+    id text NOT NULL,
+    hash text NOT NULL,
+    seed bigint NOT NULL,
+    partitions bigint NOT NULL
+);
+
+CREATE TABLE public.tenure_entity_partitions (
+    name text NOT NULL COLLATE pg_catalog."C",
+    epoch bigint NOT NULL,
+    owner text DEFAULT ''::text NOT NULL COLLATE pg_catalog."C",
+    last_commit bigint DEFAULT 0 NOT NULL,
+    run timestamp with time zone,
+    CONSTRAINT store_was_upgraded_to_format_2 CHECK ((epoch > 1))
+);
+
+CREATE TABLE public.tenure_entity_replies (
+    kind text NOT NULL COLLATE pg_catalog."C",
+    key bytea NOT NULL,
+    request_id bytea NOT NULL,
+    message_type text NOT NULL,
+    expires double precision NOT NULL,
+    data bytea NOT NULL
+);
+
+CREATE TABLE public.tenure_entity_states (
+    kind text NOT NULL COLLATE pg_catalog."C",
+    key bytea NOT NULL,
+    version bigint NOT NULL,
+    data bytea NOT NULL
+)
+WITH (fillfactor='70');
+
+INSERT INTO public.tenure_entity_messages VALUES (1, '\x00000000000000000000000000000009', 'Cart/5', 'Cart', '\x626f62', 'AddItem', 0, NULL, NULL, 0, '', '\x81a16e09', 0, NULL);
+INSERT INTO public.tenure_entity_messages VALUES (2, '\x00000000000000000000000000000008', 'channel:orders/2', 'channel:orders', '\x', 'AddItem', 0, NULL, NULL, 0, '', '\x81a16e08', 0, NULL);
+INSERT INTO public.tenure_entity_messages VALUES (3, '\x00000000000000000000000000000007', 'Cart/0', 'Cart', '\x616c696365', 'AddItem', 0, NULL, NULL, 0, '', '\x81a16e07', 0, NULL);
+INSERT INTO public.tenure_entity_messages VALUES (4, '\x00000000000000000000000000000006', 'Cart/0', 'Cart', '\x616c696365', 'AddItem', 1893456000.123456, '\x657870697265', 86400, 3, '', '\x81a16e06', 2, 1893455000.5);
+INSERT INTO public.tenure_entity_messages VALUES (5, '\x00000000000000000000000000000005', 'Cart/5', 'Cart', '\x6772c3b6c39f6500eda0bdedb880', 'AddItem', 'Infinity', '\x6772c3b6c39f6500eda0bdedb880', NULL, 0, '', '\x81a16e05', 0, NULL);
+INSERT INTO public.tenure_entity_messages VALUES (6, '\x00000000000000000000000000000004', 'Cart/0', 'Cart', '\x616c696365', 'AddItem', NULL, NULL, NULL, 10, 'ValueError: out of stock', '\x81a16e04', 0, NULL);
+INSERT INTO public.tenure_entity_messages VALUES (7, '\x00000000000000000000000000000003', 'Cart/5', 'Cart', '\x626f62', 'AddItem', NULL, '\x', NULL, 10, 'KeyError: ''ü''', '\x81a16e03', 0, NULL);
+
+INSERT INTO public.tenure_entity_meta VALUES (2, 'e16600fcfd59e6f9', 'xxh3_64', 0, 8);
+
+INSERT INTO public.tenure_entity_partitions VALUES ('Cart/0', 1798241681623121, 'host', 0, '2026-12-25 23:34:41.460635+00');
+INSERT INTO public.tenure_entity_partitions VALUES ('Cart/1', 1798241681623217, 'host', 0, '2026-12-25 23:34:41.460635+00');
+INSERT INTO public.tenure_entity_partitions VALUES ('Cart/2', 1798241681623257, 'host', 0, '2026-12-25 23:34:41.460635+00');
+INSERT INTO public.tenure_entity_partitions VALUES ('Cart/3', 1798241681623298, 'host', 0, '2026-12-25 23:34:41.460635+00');
+INSERT INTO public.tenure_entity_partitions VALUES ('Cart/4', 1798241681623357, 'host', 0, '2026-12-25 23:34:41.460635+00');
+INSERT INTO public.tenure_entity_partitions VALUES ('Cart/5', 1798241681623414, 'host', 0, '2026-12-25 23:34:41.460635+00');
+INSERT INTO public.tenure_entity_partitions VALUES ('Cart/6', 1798241681623449, 'host', 0, '2026-12-25 23:34:41.460635+00');
+INSERT INTO public.tenure_entity_partitions VALUES ('Cart/7', 1798241681623478, 'host', 0, '2026-12-25 23:34:41.460635+00');
+
+INSERT INTO public.tenure_entity_replies VALUES ('Cart', '\x616c696365', '\x726571756573742d31', 'AddItem', 11798241681.624165, '\x01');
+INSERT INTO public.tenure_entity_replies VALUES ('Cart', '\x6772c3b6c39f6500eda0bdedb880', '\x', 'Get', 'Infinity', '\x02');
+
+INSERT INTO public.tenure_entity_states VALUES ('Cart', '\x616c696365', 2, '\x81a56974656d7391a3746561');
+INSERT INTO public.tenure_entity_states VALUES ('Cart', '\x6772c3b6c39f6500eda0bdedb880', 1, '\x80');
+INSERT INTO public.tenure_entity_states VALUES ('Order', '\x6772c3b6c39f65', 1, '\xc0');
+
+SELECT pg_catalog.setval('public.tenure_entity_messages_seq_seq', 7, true);
+
+ALTER TABLE ONLY public.tenure_entity_hosts
+    ADD CONSTRAINT tenure_entity_hosts_pkey PRIMARY KEY (id);
+
+ALTER TABLE ONLY public.tenure_entity_messages
+    ADD CONSTRAINT tenure_entity_messages_pkey PRIMARY KEY (id);
+
+ALTER TABLE ONLY public.tenure_entity_meta
+    ADD CONSTRAINT tenure_entity_meta_pkey PRIMARY KEY (id);
+
+ALTER TABLE ONLY public.tenure_entity_partitions
+    ADD CONSTRAINT tenure_entity_partitions_pkey PRIMARY KEY (name);
+
+ALTER TABLE ONLY public.tenure_entity_replies
+    ADD CONSTRAINT tenure_entity_replies_pkey PRIMARY KEY (kind, key, request_id);
+
+ALTER TABLE ONLY public.tenure_entity_states
+    ADD CONSTRAINT tenure_entity_states_pkey PRIMARY KEY (kind, key);
+
+CREATE INDEX tenure_entity_messages_by_due ON public.tenure_entity_messages USING btree (due);
+
+CREATE INDEX tenure_entity_messages_by_partition ON public.tenure_entity_messages USING btree (partition, due, seq);
+
+CREATE INDEX tenure_entity_reminders ON public.tenure_entity_messages USING btree (kind, key) WHERE (reminder IS NOT NULL);
+
+CREATE INDEX tenure_entity_replies_by_expiry ON public.tenure_entity_replies USING btree (expires);
