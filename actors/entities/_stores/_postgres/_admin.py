@@ -57,7 +57,7 @@ def begin(where: str, operation: str, *, write: bool) -> Generator[AdminTransact
 class _Transaction:
     def __init__(self, uid: str, pgconn: PGconn) -> None:
         self.uid = uid
-        self._connection = psycopg.Connection(pgconn)
+        self._connection = psycopg.Connection[tuple[Any, ...]](pgconn)
         self._connection.autocommit = True
         self._connection.prepare_threshold = None
         self._cursors = count()

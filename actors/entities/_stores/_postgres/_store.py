@@ -99,10 +99,11 @@ class PostgresEntityStore:
         arguments = [self.id.encode(), bigint(FORMAT), *renewal_arguments(renewal), self._lock_timeout]
         try:
             result = await self._renewals.run("renew", _routines.RENEW, arguments, write=True)
-        except NotAStore:  # The cause may be a newer format.
-            self._check_identity(await self._renewals.run("renew", SELECT_METADATA, ()))
-            raise
-        return json.decode(result.get_value(0, 0) or b"", type=Owners)
+            return json.decode(result.get_value(0, 0) or b"", type=Owners)
+        except NotAStore as error:
+            failure = error
+        self._check_identity(await self._renewals.run("renew", SELECT_METADATA, ()))  # It may be a newer format.
+        raise failure
 
     async def load(
         self, entities: Sequence[EntityId], requests: Sequence[RequestKey]

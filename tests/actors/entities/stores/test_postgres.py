@@ -86,6 +86,28 @@ async def test_an_abandoned_commit_is_canceled_on_the_server(postgres_url, mock_
         assert await read(store) == b"old"
 
 
+async def test_the_next_call_finishes_a_slow_cancellation_before_it_connects(postgres, postgres_url, mock_clock):
+    async with (
+        open_proxy(postgres.endpoint) as proxy,
+        open_entity_store(postgres_url.replace(postgres.endpoint, proxy.endpoint), 8) as store,
+    ):
+        epochs = await acquire(store, ["Cart/0"])
+        await store.commit(epochs, put(b"old"))
+        with locked(postgres_url):
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(store.commit, epochs, put(b"tea"))
+                await until_blocked(postgres_url, 1)
+                proxy.blackhole()
+                mock_clock.autojump_threshold, started = 0, trio.current_time()
+                nursery.cancel_scope.cancel()
+            mock_clock.autojump_threshold = float("inf")
+            assert trio.current_time() - started < 1
+            proxy.heal()
+            await read(store)
+            await acquire(store, ["Cart/0"])
+        assert await read(store) == b"old"
+
+
 @both_commit_paths
 async def test_a_move_waits_for_a_commit_that_passed_the_fence(postgres_url, put):
     async with open_entity_store(f"{postgres_url}&timeout=100ms", 8) as successor:

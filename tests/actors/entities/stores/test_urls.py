@@ -6,7 +6,6 @@ import traceback
 from pathlib import Path
 
 import pytest
-from actors.entities._stores._postgres._url import PostgresUrl
 
 from actors import InvalidSetting
 from actors.entities._stores._open import backend_of, open_entity_store
