@@ -68,6 +68,7 @@ class PostgresServer:
             "listen_addresses": "127.0.0.1",
             "unix_socket_directories": self.place,
             "hba_file": self.place / "hba",
+            "password_encryption": "scram-sha-256",
             "dynamic_shared_memory_type": "mmap",  # The default leaves files in /dev/shm after a kill.
             **settings,
         }

@@ -30,6 +30,8 @@ class ConnectionPool:
     def __init__(self, url: PostgresUrl, size: int, set_up: Callable[[Connection], Awaitable[None]]) -> None:
         self.is_open = False
         """Set this once the store has opened. Failures that a failover can cause are then retryable."""
+        self.is_direct = False
+        """Whether the latest connection had no pooler."""
         self._url = url
         self._set_up = set_up
         self._idle: list[Connection] = []
@@ -65,6 +67,7 @@ class ConnectionPool:
                 write_sent = succeeded = False
                 try:
                     if idle is None:
+                        self.is_direct = connection.is_direct
                         await self._set_up(connection)
                     if parameters is not None:
                         await connection.prepare(sql)

@@ -8,6 +8,10 @@ from typing import Final
 _CONFIRM_COMMITS: Final = """set_config('client_min_messages', 'warning', true),
         set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true)"""
 
+HAS_SAFE_DEFAULTS: Final = """current_setting('transaction_isolation') = 'read committed'
+        AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error'"""
+"""The condition under which a write needs no other setting than `lock_timeout`."""
+
 
 def lock_timeout(timeout: float) -> int:
     """Return milliseconds below the client's `timeout` in seconds, so that a blocked write has a known outcome."""
@@ -36,15 +40,14 @@ def write_procedure(name: str, parameters: str, variables: str, body: str, timeo
 
     An ordinary statement holds its row locks until the client's Sync message arrives, so a client that is paused or cut
     off just before that message would block others indefinitely. The procedure's last parameter is `lock_timeout`,
-    whose type is bigint or a `lock_timeout_domain`.
+    whose type is a `lock_timeout_domain`.
     """
     # An assignment is much cheaper than PERFORM or SET LOCAL, and a procedure with a SET clause cannot commit.
     return f"""CREATE PROCEDURE {name}({parameters}, lock_timeout {timeout_type}) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; {variables}
 BEGIN
-    IF current_setting('transaction_isolation') <> 'read committed' OR current_setting('synchronous_commit') = 'off'
-        OR current_setting('client_min_messages') = 'error' THEN
+    IF NOT ({HAS_SAFE_DEFAULTS}) THEN
         COMMIT;
         SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
         PERFORM {_CONFIRM_COMMITS};

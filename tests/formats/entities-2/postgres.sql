@@ -56,8 +56,8 @@ CREATE PROCEDURE public.tenure_entity_commit_batch(INOUT stale json, IN names te
 DECLARE
     settings text; applied bigint; change record;
 BEGIN
-    IF current_setting('transaction_isolation') <> 'read committed' OR current_setting('synchronous_commit') = 'off'
-        OR current_setting('client_min_messages') = 'error' THEN
+    IF NOT (current_setting('transaction_isolation') = 'read committed'
+        AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
         COMMIT;
         SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
         PERFORM set_config('client_min_messages', 'warning', true),
@@ -117,35 +117,6 @@ BEGIN
             unnest(added_types), unnest(added_data), unnest(added_due), unnest(added_reminders), unnest(added_every),
             unnest(added_attempts), unnest(added_errors), unnest(added_unfinished), unnest(added_scheduled)
         ON CONFLICT (id) DO NOTHING;
-    END IF;
-    COMMIT;
-END $$;
-
-CREATE PROCEDURE public.tenure_entity_commit_turn(INOUT stale json, IN number bigint, IN fence_name text, IN fence_epoch bigint, IN state_kind text, IN state_key bytea, IN state_version bigint, IN state_data bytea, IN reply_kind text, IN reply_key bytea, IN reply_id bytea, IN reply_type text, IN reply_ttl double precision, IN reply_data bytea, IN lock_timeout bigint)
-    LANGUAGE plpgsql
-    AS $$
-DECLARE
-    settings text; 
-BEGIN
-    IF current_setting('transaction_isolation') <> 'read committed' OR current_setting('synchronous_commit') = 'off'
-        OR current_setting('client_min_messages') = 'error' THEN
-        COMMIT;
-        SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
-        PERFORM set_config('client_min_messages', 'warning', true),
-        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true);
-    END IF;
-    settings := set_config('lock_timeout', lock_timeout::text, true);
-    INSERT INTO tenure_entity_states SELECT state_kind, state_key, state_version, state_data
-    FROM tenure_entity_partitions
-    WHERE name = fence_name AND epoch = fence_epoch AND run = pg_postmaster_start_time() AND last_commit < number FOR SHARE
-    ON CONFLICT (kind, key) DO UPDATE SET version = excluded.version, data = excluded.data;
-    IF NOT FOUND THEN
-        SELECT json_agg(name) INTO stale FROM (VALUES (fence_name, fence_epoch)) f (name, epoch)
-        WHERE NOT EXISTS (SELECT FROM tenure_entity_partitions WHERE name = f.name AND epoch = f.epoch AND run = pg_postmaster_start_time());
-    ELSIF reply_id IS NOT NULL THEN
-        INSERT INTO tenure_entity_replies
-        VALUES (reply_kind, reply_key, reply_id, reply_type, date_part('epoch', now()) + reply_ttl, reply_data) ON CONFLICT (kind, key, request_id)
-        DO UPDATE SET message_type = excluded.message_type, expires = excluded.expires, data = excluded.data;
     END IF;
     COMMIT;
 END $$;
@@ -218,8 +189,8 @@ CREATE PROCEDURE public.tenure_entity_renew(INOUT owners json, IN store_id text,
 DECLARE
     settings text; change record;
 BEGIN
-    IF current_setting('transaction_isolation') <> 'read committed' OR current_setting('synchronous_commit') = 'off'
-        OR current_setting('client_min_messages') = 'error' THEN
+    IF NOT (current_setting('transaction_isolation') = 'read committed'
+        AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
         COMMIT;
         SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
         PERFORM set_config('client_min_messages', 'warning', true),
@@ -336,18 +307,18 @@ INSERT INTO public.tenure_entity_messages VALUES (5, '\x000000000000000000000000
 INSERT INTO public.tenure_entity_messages VALUES (6, '\x00000000000000000000000000000004', 'Cart/0', 'Cart', '\x616c696365', 'AddItem', NULL, NULL, NULL, 10, 'ValueError: out of stock', '\x81a16e04', 0, NULL);
 INSERT INTO public.tenure_entity_messages VALUES (7, '\x00000000000000000000000000000003', 'Cart/5', 'Cart', '\x626f62', 'AddItem', NULL, '\x', NULL, 10, 'KeyError: ''ü''', '\x81a16e03', 0, NULL);
 
-INSERT INTO public.tenure_entity_meta VALUES (2, 'e16600fcfd59e6f9', 'xxh3_64', 0, 8);
+INSERT INTO public.tenure_entity_meta VALUES (2, '1cadb74711e0ea59', 'xxh3_64', 0, 8);
 
-INSERT INTO public.tenure_entity_partitions VALUES ('Cart/0', 1798241681623121, 'host', 0, '2026-12-25 23:34:41.460635+00');
-INSERT INTO public.tenure_entity_partitions VALUES ('Cart/1', 1798241681623217, 'host', 0, '2026-12-25 23:34:41.460635+00');
-INSERT INTO public.tenure_entity_partitions VALUES ('Cart/2', 1798241681623257, 'host', 0, '2026-12-25 23:34:41.460635+00');
-INSERT INTO public.tenure_entity_partitions VALUES ('Cart/3', 1798241681623298, 'host', 0, '2026-12-25 23:34:41.460635+00');
-INSERT INTO public.tenure_entity_partitions VALUES ('Cart/4', 1798241681623357, 'host', 0, '2026-12-25 23:34:41.460635+00');
-INSERT INTO public.tenure_entity_partitions VALUES ('Cart/5', 1798241681623414, 'host', 0, '2026-12-25 23:34:41.460635+00');
-INSERT INTO public.tenure_entity_partitions VALUES ('Cart/6', 1798241681623449, 'host', 0, '2026-12-25 23:34:41.460635+00');
-INSERT INTO public.tenure_entity_partitions VALUES ('Cart/7', 1798241681623478, 'host', 0, '2026-12-25 23:34:41.460635+00');
+INSERT INTO public.tenure_entity_partitions VALUES ('Cart/0', 1798242143265432, 'host', 0, '2026-12-25 23:42:23.121376+00');
+INSERT INTO public.tenure_entity_partitions VALUES ('Cart/1', 1798242143265523, 'host', 0, '2026-12-25 23:42:23.121376+00');
+INSERT INTO public.tenure_entity_partitions VALUES ('Cart/2', 1798242143265562, 'host', 0, '2026-12-25 23:42:23.121376+00');
+INSERT INTO public.tenure_entity_partitions VALUES ('Cart/3', 1798242143265595, 'host', 0, '2026-12-25 23:42:23.121376+00');
+INSERT INTO public.tenure_entity_partitions VALUES ('Cart/4', 1798242143265626, 'host', 0, '2026-12-25 23:42:23.121376+00');
+INSERT INTO public.tenure_entity_partitions VALUES ('Cart/5', 1798242143265654, 'host', 0, '2026-12-25 23:42:23.121376+00');
+INSERT INTO public.tenure_entity_partitions VALUES ('Cart/6', 1798242143265684, 'host', 0, '2026-12-25 23:42:23.121376+00');
+INSERT INTO public.tenure_entity_partitions VALUES ('Cart/7', 1798242143265711, 'host', 0, '2026-12-25 23:42:23.121376+00');
 
-INSERT INTO public.tenure_entity_replies VALUES ('Cart', '\x616c696365', '\x726571756573742d31', 'AddItem', 11798241681.624165, '\x01');
+INSERT INTO public.tenure_entity_replies VALUES ('Cart', '\x616c696365', '\x726571756573742d31', 'AddItem', 11798242143.2666, '\x01');
 INSERT INTO public.tenure_entity_replies VALUES ('Cart', '\x6772c3b6c39f6500eda0bdedb880', '\x', 'Get', 'Infinity', '\x02');
 
 INSERT INTO public.tenure_entity_states VALUES ('Cart', '\x616c696365', 2, '\x81a56974656d7391a3746561');

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from actors.entities._stores._common import single_state
 from leases.postgres._binary import bigint, bigint_array, bytea_array, double, double_array, text_array
@@ -11,6 +11,8 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
 
     from actors.entities._stores._protocol import EntityId, Renewal, RequestKey, WriteBatch
+
+_ONE_PACKET_BYTES: Final = 1000
 
 
 def renewal_arguments(renewal: Renewal) -> list[bytes | None]:
@@ -27,15 +29,19 @@ def renewal_arguments(renewal: Renewal) -> list[bytes | None]:
     ]
 
 
-def turn_arguments(epochs: Mapping[str, int], batch: WriteBatch) -> list[bytes | None] | None:
-    """Encode the arguments of `tenure_entity_commit_turn`, or return None if the batch needs the general procedure."""
+def turn_arguments(epochs: Mapping[str, int], batch: WriteBatch) -> list[bytes] | None:
+    """Encode the parameters of `PUT_STATE` or `PUT_STATE_AND_REPLY` after the first, if the batch is one small turn.
+
+    A plain statement holds its lock until the Sync message. So it is limited to prepared requests that libpq sends with
+    one system call and in one packet, which no pause or network fault can split.
+    """
     if len(batch.replies) > 1 or (row := single_state(epochs, batch)) is None:
         return None
     partition, epoch, kind, key, version, data = row
-    state = bigint(batch.number), partition.encode(), bigint(epoch), kind.encode(), key, bigint(version), data
+    arguments = [bigint(batch.number), partition.encode(), bigint(epoch), kind.encode(), key, bigint(version), data]
     for (kind, key, request_id), reply in batch.replies.items():
-        return [*state, kind.encode(), key, request_id, reply.message_type.encode(), double(reply.ttl), reply.data]
-    return [*state, *(None,) * 6]
+        arguments += kind.encode(), key, request_id, reply.message_type.encode(), double(reply.ttl), reply.data
+    return arguments if sum(map(len, arguments)) <= _ONE_PACKET_BYTES else None
 
 
 def entity_arrays(entities: Collection[EntityId | RequestKey]) -> tuple[bytes, bytes]:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 from actors.entities._stores._common import MESSAGE_COLUMNS
-from leases.postgres._settings import lock_timeout_domain, write_procedure
+from leases.postgres._settings import HAS_SAFE_DEFAULTS, lock_timeout_domain, write_procedure
 
 NOW: Final = "date_part('epoch', now())"
 
@@ -37,9 +37,9 @@ ROUTINES: Final = {DOMAIN: lock_timeout_domain(DOMAIN)}
 """The definitions of the routines and their domain, by name."""
 
 
-def _procedure(name: str, parameters: str, variables: str, body: str, timeout_type: str = DOMAIN) -> str:
+def _procedure(name: str, parameters: str, variables: str, body: str) -> str:
     """Define a write, and return the statement that calls it. Its first parameter is its result."""
-    ROUTINES[name] = write_procedure(name, parameters, variables, body, timeout_type)
+    ROUTINES[name] = write_procedure(name, parameters, variables, f"\n    settings := {_SET_PLANNER};{body}", DOMAIN)
     return f"CALL {name}(NULL, {_placeholders(parameters)})"
 
 
@@ -70,7 +70,6 @@ RENEW: Final = _procedure(
     evicted_ids text[], evicted_stamps bigint[], names text[], epochs bigint[], new_owners text[]""",
     "change record;",
     f"""
-    settings := {_SET_PLANNER};
     IF NOT EXISTS (SELECT FROM tenure_entity_meta WHERE id = store_id AND format = store_format) THEN
         RAISE undefined_table USING MESSAGE = 'the entity store was replaced while it was open';
     END IF;
@@ -125,7 +124,6 @@ COMMIT_BATCH: Final = _procedure(
     added_errors text[], added_unfinished bigint[], added_scheduled float8[]""",
     "applied bigint; change record;",
     f"""
-    settings := {_SET_PLANNER};
     IF is_recorded THEN
         {_LOCK_FENCES.format("NO KEY UPDATE")};
     ELSE
@@ -178,28 +176,15 @@ COMMIT_BATCH: Final = _procedure(
     END IF;""",
 )
 
-# The most common commit of a lightly loaded host: one state and at most one reply. It needs no planner settings,
-# and saves the cost of the domain: if a `statement_timeout` ends it, the next attempt is a recorded batch.
-COMMIT_TURN: Final = _procedure(
-    "tenure_entity_commit_turn",
-    """INOUT stale json, number bigint, fence_name text, fence_epoch bigint,
-    state_kind text, state_key bytea, state_version bigint, state_data bytea,
-    reply_kind text, reply_key bytea, reply_id bytea, reply_type text, reply_ttl float8, reply_data bytea""",
-    "",
-    f"""
-    INSERT INTO tenure_entity_states SELECT state_kind, state_key, state_version, state_data
-    FROM tenure_entity_partitions
-    WHERE name = fence_name AND epoch = fence_epoch AND {_THIS_RUN} AND last_commit < number FOR SHARE
-    {_REPLACE_STATE};
-    IF NOT FOUND THEN
-        SELECT json_agg(name) INTO stale FROM (VALUES (fence_name, fence_epoch)) f (name, epoch)
-        WHERE NOT EXISTS (SELECT {_CURRENT});
-    ELSIF reply_id IS NOT NULL THEN
-        INSERT INTO tenure_entity_replies
-        VALUES (reply_kind, reply_key, reply_id, reply_type, {NOW} + reply_ttl, reply_data) {_REPLACE_REPLY};
-    END IF;""",
-    "bigint",
-)
+# For one state and at most one reply, these plain statements take about a quarter less CPU than the procedure. If they
+# write no row, the procedure decides.
+PUT_STATE: Final = f"""INSERT INTO tenure_entity_states SELECT $5::text, $6::bytea, $7::bigint, $8::bytea
+    FROM tenure_entity_partitions WHERE name = $3 AND epoch = $4 AND {_THIS_RUN} AND last_commit < $2
+        AND {HAS_SAFE_DEFAULTS} AND set_config('lock_timeout', $1::bigint::text, true) <> ''
+    FOR SHARE {_REPLACE_STATE}"""
+PUT_STATE_AND_REPLY: Final = f"""WITH written AS ({PUT_STATE} RETURNING 1)
+    INSERT INTO tenure_entity_replies
+    SELECT $9::text, $10::bytea, $11::bytea, $12::text, {NOW} + $13::float8, $14::bytea FROM written {_REPLACE_REPLY}"""
 
 CHECK_EPOCHS: Final = _function(
     "tenure_entity_check_epochs",

@@ -125,17 +125,18 @@ class PostgresEntityStore:
         }, replies
 
     async def commit(self, epochs: Mapping[str, int], batch: WriteBatch) -> Collection[str]:
-        if turn := turn_arguments(epochs, batch):
-            result = await self._pool.run("commit", _routines.COMMIT_TURN, [*turn, self._lock_timeout], write=True)
+        if self._pool.is_direct and (turn := turn_arguments(epochs, batch)):
+            statement = _routines.PUT_STATE_AND_REPLY if batch.replies else _routines.PUT_STATE
+            if (await self._pool.run("commit", statement, [self._lock_timeout, *turn], write=True)).command_tuples:
+                return []
+        names = sorted(epochs)
+        fence = text_array(names), bigint_array([epochs[name] for name in names])
+        if is_empty(batch):
+            result = await self._pool.run("commit", _routines.CHECK_EPOCHS, fence)
         else:
-            names = sorted(epochs)
-            fence = text_array(names), bigint_array([epochs[name] for name in names])
-            if is_empty(batch):
-                result = await self._pool.run("commit", _routines.CHECK_EPOCHS, fence)
-            else:
-                attempt = bigint(batch.number), boolean(batch.is_recorded)
-                parameters = [*fence, *attempt, *batch_arrays(batch), self._lock_timeout]
-                result = await self._pool.run("commit", _routines.COMMIT_BATCH, parameters, write=True)
+            attempt = bigint(batch.number), boolean(batch.is_recorded)
+            parameters = [*fence, *attempt, *batch_arrays(batch), self._lock_timeout]
+            result = await self._pool.run("commit", _routines.COMMIT_BATCH, parameters, write=True)
         stale = result.get_value(0, 0)
         return [] if stale is None else json.decode(stale, type=list[str])
 

@@ -14,11 +14,11 @@ from tests.actors.entities.stores._data import batch, put, write
 
 
 def put_in_batch(data):
-    """Return a write that needs the general procedure."""
+    """Return a write that needs the procedure."""
     return replace(put(data), consumed=[b"missing"])
 
 
-both_commit_paths = pytest.mark.parametrize("put", [put, put_in_batch], ids=["turn", "batch"])
+both_commit_paths = pytest.mark.parametrize("put", [put, put_in_batch], ids=["statement", "procedure"])
 
 
 async def until_blocked(url, count):

@@ -35,6 +35,7 @@ from tests.leases._proxy import open_proxy
 
 pytestmark = pytest.mark.usefixtures("mock_clock")
 
+LARGE = b"tea" * 1000
 SYNC = b"S\0\0\0\4"
 
 
@@ -46,9 +47,7 @@ async def test_commits_survive_restarts_and_crashes_even_if_the_server_default_i
                 await store.commit(epochs, writes)
                 end()
                 server.start()
-                for late in put(b"late"), put_in_batch(b"late"), batch():
-                    assert await store.commit(epochs, late) == ["Cart/0"]  # not an unknown outcome
-                assert (await renew(store)).partitions == {"Cart/0": (0, "host")}
+                assert await store.commit(epochs, put(b"late")) == ["Cart/0"]  # not an unknown outcome
                 assert await read(store) == writes.states[ALICE].data
             server.stop()
             await fails(StoreUnavailable, "had no effect", store.commit, epochs, put(b"rejected"))
@@ -132,8 +131,9 @@ async def test_a_lock_timeout_has_a_known_outcome(postgres_url, put):
 
 
 @both_commit_paths
-async def test_a_late_attempt_that_waited_for_its_retry_applies_nothing(postgres_url, put):
-    url = f"{postgres_url}&options=-cdefault_transaction_isolation=serializable"
+@pytest.mark.parametrize("options", ["", "-cdefault_transaction_isolation=serializable"])
+async def test_a_late_attempt_that_waited_for_its_retry_applies_nothing(postgres_url, put, options):
+    url = f"{postgres_url}&options={options}"
     async with open_entity_store(url, 8) as store:
         epochs = await acquire(store, ["Cart/0"])
         await store.commit(epochs, put(b"old"))
@@ -151,6 +151,15 @@ async def test_a_late_attempt_that_waited_for_its_retry_applies_nothing(postgres
         assert await read(store) == b"retry"
 
 
+async def test_an_epoch_of_another_server_run_is_stale(postgres_url):
+    async with open_entity_store(postgres_url, 8) as store:
+        epochs = await acquire(store, ["Cart/0"])
+        sql(postgres_url, "UPDATE tenure_entity_partitions SET run = run - interval '1 microsecond'")
+        for writes in put(b"tea"), put_in_batch(b"tea"), batch():
+            assert await store.commit(epochs, writes) == ["Cart/0"]
+        assert (await renew(store, moves={"Cart/0": (epochs["Cart/0"], "")})).partitions == {"Cart/0": (0, "host")}
+
+
 async def test_a_renewal_waits_for_no_other_call_partition_or_host(postgres_url):
     async with open_entity_store(postgres_url, 8) as store, trio.open_nursery() as nursery:
         epochs = await acquire(store, ["Cart/0"])
@@ -165,7 +174,7 @@ async def test_a_renewal_waits_for_no_other_call_partition_or_host(postgres_url)
             assert sql(postgres_url, f"SELECT count(*) {ours}") == [(MAX_CONNECTIONS,)]
 
 
-@pytest.mark.parametrize("operation", ["renew", "turn", "batch"])
+@pytest.mark.parametrize("operation", ["renew", "commit"])
 async def test_a_client_that_stops_before_its_sync_message_blocks_no_takeover(postgres, postgres_url, operation):
     stall = False
 
@@ -184,15 +193,14 @@ async def test_a_client_that_stops_before_its_sync_message_blocks_no_takeover(po
         url = postgres_url.replace(postgres.endpoint, f"127.0.0.1:{listener.socket.getsockname()[1]}")
         async with open_entity_store(url, 8) as store:
             epochs = await acquire(store, ["Cart/0"])
-            writes = put if operation == "turn" else put_in_batch
-            await store.commit(epochs, writes(b"old"))
+            await store.commit(epochs, put(LARGE))
             stall = True
             if operation == "renew":
                 nursery.start_soon(partial(renew, store, moves={"Cart/0": (epochs["Cart/0"], "")}))
                 await until(postgres_url, "SELECT 1 FROM tenure_entity_partitions WHERE owner = ''")
             else:
-                nursery.start_soon(store.commit, epochs, writes(b"tea"))
-                await until(postgres_url, "SELECT 1 FROM tenure_entity_states WHERE data = 'tea'")
+                nursery.start_soon(store.commit, epochs, put(LARGE * 2))
+                await until(postgres_url, f"SELECT 1 FROM tenure_entity_states WHERE length(data) > {len(LARGE)}")
             assert (await write(postgres_url, put(b"successor")))["Cart/0"] > epochs["Cart/0"]
         nursery.cancel_scope.cancel()
 

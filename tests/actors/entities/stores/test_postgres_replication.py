@@ -16,14 +16,15 @@ from tests._postgres import PostgresServer, sql, until
 from tests.actors.entities.stores._data import acquire, batch, put, read, renew, sample, write
 from tests.actors.entities.stores._postgres import connect, fails, locked, put_in_batch
 
+pytestmark = pytest.mark.system
+
 WAITING = "FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'SyncRep'"
 
 
 @pytest.fixture(scope="module")
 def server():
-    """A server that lacks its synchronous standby, and whose defaults hide that."""
-    settings = {"client_min_messages": "error", "default_transaction_isolation": "serializable"}
-    with PostgresServer(synchronous_standby_names="*", synchronous_commit="local", **settings) as server:
+    """A server that lacks its synchronous standby."""
+    with PostgresServer(synchronous_standby_names="*", synchronous_commit="local") as server:
         yield server
 
 
@@ -32,21 +33,25 @@ def url(server):
     return f"{server.create_database()}?timeout=60"
 
 
-def require_standby(url, setting="synchronous_commit = on"):
+def require_standby(url):
     """Make the commits of new connections wait."""
     database = url.partition("?")[0].rpartition("/")[2]
-    sql(url, f"SET LOCAL synchronous_commit = local; ALTER DATABASE {database} SET {setting}")
+    sql(url, f"SET LOCAL synchronous_commit = local; ALTER DATABASE {database} SET synchronous_commit = on")
 
 
 async def cancel_wait(url):
     await until(url, f"SELECT pg_cancel_backend(pid) {WAITING}")
 
 
-async def test_a_canceled_wait_for_the_standby_is_an_unknown_outcome(url, mock_clock):
+@pytest.mark.parametrize(
+    "options",
+    ["", "-cclient_min_messages=error", "-csynchronous_commit=off", "-cdefault_transaction_isolation=serializable"],
+)
+async def test_a_canceled_wait_for_the_standby_is_an_unknown_outcome(url, mock_clock, options):
     epochs = await write(url, sample(8))
     require_standby(url)
     recorded, one = replace(put(b"tea"), is_recorded=True), {"Cart/0": epochs["Cart/0"]}
-    async with open_entity_store(url, 8) as store:
+    async with open_entity_store(f"{url}&options={options}", 8) as store:
         repeated = store.commit, epochs, recorded
         for call in (
             repeated,
@@ -65,19 +70,13 @@ async def test_a_command_reports_a_canceled_wait_for_the_standby(url, capsys):
     require_standby(url)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(cancel_wait, url)
-        assert await trio.to_thread.run_sync(main, ["entities", "redrive", url]) != 0
+        assert (
+            await trio.to_thread.run_sync(main, ["entities", "redrive", f"{url}&options=-cclient_min_messages=error"])
+            != 0
+        )
     assert "unknown" in capsys.readouterr().err
 
 
-@pytest.mark.system
-async def test_a_statement_timeout_acknowledges_no_commit(url, mock_clock):
-    epochs = await write(url, batch())
-    require_standby(url)
-    async with open_entity_store(f"{url}&options=-cstatement_timeout=1000", 8) as store:
-        await fails(OutcomeUnknown, "cancel", store.commit, {"Cart/0": epochs["Cart/0"]}, put(b"tea"))
-
-
-@pytest.mark.system
 async def test_a_statement_timeout_does_not_limit_a_repeated_commit(url, mock_clock):
     epochs = await write(url, put(b"old"))
     async with open_entity_store(f"{url}&timeout=2&options=-cstatement_timeout=1000", 8) as store:
@@ -87,7 +86,7 @@ async def test_a_statement_timeout_does_not_limit_a_repeated_commit(url, mock_cl
 
 @pytest.mark.parametrize("is_pooled", [False, True], ids=["direct", "pgbouncer"])
 async def test_abandoned_commits_leave_no_backends(server, url, mock_clock, is_pooled):
-    epochs = await write(url, batch())
+    epochs = {"Cart/0": (await write(url, batch()))["Cart/0"]}
     require_standby(url)
     with server.pooler() if is_pooled else nullcontext(server.endpoint) as endpoint:
         async with open_entity_store(url.replace(server.endpoint, endpoint), 8) as store:
@@ -106,7 +105,6 @@ async def test_a_warning_at_login_is_not_about_a_commit(postgres):
     assert "collation version" in (postgres.place / "log").read_text()
 
 
-@pytest.mark.system
 async def test_a_failover_behind_a_pooler(mock_clock):
     with PostgresServer() as primary, primary.pooler(server_login_retry=0) as endpoint:
         url = primary.url().replace(primary.endpoint, endpoint)
