@@ -54,7 +54,7 @@ class Ownership:
         self._record = record
         self._interval = min(record.ttl / 5, MAX_RENEWAL_INTERVAL)
         self._settles_at = trio.current_time() + SETTLING_TIME
-        self._renewed_at = -inf
+        self._sent_at = self._renewed_at = -inf
         self._others: dict[str, Host] | None = None
         self._owners: Mapping[str, tuple[int, str]] = {}
         self._is_moving = False
@@ -107,7 +107,8 @@ class Ownership:
     async def _pause(self) -> None:
         partitions, others = self._partitions, self._others or {}
         if partitions.failures:
-            await self._context.back_off(partitions.failures)
+            with trio.move_on_at(self._sent_at + self._interval):  # Others may be counting the TTL again already.
+                await self._context.back_off(partitions.failures)
             return
         if self._is_moving:
             delay, self._poll_interval = self._poll_interval, min(2 * self._poll_interval, MAX_POLL_INTERVAL)
@@ -133,7 +134,7 @@ class Ownership:
                 break
 
     async def _renew(self, renewal: Renewal) -> bool:
-        context, partitions, sent = self._context, self._partitions, trio.current_time()
+        context, partitions, self._sent_at = self._context, self._partitions, trio.current_time()
         try:
             owners = await self._send(renewal)
         except StoreError as error:
@@ -145,7 +146,7 @@ class Ownership:
             elapsed = None if partitions.failures else min(trio.current_time() - self._renewed_at, 1.5 * self._interval)
             if partitions.failures:
                 context.store_problem, partitions.failures = "", 0
-            self._renewed_at, partitions.valid_until = trio.current_time(), sent + self._record.ttl
+            self._renewed_at, partitions.valid_until = trio.current_time(), self._sent_at + self._record.ttl
             self._apply(renewal, owners, elapsed)
         partitions.renewed.unpark_all()
         return not partitions.failures

@@ -119,6 +119,21 @@ async def test_turns_continue_after_the_ttl_if_nobody_has_taken_over(simulation,
     assert sorted(runs) == sorted(KEYS)
 
 
+async def test_ttl_starts_again_after_an_outage(simulation):
+    runs = []
+    _, b = await start(simulation, "ab", counting(runs), links=False)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(b.ask_all, Script(sleep=25))
+        await trio.sleep(1)
+        simulation.stop_store()
+        await trio.sleep(2 * TTL)
+        b.host.pause()
+        simulation.start_store()
+        await trio.sleep(TTL - 1)
+        b.host.resume()
+    assert sorted(runs) == sorted(KEYS)
+
+
 async def test_paused_owner_starts_no_queued_turn_after_a_takeover(simulation):
     runs = []
     a, b = await start(simulation, "ab", counting(runs), links=False, partitions=1)
