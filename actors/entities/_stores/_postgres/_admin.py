@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, final
 
 import psycopg
 import trio
+from psycopg.rows import tuple_row
 
 from leases.postgres._connect import connect
 from leases.postgres._connection import note_warning
@@ -57,7 +58,7 @@ def begin(where: str, operation: str, *, write: bool) -> Generator[AdminTransact
 class _Transaction:
     def __init__(self, uid: str, pgconn: PGconn) -> None:
         self.uid = uid
-        self._connection = psycopg.Connection[tuple[Any, ...]](pgconn)
+        self._connection = psycopg.Connection(pgconn, tuple_row)
         self._connection.autocommit = True
         self._connection.prepare_threshold = None
         self._cursors = count()
