@@ -134,7 +134,8 @@ class EntityType:
         try:
             return self._state_codec.load(stored.data, upgrade)
         except UnknownFields as error:
-            problem = f"saving it would erase the unknown fields {error.paths}; remove them in an upgrade function"
+            advice = "use a release that has them, list them in `removed_fields`, or remove them in an upgrade function"
+            problem = f"saving it would erase the unknown fields {error.paths}; {advice}"
             raise InvalidState(path_of(entity), problem) from None
         except ValueError as error:
             problem = f"it cannot be deserialized ({error}); restore the class, or convert it in an upgrade function"

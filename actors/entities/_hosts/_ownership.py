@@ -83,6 +83,8 @@ class Ownership:
 
     async def leave(self, deadline: float) -> None:
         """Stop renewing, and free the remaining partitions."""
+        if running := sum(len(each.running) for each in self._partitions.open.values()):
+            self._context.log.warning("deadline", "Rolling back %d entity turns at the shutdown deadline", running)
         try:
             with trio.fail_at(min(deadline, trio.current_time() + LEAVE_TIMEOUT)):
                 try:
@@ -92,8 +94,8 @@ class Ownership:
                     self._partitions.close_all()
                 await self._context.store.renew(Renewal(self._context.host_id, None, {}, {}))
         except (StoreError, trio.TooSlowError) as error:
-            text = "Cannot release the entity partitions, so they fail over within %g s: %r"
-            self._context.log.warning("leave", text, self._record.ttl, error)
+            text = "Cannot release the entity partitions, so they fail over within %g s: %s"
+            self._context.log.warning("leave", text, self._record.ttl, str(error) or "the store did not reply")
         self._peers.announce_move()
 
     # -- timing
@@ -216,7 +218,7 @@ class Ownership:
         is_postponed = is_optional and partition.oldest_turn < trio.current_time() - LONG_TURN
         if self._successor(partition.name, placement) and not is_postponed:
             self._is_moving = True
-            if partition.has_served or not partition.calls or self._record.is_leaving:
+            if partition.has_served or not partition.calls:
                 self._partitions.drain(partition)
         elif partition.draining_since != inf:
             partition.draining_since = inf

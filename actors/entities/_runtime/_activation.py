@@ -143,6 +143,9 @@ class Activation:
         assert call is not None
         if failure is not None:  # The state here is ahead of the store.
             self._table.close(self)
+            if call.has_started and self.partition.is_closed and not self._table.partitions.is_leaving:
+                text = "Entity %s lost its partition before %s was committed. Check whether its handler blocks."
+                self._table.context.log.warning("lost", text, path_of(self.entity), call.message_type)
         self._uncommitted -= 1
         self._call_ended(call)
         if failure is None:
@@ -213,11 +216,16 @@ class Activation:
         except Exception as error:
             call.has_started = True
             self._fail(call, turn, error)
+        except SystemExit as error:
+            text = "Entity %s raised %r while handling %s, which stops the system"
+            self._table.context.log.warning("exit", text, path_of(self.entity), error, call.message_type)
+            raise
         self._commit(turn)
 
     def _run_inline(self, call: Call) -> None:
         assert self.cell is not None
         self.cell.handled += 1
+        call.has_started = True
         self.cell.vars.run(self._run_sync_turn, call)
 
     def _run_sync_turn(self, call: Call) -> None:

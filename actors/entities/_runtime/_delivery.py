@@ -48,6 +48,9 @@ class Deliveries:
             return False
         if first.kind in context.channels:
             with self._holding(partition):
+                # A write confirms that a standby has the messages, so a failover cannot undo the turn that sent them.
+                if not await self._committer.write(partition, updated=[first]):
+                    return False
                 rejected, accepted = await relay(context, messages, lambda: not self._may_start(partition))
                 return await self._committer.write(partition, failed=rejected, consumed=accepted)
         if first.unfinished < SUSPECT:

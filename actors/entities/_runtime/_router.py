@@ -266,4 +266,5 @@ class Router:
             if call in self._requests:  # Failing one call may abandon those of its handler.
                 is_unsent = call in self._routes[call.entity].waiting and not call.may_be_applied
                 error = NotDelivered if is_unsent else DeliveryUnknown
-                self._give_up(call, error(path_of(call.entity), "the entities were shut down"))
+                why = "the entities were shut down" + (" after its handler had started" if call.has_started else "")
+                self._give_up(call, error(path_of(call.entity), why))

@@ -179,7 +179,7 @@ async def test_published_message_is_repeated_with_the_same_id(autojump_clock, se
         with pytest.raises(ActorCrashed):
             await ref.ask(Script(publish="rolled back", fail=True))
         await ref.ask(Script(publish="first"))
-        await trio.sleep(0.05)
+        await trio.sleep(0.15)
         fence(serve.store)
         await trio.sleep(5)
         await ref.ask(Script(publish="second"))

@@ -5,6 +5,8 @@ from __future__ import annotations
 import pytest
 import trio
 
+from actors import open_system
+from actors.entities import open_entities
 from actors.entities._partition_map import partition_of
 from tests._scale import scaled
 
@@ -46,6 +48,32 @@ async def test_handover_never_overlaps_turns(simulation, links):
     assert await b.ask_all(Read()) == each(["x", "y"])
     assert sorted(runs) == sorted(KEYS * 2)
     assert b.partitions == 64
+
+
+@pytest.mark.parametrize("ask", [(), ("callee",)], ids=["request", "nested"])
+async def test_stopping_process_without_links_gets_the_partitions_that_it_needs(simulation, ask):
+    runs, replies = [], []
+    cls = counting(runs)
+    (a,) = await start(simulation, "a", cls, links=False)
+
+    async def main():
+        async with (
+            open_system() as system,
+            trio.open_nursery() as nursery,
+            open_entities(system, cls, store="postgresql://store/app") as entities,
+        ):
+
+            async def request():
+                replies.append(await entities.ref(cls, "key").ask(Script(write="x", sleep=1, ask=ask)))
+
+            nursery.start_soon(request)
+            await trio.sleep(0.001)
+
+    simulation.set_latency(0.01)
+    b = await simulation.start_host("b", main)
+    await trio.sleep(4)
+    assert (b.state, len(replies), runs) == ("down", 1, ["key", *ask])
+    assert await a.ask_all(Read(), ["key"]) == [["x"]]
 
 
 async def test_long_turn_postpones_rebalancing_instead_of_stalling_its_partition(simulation):

@@ -38,7 +38,7 @@ def begin(where: str, operation: str, *, write: bool) -> Generator[AdminTransact
     try:
         with closing(session):
             transaction.execute(f"BEGIN; {script_settings(url.timeout, mode)}")
-            # A suspended command must not keep partitions locked, but a reader may wait for a pager indefinitely.
+            # A suspended command must not keep partitions locked. A reader holds no lock that a commit needs.
             idle_timeout = ceil(url.timeout * 1000) if write else 0
             transaction.execute(f"SET LOCAL idle_in_transaction_session_timeout = {idle_timeout}")
             if transaction.execute("SELECT WHERE pg_is_in_recovery()"):
