@@ -3,3 +3,7 @@
 It has no public names, and its modules need the extra `postgres`. Settings are local to a transaction, and only direct
 connections have named statements, so a pooler may run each statement in another session or on another server.
 """
+
+from __future__ import annotations
+
+__all__: list[str] = []

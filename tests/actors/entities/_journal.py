@@ -77,7 +77,7 @@ class Journal(Entity[Read | Write | Script | Shielded, Lines]):
         if msg.publish is not None:
             self.publish("events", msg.publish)
         if msg.ask:
-            return await self.entities.ref(Journal, msg.ask[0]).ask(Script(ask=msg.ask[1:]))
+            return await self.entities.ref(type(self), msg.ask[0]).ask(Script(ask=msg.ask[1:]))
         if msg.fail:
             raise LookupError("scripted failure")
         return self.state.lines
