@@ -119,7 +119,8 @@ class Peer:
             with self.scope, links.connect(self.record, dials_first) as node:
                 if node is None:
                     self._unreachable_at = -inf
-                    return await trio.sleep_forever()
+                    await trio.sleep_forever()
+                assert node is not None
                 while True:
                     try:
                         self._gateway = gateway = await node.find(self._id, _ANY_ACTOR, at=self.record.node)
