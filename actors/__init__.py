@@ -6,8 +6,7 @@ and clusters (`node`), a dashboard (`page`) and a test kit (`testing`). Names ar
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
+TYPE_CHECKING = False  # importing typing would delay `tenure tubes`
 if TYPE_CHECKING:
     from ._core._actor import Actor as Actor
     from ._core._context import ActorContext as ActorContext

@@ -7,8 +7,7 @@ Tenure's lowest layer: it imports none of the other packages and can be used wit
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
+TYPE_CHECKING = False  # importing typing would delay `tenure tubes`
 if TYPE_CHECKING:
     from ._budgets._budget import Budget as Budget
     from ._budgets._errors import (

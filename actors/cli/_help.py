@@ -6,7 +6,6 @@ import os
 import re
 import sys
 from collections.abc import Iterable
-from textwrap import fill, wrap
 
 from actors._command_errors import fail as fail
 
@@ -34,7 +33,7 @@ def usage(text: str) -> str:
 def prose(text: str) -> str:
     """Wrap paragraphs to the terminal width."""
     width = _width()
-    return "\n\n".join(fill(" ".join(part.split()), width, break_on_hyphens=False) for part in text.split("\n\n"))
+    return "\n\n".join("\n".join(_wrap(" ".join(part.split()), width)) for part in text.split("\n\n"))
 
 
 def section(title: str, rows: Iterable[tuple[str, str]]) -> str:
@@ -45,7 +44,7 @@ def section(title: str, rows: Iterable[tuple[str, str]]) -> str:
     label_width = min(MAX_LABEL_WIDTH, max(len(label) for label, _ in rows))
     lines = [_bold(f"{title}:")]
     for label, text in rows:
-        first, *rest = wrap(text, max(20, _width() - label_width - 4), break_on_hyphens=False) or [""]
+        first, *rest = _wrap(text, max(20, _width() - label_width - 4)) or [""]
         if len(label) > label_width:
             lines.append(f"  {label}")
             label = ""
@@ -68,6 +67,12 @@ def usage_error(command: str, problem: str) -> int:
     """Print a usage error with URL credentials redacted, and return exit status 2."""
     problem = redact(problem).rstrip(".")
     return fail(command, f"{problem}; see `{f'tenure {command}'.rstrip()} --help`", 2)
+
+
+def _wrap(text: str, width: int) -> list[str]:
+    from textwrap import wrap  # slow: it compiles several regular expressions
+
+    return wrap(text, width, break_on_hyphens=False)
 
 
 def _width() -> int:

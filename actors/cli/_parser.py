@@ -6,14 +6,17 @@ import argparse
 import math
 import os
 from collections.abc import Callable, Iterator, Mapping
-from typing import NoReturn, TypeVar
 
 from lifecycle._util._parse import BOOLEANS, parse_duration, parse_size
 
 from . import _help
 from ._registry import COMMANDS
 
-N = TypeVar("N", bound=float)
+TYPE_CHECKING = False  # importing typing would delay `tenure tubes`
+if TYPE_CHECKING:
+    from typing import NoReturn, TypeVar
+
+    N = TypeVar("N", bound=float)
 
 
 class Parser(argparse.ArgumentParser):
@@ -30,7 +33,13 @@ class Parser(argparse.ArgumentParser):
         if name in COMMANDS:
             description = f"{COMMANDS[name].summary}\n\n{description}"
         super().__init__(
-            prog=f"tenure {name}", description=description, epilog=epilog, add_help=False, allow_abbrev=False
+            prog=f"tenure {name}",
+            description=description,
+            epilog=epilog,
+            add_help=False,
+            allow_abbrev=False,
+            # `add_argument` creates a formatter, which imports shutil unless it is given a width.
+            formatter_class=lambda prog: argparse.HelpFormatter(prog, width=_help.MAX_WIDTH),
         )
         self.environment: Mapping[str, str] = {}
         """Maps an option to the environment variable that supplies its default."""

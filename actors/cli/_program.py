@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from importlib import import_module
-from typing import TYPE_CHECKING, cast
 
 from ._help import fail, page, prose, section, usage, usage_error
 from ._registry import COMMANDS, DESCRIPTION, EPILOG
 
+TYPE_CHECKING = False  # importing typing would delay `tenure tubes`
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
@@ -25,7 +25,7 @@ def run(arguments: Sequence[str]) -> int:
         return 0
     if name not in COMMANDS:
         return usage_error("", _unknown_command_message(name))
-    command = cast("Callable[[list[str]], int]", import_module(f"actors.cli._commands._{name}").run)
+    command: Callable[[list[str]], int] = import_module(f"actors.cli._commands._{name}").run
     try:
         return command(rest)
     except SystemExit as exited:  # from argparse, or from the application under `tenure run`

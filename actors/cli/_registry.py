@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
-
 DESCRIPTION = "Actors on Trio for services that own things: queues, leases, files, background jobs."
 
 EPILOG = """\
@@ -12,13 +10,14 @@ EPILOG = """\
 Exit status: 0 success; 1 failure; 2 invalid arguments; 70 shutdown timeout; 130 interrupted."""
 
 
-class Command(NamedTuple):
+class Command:
     """A command. Its module, `_commands._NAME`, defines `parser()` and `run(arguments)`.
 
     If it has subcommands, the module also defines `subcommand_parser(name)`.
     """
 
-    summary: str
+    def __init__(self, summary: str) -> None:
+        self.summary = summary
 
 
 COMMANDS = {

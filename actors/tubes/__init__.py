@@ -10,8 +10,7 @@ job store (`_jobs`) and, with a data directory (`_datadir`), a write-ahead log (
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
+TYPE_CHECKING = False  # importing typing would delay `tenure tubes`
 if TYPE_CHECKING:
     from ._client import (
         TubeClient as TubeClient,

@@ -21,8 +21,9 @@ def listen(host: str, port: int, *, backlog: int | None = BACKLOG) -> socket.soc
     """
     if host.startswith("unix:"):
         return _listen_on_file(host.removeprefix("unix:"), backlog)
+    name = host.encode() if host.isascii() else host  # a str would import the IDNA codec
     family, kind, protocol, _, address = socket.getaddrinfo(
-        host or None, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
+        name or None, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
     )[0]
     listener = socket.socket(family, kind, protocol)
     try:

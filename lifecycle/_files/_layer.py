@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final, Literal, Protocol, TypeAlias, final
 import attrs
 
 from lifecycle._util._environment import simulated_environment
-from lifecycle._util._fork import close_in_child
+from lifecycle._util._fork_files import close_in_child
 
 if TYPE_CHECKING:
     from types import TracebackType

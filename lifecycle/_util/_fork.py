@@ -9,44 +9,26 @@ from __future__ import annotations
 import os
 import signal
 import threading
-from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
-from weakref import WeakSet
+from typing import TYPE_CHECKING, Any, Final
 
 import trio
 
+from ._fork_files import close_in_child as close_in_child
 from ._inherited_run import abandon_runs
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
     from contextvars import ContextVar
 
-
-class _HasDescriptor(Protocol):
-    def fileno(self) -> int: ...
-
-
-F = TypeVar("F", bound=_HasDescriptor)
-
 _ROOT: Final = Path(__file__).parents[2]
 _PACKAGES: Final = tuple(f"{path}/" for path in (Path(trio.__file__).parent, _ROOT / "lifecycle", _ROOT / "actors"))
 
-_files: Final = WeakSet[_HasDescriptor]()
 _variables: Final[list[ContextVar[Any]]] = []
 _application_handlers: Final[dict[int, Any]] = {}
 _masks: Final[dict[int, Iterable[int]]] = {}  # by thread, while it forks
 _locks: Final[list[tuple[Callable[[], object], Callable[[], object]]]] = []
 _held: Final[dict[int, list[Callable[[], object]]]] = {}  # by thread, while it forks
-
-
-def close_in_child(file: F) -> F:
-    """Return `file`, which no forked child will keep open. Its `fileno` must be negative or raise once it is closed.
-
-    Otherwise a child would hold the ports, locks, connections and worker processes of a parent that has released them.
-    """
-    _files.add(file)
-    return file
 
 
 def hold_during_fork(acquire: Callable[[], object], release: Callable[[], object], *, outermost: bool = False) -> None:
@@ -119,26 +101,11 @@ def _reset_signals(had_run: bool) -> None:
         signal.signal(number, handler)
 
 
-def _close_files() -> None:
-    descriptors: list[int] = []
-    for file in _files:
-        with suppress(Exception):  # closed
-            descriptors.append(file.fileno())
-    _files.clear()
-    # The numbers stay in use, so that an inherited object cannot write to or close a file that the child opens.
-    if descriptors:
-        with open(os.devnull, "rb", buffering=0) as null:
-            for descriptor in descriptors:
-                if descriptor >= 0:
-                    os.dup2(null.fileno(), descriptor, inheritable=False)
-
-
 def _reset_child() -> None:
     try:
         _reset_signals(had_run=abandon_runs())
         for variable in _variables:
             variable.set(None)
-        _close_files()
     finally:
         _unblock_signals()
 

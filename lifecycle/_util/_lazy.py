@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import sys
-from dis import get_instructions
+from functools import cache
 from importlib import import_module
-from typing import TYPE_CHECKING, Any
 
 from _tenure.shadowing import explain_shadowing
 
+TYPE_CHECKING = False  # importing typing would delay `tenure tubes`
 if TYPE_CHECKING:
     from types import CodeType
+    from typing import Any
 
 
 def export_lazily() -> None:
@@ -20,22 +21,32 @@ def export_lazily() -> None:
     statements are compiled although they never run, so they can be found even where the source is not installed.
     """
     frame = sys._getframe(1)  # pyright: ignore[reportPrivateUsage]  # documented despite the underscore
-    package, modules = frame.f_globals, _imported_names(frame.f_code)
+    package, code = frame.f_globals, frame.f_code
     owner: str = package["__name__"]
-    modules = {name: module for name, module in modules.items() if name not in package}  # drop the imports that ran
+    already_imported = set(package)
+
+    @cache
+    def exports() -> dict[str, str]:
+        # Reading the code takes milliseconds, which a program that only imports a subpackage need not spend.
+        return {name: module for name, module in _imported_names(code).items() if name not in already_imported}
 
     def load(name: str) -> Any:
+        modules = exports()
+        if name == "__all__":
+            return package.setdefault(name, sorted(modules))
         if name not in modules:
             raise AttributeError(f"module {owner!r} has no attribute {name!r}")
         with explain_shadowing():
             value = package[name] = getattr(import_module(f"{owner}.{modules[name]}"), name)
         return value
 
-    package.update(__all__=sorted(modules), __getattr__=load, __dir__=lambda: sorted(modules))
+    package.update(__getattr__=load, __dir__=lambda: sorted(exports()))
 
 
 def _imported_names(code: CodeType) -> dict[str, str]:
     """Map each name in a `from module import name` statement to its module, without leading dots."""
+    from dis import get_instructions
+
     names: dict[str, str] = {}
     module = ""
     for instruction in get_instructions(code):

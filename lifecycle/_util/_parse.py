@@ -8,8 +8,10 @@ from __future__ import annotations
 import codecs
 import re
 from contextlib import suppress
-from decimal import Decimal
-from typing import Final
+
+TYPE_CHECKING = False  # importing typing would delay `tenure tubes`
+if TYPE_CHECKING:
+    from typing import Final
 
 BOOLEANS: Final = {
     **dict.fromkeys(("true", "t", "yes", "y", "on", "1"), True),
@@ -48,6 +50,8 @@ def parse_duration(text: str, unit: str = "s") -> float:
         raise ValueError("a colon is ambiguous; write units, such as 1h30m or 1m30s")
     if not re.fullmatch(f"(?:{_QUANTITY})+", text.strip()):
         raise ValueError("expected a duration such as 500ms, 30s, 5m or 1h30m")
+    from decimal import Decimal  # slow to import, and plain numbers do not need it
+
     total = Decimal()
     for amount, name in re.findall(_QUANTITY, text):
         if name == "M":
@@ -73,8 +77,9 @@ def parse_size(text: str) -> int:
         raise ValueError(f"the unit {name} is ambiguous; use {name}i (base 1024) or {name}B (base 1000)")
     if name not in _BYTES:
         raise ValueError("unknown unit; use Ki, Mi, Gi, Ti, kB, MB, GB or TB")
-    numerator, denominator = Decimal(amount).as_integer_ratio()
-    return numerator * _BYTES[name] // denominator
+    whole, _, fraction = amount.partition(".")
+    scale: int = 10 ** len(fraction)
+    return int(whole + fraction) * _BYTES[name] // scale
 
 
 def _reject_comma(text: str) -> None:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+TYPE_CHECKING = False  # importing typing would delay `tenure tubes`
+if TYPE_CHECKING:
+    from typing import Any, Final
 
 MAX_LINE: Final = 2000
 MAX_TEXT: Final = 100_000

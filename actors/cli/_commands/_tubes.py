@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from actors.cli._parser import Parser, duration, integer, size, whole_seconds
 from actors.tubes import run_command_
+
+TYPE_CHECKING = False  # importing typing would delay `tenure tubes`
+if TYPE_CHECKING:
+    from typing import Any
 
 DESCRIPTION = """\
 The single-letter options are the same as beanstalkd's."""

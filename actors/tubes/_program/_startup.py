@@ -2,6 +2,8 @@
 
 The socket listens before Trio is imported, so early clients wait in the backlog until recovery finishes. The data
 directory is validated first, so a server that cannot start never accepts connections.
+
+Test suites of clients wait only 0.1 s for the socket, so `test_startup_imports.py` limits what is imported before it.
 """
 
 from __future__ import annotations
@@ -9,14 +11,15 @@ from __future__ import annotations
 import os
 import signal
 import sys
-from typing import TYPE_CHECKING, Any, NoReturn
 
 from actors._command_errors import fail
 from actors.tubes._listen import BACKLOG, Arrivals, close, inherited, listen
 
+TYPE_CHECKING = False  # importing typing would delay `tenure tubes`
 if TYPE_CHECKING:
     import argparse
     import socket
+    from typing import Any, NoReturn
 
     from actors.tubes._settings import TubeSettings
 

@@ -1,0 +1,58 @@
+"""What `tenure tubes` loads before it opens its socket. Test suites of clients wait only 0.1 s for the server."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from actors.tubes._datadir._directory import open_directory
+from lifecycle import LocalFiles
+from tests._subprocess import collect, start
+
+pytestmark = pytest.mark.system
+
+PROGRAM = """
+import argparse, dis, os, runpy, socket, sys
+
+needed, scanned, disassemble = set(sys.modules), [], dis.get_instructions
+dis.get_instructions = lambda code: scanned.append(code.co_filename.split(os.sep)[-2]) or disassemble(code)
+
+def exit_on_bind(event, _):
+    if event == "socket.bind":
+        modules = sorted(set(sys.modules) - needed)
+        import json
+        print(json.dumps([modules, scanned]), flush=True)
+        os._exit(0)
+
+sys.addaudithook(exit_on_bind)
+"""
+
+SCRIPT = "from _tenure.script import main; main()"
+MODULE = "runpy.run_module('actors.cli', run_name='__main__')"
+
+NEVER_NEEDED = {"trio", "leases", "transport", "logging", "decimal", "encodings.idna"}
+ONLY_FOR_A_DIRECTORY = {"attrs", "typing", "pathlib", "shutil", "textwrap"}
+
+
+def loaded_at_bind(entry_point: str, *flags: str) -> tuple[set[str], list[str]]:
+    """Return the imported modules, and the packages whose lazy exports were read."""
+    status, output, errors = collect(start("-c", PROGRAM + entry_point, "tubes", "-l", "127.0.0.1", "-p", "0", *flags))
+    assert (status, errors) == (0, "")
+    modules, scanned = json.loads(output)
+    assert "actors.tubes._listen" in modules
+    return set(modules), scanned
+
+
+@pytest.mark.parametrize("entry_point", [SCRIPT, MODULE], ids=["script", "module"])
+def test_socket_is_bound_before_slow_imports(entry_point: str) -> None:
+    modules, scanned = loaded_at_bind(entry_point, "-f", "0", "-z", "1000", "-s", "1Mi", "-V", "--slots", "4")
+    assert modules & (NEVER_NEEDED | ONLY_FOR_A_DIRECTORY) == set()
+    assert scanned == ["tubes"]
+
+
+def test_data_directory_is_checked_without_trio(tmp_path) -> None:
+    open_directory(LocalFiles(), tmp_path).close()
+    modules, _ = loaded_at_bind(SCRIPT, "-b", str(tmp_path))
+    assert "actors.tubes._datadir._directory" in modules
+    assert modules & NEVER_NEEDED == set()
