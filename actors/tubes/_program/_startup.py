@@ -32,7 +32,7 @@ CANNOT_LISTEN = 111
 def run(options: argparse.Namespace) -> int:
     """Start the server. Return an exit status if it cannot start; otherwise exit the process when it stops."""
     _clamp_options(options)
-    if options.directory is not None:
+    if options.directory is not None and not _is_empty_directory(options.directory):
         status = _check_directory(options)
         if status:
             return status
@@ -77,6 +77,14 @@ def _serve(options: argparse.Namespace, listeners: list[socket.socket], arrivals
     logging.shutdown()
     sys.stdout.flush()
     os._exit(status)
+
+
+def _is_empty_directory(path: str) -> bool:
+    """Return whether there is nothing to validate. The imports of `_check_directory` triple the time to listen."""
+    try:
+        return not os.listdir(path) and not os.path.islink(os.path.normpath(path))
+    except OSError:
+        return False
 
 
 def _check_directory(options: argparse.Namespace) -> int:

@@ -32,7 +32,7 @@ SCRIPT = "from _tenure.script import main; main()"
 MODULE = "runpy.run_module('actors.cli', run_name='__main__')"
 
 NEVER_NEEDED = {"trio", "leases", "transport", "logging", "decimal", "encodings.idna"}
-ONLY_FOR_A_DIRECTORY = {"attrs", "typing", "pathlib", "shutil", "textwrap"}
+ONLY_FOR_EXISTING_DATA = {"attrs", "typing", "pathlib", "shutil", "textwrap"}
 
 
 def loaded_at_bind(entry_point: str, *flags: str) -> tuple[set[str], list[str]]:
@@ -45,13 +45,13 @@ def loaded_at_bind(entry_point: str, *flags: str) -> tuple[set[str], list[str]]:
 
 
 @pytest.mark.parametrize("entry_point", [SCRIPT, MODULE], ids=["script", "module"])
-def test_socket_is_bound_before_slow_imports(entry_point: str) -> None:
-    modules, scanned = loaded_at_bind(entry_point, "-f", "0", "-z", "1000", "-s", "1Mi", "-V", "--slots", "4")
-    assert modules & (NEVER_NEEDED | ONLY_FOR_A_DIRECTORY) == set()
+def test_socket_is_bound_before_slow_imports(entry_point: str, tmp_path) -> None:
+    modules, scanned = loaded_at_bind(entry_point, "-b", str(tmp_path), "-f", "0", "-s", "1Mi", "-V", "--slots", "4")
+    assert modules & (NEVER_NEEDED | ONLY_FOR_EXISTING_DATA) == set()
     assert scanned == ["tubes"]
 
 
-def test_data_directory_is_checked_without_trio(tmp_path) -> None:
+def test_existing_data_is_checked_without_trio(tmp_path) -> None:
     open_directory(LocalFiles(), tmp_path).close()
     modules, _ = loaded_at_bind(SCRIPT, "-b", str(tmp_path))
     assert "actors.tubes._datadir._directory" in modules
