@@ -7,6 +7,7 @@ transitions are in `_cell_state`.
 from __future__ import annotations
 
 import logging
+import weakref
 from itertools import chain
 from math import inf
 from threading import get_ident
@@ -34,6 +35,7 @@ from lifecycle._util._exceptions import clear_locals
 from ._asks import PendingAsks
 from ._cell_extras import CellExtras
 from ._cell_state import STOP_SEVERITY, TRANSITIONS
+from ._current import CURRENT
 from ._message import Exit
 from ._ref import Ref
 
@@ -71,8 +73,10 @@ class Cell(TaskRecord):
     """The internal representation of an actor. Applications use `Ref` and `ActorContext` instead."""
 
     __slots__ = (
+        "__weakref__",
         "_context",
         "_extras",
+        "_ref",
         "_waiters",
         "abandoned",
         "accepts",
@@ -94,7 +98,6 @@ class Cell(TaskRecord):
         "node",
         "outer_nurseries",
         "own",
-        "ref",
         "scope",
         "shortfall",
         "signal",
@@ -129,7 +132,7 @@ class Cell(TaskRecord):
         self.body: Body = body
         self.supervisor: Supervisor | None = supervisor
         self.box: MessageQueue = create_mailbox(spec, self)
-        self.ref: Ref[Any] = Ref(self.box)
+        self._ref: Ref[Any] | None = None
         self.own: TaskGroup | None = None
         # The state machine; see `_cell_state`.
         self.state: State = "starting"
@@ -193,6 +196,14 @@ class Cell(TaskRecord):
         self.instance = "discarded"
         self.target = None
 
+    def break_cycles(self) -> None:
+        """Let reference counting free a terminated actor. One that has a ref or extras needs the garbage collector."""
+        if self._ref is None:
+            self._context = None
+            self.box.cell = weakref.proxy(self)
+            if CURRENT.get() is self:  # an abandoned coroutine is closed in another context
+                CURRENT.set(None)
+
     @property
     def is_ready(self) -> bool:
         """Whether the first start has succeeded."""
@@ -227,6 +238,14 @@ class Cell(TaskRecord):
     @property
     def place(self) -> str:
         return f"{self.system.service.path.rstrip('/')}{self.path}"
+
+    @property
+    def ref(self) -> Ref[Any]:
+        """The actor's only ref, created on first use."""
+        if self._ref is None:
+            self.box.cell = self  # A ref keeps the cell alive through the mailbox, also after `break_cycles`.
+            self._ref = Ref(self.box)
+        return self._ref
 
     @property
     def context(self) -> ActorContext[Any]:

@@ -49,6 +49,7 @@ async def run(cell: Cell) -> None:
         interrupted = False
     finally:
         _publish_exit(cell, exit_, interrupted)
+        cell.break_cycles()
 
 
 async def _run_incarnations(cell: Cell) -> Exit:

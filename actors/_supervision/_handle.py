@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from actors._core._ref import AnyRef, Ref
     from actors._mailbox._inbox import Inbox
 
-    from ._child import Child
+    from ._child import AnyChild, Child
 
 M = TypeVar("M")
 ActorType: TypeAlias = "type[Actor[M]] | Callable[Concatenate[Inbox[M], ...], Awaitable[None]]"
@@ -77,6 +77,12 @@ class Supervision:
     async def stop(self) -> Exit:
         """Stop the children in reverse start order, then the supervisor. See `Ref.stop`."""
         return await self._cell.ref.stop()
+
+    def on_child_gone_(self, callback: Callable[[AnyChild], None], /) -> None:
+        """Call `callback` whenever a child has terminated. This needs no memory per child, unlike an exit callback."""
+        supervisor = self._supervisor
+        if supervisor is not None:
+            supervisor.on_child_gone_ = callback
 
     def before_stop_(self, hook: Callable[[], Awaitable[None]], /) -> None:
         """Make the supervisor await `hook()` before it stops or drains its children. A kill skips the hook."""

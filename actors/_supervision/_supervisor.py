@@ -85,6 +85,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         self._specs = children
         self._children: dict[Cell, AnyChild] = {}
         self.before_stop_: Callable[[], Awaitable[None]] | None = None
+        self.on_child_gone_: Callable[[AnyChild], None] | None = None
         self.outlasts_ = 0
         """The rank for `wait_for_other_actors`."""
         self.is_draining_: bool = False
@@ -146,8 +147,11 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         self._unschedule(cell)
         if self._failed_start is cell:
             self._failed_start = None
-        if self._children.pop(cell, None) is not None and _key(cell) in self._policy:
+        spec = self._children.pop(cell, None)
+        if spec is not None and _key(cell) in self._policy:
             self._policy.remove(_key(cell))
+        if spec is not None and self.on_child_gone_ is not None:
+            self.on_child_gone_(spec)
 
     def may_resume(self, cell: Cell, exit_: Exit) -> bool:
         """Return whether the decision for this exit can be "resume", in which case the child keeps its own children."""

@@ -98,3 +98,16 @@ async def test_become_with_replace_keeps_no_history(actor_system):
     assert [await ref.ask(calls(lambda actor: actor.context.unbecome())) for _ in range(2)] == [True, False]
     await ref.stop()
     assert journal == ["started a", "stopped a"]
+
+
+async def test_first_ref_of_a_terminated_actor_keeps_it_alive(actor_system):
+    supervision = await actor_system.supervise(one_for_one())
+    cell = supervision.start_soon_(Child(Doer, name="brief", restart="temporary"))
+    await settled()
+    context, path = cell.context, cell.path
+    context.stop()
+    await settled()
+    ref = context.ref
+    del cell, context
+    gc.collect()
+    assert (ref.path, ref.alive, (await ref.stop()).kind) == (path, False, "stopped")

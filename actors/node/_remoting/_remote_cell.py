@@ -175,7 +175,7 @@ class RemoteCell(Cell):
         self.state: State = "running"
         made = RemoteQueue if system.tracer is None else TracedRemoteQueue
         self.box = made(self, system)  # pyright: ignore[reportIncompatibleVariableOverride]  # set once
-        self.ref: Ref[Any] = Ref(self.box)
+        self._ref: Ref[Any] | None = Ref(self.box)
 
     @property
     def path(self) -> str:
