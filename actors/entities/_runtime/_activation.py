@@ -24,6 +24,7 @@ from lifecycle._util._text import describe_error
 from ._attempts import failed
 from ._call import Call
 from ._effects import TurnEffects
+from ._replies import Replies
 from ._turn import Turn
 
 if TYPE_CHECKING:
@@ -79,14 +80,13 @@ class Activation:
         self.partition = partition
         self.entity = entity
         self.cell: Cell | None = None
-        """None while the activation waits for the table to have space."""
+        """None while the activation waits for the table to have space, and after its actor has ended."""
         self.is_closed = False
         self.queued: deque[Call] = deque()
         """The calls that have not reached the committer, in order."""
         self._uncommitted = 0
         self._current: Call | None = None
-        self._replies: dict[bytes, Lookup] = {}
-        """By request ID. An entry lives until its last call has committed, so a new lookup never misses a write."""
+        self._replies: Replies | None = None
         self._is_loaded = False
         self._state: StoredState | None = None
         self._reminders: Mapping[bytes, bytes] = {}
@@ -95,21 +95,26 @@ class Activation:
         """The serialized state that a reload would produce. A turn that ends with another one writes it."""
 
     def unload(self) -> None:
-        """Free the state after the actor has ended. Its cell refers to this object until a full garbage collection."""
+        """Free the state after the actor has ended. Others, such as the dashboard, may still refer to its cell."""
+        self.cell = None  # The cell refers to this object.
         self._is_loaded = False
         self._instance = self._state = None
         self._baseline, self._reminders = b"", {}
+
+    @property
+    def replies(self) -> Replies:
+        """The lookups of request IDs, created on first use to save memory."""
+        if self._replies is None:
+            self._replies = Replies(self._table.loader, self._table.request_index, self.partition, self.entity)
+        return self._replies
 
     # -- calls
 
     def submit(self, call: Call) -> None:
         self.partition.calls += 1
         self.queued.append(call)
-        request_id = call.request_id
-        if request_id is not None:  # Start the read now, so that a hot key's lookups are batched.
-            if request_id not in self._replies:
-                self._replies[request_id] = self._table.loader.start(self.partition, self.entity, request_id)
-            self._replies[request_id].users += 1
+        if call.request_id is not None:
+            self.replies.acquire(call.request_id)
         if call.may_run_inline and self._can_run_inline(call):
             call.run_inline = self._run_inline
         elif self.cell is not None:
@@ -119,7 +124,7 @@ class Activation:
         """Return whether the actor is idle and the turn needs no wait. Running it inline saves a task switch."""
         return (
             self._is_loaded
-            and call.request_id is None
+            and (call.request_id is None or self.replies[call.request_id].found_nothing)
             and self.cell is not None
             and self.cell.box.waiter is not None
             and not self._type.messages[call.message_type].is_async
@@ -167,10 +172,7 @@ class Activation:
 
     def _call_ended(self, call: Call) -> None:
         if call.request_id is not None:
-            lookup = self._replies[call.request_id]
-            lookup.users -= 1
-            if not lookup.users:
-                del self._replies[call.request_id]
+            self.replies.release(call.request_id)
         if not self.queued and not self._uncommitted:
             self._table.became_idle(self)
         self._table.partitions.call_ended(self.partition)
@@ -281,18 +283,18 @@ class Activation:
                 self._state, self._reminders = stored.state, stored.reminders
             self._is_loaded = True
         if call.request_id is not None:
-            await self._wait(self._replies[call.request_id])
+            await self._wait(self.replies[call.request_id])
 
     async def _wait(self, lookup: Lookup) -> Lookup:
-        if not lookup.done.is_set():
-            await lookup.done.wait()
+        if not lookup.is_done:
+            await lookup.wait()
         if lookup.error is not None:
             raise _Rejected(rejected_by_store(self.entity, lookup.error))
         return lookup
 
     def _is_handled(self, call: Call, turn: Turn) -> bool:
         """Complete `turn` without the handler if it is a repeated request or a cancelled reminder."""
-        if call.request_id is not None and (reply := self._replies[call.request_id].reply) is not None:
+        if call.request_id is not None and (reply := self.replies[call.request_id].reply) is not None:
             if reply.message_type != call.message_type:
                 request_id = decode_text(call.request_id)
                 raise _Rejected(ValueError(f"request_id {request_id!r} was already used for {reply.message_type}"))
@@ -363,7 +365,7 @@ class Activation:
     def _restore(self) -> Entity[Any, Any]:
         state, self._baseline = self._type.restore_state(self.entity, self._state)
         self._instance = instance = self._type.factory()
-        if "state" in vars(instance):
+        if hasattr(instance, "state") and "state" in vars(instance):  # `vars` allocates a dict for the instance.
             raise TypeError(f"{self._type.cls.__name__}.__init__ must not set state. Put defaults in the state class.")
         instance.key, instance.state = decode_text(self.entity[1]), state
         instance.entities = self._table.context.entities
@@ -388,4 +390,4 @@ class Activation:
             ttl = max(0.0, call.deadline - trio.current_time()) + GENERATED_ID_MARGIN
         else:
             return
-        turn.reply = self._replies[call.request_id].reply = StoredReply(call.message_type, result, ttl)
+        turn.reply = self.replies[call.request_id].reply = StoredReply(call.message_type, result, ttl)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from contextvars import copy_context
-from functools import partial
 from itertools import count
 from typing import TYPE_CHECKING, Any, Final, final
 from urllib.parse import quote
@@ -16,10 +15,11 @@ from actors._supervision._child import Child
 from actors.entities._errors import TooManyRequests, path_of
 
 from ._activation import Activation, EntityActor
+from ._request_index import RequestIndex
 from ._wakeup import Wakeup
 
 if TYPE_CHECKING:
-    from actors._core._cell import Cell
+    from actors._supervision._child import AnyChild
     from actors._supervision._handle import Supervision
     from actors.entities._stores._protocol import EntityId
 
@@ -50,9 +50,12 @@ class ActivationTable:
     ) -> None:
         self.context = context
         self.partitions = partitions
+        partitions.on_close = self.close
         self.loader = loader
+        self.request_index = RequestIndex(context)
         self.committer = committer
         self._supervision = supervision
+        supervision.on_child_gone_(self._actor_ended)
         # An entity must not inherit the context variables of the request that activates it.
         self._variables = copy_context()
         # The class name appears in metrics and on the dashboard.
@@ -74,7 +77,7 @@ class ActivationTable:
         activation = self._activations.get(call.entity)
         if activation is None:
             activation = self._activations[call.entity] = Activation(self, partition, call.entity)
-            partition.on_close[activation] = partial(self.close, activation)
+            partition.activations[activation] = None
             self._waiting[activation] = None
             self._start_waiting()
         elif activation.is_closed:
@@ -134,7 +137,6 @@ class ActivationTable:
         name = f"{quote(kind, safe='')[:60]}:{quote(key, safe='')[:100]}#{next(self._serials)}"
         child = Child[Any](self._actor_classes[kind], activation, name=name, restart="temporary")
         activation.cell = cell = self._variables.run(self._supervision.start_soon_, child)
-        cell.extras.exit_callbacks.append(partial(self._actor_ended, activation))
         for call in activation.queued:
             cell.box.post(call)
         counters = self.context.type_counters[kind]
@@ -151,7 +153,7 @@ class ActivationTable:
         if activation.is_closed:
             return
         activation.is_closed = True
-        del activation.partition.on_close[activation]
+        del activation.partition.activations[activation]
         self._idle.pop(activation, None)
         if activation.is_idle:
             del self._activations[activation.entity]
@@ -162,7 +164,9 @@ class ActivationTable:
             self.context.type_counters[activation.entity[0]].active -= 1
             activation.cell.end("kill" if activation.queued else "stop")
 
-    def _actor_ended(self, activation: Activation, _cell: Cell) -> None:
+    def _actor_ended(self, child: AnyChild) -> None:
+        [activation] = child.args
+        assert isinstance(activation, Activation)
         self.close(activation)  # Someone else may have stopped the actor.
         activation.give_back_all()
         activation.unload()

@@ -29,12 +29,32 @@ class Lookup:
     partition: Partition
     entity: EntityId
     request_id: bytes | None
-    done: trio.Event = attrs.Factory(trio.Event)
+    is_done: bool = False
     stored: StoredEntity | None = None
     reply: StoredReply | None = None
     error: StoreError | None = None
     users: int = 0
     """The calls that share this lookup."""
+    _waiter: trio.lowlevel.Task | None = None
+
+    @property
+    def found_nothing(self) -> bool:
+        return self.is_done and self.reply is None and self.stored is None and self.error is None
+
+    async def wait(self) -> None:
+        """Wait for `finish`. Only the entity's actor waits, so this needs none of the objects of a `trio.Event`."""
+        self._waiter = trio.lowlevel.current_task()
+        await trio.lowlevel.wait_task_rescheduled(self._abort)
+
+    def finish(self) -> None:
+        self.is_done = True
+        waiter, self._waiter = self._waiter, None
+        if waiter is not None:
+            trio.lowlevel.reschedule(waiter)
+
+    def _abort(self, _: object) -> trio.lowlevel.Abort:
+        self._waiter = None
+        return trio.lowlevel.Abort.SUCCEEDED
 
 
 @final
@@ -77,7 +97,7 @@ class Loader:
                     lookup.stored = entities.get(lookup.entity)
                 else:
                     lookup.reply = replies.get((*lookup.entity, lookup.request_id))
-                lookup.done.set()
+                lookup.finish()
             return
         self._context.store_failed("load entities", failure)
         if isinstance(failure, TRANSIENT_ERRORS):
@@ -86,7 +106,7 @@ class Loader:
             await self._context.back_off(self._failures)
         elif len(lookups) == 1:
             lookups[0].error = failure
-            lookups[0].done.set()
+            lookups[0].finish()
         else:  # Isolate a corrupt row, so that it fails only its own key.
             await self._load(lookups[::2])
             await self._load(lookups[1::2])

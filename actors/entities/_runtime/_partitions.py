@@ -13,6 +13,7 @@ from ._wakeup import Wakeup
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection
 
+    from ._activation import Activation
     from ._call import Call
     from ._context import EntityContext
 
@@ -33,8 +34,8 @@ class Partition:
     """The start time of each async handler, oldest first."""
     asking: int = 0
     """The asks of its handlers that wait for other entities."""
-    on_close: dict[object, Callable[[], None]] = attrs.field(factory=dict)
-    """Callbacks that discard what depends on this epoch, by owner."""
+    activations: dict[Activation, None] = attrs.field(factory=dict)
+    """The open activations, which are valid only in this epoch."""
 
     @property
     def is_serving(self) -> bool:
@@ -61,6 +62,8 @@ class PartitionTable:
         self.is_leaving = False
         self.exclusive_message: bytes | None = None
         """The ID of a stored message that must run while no other does."""
+        self.on_close: Callable[[Activation], None] = lambda _: None
+        """Called for each activation of a partition that closes."""
         self.must_renew = Wakeup()
         self.renewed = trio.lowlevel.ParkingLot()
         """Unparked when a renewal has succeeded or failed."""
@@ -114,8 +117,8 @@ class PartitionTable:
         partition.is_closed = True
         del self.open[partition.name]
         self._count(partition.name, -1)
-        for callback in list(partition.on_close.values()):
-            callback()
+        for activation in list(partition.activations):
+            self.on_close(activation)
         self.must_renew.set()
 
     def lose(self, partitions: Collection[Partition]) -> None:

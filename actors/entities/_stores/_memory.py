@@ -123,6 +123,10 @@ class MemoryEntityClient:
         entities, requests = list(entities), list(requests)
         return await self._call("load", lambda: self._tables.load(entities, requests, self._store._now()))
 
+    async def request_ids(self, limits: Mapping[EntityId, int]) -> dict[EntityId, list[bytes]]:
+        limits = dict(limits)
+        return await self._call("load", lambda: self._tables.request_ids(limits))
+
     async def commit(self, epochs: Mapping[str, int], batch: WriteBatch) -> Collection[str]:
         epochs = dict(epochs)
         batch = replace(batch)

@@ -28,6 +28,7 @@ class MemoryTables:
         self._states: dict[EntityId, StoredState] = {}
         self._replies: dict[RequestKey, tuple[float, StoredReply]] = {}
         self._replies_by_expiry: list[tuple[float, RequestKey]] = []
+        self._request_ids: dict[EntityId, dict[bytes, None]] = {}
         self._messages: dict[bytes, tuple[int, StoredMessage]] = {}
         self._messages_by_due: list[tuple[float, int, StoredMessage]] = []
         self._reminders: dict[EntityId, dict[bytes, bytes]] = {}  # names by message ID
@@ -58,6 +59,10 @@ class MemoryTables:
         stored = {request: self._replies[request] for request in requests if request in self._replies}
         return found, {key: replace(reply, ttl=end - clock) for key, (end, reply) in stored.items() if end > clock}
 
+    def request_ids(self, limits: Mapping[EntityId, int]) -> dict[EntityId, list[bytes]]:
+        stored = {entity: self._request_ids.get(entity, {}) for entity in limits}
+        return {entity: [*ids] for entity, ids in stored.items() if len(ids) <= limits[entity]}
+
     def commit(self, epochs: Mapping[str, int], batch: WriteBatch, clock: float) -> list[str]:
         if stale := [name for name, epoch in epochs.items() if self._partitions.get(name, (None,))[0] != epoch]:
             return stale
@@ -74,6 +79,7 @@ class MemoryTables:
             if request in self._replies:
                 del self._replies_by_expiry[bisect_left(self._replies_by_expiry, (self._replies[request][0], request))]
             self._replies[request] = clock + reply.ttl, reply
+            self._request_ids.setdefault(request[:2], {})[request[2]] = None
             insort(self._replies_by_expiry, (clock + reply.ttl, request))
         for message_id in batch.consumed:
             if message_id in self._messages:
@@ -103,6 +109,10 @@ class MemoryTables:
         del self._replies_by_expiry[: len(expired)]
         for request in expired:
             del self._replies[request]
+            ids = self._request_ids[request[:2]]
+            del ids[request[2]]
+            if not ids:
+                del self._request_ids[request[:2]]
         return len(expired)
 
     def backlog(self, now: float, limit: int) -> tuple[int, int]:

@@ -157,6 +157,13 @@ class EntityStore(Protocol):
         """Return those of `entities` that have state or reminders, and the unexpired replies to `requests`."""
         ...
 
+    async def request_ids(self, limits: Mapping[EntityId, int]) -> dict[EntityId, list[bytes]]:
+        """Return all request IDs of each entity that has at most its limit. They may include expired ones.
+
+        This only saves calls of `load`, so a store may omit any entity.
+        """
+        ...
+
     async def commit(self, epochs: Mapping[str, int], batch: WriteBatch) -> Collection[str]:
         """Apply `batch` atomically and durably if all `epochs` are current. Otherwise return the stale partitions.
 

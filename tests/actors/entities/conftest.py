@@ -39,7 +39,7 @@ class StoreFaults:
 
     def __init__(self, monkeypatch):
         self.delay = 0.0
-        self.errors = {"commit": [], "load": [], "renew": [], "due": []}
+        self.errors = {"commit": [], "load": [], "request_ids": [], "renew": [], "due": []}
         self.applies_failed_calls = False
         self.calls = {name: [] for name in self.errors}
         self.failed = []

@@ -193,3 +193,18 @@ async def test_passivation_frees_the_state_without_a_garbage_collection(serve, a
             await entities.ref(Tracked, str(key)).ask(Write("line"))
         await trio.sleep(1)
         assert {instance.key for instance in instances} == {"8", "9"}
+
+
+@pytest.mark.parametrize("request_id", [None, "first"])
+async def test_passivation_leaves_no_reference_cycles(serve, autojump_clock, request_id):
+    async with serve(max_active=2) as entities:
+        await read(entities, "warm-up")
+        gc.collect()
+        gc.disable()
+        try:
+            for key in range(200):
+                await entities.ref(Journal, str(key)).ask(Write("line"), request_id=request_id)
+            await trio.sleep(1)
+            assert gc.collect() < 100
+        finally:
+            gc.enable()

@@ -6,6 +6,7 @@ from contextlib import asynccontextmanager, closing
 from math import inf
 from typing import TYPE_CHECKING, final
 
+import trio
 from msgspec import json
 
 from actors.entities._stores._common import is_empty, without_skipped_channels
@@ -118,6 +119,10 @@ class PostgresEntityStore:
         return {
             each: StoredEntity(states.get(each), reminders.get(each, {})) for each in [*states, *reminders]
         }, replies
+
+    async def request_ids(self, limits: Mapping[EntityId, int]) -> dict[EntityId, list[bytes]]:
+        await trio.lowlevel.checkpoint()
+        return {}  # Only a stored function can force an index scan, and this format has none for the purpose.
 
     async def commit(self, epochs: Mapping[str, int], batch: WriteBatch) -> Collection[str]:
         if self._pool.is_direct and (turn := turn_arguments(epochs, batch)):

@@ -18,7 +18,7 @@ from actors.entities._stores._protocol import IMMEDIATELY, Owners, StoredEntity,
 from leases.sqlite._clock import uptime
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
     from sqlite3 import Connection
 
     from actors.entities._stores._protocol import EntityId, Renewal, RequestKey, WriteBatch
@@ -62,6 +62,8 @@ PUT_ONE_STATE: Final = """INSERT INTO tenure_entity_states
 _PARTITIONS: Final = """SELECT json_group_object(name, json_array(epoch, coalesce(owner, '')))
     FROM tenure_entity_partitions LEFT JOIN tenure_entity_owners USING (name)"""
 _HOSTS: Final = "SELECT json_group_object(id, json_array(renewed, info)) FROM tenure_entity_hosts"
+_REQUEST_IDS: Final = """SELECT json_group_array(hex(request_id))
+    FROM (SELECT request_id FROM tenure_entity_replies WHERE kind = ? AND key = ? LIMIT ?)"""
 _message_row: Final = attrgetter(*MESSAGE_COLUMNS.split(", "))
 _decode_pairs: Final = json.Decoder(dict[str, tuple[int, str]]).decode
 
@@ -122,6 +124,15 @@ def load(
         for kind, key, request_id, message_type, data, expires in _execute(connection, _LOAD_REPLIES, requests)
         if expires > now
     }
+
+
+def request_ids(connection: Connection, limits: Mapping[EntityId, int]) -> dict[EntityId, list[bytes]]:
+    found: dict[EntityId, list[bytes]] = {}
+    for entity, limit in limits.items():
+        ids = json.decode(connection.execute(_REQUEST_IDS, (*entity, limit + 1)).fetchone()[0], type=list[str])
+        if len(ids) <= limit:
+            found[entity] = [*map(bytes.fromhex, ids)]
+    return found
 
 
 def plan_writes(batch: WriteBatch) -> tuple[list[tuple[str, Rows]], int]:

@@ -60,6 +60,9 @@ class SqliteEntityStore:
     ) -> tuple[dict[EntityId, StoredEntity], dict[RequestKey, StoredReply]]:
         return await self._file.run_sql_("load", _queries.load, [*entities], [*requests])
 
+    async def request_ids(self, limits: Mapping[EntityId, int]) -> dict[EntityId, list[bytes]]:
+        return await self._file.run_sql_("load", _queries.request_ids, {**limits})
+
     async def commit(self, epochs: Mapping[str, int], batch: WriteBatch) -> Collection[str]:
         if not batch.replies and (row := single_state(epochs, batch)):
             return [] if await self._file.write_sql_("commit", _queries.PUT_ONE_STATE, row) else [row[0]]

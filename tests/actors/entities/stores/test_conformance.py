@@ -195,6 +195,16 @@ async def test_expired_replies_are_invisible_and_purged(store, epochs):
     assert replies == {REQUEST: StoredReply("Clear", b"new", pytest.approx(3600, abs=400))}
 
 
+async def test_request_ids_are_listed_completely_or_not_at_all(store, epochs):
+    ids = [b"\0", b"\xff" * MAX_NAME_BYTES, b'a,"b']
+    replies = {(*ALICE, request_id): StoredReply("Clear", b"", 3600) for request_id in ids}
+    await store.commit(epochs, batch(replies={**replies, (*BOB, b"old"): StoredReply("Clear", b"", -1)}))
+    await store.purge_replies(9)
+    found = {entity: sorted(listed) for entity, listed in (await store.request_ids({ALICE: 3, BOB: 3})).items()}
+    assert found == ({} if store.uid.startswith("postgres") else {ALICE: sorted(ids), BOB: []})
+    assert await store.request_ids({ALICE: 2}) == {}
+
+
 async def test_due_limits_immediate_and_timed_messages_separately(store, epochs):
     immediate = [message(9), message(8, BOB, "Cart/1"), message(7)]
     timed = [message(1, due=30.0), message(2, BOB, "Cart/1", due=10.0), message(3, due=20.0, reminder=b"r", every=1.5)]
