@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import gc
+import time
 import uuid
+from collections.abc import Generator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
 from importlib.metadata import version
@@ -13,7 +17,7 @@ from _counter import WORKLOADS, Workload, database, server_process
 from _worker import Stopwatch, main
 
 from actors import Request, handles, open_system
-from actors.entities import Entity, open_entities
+from actors.entities import Entities, Entity, EntitySettings, open_entities
 
 
 @dataclass
@@ -70,30 +74,67 @@ def run(workload: Workload, watch: Stopwatch, n: int) -> int:
         return trio.run(measure, workload, url, watch, n)
 
 
-async def write_new_keys(workload: Workload, url: str) -> None:
-    numbers = iter(range(workload.keys))
+async def write_keys(entities: Entities, numbers: range) -> None:
+    """Write each key once, with 256 callers."""
+    remaining = iter(numbers)
 
     async def call() -> None:
-        for number in numbers:
+        for number in remaining:
             await entities.ref(Counter, f"key-{number}").ask(Add(1))
 
-    async with (
-        open_system() as system,
-        open_entities(system, Counter, store=url) as entities,
-        trio.open_nursery() as nursery,
-    ):
-        for _ in range(workload.callers):
+    async with trio.open_nursery() as nursery:
+        for _ in range(256):
             nursery.start_soon(call)
 
 
 def memory(watch: Stopwatch, n: int) -> None:
     """Write `n` keys once each, and report the process's peak resident memory."""
-    workload = Workload(256, n)
-    with database(workload, "sqlite:{}") as url, watch:
-        trio.run(write_new_keys, workload, url)
+
+    async def write(url: str) -> None:
+        async with open_system() as system, open_entities(system, Counter, store=url) as entities:
+            await write_keys(entities, range(n))
+
+    with database(Workload(256, n), "sqlite:{}") as url, watch:
+        trio.run(write, url)
     # Unlike ru_maxrss, VmHWM is not inherited from the parent process.
     watch.extra["peak_bytes"] = 1024 * int(Path("/proc/self/status").read_text().partition("VmHWM:")[2].split()[0])
 
 
+@contextmanager
+def collection_times() -> Generator[list[float]]:
+    """Yield a list that receives the CPU seconds of each garbage collection."""
+    times: list[float] = []
+
+    def record(phase: str, _info: object) -> None:
+        if phase == "start":
+            times.append(-time.thread_time())
+        else:
+            times[-1] += time.thread_time()
+
+    gc.callbacks.append(record)
+    try:
+        yield times
+    finally:
+        gc.callbacks.remove(record)
+
+
+def churn(watch: Stopwatch, n: int) -> None:
+    """Reach `max_active`, then time `n` new keys, each of which passivates another. Report the collector's part."""
+    active = min(n, EntitySettings().max_active)
+    settings = EntitySettings(max_active=active)
+
+    async def write(url: str) -> list[float]:
+        async with open_system() as system, open_entities(system, Counter, store=url, settings=settings) as entities:
+            await write_keys(entities, range(active))
+            with watch, collection_times() as times:
+                await write_keys(entities, range(active, active + n))
+        return times
+
+    with database(Workload(256, n), "sqlite:{}") as url:
+        times = trio.run(write, url)
+    watch.extra.update(gc_share=sum(times) / watch.cpu, longest_pause=max(times, default=0.0))
+
+
 if __name__ == "__main__":
-    main(version("tenure"), {"memory": memory} | {name: partial(run, each) for name, each in WORKLOADS.items()})
+    cases = {name: partial(run, each) for name, each in WORKLOADS.items()}
+    main(version("tenure"), {"memory": memory, "churn": churn, **cases})

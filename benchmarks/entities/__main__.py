@@ -1,4 +1,4 @@
-"""`python -m benchmarks.entities [--quick] [--json FILE]`: a durable counter in Tenure and in casty.
+"""`python -m benchmarks.entities [--quick] [--only KEY ...] [--json FILE]`: a durable counter in Tenure and in casty.
 
 It compares the CPU time of client and database together, and needs Linux. See `README.md`.
 """
@@ -13,11 +13,15 @@ from typing import Final
 from benchmarks._common import _command
 from benchmarks._common._harness import interleave
 from benchmarks._common._results import Figure, document, table
-from benchmarks.entities._cases import peak_memory, throughput_cases
-from benchmarks.tubes._tables import ExtraRatio
+from benchmarks.entities._cases import run_fresh, throughput_cases
+from benchmarks.tubes._tables import ExtraRatio, ExtraValue
 
-MEMORY_KEYS: Final = {"tenure.keys_1x": 100_000, "tenure.keys_10x": 1_000_000}
-"""With `--quick`, both still exceed the default `max_active`."""
+FRESH_CASES: Final = {
+    "tenure.keys_1x": ("memory", 100_000),
+    "tenure.keys_10x": ("memory", 1_000_000),
+    "tenure.churn": ("churn", 100_000),
+}
+"""The cases that run once in a new process, with their keys. With `--quick`, all still exceed `max_active`."""
 
 
 def _versus_casty(workload: str, description: str, target: float | None = None) -> Figure:
@@ -33,7 +37,7 @@ FIGURES: Final = (
     _versus_casty("postgres_single", "writes by one caller, PostgreSQL"),
     _versus_casty("sqlite_256_ids", "256 keys with request IDs / without, SQLite"),
     _versus_casty("postgres_256_ids", "256 keys with request IDs / without, PostgreSQL"),
-    _versus_casty("single_ids", "one caller with request IDs / without, SQLite"),
+    _versus_casty("single_ids", "one caller with request IDs / without, SQLite", 0.6),
     _versus_casty("read_256", "reads of 256 keys, fenced / unfenced, SQLite"),
     _versus_casty("read_single", "reads by one caller, fenced / unfenced, SQLite"),
     ExtraRatio(
@@ -44,29 +48,40 @@ FIGURES: Final = (
         1.2,
         key="peak_bytes",
     ),
+    ExtraValue("churn_gc_share", "share of CPU time in garbage collection", "tenure.churn", "", 0.2, key="gc_share"),
+    ExtraValue("churn_gc_pause", "longest collection (CPU seconds)", "tenure.churn", "", None, key="longest_pause"),
 )
 
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Run the benchmark and report the results. Returns 0 even if a target is missed."""
-    options = _command.parser("entities", "Measure durable entities against casty.").parse_args(argv)
+    parser = _command.parser("entities", "Measure durable entities against casty.")
+    known = [figure.name for figure in FIGURES]
+    parser.add_argument(
+        "--only", nargs="+", choices=known, default=known, metavar="KEY", help="measure only these figures"
+    )
+    options = parser.parse_args(argv)
     rounds, scale = _command.size(options)
+    figures = [figure for figure in FIGURES if figure.name in options.only]
+    names = {name for figure in figures for name in (figure.ours, figure.theirs)}
     left_out: dict[str, str] = {}
     with ExitStack() as stack:
-        cases = throughput_cases(stack, quick=options.quick, left_out=left_out)
+        cases = throughput_cases(stack, names, quick=options.quick, left_out=left_out)
         results = interleave(cases, rounds, scale=scale, progress=_command.progress)
     peaks: dict[int, float] = {}
-    for name, full_size in MEMORY_KEYS.items():
-        keys = max(1, round(full_size * scale))
-        _command.progress(f"memory with {keys:,} keys")
-        sample = peak_memory(keys)
-        results.samples[name], peaks[keys] = [sample], sample.extra["peak_bytes"]
+    for name, (case, full_size) in FRESH_CASES.items():
+        if name in names:
+            keys = max(1, round(full_size * scale))
+            _command.progress(f"{case} with {keys:,} keys")
+            results.samples[name] = [sample := run_fresh(case, keys)]
+            if case == "memory":
+                peaks[keys] = sample.extra["peak_bytes"]
 
-    print(table(results, (), left_out, FIGURES))
+    print(table(results, (), left_out, figures))
     for keys, peak in peaks.items():
         print(f"Peak memory with {keys:,} keys: {peak / 2**20:.0f} MiB")
     if options.json is not None:
-        found = document(results, quick=options.quick, rounds=rounds, scale=scale, left_out=left_out, figures=FIGURES)
+        found = document(results, quick=options.quick, rounds=rounds, scale=scale, left_out=left_out, figures=figures)
         _command.write({**found, "peak_bytes": peaks}, options.json)
     return 0
 

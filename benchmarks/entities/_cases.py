@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import sys
 import tempfile
+from collections.abc import Collection
 from contextlib import ExitStack
 from functools import partial
 from typing import Final
@@ -21,12 +22,14 @@ CASTY: Final = Peer("casty", "casty_entities.py", "casty>=0.30.2,<0.31 uvloop", 
 TENURE: Final = (sys.executable, str(SCRIPTS / "tenure_entities.py"))
 
 
-def throughput_cases(stack: ExitStack, *, quick: bool, left_out: dict[str, str]) -> list[Case]:
-    """Return a case for each library and workload. Their processes run until `stack` closes.
+def throughput_cases(stack: ExitStack, names: Collection[str], *, quick: bool, left_out: dict[str, str]) -> list[Case]:
+    """Return the cases with these names, each of which is `library.workload`. Their processes run until `stack` closes.
 
     If casty or PostgreSQL is unavailable, its cases are skipped and the reason goes into `left_out`.
     """
-    variables = {**os.environ, **_start_postgres(stack, left_out)}
+    variables = {**os.environ}
+    if any(workload.postgres and f"tenure.{name}" in names for name, workload in WORKLOADS.items()):
+        variables |= _start_postgres(stack, left_out)
     workers = {"tenure": stack.enter_context(Worker(TENURE, env=variables))}
     try:
         if quick and not CASTY.ready():
@@ -46,14 +49,14 @@ def throughput_cases(stack: ExitStack, *, quick: bool, left_out: dict[str, str])
         )
         for library, worker in workers.items()
         for name, workload in WORKLOADS.items()
-        if not (workload.postgres and "postgres" in left_out) and not (workload.request_ids and library == "casty")
+        if f"{library}.{name}" in names and not (workload.postgres and "postgres" in left_out)
     ]
 
 
-def peak_memory(keys: int) -> Sample:
-    """Write `keys` keys in a fresh process."""
+def run_fresh(case: str, keys: int) -> Sample:
+    """Run a case that writes `keys` new keys in a fresh process."""
     with Worker(TENURE) as worker:
-        return worker.run("memory", keys, within=3600)
+        return worker.run(case, keys, within=3600)
 
 
 def _request_count(library: str, workload: Workload) -> int:

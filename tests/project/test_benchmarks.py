@@ -587,6 +587,8 @@ def test_the_command_for_entities_gives_every_key(tmp_path: Path, capsys: pytest
             assert found["cpu"][f"tenure.{name}"] > 0
             assert found[f"{name}_vs_casty"] or any(skipped.startswith("casty") for skipped in left_out)
     assert found["memory_10x_keys"] == found["peak_bytes"]["1000"] / found["peak_bytes"]["100"]
+    assert 0 <= found["churn_gc_share"] < 1
+    assert found["churn_gc_pause"] >= 0
 
 
 def test_the_command_for_the_page_gives_every_key(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
