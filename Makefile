@@ -84,6 +84,7 @@ bench: $(VENV)/.test servers
 	$(BIN)/python -m benchmarks.lifecycle $(ARGS)
 	$(BIN)/python -m benchmarks.leases $(ARGS)
 	$(BIN)/python -m benchmarks.channels $(ARGS)
+	$(BIN)/python -m benchmarks.jobs $(ARGS)
 	$(BIN)/python -m benchmarks.postgres $(ARGS)
 	$(BIN)/python -m benchmarks.tubes $(ARGS)
 	$(BIN)/python -m benchmarks.links $(ARGS)

@@ -189,14 +189,14 @@ def table(
 
 
 def _figure_lines(results: Results, figures: Sequence[Figure]) -> list[str]:
-    lines = [f"{'figure':<28}{'value':>8}{'rounds':>16}{'by wall':>9}{'target':>9}         description", _RULE]
+    lines = [f"{'figure':<36}{'value':>8}{'rounds':>16}{'by wall':>9}{'target':>9}         description", _RULE]
     for figure in figures:
         value = figure.value(results)
         wall = figure.value(results, "wall") if figure.kind != "bytes" else None
         wall = value if figure.by == "wall" else wall
         verdict = "" if value is None or figure.target is None else "met" if figure.met(value) else "MISSED"
         numbers = f"{_short(value):>8}{figure.spread(results):>16}{_short(wall):>9}{figure.target_text:>9}"
-        lines.append(f"{figure.name:<28}{numbers}  {verdict:<7}{figure.description}")
+        lines.append(f"{figure.name:<36}{numbers}  {verdict:<7}{figure.description}")
     return lines
 
 

@@ -74,8 +74,8 @@ def run(workload: Workload, watch: Stopwatch, n: int) -> int:
         return trio.run(measure, workload, url, watch, n)
 
 
-async def write_keys(entities: Entities, numbers: range) -> None:
-    """Write each key once, with 256 callers."""
+async def write_keys(entities: Entities, numbers: range, callers: int = 256) -> None:
+    """Write each key once."""
     remaining = iter(numbers)
 
     async def call() -> None:
@@ -83,7 +83,7 @@ async def write_keys(entities: Entities, numbers: range) -> None:
             await entities.ref(Counter, f"key-{number}").ask(Add(1))
 
     async with trio.open_nursery() as nursery:
-        for _ in range(256):
+        for _ in range(callers):
             nursery.start_soon(call)
 
 
@@ -118,7 +118,7 @@ def collection_times() -> Generator[list[float]]:
         gc.callbacks.remove(record)
 
 
-def churn(watch: Stopwatch, n: int) -> None:
+def churn(callers: int, watch: Stopwatch, n: int) -> None:
     """Reach `max_active`, then time `n` new keys, each of which passivates another. Report the collector's part."""
     active = min(n, EntitySettings().max_active)
     settings = EntitySettings(max_active=active)
@@ -127,7 +127,7 @@ def churn(watch: Stopwatch, n: int) -> None:
         async with open_system() as system, open_entities(system, Counter, store=url, settings=settings) as entities:
             await write_keys(entities, range(active))
             with watch, collection_times() as times:
-                await write_keys(entities, range(active, active + n))
+                await write_keys(entities, range(active, active + n), callers)
         return times
 
     with database(Workload(256, n), "sqlite:{}") as url:
@@ -137,4 +137,4 @@ def churn(watch: Stopwatch, n: int) -> None:
 
 if __name__ == "__main__":
     cases = {name: partial(run, each) for name, each in WORKLOADS.items()}
-    main(version("tenure"), {"memory": memory, "churn": churn, **cases})
+    main(version("tenure"), {"memory": memory, "churn": partial(churn, 256), "churn_16": partial(churn, 16), **cases})

@@ -1,6 +1,7 @@
 """Servers for the multiprocess cases: etcd, a non-persistent Redis and a durable Redis.
 
-`python -m benchmarks.channels._servers` starts them, prints their URLs and stops them at end of input.
+`python -m benchmarks.channels._servers` reads a line of their names, starts them, prints their URLs and stops them at
+end of input.
 """
 
 from __future__ import annotations
@@ -8,7 +9,7 @@ from __future__ import annotations
 import json
 import sys
 from collections.abc import Generator
-from contextlib import contextmanager
+from contextlib import AsyncExitStack, contextmanager
 from typing import Final
 
 import attrs
@@ -45,17 +46,25 @@ class Servers:
 @contextmanager
 def servers() -> Generator[Servers, None, None]:
     """Run the servers for the duration of the block. Raises `CaseFailed` if they cannot start."""
+    with running("etcd", "redis", "durable") as found:
+        yield Servers(**found)
+
+
+@contextmanager
+def running(*names: str) -> Generator[dict[str, Server], None, None]:
+    """Like `servers`, but run only those with these names."""
     with child("channels._servers") as worker:
-        answer = worker.ask("start", within=2 * STARTUP_TIMEOUT)
+        answer = worker.ask(" ".join(names), within=2 * STARTUP_TIMEOUT)
         if "error" in answer:
             raise CaseFailed(str(answer["error"]))
-        yield Servers(**{name: Server(*place) for name, place in answer.items()})
+        yield {name: Server(*place) for name, place in answer.items()}
 
 
-async def _serve() -> None:
+async def _serve(names: list[str]) -> None:
+    starters = {"etcd": etcd_server, "redis": redis_server, "durable": lambda: redis_server(*DURABLE)}
     try:
-        async with etcd_server() as etcd, redis_server() as redis, redis_server(*DURABLE) as durable:
-            servers = {"etcd": etcd, "redis": redis, "durable": durable}
+        async with AsyncExitStack() as stack:
+            servers = {name: await stack.enter_async_context(starters[name]()) for name in names}
             found = {name: (server.url, server.process.pid) for name, server in servers.items()}
             print(json.dumps(found), flush=True)
             await trio.to_thread.run_sync(sys.stdin.read, abandon_on_cancel=True)
@@ -64,4 +73,4 @@ async def _serve() -> None:
 
 
 if __name__ == "__main__":
-    trio.run(_serve)
+    trio.run(_serve, input().split())

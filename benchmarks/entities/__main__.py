@@ -20,6 +20,7 @@ FRESH_CASES: Final = {
     "tenure.keys_1x": ("memory", 100_000),
     "tenure.keys_10x": ("memory", 1_000_000),
     "tenure.churn": ("churn", 100_000),
+    "tenure.churn_16": ("churn_16", 100_000),
 }
 """The cases that run once in a new process, with their keys. With `--quick`, all still exceed `max_active`."""
 
@@ -35,9 +36,9 @@ FIGURES: Final = (
     _versus_casty("hot_key", "writes by 256 callers to one key, SQLite", 5),
     _versus_casty("single", "writes by one caller, SQLite", 0.9),
     _versus_casty("postgres_single", "writes by one caller, PostgreSQL"),
-    _versus_casty("sqlite_256_ids", "256 keys with request IDs / without, SQLite"),
-    _versus_casty("postgres_256_ids", "256 keys with request IDs / without, PostgreSQL"),
-    _versus_casty("single_ids", "one caller with request IDs / without, SQLite", 0.6),
+    _versus_casty("sqlite_256_ids", "256 keys with request IDs, SQLite"),
+    _versus_casty("postgres_256_ids", "256 keys with request IDs, PostgreSQL"),
+    _versus_casty("single_ids", "one caller with request IDs, SQLite", 0.6),
     _versus_casty("read_256", "reads of 256 keys, fenced / unfenced, SQLite"),
     _versus_casty("read_single", "reads by one caller, fenced / unfenced, SQLite"),
     ExtraRatio(
@@ -49,6 +50,7 @@ FIGURES: Final = (
         key="peak_bytes",
     ),
     ExtraValue("churn_gc_share", "share of CPU time in garbage collection", "tenure.churn", "", 0.2, key="gc_share"),
+    ExtraValue("churn_16_gc_share", "the same with 16 callers", "tenure.churn_16", "", None, key="gc_share"),
     ExtraValue("churn_gc_pause", "longest collection (CPU seconds)", "tenure.churn", "", None, key="longest_pause"),
 )
 

@@ -25,6 +25,7 @@ from benchmarks.actors.__main__ import main
 from benchmarks.channels import __main__ as channels
 from benchmarks.channels._tables import AbsoluteRate
 from benchmarks.entities import __main__ as entities
+from benchmarks.jobs import __main__ as jobs
 from benchmarks.leases import __main__ as leases, _loss
 from benchmarks.leases._distribution import Distribution
 from benchmarks.lifecycle.__main__ import FIGURES as RUNTIME_FIGURES, main as runtime_main
@@ -589,6 +590,19 @@ def test_the_command_for_entities_gives_every_key(tmp_path: Path, capsys: pytest
     assert found["memory_10x_keys"] == found["peak_bytes"]["1000"] / found["peak_bytes"]["100"]
     assert 0 <= found["churn_gc_share"] < 1
     assert found["churn_gc_pause"] >= 0
+
+
+def test_the_command_for_jobs_measures_the_selected_keys(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    target, keys = tmp_path / "figures.json", ["sqlite_latency_vs_huey", "postgres_1_vs_pgqueuer", "backlog_10x_cost"]
+    assert jobs.main(["--quick", "--scale", "0.001", "--only", *keys, "--json", str(target)]) == 0
+    found, output = json.loads(target.read_text()), capsys.readouterr().out
+    left_out = found["environment"]["left_out"]
+    assert all(key in output and key in found for key in keys)
+    assert "sqlite_16_vs_huey" not in found
+    assert found["backlog_10x_cost"] > 0
+    assert found["latency_ms"]["sqlite.latency"] > 0
+    assert "postgres" in left_out or found["cpu"]["postgres.1"] > 0
+    assert found["sqlite_latency_vs_huey"] or any(name.startswith("huey") for name in left_out)
 
 
 def test_the_command_for_the_page_gives_every_key(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

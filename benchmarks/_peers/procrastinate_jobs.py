@@ -1,0 +1,51 @@
+"""A no-op job in Procrastinate, with uvloop, eight concurrent jobs, and finished jobs deleted; see `_jobs.py`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from importlib.metadata import version
+
+import psycopg
+import uvloop
+from _jobs import Order, Tally, main, produce_in_tasks
+from procrastinate import App, PsycopgConnector
+
+
+def create_app(url: str, tally: Tally) -> App:
+    app = App(connector=PsycopgConnector(conninfo=url))
+
+    @app.task(name="noop")
+    async def noop(text: str) -> None:
+        tally.record(text)
+
+    return app
+
+
+async def produce(url: str, orders: Iterator[Order]) -> None:
+    async with create_app(url, Tally()).open_async() as app:
+        await produce_in_tasks(orders, lambda _, text: app.tasks["noop"].defer_async(text=text))
+
+
+async def work(url: str, tally: Tally) -> None:
+    async with create_app(url, tally).open_async() as app:
+        await app.run_worker_async(concurrency=8, delete_jobs="always")
+
+
+async def install(url: str) -> None:
+    async with create_app(url, Tally()).open_async() as app:
+        await app.schema_manager.apply_schema_async()
+
+
+def count_unfinished(url: str) -> int:
+    with psycopg.connect(url) as connection:
+        return connection.execute("SELECT count(*) FROM procrastinate_jobs").fetchall()[0][0]
+
+
+if __name__ == "__main__":
+    main(
+        version("procrastinate"),
+        produce=lambda url, orders: uvloop.run(produce(url, orders)),
+        work=lambda url, tally: uvloop.run(work(url, tally)),
+        count_unfinished=count_unfinished,
+        install=lambda url: uvloop.run(install(url)),
+    )

@@ -1,0 +1,1 @@
+"""Benchmarks of background jobs, from enqueue to acknowledgment."""
