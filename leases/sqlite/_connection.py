@@ -86,6 +86,11 @@ class GuardedConnection:
                 if locks:
                     locks.end_write()
 
+    def signal_commit(self) -> None:
+        """Tell the watches of other connections that keys have changed."""
+        if self._locks:
+            self._locks.signal_commit()
+
     def begin_read(self) -> None:
         """Begin a read transaction. Its results and errors count only once `end_read` has returned."""
         if self._locks:

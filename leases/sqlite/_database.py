@@ -5,10 +5,12 @@ from __future__ import annotations
 import os
 import sqlite3
 from contextlib import contextmanager
+from functools import cached_property
 from typing import TYPE_CHECKING, Final
 
 from leases._errors import NotAStore
 
+from ._commit_signal import CommitListener
 from ._connection import GuardedConnection
 from ._error_mapping import is_full
 from ._schema import APPLICATION_ID, SCHEMA, SCHEMA_OBJECTS
@@ -56,13 +58,19 @@ class Database:
     def close(self) -> None:
         """Close the file. The last process to do so merges the write-ahead log into it."""
         self._file.close()
+        if listener := vars(self).get("listener"):
+            listener.close()
 
     @contextmanager
     def transaction(self, *, write: bool) -> Generator[Transaction, None, None]:
         """Begin a transaction, and roll it back at the end unless it was committed. A read may fail at its end."""
         if write:
             with self._writing():
-                yield Transaction(self._connection, self._uid)
+                transaction = Transaction(self._connection, self._uid)
+                before = transaction.keys.revision
+                yield transaction
+            if transaction.keys.revision != before:
+                self._file.signal_commit()
         else:
             self._file.begin_read()
             try:
@@ -92,6 +100,14 @@ class Database:
         previous = self._data_version
         self._data_version = int(self._connection.execute("PRAGMA data_version").fetchone()[0])
         return self._data_version != previous
+
+    @cached_property
+    def listener(self) -> CommitListener | None:
+        """The listener for the commits of other connections, or None if there is only polling."""
+        try:
+            return CommitListener(self._index[0])
+        except OSError:
+            return None
 
     def prepare_write(self) -> None:
         """Checkpoint if the log is over its limit. Raises NotAStore if a write would go to a deleted file."""

@@ -133,6 +133,12 @@ class FileLocks:
         if self._index is not None:
             fcntl(self._index, OFD_SETLK, _END_WRITE)
 
+    def signal_commit(self) -> None:
+        """Wake every `CommitListener` of the file."""
+        if self._index is not None:
+            with suppress(OSError):
+                os.pread(self._index, 1, 0)
+
     def verify_read(self) -> None:
         """Raise if pages of the snapshot may have been overwritten, by a restart of the log or by a checkpoint."""
         if self._index is not None:

@@ -14,6 +14,7 @@ from ._prefix_index import PrefixIndex
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
+    from ._commit_signal import CommitListener
     from ._transaction import Transaction
     from ._wakeup import WakeupPipe
 
@@ -79,6 +80,7 @@ class RequestQueue:
         self.parked: PrefixIndex[SqliteRequest[Any]] = PrefixIndex()
         self._lock = threading.Lock()
         self._wakeup = threading.Lock()  # Released to wake the worker; much cheaper to poll than an Event.
+        self._listener: CommitListener | None = None
         self._token = trio.lowlevel.current_trio_token()
 
     def submit(self, request: SqliteRequest[Any]) -> bool:
@@ -166,9 +168,22 @@ class RequestQueue:
         """Block until a request is submitted or the queue closes. Return False after `timeout` seconds."""
         return self._wakeup.acquire(timeout=-1 if timeout is None else timeout)
 
+    def wait_or_listen(self, timeout: float, listener: CommitListener) -> bool:
+        """Like `wait`, but also return False as soon as `listener` signals a commit."""
+        self._listener = listener
+        try:
+            if self._wakeup.locked():
+                listener.wait(timeout)
+        finally:
+            with self._lock:  # The listener may be closed next.
+                self._listener = None
+        return self._wakeup.acquire(blocking=False)
+
     def _wake(self) -> None:
         if self._wakeup.locked():
             self._wakeup.release()
+            if (listener := self._listener) is not None:
+                listener.interrupt()
 
     def complete(self, requests: Sequence[SqliteRequest[Any]]) -> None:
         """Wake the callers of finished requests."""

@@ -161,7 +161,8 @@ class SqliteStore(StoreBase):
         actions = (*then, *otherwise)
         kind: Kind = "write" if changes_something(actions) else "read"
         size = sum(len(action.value) for action in actions if isinstance(action, Put))
-        return await self._call(kind, operation, lambda tx: tx.keys.transact(compares, then, otherwise), size)
+        request = SqliteRequest(kind, operation, lambda tx: tx.keys.transact(compares, then, otherwise), size)
+        return await self._connected().call_unordered(request)
 
     async def compact(self, revision: int) -> None:
         """Discard the history before a revision, ahead of automatic compaction. See `CoordinationStore.compact`."""
@@ -240,5 +241,5 @@ class SqliteStore(StoreBase):
             raise StoreClosed(self._uid)
         return self._client
 
-    async def _call(self, kind: Kind, operation: str, run: Callable[[Transaction], T], size: int = 0) -> T:
-        return await self._connected().call(SqliteRequest(kind, operation, run, size))
+    async def _call(self, kind: Kind, operation: str, run: Callable[[Transaction], T]) -> T:
+        return await self._connected().call(SqliteRequest(kind, operation, run))

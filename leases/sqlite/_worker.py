@@ -25,6 +25,11 @@ if TYPE_CHECKING:
 # All in seconds. Polling slows down in proportion to how long no watch has had a change and nothing was written.
 _MIN_POLL: Final = 0.001
 _MAX_POLL: Final = 0.05
+# After a read for the watches, the next one waits for a time per revision that it found, so a busy store is read in
+# batches. The pause ends early if the commits stop, as they do when a full channel waits for this client.
+_PAUSE_PER_REVISION: Final = 0.002
+_MAX_BUSY_PAUSE: Final = 0.02
+_QUIET_TIME: Final = 0.004
 _MIN_LOCK_RETRY: Final = 0.0005
 _MAX_LOCK_RETRY: Final = 0.005
 _EXPIRY_RETRY: Final = 0.5
@@ -53,21 +58,26 @@ class SqliteWorker:
         self._revision: int = 0  # The parked watches are up to date as of this revision of `_cluster`.
         self._next_expiry = 0.0
         self._changed_at = self._streak_start = self._expire_at = time.monotonic()
+        self._batch_at = 0.0  # when the watches were last read with new revisions
+        self._busy_until = 0.0
+        self._may_be_behind = False  # whether the watches must be read even if `has_changed` returns False
 
     def run(self) -> None:
         """The main function of the thread."""
         try:
             while not self._queue.closed:
-                self.step()
+                self.step(may_pause_watches=True)
                 self._wait()
         finally:
             self.close()
 
-    def step(self) -> None:
-        """Serve one group of writes, one group of reads, and all watches."""
+    def step(self, *, may_pause_watches: bool = False) -> None:
+        """Serve one group of writes, one group of reads, and all watches unless they may pause."""
         started = time.monotonic()
         write_blocked = self._serve_writes()
-        read_blocked = self._serve_reads()
+        is_paused = may_pause_watches and time.monotonic() < max(self._busy_until, self._idle_until)
+        self._may_be_behind = is_paused and not self._queue.has("read")
+        read_blocked = not self._may_be_behind and self._serve_reads()
         self.locked_since = (self.locked_since or started) if write_blocked or read_blocked else None
 
     def close(self) -> None:
@@ -91,11 +101,38 @@ class SqliteWorker:
 
     def _poll(self) -> None:
         """Sleep until there is a request, a commit by another process, or an expired lease."""
+        queue, database = self._queue, self._database
         with suppress(SqliteError):  # The next step reports it.
-            while not self._queue.wait(min(max((time.monotonic() - self._changed_at) / 10, _MIN_POLL), _MAX_POLL)):
-                if self._database is None or self._database.has_changed() or _clock.uptime() >= self._next_expiry:
+            if self._wait_for_end_of_pause() or self._may_be_behind:
+                return
+            listener = database and database.listener
+            while not (queue.wait_or_listen(_MAX_POLL, listener) if listener else queue.wait(self._poll_interval())):
+                if database is None or database.has_changed() or _clock.uptime() >= self._next_expiry:
                     return
                 self.checked_at = time.monotonic()
+
+    def _poll_interval(self) -> float:
+        return min(max((time.monotonic() - self._changed_at) / 10, _MIN_POLL), _MAX_POLL)
+
+    def _wait_for_end_of_pause(self) -> bool:
+        """Sleep until the watches may be read again. Return True if a request comes first."""
+        while (left := max(self._busy_until, idle_until := self._idle_until) - time.monotonic()) > 0:
+            ends_when_quiet = left > _QUIET_TIME and self._busy_until > idle_until
+            if self._queue.wait(_QUIET_TIME if ends_when_quiet else left):
+                return True
+            if ends_when_quiet:
+                if self._database is not None and self._database.has_changed():
+                    self._may_be_behind = True
+                else:
+                    self._busy_until = 0.0
+        return False
+
+    @property
+    def _idle_until(self) -> float:
+        """The end of the pause that keeps an idle client from waking up for each commit of its busy neighbors."""
+        if self._queue.has("watch"):
+            return 0.0
+        return self._batch_at + min((self._batch_at - self._changed_at) / 10, _MAX_POLL)
 
     def _open(self) -> Database:
         if self._corruption is not None:  # Writing to a corrupt file could spread the damage.
@@ -158,6 +195,9 @@ class SqliteWorker:
                 self._expire_leases(database)
                 state = database.peek()
             self._next_expiry = state.next_expiry
+            if state.keys.revision > self._revision > 0:
+                self._batch_at, revisions = time.monotonic(), state.keys.revision - self._revision
+                self._busy_until = self._batch_at + min(revisions * _PAUSE_PER_REVISION, _MAX_BUSY_PAUSE)
             if not self._queue.parked:
                 self._cluster, self._revision = state.cluster, state.keys.revision
             positions = {(watch.position.cluster, watch.position.after) for watch in watches if watch.position}

@@ -15,7 +15,7 @@ from .model._sqlite import SqliteSimulation
 
 
 @pytest.mark.parametrize(
-    "seed", [0, *scaled([], [4]), *(pytest.param(seed, marks=pytest.mark.slow) for seed in (1, 2, 3, 5, 6, 7))]
+    "seed", [0, *scaled([], [4]), *(pytest.param(seed, marks=pytest.mark.slow) for seed in (1, 3, 5, 6, 7, 8))]
 )
 def test_channel_on_sqlite_matches_model(seed):
     with TemporaryDirectory(dir=quick_place()) as directory:

@@ -24,6 +24,7 @@ class _SteppedClient(WorkerClient):
     def __init__(self, store, root):
         self._uid, self._timeout, self._queue = store.uid, inf, RequestQueue()
         self._worker = SqliteWorker(store._url.path, store.uid, self._queue)
+        self._pipe_in_use = True  # Virtual time would not wait for a pipe.
         self._root = root
         self.partitioned_until = 0
 
