@@ -82,7 +82,7 @@ class PostgresStore(StoreBase):
         self._session = session
         self._limits = attrs.evolve(limits, max_key=min(limits.max_key, MAX_KEY))
         self._follower = Follower(session, lambda revision: self._writer.wait_for_outcome(revision))
-        self._writer: Writer = Writer(session, self._follower.on_commit)
+        self._writer: Writer = Writer(session, self._follower.on_own_commit)
         self._maintenance = Maintenance(session, self._follower)
         self._scopes: list[trio.CancelScope] = []
 

@@ -16,7 +16,7 @@ from .._store._validation import prefix_range
 from .._store._values import Batch, Changed, Removed
 from . import _routines
 from ._binary import bigint, bytea_array
-from ._hints import ANY_KEY, decode_hint, directory_of
+from ._hints import ANY_KEY, KEEP_POLLING, POLL_WINDOW, decode_hint, directory_of
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Sequence
@@ -28,6 +28,12 @@ if TYPE_CHECKING:
 MIN_INTERVAL: Final = 0.005
 MAX_INTERVAL: Final = 0.5
 """Seconds between reads of the log. Without hints, the interval is a tenth of the time since the last change."""
+
+MIN_BUSY_INTERVAL: Final = 0.01
+MAX_BUSY_INTERVAL: Final = 0.02
+INTERVAL_PER_REVISION: Final = 0.003
+"""Seconds between reads while a hint has asked for polling. They grow with the revisions that the last read found,
+because a read costs about as much as handling ten changes."""
 
 _NO_RANGES: Final = bytea_array([])
 
@@ -100,6 +106,8 @@ class Follower:
         self._wanted = trio.Event()
         self._first_watch = trio.Event()
         self._changed_at = -inf
+        self._poll_until = -inf
+        self._last_window = -inf  # the end of the latest one, for any directory
         self._ranges: tuple[frozenset[str], bytes] = frozenset(), _NO_RANGES
 
     @asynccontextmanager
@@ -112,6 +120,7 @@ class Follower:
         self._watches[watch] = None
         self._directories[directory] += 1
         self._first_watch.set()
+        self._poll_until = max(self._poll_until, self._last_window)  # It may concern this watch.
         self.wake()
         try:
             yield watch
@@ -121,12 +130,28 @@ class Follower:
             if not self._directories[directory]:
                 del self._directories[directory]
 
+    @property
+    def is_polling(self) -> bool:
+        """Whether the log will be read within `MAX_BUSY_INTERVAL` without a call of `wake`."""
+        return self._listener.is_listening and trio.current_time() < self._poll_until
+
     def wake(self) -> None:
         self._wanted.set()
 
+    def on_own_commit(self, revision: int, directories: Collection[bytes], written: Collection[bytes]) -> None:
+        """Like `on_commit`. Deletions, such as a consumer's acknowledgments, wait for a poll that is due anyway."""
+        self.on_commit(revision, written if self.is_polling else directories)
+
     def on_commit(self, revision: float, directories: Collection[bytes]) -> None:
         """Read the log if a commit may concern a watch."""
-        if revision > self._cursor and (ANY_KEY in directories or not self._directories.keys().isdisjoint(directories)):
+        is_watched = ANY_KEY in directories or not self._directories.keys().isdisjoint(directories)
+        if KEEP_POLLING in directories:
+            self._last_window = trio.current_time() + POLL_WINDOW
+            if is_watched:
+                if not self.is_polling:
+                    self.wake()
+                self._poll_until = self._last_window
+        elif is_watched and revision > self._cursor:
             self.wake()
 
     def on_status(self, status: Status | None) -> None:
@@ -153,7 +178,7 @@ class Follower:
         """Serve the watches until cancelled."""
         try:
             while True:
-                read_at = trio.current_time()
+                read_at, before = trio.current_time(), self._cursor
                 self._wanted = trio.Event()
                 active = [watch for watch in self._watches if not watch.is_full]
                 behind = [watch for watch in active if watch.position < self._cursor]
@@ -161,7 +186,7 @@ class Follower:
                     self._cursor = await self._advance(current) or self._cursor
                 if behind:
                     await self._advance(behind)
-                with trio.move_on_at(read_at + self._poll_interval(read_at)):
+                with trio.move_on_at(read_at + self._poll_interval(read_at, self._cursor - before)):
                     await self._wanted.wait()
                 if trio.current_time() < read_at + MIN_INTERVAL:
                     await trio.sleep_until(read_at + MIN_INTERVAL)
@@ -169,9 +194,12 @@ class Follower:
             self._is_closed = True
             self._end([*self._watches], "the store is closed")
 
-    def _poll_interval(self, now: float) -> float:
-        if not self._watches or self._listener.is_listening:
+    def _poll_interval(self, now: float, revisions: int) -> float:
+        if not self._watches:
             return inf
+        if self._listener.is_listening:
+            interval = min(max(revisions * INTERVAL_PER_REVISION, MIN_BUSY_INTERVAL), MAX_BUSY_INTERVAL)
+            return interval if now < self._poll_until else inf
         return min(max((now - self._changed_at) / 10, MIN_INTERVAL), MAX_INTERVAL)
 
     def _on_notification(self, payload: bytes) -> None:

@@ -14,11 +14,11 @@ from .._errors import LeaseNotFound, LeasesError, OutcomeUnknown, StoreClosed, S
 from .._store._transaction import Put
 from . import _routines
 from ._encoding import transaction_arguments
-from ._hints import changed_directories, encode_hint
+from ._hints import HintPolicy, changed_directories
 from ._listener import CHANNEL
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection
+    from collections.abc import Callable
 
     from .._store._transaction import TransactionResult
     from ._encoding import Transaction
@@ -27,9 +27,6 @@ if TYPE_CHECKING:
 GROUP_OPERATIONS: Final = 2000
 GROUP_BYTES: Final = 4 * 1024**2
 """A group ends after the transaction that reaches either limit, so that it holds the writer lock briefly."""
-
-HINT_INTERVAL: Final = 0.01
-"""Seconds between notifications. Each wakes all listeners of the database, and takes a server-wide lock."""
 
 _NOTIFY: Final = f"SELECT pg_notify('{CHANNEL}', $1::text)"
 
@@ -53,10 +50,10 @@ class _Request:
 class Writer:
     """Commits in a task of its own, so that a cancelled caller affects neither the others nor the connection.
 
-    `on_commit` gets the revision and the directories of each group.
+    `on_commit` gets the revision of each group, the directories that it changed, and those in which it put keys.
     """
 
-    def __init__(self, session: Session, on_commit: Callable[[int, Collection[bytes]], None]) -> None:
+    def __init__(self, session: Session, on_commit: Callable[[int, set[bytes], set[bytes]], None]) -> None:
         self._session = session
         self._on_commit = on_commit
         self._waiting: deque[_Request] = deque()
@@ -64,8 +61,7 @@ class Writer:
         self.is_closed: bool = False
         self._finished = trio.lowlevel.ParkingLot()
         self._is_committing = False
-        self._unannounced: set[bytes] = set()
-        self._next_hint = -inf
+        self._hints = HintPolicy()
         self._revision = 0
 
     async def commit(self, operation: str, transaction: Transaction) -> TransactionResult:
@@ -107,10 +103,10 @@ class Writer:
                     await self._commit(self._take_group())
                     self._is_committing = False
                     self._finished.unpark_all()
-                elif not self._unannounced:
+                elif (due := self._hints.due) == inf:
                     await self._work.park()
-                elif trio.current_time() < self._next_hint:
-                    with trio.move_on_at(self._next_hint):
+                elif trio.current_time() < due:
+                    with trio.move_on_at(due):
                         await self._work.park()
                 else:
                     await self.announce()
@@ -120,9 +116,8 @@ class Writer:
 
     async def announce(self) -> None:
         """Send the hint that is still due. If that fails, watchers find the changes by polling."""
-        if self._unannounced:
-            hint, self._unannounced = b"%d %b" % (self._revision, encode_hint(self._unannounced)), set()
-            self._next_hint = trio.current_time() + HINT_INTERVAL
+        if self._hints.due < inf:
+            hint = b"%d %b" % (self._revision, self._hints.take(trio.current_time()))
             with suppress(LeasesError):
                 await self._session.pool.run("notify", _NOTIFY, (hint,))
 
@@ -139,9 +134,8 @@ class Writer:
     async def _commit(self, group: list[_Request]) -> None:
         session, transactions = self._session, [request.transaction for request in group]
         actions = (action for one in transactions for branch in (one.then, one.otherwise) for action in branch)
-        directories = changed_directories(session.id, actions)
-        has_hint = trio.current_time() >= self._next_hint
-        hint = encode_hint(directories | self._unannounced) if has_hint else None
+        directories, written = changed_directories(session.id, actions)
+        hint = self._hints.begin(trio.current_time(), directories)
         try:
             arguments = transaction_arguments(transactions)
             reply = await session.write(group[0].operation, _routines.WRITE_TRANSACTIONS, *arguments, hint)
@@ -160,11 +154,8 @@ class Writer:
                 request.finish(result)
                 self._revision = result.revision
                 session.note(result.revision)
-        if has_hint:
-            self._unannounced, self._next_hint = set(), trio.current_time() + HINT_INTERVAL
-        else:
-            self._unannounced |= directories
-        self._on_commit(self._revision, directories)
+        self._hints.committed(trio.current_time())
+        self._on_commit(self._revision, directories, written)
 
     def _fail(self, group: list[_Request], error: LeasesError) -> None:
         """Fail a group. In an outage, also fail the transactions behind it, which would each wait for a timeout."""

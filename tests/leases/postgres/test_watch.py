@@ -105,9 +105,26 @@ async def test_hints_wake_the_watches_of_another_process(postgres_url, no_checks
             await receive(stream, 1)
 
 
+@pytest.mark.parametrize("opened_at", [0, 15], ids=["before", "during"])
+async def test_a_watch_receives_the_end_of_a_burst_that_has_no_hint(postgres_url, no_checks, opened_at):
+    async with AsyncExitStack() as stack:
+        enter = stack.enter_async_context
+        store, other = await enter(open_store(postgres_url)), await enter(open_store(other_process(postgres_url)))
+        start = (await store.status()).revision
+        await enter(store.watch("unrelated/", after=start))
+        await until(postgres_url, LISTENING)
+        keys = [f"jobs/{number}" for number in range(40)]
+        for number, key in enumerate(keys):
+            if number == opened_at:
+                stream = await enter(store.watch("jobs/", after=start))
+            await put(other, key)
+        assert [change.key for change in await receive(stream, len(keys))] == keys
+
+
 async def test_polling_makes_up_for_lost_hints(postgres_url, frequent_checks):
     async with open_store(postgres_url) as store, open_store(other_process(postgres_url)) as other:
-        other._writer._next_hint = float("inf")
+        other._writer._hints.begin = lambda *_: None
+        other._writer._hints.committed = lambda _: None
         async with store.watch("", after=(await store.status()).revision) as stream:
             await until(postgres_url, LISTENING)
             for key in "ab":
