@@ -195,8 +195,9 @@ def _inspect_for_open(
 def check_can_open(files: FileLayer, path: Path, wanted: int | Topology | None = None) -> None:
     """Check that `open_directory` would succeed, including its lock, without initializing the directory."""
     with _wrap_io_errors(path):
+        path = files.resolve(path)
         if inspect_directory(files, path, wanted) is not None:
-            _lock(files, files.resolve(path), None).release()
+            _lock(files, path, None).release()
 
 
 def read_topology(files: FileLayer, directory: Path) -> Topology:

@@ -25,7 +25,7 @@ from actors.tubes import (
     TopologyMissing,
     TubesError,
 )
-from actors.tubes._datadir._directory import DataDirectory, inspect_directory, lock_slot, open_directory
+from actors.tubes._datadir._directory import DataDirectory, check_can_open, inspect_directory, lock_slot, open_directory
 from actors.tubes._datadir._topology import Topology, new_topology
 from actors.tubes._datadir._topology_file import encode_topology
 from lifecycle import FileLayer, LocalFiles
@@ -98,6 +98,7 @@ def test_two_directories_are_two_clusters(tmp_path: Path) -> None:
 
 def test_directory_can_be_a_symlink(full: Path, tmp_path: Path) -> None:
     (tmp_path / "link").symlink_to(full)
+    check_can_open(FILES, tmp_path / "link", 2)
     with open_directory(FILES, tmp_path / "link", 2) as directory:
         assert directory.path == full
 
