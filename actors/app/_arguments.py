@@ -40,6 +40,10 @@ class ArgumentCodec:
         self._signature = _signature(function)
         scope = next((vars_ for one in layers(function)[::-1] if (vars_ := getattr(one, "__globals__", None))), None)
         self._codecs = {each.name: self._codec(each, scope or {}) for each in self._signature.parameters.values()}
+        self._parameters = tuple(self._signature.parameters.values())
+        self._named = [each.name for each in self._parameters if each.kind is each.POSITIONAL_OR_KEYWORD]
+        self._required = {each.name for each in self._parameters if each.default is each.empty}
+        self._is_plain = all(each.kind in (each.POSITIONAL_OR_KEYWORD, each.KEYWORD_ONLY) for each in self._parameters)
 
     def _codec(self, parameter: inspect.Parameter, scope: dict[str, Any]) -> ValueCodec:
         prefix = f"Invalid parameter {parameter.name!r} of job {self._name}"
@@ -65,37 +69,57 @@ class ArgumentCodec:
 
     def encode(self, args: tuple[object, ...], kwargs: Mapping[str, object]) -> dict[str, bytes]:
         """Serialize the arguments of a call. Raises `TypeError`."""
-        try:
-            arguments = self._signature.bind(*args, **kwargs).arguments
-        except TypeError as error:
-            raise TypeError(f"Cannot enqueue {self._name}: {error}") from None
         encoded: dict[str, bytes] = {}
-        for name, value in arguments.items():
+        for name, value in self._bind(args, kwargs).items():
             try:
                 encoded[name] = self._codecs[name].encode(value)
             except ValueError as error:
                 raise TypeError(f"Cannot enqueue {self._name}: invalid argument {name!r}: {error}") from None
         return encoded
 
-    def decode(self, stored: Mapping[str, bytes]) -> inspect.BoundArguments:
-        """Reverse `encode`, which another version of the function may have called.
+    def _bind(self, args: tuple[object, ...], kwargs: Mapping[str, object]) -> Mapping[str, object]:
+        if self._is_plain:  # `Signature.bind` would be a tenth of the cost of an enqueue.
+            arguments = dict(zip(self._named, args, strict=False)) | dict(kwargs)
+            if len(arguments) == len(args) + len(kwargs) and self._required <= arguments.keys() <= self._codecs.keys():
+                return arguments
+        try:
+            return self._signature.bind(*args, **kwargs).arguments
+        except TypeError as error:
+            raise TypeError(f"Cannot enqueue {self._name}: {error}") from None
+
+    def decode(self, stored: Mapping[str, bytes]) -> tuple[list[object], dict[str, object]]:
+        """Reverse `encode`, which another version of the function may have called, and apply the defaults.
 
         Raises `UnknownFields` if this version lacks a parameter or field that was set, and otherwise `TypeError`.
         """
-        if unknown := stored.keys() - self._codecs.keys():
-            raise UnknownFields(unknown)
-        bound, problems = self._signature.bind_partial(), list[str]()
-        for name, parameter in self._signature.parameters.items():
-            try:
-                if name in stored:
-                    bound.arguments[name] = self._codecs[name].decode(stored[name])
-                elif parameter.default is parameter.empty and parameter.kind not in _VARIADIC:
-                    problems.append(f"it was enqueued without {name!r}; give that parameter a default")
-            except UnknownFields as error:
-                raise UnknownFields(f"{name}.{path}" for path in error.paths) from None
-            except ValueError as error:
-                problems.append(f"invalid stored argument {name!r}: {error}")
+        if not stored.keys() <= self._codecs.keys():
+            raise UnknownFields(stored.keys() - self._codecs.keys())
+        args: list[object] = []
+        kwargs: dict[str, object] = {}
+        problems: list[str] = []
+        for parameter in self._parameters:
+            name, kind = parameter.name, parameter.kind
+            value: Any = parameter.default
+            if name in stored:
+                try:
+                    value = self._codecs[name].decode(stored[name])
+                except UnknownFields as error:
+                    raise UnknownFields(f"{name}.{path}" for path in error.paths) from None
+                except ValueError as error:
+                    problems.append(f"invalid stored argument {name!r}: {error}")
+                    continue
+            elif kind in _VARIADIC:
+                continue
+            elif name in self._required:
+                problems.append(f"it was enqueued without {name!r}; give that parameter a default")
+            if kind is parameter.VAR_POSITIONAL:
+                args += value
+            elif kind is parameter.VAR_KEYWORD:
+                kwargs |= value
+            elif kind is parameter.KEYWORD_ONLY:
+                kwargs[name] = value
+            else:
+                args.append(value)
         if problems:
             raise TypeError(f"Cannot call {self._name}: {'; '.join(problems)}")
-        bound.apply_defaults()
-        return bound
+        return args, kwargs

@@ -16,7 +16,7 @@ import trio
 from actors._errors import ActorError
 from actors.mq import ChannelError, ChannelSettings, ClientClosed, Outgoing, PayloadDamaged, PutInterrupted
 from actors.mq._channel._retry import REFUSALS, StoreRetry
-from leases import InstantStore, LeasesError, NewerFormat
+from leases import InstantStore, LeasesError, NewerFormat, StoreUnavailable
 from lifecycle._util._struct import Struct
 
 from ._definition import CRON_PREFIX, DEFAULT_CAPACITY
@@ -61,7 +61,7 @@ class EnqueueFailed(ActorError):
 
 
 class JobRequest(Struct, kw_only=True):
-    """A job on its way to its channel. In MessagePack, this is its stored form in the outbox."""
+    """A job that is not in its channel yet. In MessagePack, this is its stored form in the outbox."""
 
     format: int = 1
     channel: str
@@ -76,11 +76,15 @@ class JobRequest(Struct, kw_only=True):
         """Return the error for its caller."""
         return EnqueueFailed(self.channel.removeprefix(CRON_PREFIX), self.id, may_be_stored, problem)
 
-    def outgoing(self, now: float) -> Outgoing:
-        """Return it as a message. Only a delayed job waits for `at`, which may come from a clock that is ahead."""
+    def schedule(self, now: float) -> tuple[dict[str, str | float], float]:
+        """Return its headers and delay. Only a delayed job waits for `at`, which may be from a clock that is ahead."""
         at = now + self.delay if self.at is None else self.at
-        delay = max(0.0, at - now) if self.delay else 0.0
-        return Outgoing(self.arguments, {ID_HEADER: self.id, TIME_HEADER: at}, delay=delay, priority=self.priority)
+        return {ID_HEADER: self.id, TIME_HEADER: at}, max(0.0, at - now) if self.delay else 0.0
+
+    def outgoing(self, now: float) -> Outgoing:
+        """Return it as a message."""
+        headers, delay = self.schedule(now)
+        return Outgoing(self.arguments, headers, delay=delay, priority=self.priority)
 
 
 def failover_time(store: CoordinationStore) -> int:
@@ -113,16 +117,18 @@ class JobQueues:
         for job in self._registry.jobs.values():
             with trio.move_on_after(ENQUEUE_TIMEOUT) as scope:
                 await self._producer(job.channel)
-            if scope.cancelled_caught and job.channel in self._open_errors:
-                raise self._open_errors[job.channel]
+            if scope.cancelled_caught:
+                uid, problem = self.kv.stores.control.uid, f"no reply within {ENQUEUE_TIMEOUT:g} s"
+                raise self._open_errors.get(job.channel) or StoreUnavailable(uid, "open", problem)
 
     async def enqueue(self, request: JobRequest, within: float = ENQUEUE_TIMEOUT) -> None:
-        """Store a job within so many seconds. Raises `EnqueueFailed`."""
+        """Store a job, or give up after `within` seconds. Raises `EnqueueFailed`."""
         producer, cause = None, None
         with trio.move_on_after(within):
             try:
                 producer = await self._producer(request.channel)
-                await producer.put_many([request.outgoing(self.kv.stores.clock.now())])
+                headers, delay = request.schedule(self.kv.stores.clock.now())
+                await producer.put(request.arguments, headers=headers, delay=delay, priority=request.priority)
                 return
             except trio.Cancelled as cancelled:
                 cause = cancelled.__cause__

@@ -32,7 +32,7 @@ CLOCK_POLL_INTERVAL: Final = 30.0
 
 MAX_UNFINISHED: Final = 10
 MAX_UNFINISHED_AGE: Final = 60.0
-"""Ticks are skipped while more than so many runs wait for each other, and the oldest has waited so many seconds."""
+"""Ticks are skipped while the number of waiting runs and the age of the oldest, in seconds, both reach these limits."""
 
 
 @final
@@ -78,6 +78,8 @@ class Scheduler:
                 await self._advance(is_last)
             except (LeasesError, ChannelError, EnqueueFailed) as error:
                 if stopping.is_set():
+                    text = "Schedule %s stops, and leaves any tick that is due to another process: %s"
+                    self._warnings.warning("stopping", text, self._job.name, error)
                     return
                 self._is_failing = True
                 await retry.wait(error)
@@ -99,7 +101,7 @@ class Scheduler:
         if self._is_first or (await self._plan(now, is_last))[0]:
             async with self._leases.claim(self._key, ttl=LOCK_TTL) as lock:
                 ticks, record = await self._plan(now, is_last)
-                if ticks and not await self._is_overloaded():
+                if ticks and not await self._is_overloaded(len(ticks)):
                     for tick in ticks:
                         if tick not in self._unrecorded:
                             lock.check()
@@ -115,7 +117,7 @@ class Scheduler:
         catch_up = self._job.catch_up
         return plan(self._cron, record, self._since, now, catch_up=catch_up, is_first=self._is_first, is_last=is_last)
 
-    async def _is_overloaded(self) -> bool:
+    async def _is_overloaded(self, ticks: int) -> bool:
         """Return whether the runs take so much longer than the interval that their queue would grow forever."""
         try:
             queue = await self._queues.kv.channel(self._job.channel)
@@ -126,8 +128,9 @@ class Scheduler:
             return False
         if (queue.oldest or 0) <= MAX_UNFINISHED_AGE:
             return False
-        text = "Skipping a tick of %s, because %d earlier ones have not finished. Run it less often, or set timeout=."
-        self._warnings.warning("overloaded", text, self._job.name, queue.messages)
+        text = "Skipping %s of %s, because %d earlier ones have not finished. Run it less often, or set timeout=."
+        skipped = "a tick" if ticks == 1 else f"{ticks} ticks"
+        self._warnings.warning("overloaded", text, skipped, self._job.name, queue.messages)
         return True
 
     def _request(self, tick: float) -> JobRequest:

@@ -1,7 +1,7 @@
 """Decide which ticks of a schedule a process must enqueue. Sans-I/O, except for `read_record`.
 
 The store records the spans of wall-clock time whose ticks have been enqueued. Each process adds the time that its own
-clock passes through, under a lock, so each tick is enqueued once by whoever reaches it first.
+clock passes through, under a lock, so each tick is enqueued once by the first process to reach it.
 
 A single high-water mark was rejected. A process whose clock is ahead would move it past ticks that others are still
 going to reach, and a clock that was once wrong by a year would stop the schedule for that year.

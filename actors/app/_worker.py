@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, cast, final
 import trio
 
 from actors import ActorStopped, SystemStopped, aio
+from actors._workers._failures import describe_failure
 from actors.mq import ChannelNotFound, PayloadDamaged
 from actors.mq._worker import ChannelWorker
 from lifecycle import leaves
@@ -22,8 +23,7 @@ from ._attempt import JobAttempt, call_as
 from ._queues import ID_HEADER, TIME_HEADER, EnqueueFailed, channel_options
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable
-    from inspect import BoundArguments
+    from collections.abc import Awaitable, Callable
 
     from actors._workers._base import WorkerRun
     from actors._workers._process import Attempt
@@ -70,7 +70,7 @@ class JobWorker(ChannelWorker):
         self._handler.name = job.name
         self._handler.never_rerun_on_loop()
         self._job = job
-        self._running: dict[Message, BoundArguments | Exception] = {}
+        self._running: dict[Message, Callable[[], object] | Exception] = {}
         self._has_started = trio.Event()
 
     def _label(self, job: Message) -> str:
@@ -99,7 +99,8 @@ class JobWorker(ChannelWorker):
 
     async def _process(self, run: WorkerRun, message: Message, key: str) -> None:
         try:
-            self._running[message] = self._job.arguments.decode(_arguments_of(message))
+            args, kwargs = self._job.arguments.decode(_arguments_of(message))
+            self._running[message] = partial(self._job.function, *args, **kwargs)
         except UnknownFields as error:
             self._leave_for_another(run, message, error.paths)
             return
@@ -117,7 +118,10 @@ class JobWorker(ChannelWorker):
             isinstance(one, _SHUTDOWN_ERRORS) for one in leaves(attempt.error)
         )
         if is_cut_short and run.context.system.stopping.is_set() and message.is_in_hand:
-            self._warn(run, message, "interrupted", "was cut short by the shutdown, so the job returns to its queue.")
+            assert attempt.error is not None
+            cause = describe_failure(attempt.error)
+            text = f"was cut short by the shutdown, so the job returns to its queue. Cause: {cause}"
+            self._warn(run, message, "interrupted", text)
             message.put_back()
         else:
             await super()._settle(run, message, attempt)
@@ -125,7 +129,7 @@ class JobWorker(ChannelWorker):
     def _leave_for_another(self, run: WorkerRun, message: Message, unknown: list[str]) -> None:
         text = (
             "Leaving %s for a process with other code, because it was enqueued with %s, which this version lacks. If "
-            "that was removed for good, add it back with a default until such jobs have run."
+            "that was removed deliberately, add it back with a default until such jobs have run."
         )
         run.warnings.warning("unknown arguments", text, self._label(message), ", ".join(map(repr, unknown)))
         age = self._client.stores.clock.now() - _scheduled_time(message)
@@ -133,12 +137,12 @@ class JobWorker(ChannelWorker):
             message.pass_on_(min(MAX_PASS_DELAY, max(MIN_PASS_DELAY, age / 10)))
 
     def _call(self, message: Message) -> object:
-        job, bound = self._job, self._running[message]
-        if isinstance(bound, Exception):
-            raise bound
+        job, call = self._job, self._running[message]
+        if isinstance(call, Exception):
+            raise call
         scheduled_at = datetime.fromtimestamp(_scheduled_time(message), UTC)
         attempt = JobAttempt(_id_of(message), job.name, message.failures_ + 1, scheduled_at)
-        result = call_as(attempt, partial(job.function, *bound.args, **bound.kwargs))
+        result = call_as(attempt, call)
         return self._await(result) if isawaitable(result) else result
 
     async def _call_async(self, message: Message) -> None:
@@ -157,7 +161,7 @@ class JobWorker(ChannelWorker):
 
 
 def _id_of(message: Message) -> str:
-    return str(message.headers.get(ID_HEADER, message.id))
+    return str(message.headers.get(ID_HEADER) or message.id)
 
 
 def _scheduled_time(message: Message) -> float:
@@ -166,7 +170,7 @@ def _scheduled_time(message: Message) -> float:
 
 
 def _arguments_of(message: Message) -> dict[str, bytes]:
-    fields = cast("dict[str, object]", message.decode(dict))
-    if not all(isinstance(value, bytes) for value in fields.values()):
+    fields: Any = message.payload
+    if not isinstance(message.payload, dict) or not {*map(type, fields.values())} <= {bytes}:
         raise PayloadDamaged("it is not a job; only enqueue() may write to a job's channel")
     return cast("dict[str, bytes]", fields)

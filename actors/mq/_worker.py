@@ -247,6 +247,9 @@ def _decoder(cls: type[object] | None) -> Callable[[Message], object] | None:
 
 
 async def _next(run: WorkerRun, consumer: Consumer) -> Message | None:
+    await trio.lowlevel.checkpoint_if_cancelled()
+    if not run.is_stopping and (message := consumer.take_for_worker_()) is not None:
+        return message  # The cancel scope would be a fifth of the cost of a job.
     with run.until_stopping():
         return await consumer.get()
     return None

@@ -41,7 +41,7 @@ class CachedRead(Generic[T]):
 
     @property
     def problem(self) -> str | None:
-        """Why the value is stale, or None."""
+        """The reason that the value is stale, or None."""
         return self._error or ("no response" if trio.current_time() >= self._stale_at else None)
 
     async def run(self) -> None:

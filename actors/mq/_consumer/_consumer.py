@@ -63,6 +63,12 @@ class Consumer(ChannelEndpoint):
         self._subscriber.traffic.handled += 1
         return message
 
+    def take_for_worker_(self) -> Message | None:
+        """Return the next message, or None if the caller has to await `get`. Raises ChannelClosed."""
+        message = self._subscriber.receiver.take_for_worker()
+        self._subscriber.traffic.handled += message is not None
+        return message
+
     async def get_many(self, most: int, *, linger: float | timedelta = 0.0) -> list[Message]:
         """Wait for one message, then up to `linger` seconds for more, and return at most `most`.
 

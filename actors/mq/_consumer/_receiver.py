@@ -89,6 +89,7 @@ class MessageReceiver:
         self._ack_within: float = inf if options.is_worker else options.ack_within
         self._process: ProcessJobs = process_jobs()
         self._ready: trio.lowlevel.ParkingLot = trio.lowlevel.ParkingLot()
+        self._is_waking: bool = False  # whether a getter was unparked and has not run yet
         self._settled: set[Message] = set()  # at-most-once: acknowledged but not yet delivered
         self._kept: list[Message] = []  # those of them whose getter was cancelled
         payloads = stores.payloads
@@ -141,7 +142,12 @@ class MessageReceiver:
         """Wake one waiting getter."""
         self.activity.set()
         self.on_activity()
-        if self._ready:
+        self._wake_getter()
+
+    def _wake_getter(self) -> None:
+        # One at a time, because each wakes the next if it finds a message.
+        if self._ready and not self._is_waking:
+            self._is_waking = True
             self._ready.unpark()
 
     @property
@@ -202,8 +208,16 @@ class MessageReceiver:
                 await feed.wait_for_commit()  # this bounds the work that a crash repeats, and lets lease renewals run
             elif (message := self.take(wanted)) is None:
                 await self._ready.park()
+                self._is_waking = False
             elif self._options.delivery == "at-least-once" or not settle or await self.settle((message,)):
                 return message
+
+    def take_for_worker(self) -> Message | None:
+        """Return what `get` would return without yielding to other tasks, or else None. Raises ChannelClosed."""
+        if (self._calls + 1) % YIELD_EVERY and trio.current_time() < self._yield_at and self._lagging_feed() is None:
+            self._calls += 1
+            return self.take()
+        return None
 
     def take(self, wanted: int = 1) -> Message | None:
         """Return the next message if one is available, or prepare `wanted` ones. Raises ChannelClosed."""
@@ -214,8 +228,7 @@ class MessageReceiver:
         message = self._take_next(wanted)
         if message is not None:
             self.got += 1
-            if self._ready:
-                self._ready.unpark()  # the next waiter may find one too
+            self._wake_getter()
         elif not self.ran_empty and self._has_space():
             self.ran_empty = True
             self.activity.set()

@@ -215,11 +215,18 @@ class MessageSender:
         if not self._buffer.waiting or self._committer.is_stuck:
             return False
         self._committer.add(self._tracker)
-        async with self._committer.lock:
+        lock = self._committer.lock
+        if lock.locked():
+            await lock.acquire()
+        else:
+            lock.acquire_nowait()  # This saves an event loop pass; the commit is the checkpoint.
+        try:
             if self._tracker.is_in_doubt:
                 return True
             if self._buffer.waiting and not await self._committer.commit():
                 return False
+        finally:
+            lock.release()
         self._queue.unpark_all()
         return True
 

@@ -41,6 +41,30 @@ async def test_arguments_arrive_as_their_declared_types(autojump_clock):
     ]
 
 
+async def test_each_way_to_pass_arguments_gives_the_same_call(autojump_clock):
+    app, calls = App("shop", store="embedded:"), []
+
+    @app.job(concurrency=1)
+    async def record(first: int, second: int = 2, *, third: int, fourth: int = 4):
+        calls.append((first, second, third, fourth))
+
+    async with app.open():
+        await record.enqueue(1, third=3)
+        await record.enqueue(1, 2, third=3)
+        await record.enqueue(fourth=4, third=3, second=2, first=1)
+        for args, kwargs, text in [
+            ((1,), {}, "missing"),
+            ((1, 2, 3), {}, "too many"),
+            ((1, 2, 3), {"third": 3}, "too many"),
+            ((1,), {"first": 1, "third": 3}, "multiple values"),
+            ((1,), {"third": 3, "fifth": 5}, "unexpected"),
+        ]:
+            with pytest.raises(TypeError, match=text):
+                await record.enqueue(*args, **kwargs)
+        await until(lambda: len(calls) == 3)
+    assert calls == [(1, 2, 3, 4)] * 3
+
+
 async def test_five_retries_are_six_attempts_and_the_id_survives_them_and_a_redrive(simulation):
     app, attempts = App("shop", store=SIMULATED), []
 
