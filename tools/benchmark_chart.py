@@ -9,6 +9,7 @@ from __future__ import annotations
 import argparse
 import json
 import math
+import statistics
 from collections.abc import Iterator, Mapping, Sequence
 from html import escape
 from itertools import groupby
@@ -36,6 +37,7 @@ SECTIONS = {
     "entities": "Durable entities",
     "tubes": "Job server",
     "channels": "Channels",
+    "jobs": "Background jobs",
 }
 
 ROWS = (
@@ -44,7 +46,6 @@ ROWS = (
     Row("actors", "ask_fail_after_vs_beam", "ask under trio.fail_after, def handler", "Erlang gen_server:call"),
     Row("actors", "tell_vs_batched_channel", "tell", "Trio channel, batched reads"),
     Row("actors", "tell_vs_beam", "tell", "Erlang gen_server:cast"),
-    Row("actors", "spawn_stop_vs_beam", "spawn and stop", "Erlang process"),
     Row("links", "ask_1_vs_tcp", "one ask in flight", "raw Trio TCP"),
     Row("entities", "sqlite_256_vs_casty", "256 keys on SQLite", "casty"),
     Row("entities", "postgres_256_vs_casty", "256 keys on PostgreSQL", "casty"),
@@ -53,8 +54,12 @@ ROWS = (
     Row("tubes", "clients_16", "16 clients, no pipelining", "beanstalkd"),
     Row("tubes", "sequential", "one client, no pipelining", "beanstalkd"),
     Row("tubes", "bytes_after_restart", "jobs per MB of memory after restart", "beanstalkd", is_cost=True),
-    Row("channels", "sqlite_vs_huey", "16 producers on SQLite (wall time)", "huey"),
     Row("channels", "streams_hiredis_cpu", "1 KiB in batches of 10", "Redis Streams, hiredis"),
+    Row("jobs", "sqlite_1_vs_huey", "one producer on SQLite", "huey"),
+    Row("jobs", "sqlite_16_vs_huey", "16 producers on SQLite", "huey"),
+    Row("jobs", "postgres_1_vs_pgqueuer", "one producer on PostgreSQL", "PgQueuer"),
+    Row("jobs", "postgres_16_vs_pgqueuer", "16 producers on PostgreSQL", "PgQueuer"),
+    Row("jobs", "postgres_processes_vs_pgqueuer", "8 producer processes on PostgreSQL", "PgQueuer"),
 )
 
 # The layout, in pixels.
@@ -137,11 +142,13 @@ def _text(x: float, y: float, content: str, style: str = "label", anchor: str = 
 def main(argv: Sequence[str] | None = None) -> None:
     """Write the chart. Exits with status 2 if a result is missing or invalid."""
     parser = argparse.ArgumentParser(prog="python -m tools.benchmark_chart", description="Draw the README's chart.")
-    parser.add_argument("folder", type=Path, help=f"contains {', '.join(f'{name}.json' for name in SECTIONS)}")
+    files = ", ".join(f"{name}.json" for name in SECTIONS)
+    parser.add_argument("folder", type=Path, nargs="+", help=f"contains {files}; several runs give their median")
     parser.add_argument("--output", type=Path, default=TARGET, help="default: docs/images/benchmarks.svg")
     options = parser.parse_args(argv)
     try:
-        options.output.write_text(render(read_ratios(options.folder)))
+        runs = [read_ratios(folder) for folder in options.folder]
+        options.output.write_text(render({row: statistics.median(run[row] for run in runs) for row in ROWS}))
     except (OSError, ValueError) as error:
         parser.error(str(error))
 
