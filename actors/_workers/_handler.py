@@ -170,6 +170,13 @@ class _Call:
             return self.cr_await.send(value)
         except GeneratorExit as error:  # raised by the handler; the interpreter calls `close` instead
             raise RuntimeError("the handler raised GeneratorExit") from error
+        except BaseExceptionGroup as group:
+            exits, others = group.split(GeneratorExit)
+            if exits is None:
+                raise
+            failure = RuntimeError("the handler raised GeneratorExit; an async generator must not yield in a nursery")
+            failure.__cause__ = exits
+            raise BaseExceptionGroup(group.message, [failure, *([others] if others else [])]) from None
         finally:
             del value  # it may hold a cancellation, whose traceback refers to this frame
             self.longest_step = max(self.longest_step, trio.current_time() - began)

@@ -122,6 +122,8 @@ ERRORS = [
     SystemExit(0),
     asyncio.CancelledError(),
     GeneratorExit(),
+    BaseExceptionGroup("from a nursery in a closed generator", [GeneratorExit()]),
+    BaseExceptionGroup("mixed", [BaseExceptionGroup("inner", [GeneratorExit()]), ValueError()]),
     StopIteration(),
     BaseExceptionGroup("several", [SystemExit(1), ValueError("x" * 5000)]),
     Unprintable(),
