@@ -228,6 +228,8 @@ class MessageSender:
         finally:
             lock.release()
         self._queue.unpark_all()
+        if self._buffer.waiting:  # The callers that were just woken may add to the next transaction.
+            await trio.lowlevel.checkpoint()
         return True
 
     def _refuse_oversized(self) -> None:
