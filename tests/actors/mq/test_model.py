@@ -15,7 +15,7 @@ from .model._faults import RemotePayloads
 from .model._simulation import Scenario, Simulation
 
 
-@pytest.mark.parametrize("seed", [0, pytest.param(3, marks=pytest.mark.slow), 7, *scaled([], [1, 2, 4, 5, 6])])
+@pytest.mark.parametrize("seed", [0, pytest.param(3, marks=pytest.mark.slow), 7, *scaled([], [1, 4, 5, 6, 8])])
 def test_channel_matches_model(seed):
     simulation = Simulation(Scenario.from_seed(seed)).run()
     assert simulation.violations == {}
