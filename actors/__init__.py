@@ -21,13 +21,14 @@ if TYPE_CHECKING:
     )
     from ._core._open_system import open_system as open_system
     from ._core._ref import AnyRef as AnyRef, Ref as Ref
-    from ._core._reply import Later as Later
+    from ._core._reply import DeferredReply as DeferredReply, Later as Later
     from ._core._system import System as System
     from ._core._timers import Timer as Timer
     from ._errors import (
         ActorCrashed as ActorCrashed,
         ActorError as ActorError,
         ActorStopped as ActorStopped,
+        ActorTypeMismatch as ActorTypeMismatch,
         AlreadyReplied as AlreadyReplied,
         AskCycle as AskCycle,
         ChildEnded as ChildEnded,
@@ -51,6 +52,7 @@ if TYPE_CHECKING:
         NoReply as NoReply,
         NoSuchActor as NoSuchActor,
         NotABody as NotABody,
+        NotCurrentMessage as NotCurrentMessage,
         NotInHand as NotInHand,
         RestartLimitExceeded as RestartLimitExceeded,
         RestartOrdered as RestartOrdered,

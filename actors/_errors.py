@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Self, TypeVar, cast, overload
 
 import attrs
 
+from lifecycle._util._released_name import released_as
 from lifecycle._util._text import describe_error
 
 if TYPE_CHECKING:
@@ -142,7 +143,7 @@ class ActorCrashed(ActorError):
 
 @attrs.define(eq=False)
 class NoReply(ActorError):
-    """The actor finished the request, or dropped its `Later`, without replying."""
+    """The actor finished the request, or dropped its `DeferredReply`, without replying."""
 
     path: str
     message: object
@@ -165,8 +166,9 @@ class AlreadyReplied(ActorError):
         return f"Actor {self.path} already replied to {_class_of(self.message)}. Reply to each request exactly once."
 
 
+@released_as("NotInHand")
 @attrs.define(eq=False)
-class NotInHand(ActorError):
+class NotCurrentMessage(ActorError):
     """The message to answer, defer or stash is not the current one: it was already deferred or finished."""
 
     path: str
@@ -177,6 +179,9 @@ class NotInHand(ActorError):
             f"Actor {self.path} is not currently processing this {_named(self.message_type)}. Reply before "
             "receiving the next message, or defer the reply with later()."
         )
+
+
+NotInHand = NotCurrentMessage  # the released name
 
 
 @attrs.define(eq=False)
@@ -267,8 +272,9 @@ class NoSuchActor(ActorError):
         return f"No actor found at {self.path}. Spawn it first, or list the running actors with print(system.dump())."
 
 
+@released_as("WrongSpecimen")
 @attrs.define(eq=False)
-class WrongSpecimen(ActorError):
+class ActorTypeMismatch(ActorError):
     """Actor type mismatch: the actor was not spawned from the class or function given in the lookup."""
 
     path: str
@@ -280,6 +286,9 @@ class WrongSpecimen(ActorError):
             f"The actor at {self.path} is {self.found}, not {self.wanted}. Look it up with the class or function"
             " it was spawned from."
         )
+
+
+WrongSpecimen = ActorTypeMismatch  # the released name
 
 
 @attrs.define(eq=False)

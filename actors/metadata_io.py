@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from lifecycle import MetadataOutcome, MetadataWriter
 
     from ._core._message import Exit
-    from ._core._reply import Later
+    from ._core._reply import DeferredReply
 
 __all__ = ["AwaitDurable", "GetSnapshot", "MetadataIo", "Submit", "SubmitNext"]
 
@@ -95,7 +95,7 @@ class MetadataIo(Actor[Submit | SubmitNext | AwaitDurable | GetSnapshot]):
 
     def __init__(self, writer: MetadataWriter) -> None:
         self.writer = writer
-        self._waits: dict[Later[int], Callable[[], None]] = {}
+        self._waits: dict[DeferredReply[int], Callable[[], None]] = {}
         self._sweep_at = FIRST_SWEEP
 
     async def started(self) -> None:
@@ -119,7 +119,7 @@ class MetadataIo(Actor[Submit | SubmitNext | AwaitDurable | GetSnapshot]):
         self._drop_waits()
 
     @handles(Submit)
-    def submit(self, msg: Submit) -> MetadataReceipt | TargetConflict | Later[MetadataReceipt | TargetConflict]:
+    def submit(self, msg: Submit) -> MetadataReceipt | TargetConflict | DeferredReply[MetadataReceipt | TargetConflict]:
         """See `Submit`."""
         try:
             return self.writer.submit(msg.request, deadline=msg.deadline)
@@ -129,7 +129,7 @@ class MetadataIo(Actor[Submit | SubmitNext | AwaitDurable | GetSnapshot]):
     @handles(SubmitNext)
     def submit_next(
         self, msg: SubmitNext
-    ) -> MetadataReceipt | TargetConflict | Later[MetadataReceipt | TargetConflict]:
+    ) -> MetadataReceipt | TargetConflict | DeferredReply[MetadataReceipt | TargetConflict]:
         """See `SubmitNext`."""
         try:
             return self.writer.submit_next(msg.resource, msg.target, msg.data, deadline=msg.deadline)
@@ -137,7 +137,7 @@ class MetadataIo(Actor[Submit | SubmitNext | AwaitDurable | GetSnapshot]):
             return self._refused(self.context.later(msg), msg.resource, exc)
 
     @handles(AwaitDurable)
-    def await_durable(self, msg: AwaitDurable) -> Later[int]:
+    def await_durable(self, msg: AwaitDurable) -> DeferredReply[int]:
         """See `AwaitDurable`."""
         later = self.context.later(msg)
         if len(self._waits) >= self._sweep_at:
@@ -152,7 +152,7 @@ class MetadataIo(Actor[Submit | SubmitNext | AwaitDurable | GetSnapshot]):
                 later.fail(exc)
         return later
 
-    def _wait(self, receipt: MetadataReceipt, later: Later[int]) -> None:
+    def _wait(self, receipt: MetadataReceipt, later: DeferredReply[int]) -> None:
         def tell(_: MetadataOutcome) -> None:
             self._waits.pop(later, None)
             if not later.done:
@@ -169,8 +169,8 @@ class MetadataIo(Actor[Submit | SubmitNext | AwaitDurable | GetSnapshot]):
         return self.writer.snapshot()
 
     def _refused(
-        self, later: Later[MetadataReceipt | TargetConflict], resource: str, error: LifecycleError
-    ) -> Later[MetadataReceipt | TargetConflict]:
+        self, later: DeferredReply[MetadataReceipt | TargetConflict], resource: str, error: LifecycleError
+    ) -> DeferredReply[MetadataReceipt | TargetConflict]:
         """Return a rejection to the caller without crashing the actor."""
         if later.abandoned:
             _log.warning(
@@ -196,7 +196,7 @@ class MetadataIo(Actor[Submit | SubmitNext | AwaitDurable | GetSnapshot]):
             unsubscribe()
 
 
-def _answer(receipt: MetadataReceipt, later: Later[int]) -> None:
+def _answer(receipt: MetadataReceipt, later: DeferredReply[int]) -> None:
     try:
         generation = receipt.durable_now()
         assert generation is not None, "the receipt must be settled"

@@ -19,7 +19,7 @@ import trio
 
 from actors import Child, Request, handles, one_for_one, open_system
 from actors.entities import Entity, open_entities
-from actors.mq import ChannelWorker, Message, open_kv_client
+from actors.mq import ChannelWorker, Message, open_channels
 from benchmarks._common import _command
 from leases import open_leases
 from tests._postgres import PostgresServer, sql
@@ -96,8 +96,8 @@ async def _open_jobs(url: str) -> AsyncGenerator[_Jobs]:
     jobs = _Jobs()
     async with (
         open_system() as system,
-        open_kv_client(url, system=system) as theirs,
-        open_kv_client(url, system=system) as ours,
+        open_channels(url, system=system) as theirs,
+        open_channels(url, system=system) as ours,
         ours.producer("jobs", retention=math.inf) as jobs.producer,
     ):
         worker = await system.supervise(one_for_one(), Child(ChannelWorker(theirs, "jobs", jobs.handle, concurrency=8)))
@@ -147,7 +147,7 @@ async def _idle(url: str, seconds: float) -> dict[str, object]:
         enter = stack.enter_async_context
         leases, system = await enter(open_leases(url)), await enter(open_system())
         await enter(leases.claim("leader"))
-        kv = await enter(open_kv_client(leases.store, system=system))
+        kv = await enter(open_channels(leases.store, system=system))
         await enter(kv.producer("idle", retention=math.inf))
         worker = await system.supervise(one_for_one(), Child(ChannelWorker(kv, "idle", jobs.handle)))
         await (await enter(open_entities(system, _Counter, store=url))).ref(_Counter, "one").ask(_Touch())

@@ -18,7 +18,7 @@ from functools import partial
 import trio
 
 from actors import ActorError, one_for_one, open_system
-from actors.mq import MPMC, open_kv_client
+from actors.mq import MPMC, open_channels
 from actors.node import Cluster, Node, NodeSettings
 from actors.testing import Simulation, run_simulation
 from benchmarks._common import _command
@@ -29,7 +29,7 @@ async def _node(name: str, delivered: list[str]) -> None:
     async with open_store("etcd://store:2379") as store, open_system() as system:
         node = Node(NodeSettings(name, listen=[f"tcp://{name}:7000"], token=b"x" * 16, insecure=True))
         await system.supervise(one_for_one(), *Cluster(node, Leases(store)).children())
-        async with open_kv_client(store, system=system) as kv:
+        async with open_channels(store, system=system) as kv:
             if name == "a":
                 async with kv.producer("orders", kind=MPMC, retention=math.inf) as producer:
                     while True:

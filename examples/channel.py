@@ -17,7 +17,7 @@ from collections import Counter
 import attrs
 import trio
 
-from actors.mq import KvClient, Message, open_kv_client
+from actors.mq import ChannelClient, Message, open_channels
 from leases import MemoryPayloads, MemoryStore
 
 RETENTION = 3600  # seconds that messages are kept with no producer or consumer
@@ -43,7 +43,7 @@ class Tally:
         self.redelivered += message.deliveries > 1
 
 
-async def produce(kv: KvClient, name: str, count: int, tally: Tally) -> None:
+async def produce(kv: ChannelClient, name: str, count: int, tally: Tally) -> None:
     """Put numbered messages."""
     async with kv.producer("frames", ttl=TTL, retention=RETENTION) as frames:
         for number in range(count):
@@ -52,7 +52,7 @@ async def produce(kv: KvClient, name: str, count: int, tally: Tally) -> None:
             tally.put.add(payload)
 
 
-async def consume(kv: KvClient, name: str, tally: Tally) -> None:
+async def consume(kv: ChannelClient, name: str, tally: Tally) -> None:
     """Process messages until cancelled."""
     async with kv.consumer("frames", ttl=TTL, retention=RETENTION) as frames:
         async for message in frames:
@@ -65,7 +65,7 @@ async def crash(store: MemoryStore, payloads: MemoryPayloads, tally: Tally, afte
     name = CONSUMERS[0]
     client = store.client(name)
     async with (
-        open_kv_client(client, payload=payloads, instance=name) as kv,
+        open_channels(client, payload=payloads, instance=name) as kv,
         kv.consumer("frames", ttl=TTL, retention=RETENTION) as frames,
     ):
         while tally.by[name] < after:
@@ -83,7 +83,7 @@ async def show(count: int) -> bool:
     tally = Tally()
     store, payloads = MemoryStore(), MemoryPayloads()
     print(f"{len(PRODUCERS)} producers put {count} messages each, {len(CONSUMERS)} consumers share them")
-    async with open_kv_client(store, payload=payloads, instance="main") as kv, trio.open_nursery() as nursery:
+    async with open_channels(store, payload=payloads, instance="main") as kv, trio.open_nursery() as nursery:
         for name in CONSUMERS[1:]:
             nursery.start_soon(consume, kv, name, tally)
         nursery.start_soon(crash, store, payloads, tally, count // 10)

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING
 import attrs
 import trio
 
-from actors.mq import ChannelNotFound, KvClient, open_kv_client
+from actors.mq import ChannelClient, ChannelNotFound, open_channels
 from examples._etcd import NoEtcd, etcd_server
 from examples._redis import NoRedis, redis_server
 from leases import StoreLimits
@@ -39,7 +39,7 @@ FRAME_SIZE = 20_000
 # ---------------------------------------------------------------- the processes
 
 
-async def produce(kv: KvClient, name: str) -> None:
+async def produce(kv: ChannelClient, name: str) -> None:
     """Put frames until cancelled, and print the id of each stored frame."""
     async with kv.producer("frames", ttl=TTL, retention=RETENTION, capacity=200) as frames:
         number = 0
@@ -50,7 +50,7 @@ async def produce(kv: KvClient, name: str) -> None:
             await trio.sleep(0.01)
 
 
-async def consume(kv: KvClient) -> None:
+async def consume(kv: ChannelClient) -> None:
     """Process frames until cancelled, and print the id of each."""
     async with kv.consumer("frames", ttl=TTL, retention=RETENTION, capacity=200) as frames:
         async for message in frames:
@@ -61,7 +61,7 @@ async def consume(kv: KvClient) -> None:
 async def work(options: argparse.Namespace) -> None:
     """Run a worker process until SIGTERM."""
     async with (
-        open_kv_client(options.store, payload=options.payload, instance=options.name, limits=LIMITS) as kv,
+        open_channels(options.store, payload=options.payload, instance=options.name, limits=LIMITS) as kv,
         trio.open_nursery() as nursery,
     ):
         with trio.open_signal_receiver(signal.SIGTERM) as signals:
@@ -132,7 +132,7 @@ class Worker:
 # ---------------------------------------------------------------- the scenario
 
 
-async def table(kv: KvClient, frames: Frames) -> None:
+async def table(kv: ChannelClient, frames: Frames) -> None:
     """Print the channel's status every second."""
     print(f"{'s':>5}  {'producers':<14}{'consumers':<14}{'waiting':>8}{'unacked':>9}{'put':>8}{'done':>8}")
     began = trio.current_time()
@@ -155,7 +155,7 @@ async def run_scenario(urls: tuple[str, str], count: int) -> bool:
     """Kill and replace a consumer and a producer. Return True if no frame was lost."""
     frames = Frames()
     async with (
-        open_kv_client(urls[0], payload=urls[1], instance="table", limits=LIMITS) as kv,
+        open_channels(urls[0], payload=urls[1], instance="table", limits=LIMITS) as kv,
         trio.open_nursery() as nursery,
     ):
         nursery.start_soon(table, kv, frames)

@@ -19,7 +19,7 @@ import attrs
 import trio
 
 from actors import Actor, Child, Inbox, Ref, Request, Terminated, handles, one_for_one, open_system
-from actors.node import Node, NodeKeeper, NodeSettings
+from actors.node import Node, NodeActor, NodeSettings
 
 
 @attrs.frozen
@@ -70,7 +70,7 @@ async def bank(socket: str) -> None:
     async with open_system(name="bank") as system:
         node = Node(NodeSettings("bank", listen=[f"unix:{socket}"]))
         node.export(await system.spawn(Account, name="alice"), "alice")
-        await system.supervise(one_for_one(), Child(NodeKeeper, node, name="node"))
+        await system.supervise(one_for_one(), Child(NodeActor, node, name="node"))
         with trio.open_signal_receiver(signal.SIGTERM) as signals:
             async for _ in signals:
                 break
@@ -103,7 +103,7 @@ async def main() -> None:
         socket = str(Path(folder, "bank"))
         async with open_system(name="shop") as system:
             node = Node(NodeSettings("shop", seeds=[f"unix:{socket}"]))
-            await system.supervise(one_for_one(), Child(NodeKeeper, node, name="node"))
+            await system.supervise(one_for_one(), Child(NodeActor, node, name="node"))
 
             async with bank_process(socket) as process:
                 with trio.fail_after(30):

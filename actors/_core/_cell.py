@@ -62,7 +62,7 @@ if TYPE_CHECKING:
     from ._context import ActorContext
     from ._message import DeadReason
     from ._namespace import ChildNamespace
-    from ._reply import Ask, Later
+    from ._reply import Ask, DeferredReply
     from ._system import System
 
 UNAVAILABLE_LOAD = 1_000_000
@@ -740,7 +740,7 @@ class Cell(TaskRecord):
         if self._extras is not None and self.is_leaving:
             self._extras.leave()
 
-    def later(self, message: object) -> Later[Any]:
+    def later(self, message: object) -> DeferredReply[Any]:
         """Defer the reply to the current message."""
         return self.extras.later(message)
 
@@ -754,7 +754,7 @@ class Cell(TaskRecord):
             self._extras.laters.discard(ask)
 
     def on_later_dropped(self, ask: Ask) -> None:
-        """Handle a `Later` that was garbage collected without a reply."""
+        """Handle a `DeferredReply` that was garbage collected without a reply."""
         self.extras.on_later_dropped(ask)
 
 

@@ -20,7 +20,7 @@ from actors._errors import (
     InvalidSetting,
     MessageRefused,
     NoReply,
-    NotInHand,
+    NotCurrentMessage,
     StashFull,
     WrongThread,
     combine_failures,
@@ -34,7 +34,7 @@ from ._cell_state import STOP_SEVERITY
 from ._current import CURRENT
 from ._message import Terminated
 from ._namespace import ChildNamespace
-from ._reply import Ask, Later, UnawaitedRequest
+from ._reply import Ask, DeferredReply, UnawaitedRequest
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -133,22 +133,23 @@ class CellExtras:
 
     # -- deferred replies
 
-    def later(self, message: object) -> Later[Any]:
+    def later(self, message: object) -> DeferredReply[Any]:
         """Finish processing `message` and return a handle for replying later."""
         item = self._take_current(message)
         uncharge(item)
         ask = self._ask_of(item)
         ask.deferred = True
         self.laters.add(ask)
-        return Later(ask)
+        return DeferredReply(ask)
 
     def on_later_dropped(self, ask: Ask) -> None:
-        """Fail an ask whose `Later` was garbage collected without a reply."""
+        """Fail an ask whose `DeferredReply` was garbage collected without a reply."""
         self.laters.discard(ask)
         cell = self._cell
         cause = None
         if cell.supervisor is not None and cell.state != "stopping":
-            # A crash kills the background tasks, and so drops their `Later`s, before `end_incarnation` can fail them.
+            # A crash kills the background tasks, and so drops their `DeferredReply`s, before `end_incarnation` can fail
+            # them.
             cause = combine_failures(cell.failures) if cell.failures else cell.cause
         ask.fail(NoReply(cell.path, ask.message) if cause is None else ActorCrashed(cell.path, ask.message, cause))
 
@@ -163,7 +164,7 @@ class CellExtras:
         item = cell.current
         current, sender, _ = item or NO_ITEM
         if item is None or (message is not None and current is not message):
-            raise NotInHand(cell.path, type(message))
+            raise NotCurrentMessage(cell.path, type(message))
         cell.current = None
         if sender is INLINE:
             cell.handled += 1  # the loop counts only queued messages

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from ._message import Request, Terminated
     from ._namespace import ChildNamespace
     from ._ref import AnyRef, Ref
-    from ._reply import Later
+    from ._reply import DeferredReply
     from ._system import System
     from ._timers import Mode, Timer
 
@@ -136,11 +136,11 @@ class ActorContext(Spawner, Generic[M_contra]):
         self.cell_.check_thread()
         self.cell_.end("drain", explicit=False)
 
-    def later(self, msg: Request[R], /) -> Later[R]:
+    def later(self, msg: Request[R], /) -> DeferredReply[R]:
         """Defer the reply to the current message `msg`, so that the actor can process other messages.
 
-        Return the `Later` from the handler, and complete it from another handler or a background task. Raises
-        `NotInHand` if `msg` is not being processed.
+        Return the `DeferredReply` from the handler, and complete it from another handler or a background task. Raises
+        `NotCurrentMessage` if `msg` is not being processed.
         """
         self.cell_.check_thread()
         return self.cell_.extras.later(msg)

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
 
     from ._message import Asked
-    from ._reply import Later
+    from ._reply import DeferredReply
 
 R = TypeVar("R")
 S = TypeVar("S")
@@ -39,17 +39,17 @@ class _Handles(Generic[Q, R]):
         self._message_type = message_type
 
     @overload
-    def __call__(self, fn: Callable[[S, Q], Later[R]], /) -> Callable[[S, Q], Later[R]]: ...
+    def __call__(self, fn: Callable[[S, Q], DeferredReply[R]], /) -> Callable[[S, Q], DeferredReply[R]]: ...
     @overload
     def __call__(self, fn: Callable[[S, Q], Coroutine[Any, Any, R]], /) -> Callable[[S, Q], Coroutine[Any, Any, R]]: ...
     @overload
     def __call__(
-        self, fn: Callable[[S, Q], Coroutine[Any, Any, R | Later[R]]], /
-    ) -> Callable[[S, Q], Coroutine[Any, Any, R | Later[R]]]: ...
+        self, fn: Callable[[S, Q], Coroutine[Any, Any, R | DeferredReply[R]]], /
+    ) -> Callable[[S, Q], Coroutine[Any, Any, R | DeferredReply[R]]]: ...
     @overload
     def __call__(self, fn: Callable[[S, Q], R], /) -> Callable[[S, Q], R]: ...
     @overload
-    def __call__(self, fn: Callable[[S, Q], R | Later[R]], /) -> Callable[[S, Q], R | Later[R]]: ...
+    def __call__(self, fn: Callable[[S, Q], R | DeferredReply[R]], /) -> Callable[[S, Q], R | DeferredReply[R]]: ...
     def __call__(self, fn: Callable[[S, Q], object], /) -> Callable[[S, Q], object]:
         setattr(fn, _MARK, self._message_type)
         if inspect.isfunction(fn):

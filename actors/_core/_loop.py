@@ -105,5 +105,5 @@ async def serve(cell: Cell) -> None:
             cell.handled += 1
             if clock() >= end:
                 break
-        # Drop these references before parking, so that the message and an unused `Later` can be collected.
+        # Drop these references before parking, so that the message and an unused `DeferredReply` can be collected.
         cell.current = item = message = ask = value = None

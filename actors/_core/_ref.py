@@ -169,7 +169,7 @@ class Ref(Generic[M_contra]):
                             cell.current = None
                             cell.handled += 1
                             return value  # type: ignore[no-any-return]  # a cast is a call, and this is the hot path
-                        del value  # holding the `Later` here would prevent its collection
+                        del value  # holding the `DeferredReply` here would prevent its collection
                     return cast("R", await self._ask_deferred())
         await checkpoint_if_cancelled()
         if box.slice.thread != get_ident():

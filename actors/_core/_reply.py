@@ -1,4 +1,4 @@
-"""One-shot reply slots for asks, and the `Later` handle for deferred replies."""
+"""One-shot reply slots for asks, and the `DeferredReply` handle for deferred replies."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
 
 from actors._errors import ActorCrashed, AlreadyReplied
 from lifecycle._util._error_observers import report_received
+from lifecycle._util._released_name import released_as
 
 from ._ask_timeouts import raise_timeout
 from ._deadline import deadline_of, record_deadline
@@ -133,12 +134,13 @@ class UnawaitedRequest(Ask):
         pass
 
 
+@released_as("Later")
 @final
-class Later(Generic[R]):
+class DeferredReply(Generic[R]):
     """A deferred reply, created by `context.later`. Complete it once, from any handler or task of the actor.
 
-    The actor processes other messages in the meantime. If the `Later` is garbage collected without a reply, or the
-    actor terminates, the ask raises `NoReply`. If the actor crashes and restarts, it raises `ActorCrashed`.
+    The actor processes other messages in the meantime. If the `DeferredReply` is garbage collected without a reply, or
+    the actor terminates, the ask raises `NoReply`. If the actor crashes and restarts, it raises `ActorCrashed`.
     """
 
     __slots__ = ("_ask",)
@@ -176,3 +178,6 @@ class Later(Generic[R]):
         if not ask.done:
             # Finalizers can run in any thread, but the caller must be woken from the Trio thread.
             ask.cell.system.call_soon(ask.cell.on_later_dropped, ask)
+
+
+Later = DeferredReply  # the released name

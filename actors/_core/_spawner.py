@@ -137,7 +137,7 @@ class Spawner:
         """Look up a live actor by absolute path (`/bank/alice`) or relative path (`alice`).
 
         `specimen` is the class or function it was spawned from, and determines the type of the ref. Raises
-        `NoSuchActor`, or `WrongSpecimen` if the actor has a different type.
+        `NoSuchActor`, or `ActorTypeMismatch` if the actor has a different type.
         """
         from actors._supervision._handle import check_actor_type
 

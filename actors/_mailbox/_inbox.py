@@ -8,8 +8,8 @@ import trio
 from trio.lowlevel import checkpoint
 
 from actors._core._loop import serve
-from actors._core._reply import Later
-from actors._errors import AlreadyReplied, NoReply, NotInHand
+from actors._core._reply import DeferredReply
+from actors._errors import AlreadyReplied, NoReply, NotCurrentMessage
 
 from ._queue import NO_ITEM, BudgetedEnvelope, uncharge
 
@@ -124,7 +124,7 @@ class Inbox(Generic[M_co]):
     def reply(self, msg: Request[R], value: R, /) -> None:
         """Reply to the current message `msg`. The value is dropped if no caller is waiting.
 
-        Raises `AlreadyReplied` on a second reply, and `NotInHand` if `msg` is not the current message.
+        Raises `AlreadyReplied` on a second reply, and `NotCurrentMessage` if `msg` is not the current message.
         """
         ask = self._current_ask(msg)
         if ask is not None:
@@ -152,7 +152,7 @@ class Inbox(Generic[M_co]):
             self._taken = False
             cell.refuse(item)
 
-    def later(self, msg: Request[R], /) -> Later[R]:
+    def later(self, msg: Request[R], /) -> DeferredReply[R]:
         """Defer the reply to the current message. See `ActorContext.later`."""
         self._current_ask(msg)
         return self._cell.later(msg)
@@ -161,7 +161,7 @@ class Inbox(Generic[M_co]):
         item = self._cell.current
         message, _, ask = item or NO_ITEM
         if item is None or message is not msg:
-            raise NotInHand(self._cell.path, type(msg))
+            raise NotCurrentMessage(self._cell.path, type(msg))
         return ask
 
     async def serve_(self, actor: Actor[M_co]) -> None:

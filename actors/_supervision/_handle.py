@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, TypeAlias, TypeVar, final
 import trio
 
 from actors._core._actor import Actor
-from actors._errors import ActorStopped, NoSuchActor, WrongSpecimen
+from actors._errors import ActorStopped, ActorTypeMismatch, NoSuchActor
 from lifecycle._util._callables import name_of
 
 from ._supervisor import Supervisor
@@ -48,7 +48,10 @@ class Supervision:
         return () if supervisor is None else tuple(cell.ref for cell, _ in supervisor.children)
 
     def child(self, name: str, specimen: ActorType[M], /) -> Ref[M]:
-        """Return the child `name`, whose class or function is `specimen`. Raises `NoSuchActor` or `WrongSpecimen`."""
+        """Return the child `name`, whose class or function is `specimen`.
+
+        Raises `NoSuchActor` or `ActorTypeMismatch`.
+        """
         supervisor = self._supervisor
         for cell, _ in () if supervisor is None else supervisor.children:
             if cell.name == name:
@@ -98,6 +101,8 @@ class Supervision:
 
 
 def check_actor_type(cell: Cell, specimen: object) -> None:
-    """Raise `WrongSpecimen` unless the actor was spawned from `specimen`."""
+    """Raise `ActorTypeMismatch` unless the actor was spawned from `specimen`."""
     if not cell.body.is_made_from(specimen):
-        raise WrongSpecimen(cell.path, name_of(specimen, qualified=True), name_of(cell.body.factory, qualified=True))
+        raise ActorTypeMismatch(
+            cell.path, name_of(specimen, qualified=True), name_of(cell.body.factory, qualified=True)
+        )

@@ -14,7 +14,7 @@ from actors.page import LivePage, PageSettings, PageSources
 from lifecycle import ServiceLifecycle
 from lifecycle._util._environment import PerProcess
 from lifecycle._util._logs import get_logger
-from transport import HttpAnswer, HttpRequest, HttpSurface
+from transport import HttpRequest, HttpResponse, HttpServer
 
 from ._asgi import AsgiSocket, read_body, request_of, respond
 from ._to_asyncio import call_asyncio
@@ -71,7 +71,7 @@ class AdminApp:
             raise TypeError(f"authorize must be a function that takes the ASGI scope (got {authorize!r})")
         self._authorize = authorize
         self._settings = PageSettings(admin_token_file=admin_token_file, hosts=hosts, viewers=viewers)
-        self._attached: PerProcess[tuple[System, HttpSurface]] = PerProcess()
+        self._attached: PerProcess[tuple[System, HttpServer]] = PerProcess()
 
     def default_token_file_(self, path: str | None) -> None:
         """Use this admin token file unless the constructor got one."""
@@ -93,7 +93,7 @@ class AdminApp:
         return await call(self._start(system, sources or PageSources(), pages or {}))
 
     async def _start(self, system: System, sources: PageSources, pages: Mapping[str, HttpPage]) -> ServiceLifecycle:
-        def attach(surface: HttpSurface) -> None:
+        def attach(surface: HttpServer) -> None:
             self._attached.set((system, surface))
 
         service = sources.service
@@ -108,7 +108,7 @@ class AdminApp:
         await system.supervise(one_for_one(), page)
         return service
 
-    def _surface(self) -> HttpSurface | None:
+    def _surface(self) -> HttpServer | None:
         if (attached := self._attached.get()) is None:
             return None
         system, surface = attached
@@ -122,7 +122,7 @@ class AdminApp:
             raise ValueError(f"Unsupported ASGI scope type {scope['type']!r}")
         surface = self._surface()
         if surface is None:
-            await respond(scope, send, HttpSurface.error_(503))
+            await respond(scope, send, HttpServer.error_(503))
             return
         request = request_of(scope)
         if surface.has_token_(request) or (request.path in _DATA_ROUTES and await self._accepts(scope)):
@@ -155,10 +155,10 @@ class _AuthorizedRequest(HttpRequest):
     __slots__ = ()
 
 
-async def _serve(surface: HttpSurface, request: HttpRequest, scope: Message, receive: Receive, send: Send) -> None:
+async def _serve(surface: HttpServer, request: HttpRequest, scope: Message, receive: Receive, send: Send) -> None:
     body = await read_body(receive, surface.settings_) if scope["type"] == "http" else b""
     answer = surface.error_(body) if isinstance(body, int) else await surface.answer_(attrs.evolve(request, body=body))
-    if isinstance(answer, HttpAnswer):
+    if isinstance(answer, HttpResponse):
         await respond(scope, send, answer)
     elif scope["type"] == "http":  # an upgrade request to a server without WebSocket support
         await respond(scope, send, surface.error_(501))
@@ -176,7 +176,7 @@ class MountedPage(LivePage):
 
     def __init__(
         self,
-        attach: Callable[[HttpSurface], None],
+        attach: Callable[[HttpServer], None],
         settings: PageSettings,
         sources: PageSources,
         pages: Mapping[str, HttpPage],
@@ -187,7 +187,7 @@ class MountedPage(LivePage):
     def _is_authorized(self, request: HttpRequest) -> bool:
         return isinstance(request, _AuthorizedRequest)
 
-    async def _open(self, surface: HttpSurface) -> None:
+    async def _open(self, surface: HttpServer) -> None:
         await surface.read_token_()
         self._attach(surface)
 

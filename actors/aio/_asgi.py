@@ -7,7 +7,7 @@ from typing import Any, Final, TypeAlias, final
 
 import trio
 
-from transport import HttpAnswer, HttpRequest, HttpSettings, SocketClosed
+from transport import HttpRequest, HttpResponse, HttpSettings, SocketClosed
 
 Message: TypeAlias = MutableMapping[str, Any]
 Receive: TypeAlias = Callable[[], Awaitable[Message]]
@@ -50,7 +50,7 @@ async def read_body(receive: Receive, settings: HttpSettings) -> bytes | int:
     return 408
 
 
-async def respond(scope: Message, send: Send, answer: HttpAnswer) -> None:
+async def respond(scope: Message, send: Send, answer: HttpResponse) -> None:
     """Send a response. For a WebSocket, reject the handshake, which the server reports as status 403."""
     if scope["type"] == "websocket":
         await send({"type": "websocket.close"})

@@ -91,6 +91,6 @@ async def ask(
             cell.current = None
             cell.handled += 1
             return value
-        del value  # holding the `Later` here would prevent its collection
+        del value  # holding the `DeferredReply` here would prevent its collection
     reply: R = await call(cell.deferred_inline().wait())
     return reply

@@ -24,7 +24,7 @@ from ._definition import CRON_PREFIX, DEFAULT_CAPACITY
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from actors.mq import ChannelOptions, KvClient, Producer
+    from actors.mq import ChannelClient, ChannelOptions, Producer
     from leases import CoordinationStore
 
     from ._definition import Registry
@@ -95,7 +95,7 @@ def failover_time(store: CoordinationStore) -> int:
     return 86_400 if isinstance(store, InstantStore) else 20
 
 
-def channel_options(kv: KvClient, channel: str, capacity: int) -> ChannelOptions:
+def channel_options(kv: ChannelClient, channel: str, capacity: int) -> ChannelOptions:
     """Return the settings of a job's channel. A schedule's has one consumer at a time, so its runs cannot overlap."""
     is_schedule, ttl = channel.startswith(CRON_PREFIX), failover_time(kv.stores.control)
     return {"kind": "mpsc" if is_schedule else "mpmc", "ttl": ttl, "retention": inf, "capacity": capacity}
@@ -105,8 +105,8 @@ def channel_options(kv: KvClient, channel: str, capacity: int) -> ChannelOptions
 class JobQueues:
     """The producers of an app's channels. Each is opened when it is first needed, and again if it has closed."""
 
-    def __init__(self, kv: KvClient, registry: Registry) -> None:
-        self.kv: KvClient = kv
+    def __init__(self, kv: ChannelClient, registry: Registry) -> None:
+        self.kv: ChannelClient = kv
         self._registry = registry
         self._producers: dict[str, Producer] = {}
         self._opening = defaultdict[str, trio.Lock](trio.Lock)

@@ -12,7 +12,7 @@ import trio
 from actors._core._ref import Ref
 from actors._supervision._child import Child
 from actors._supervision._policy import one_for_one
-from actors.mq import open_kv_client
+from actors.mq import open_channels
 from leases import Leases
 from lifecycle._util._address import split_host_port
 from lifecycle._util._environment import id_random, simulated_environment
@@ -68,7 +68,7 @@ async def serve(
         text = "App %r has no jobs, schedules, entities or actors. Import the modules that register them."
         _log.warning(text, registry.name)
     async with AsyncExitStack() as stack:
-        kv = await stack.enter_async_context(open_kv_client(url, cluster=registry.name, system=system))
+        kv = await stack.enter_async_context(open_channels(url, cluster=registry.name, system=system))
         leases = Leases(kv.stores.control, kv.stores.manager, kv.stores.hub)
         app = RunningApp(system, Bridge(system.name), JobQueues(kv, registry))
         await app.queues.open_all()

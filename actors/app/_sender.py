@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final, final
 
 import trio
 
-from actors.mq import open_kv_client
+from actors.mq import open_channels
 from leases import LeasesError, StoreUrlInvalid
 from lifecycle._util._fork import hold_during_fork
 from lifecycle._util._logs import get_logger
@@ -99,7 +99,7 @@ class _Sender:
                 self.opened.set_exception(error)
 
     async def _serve(self, registry: Registry, store: str) -> None:
-        async with open_kv_client(store, cluster=registry.name) as kv:
+        async with open_channels(store, cluster=registry.name) as kv:
             self.opened.set_result((Bridge(registry.name), JobQueues(kv, registry)))
             while self.users or not self._should_close():  # noqa: ASYNC110
                 await trio.sleep(_POLL_INTERVAL)

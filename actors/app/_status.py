@@ -21,7 +21,7 @@ from ._ticks import read_record
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from actors.mq import ChannelSnapshot, FailedMessage, KvClient
+    from actors.mq import ChannelClient, ChannelSnapshot, FailedMessage
 
     from ._definition import JobDefinition
 
@@ -84,7 +84,7 @@ class JobMonitor:
     `kv` must be a client whose cluster is the app's name. Methods that take a `JobStatus` get it from `jobs`.
     """
 
-    def __init__(self, kv: KvClient, definitions: Mapping[str, JobDefinition]) -> None:
+    def __init__(self, kv: ChannelClient, definitions: Mapping[str, JobDefinition]) -> None:
         self.name = kv.stores.cluster
         self._kv = kv
         self._definitions = definitions

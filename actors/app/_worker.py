@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
     from actors._workers._base import WorkerRun
     from actors._workers._process import Attempt
-    from actors.mq import KvClient, Message
+    from actors.mq import ChannelClient, Message
     from actors.mq._channel._retry import StoreRetry
 
     from ._definition import JobDefinition
@@ -60,7 +60,7 @@ class JobWorker(ChannelWorker):
 
     _logs_standby: ClassVar[bool] = False  # All processes but one stand by for a schedule.
 
-    def __init__(self, kv: KvClient, job: JobDefinition) -> None:
+    def __init__(self, kv: ChannelClient, job: JobDefinition) -> None:
         options = channel_options(kv, job.channel, job.capacity)
         options["max_deliveries"] = job.retries + 1
         handler = self._call_async if wraps_async(job.function) else self._call
@@ -93,7 +93,7 @@ class JobWorker(ChannelWorker):
             await self._has_started.wait()
             await trio.sleep(REPORT_AFTER)
             self._has_started = trio.Event()
-            for feed in dict.fromkeys(message.feed for message in self._running if message.is_in_hand):
+            for feed in dict.fromkeys(message.feed for message in self._running if message.is_in_flight):
                 feed.backlog.report_progress()
                 feed.settled()
 
@@ -117,7 +117,7 @@ class JobWorker(ChannelWorker):
         is_cut_short = attempt.error is not None and all(
             isinstance(one, _SHUTDOWN_ERRORS) for one in leaves(attempt.error)
         )
-        if is_cut_short and run.context.system.stopping.is_set() and message.is_in_hand:
+        if is_cut_short and run.context.system.stopping.is_set() and message.is_in_flight:
             assert attempt.error is not None
             cause = describe_failure(attempt.error)
             text = f"was cut short by the shutdown, so the job returns to its queue. Cause: {cause}"
@@ -133,7 +133,7 @@ class JobWorker(ChannelWorker):
         )
         run.warnings.warning("unknown arguments", text, self._label(message), ", ".join(map(repr, unknown)))
         age = self._client.stores.clock.now() - _scheduled_time(message)
-        if message.is_in_hand:
+        if message.is_in_flight:
             message.pass_on_(min(MAX_PASS_DELAY, max(MIN_PASS_DELAY, age / 10)))
 
     def _call(self, message: Message) -> object:

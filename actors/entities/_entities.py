@@ -123,7 +123,7 @@ class EntityRef(Generic[M_contra]):
             NotDelivered: The store rejected the request, for example because the disk is full.
             MailboxFull: `EntitySettings.max_queued` was reached.
             actors.MessageRefused: The entity has no handler for `msg`.
-            NotPortable: `msg` is not serializable, or exceeds 1 MB.
+            NotSerializable: `msg` is not serializable, or exceeds 1 MB.
             AskCycle: The entity is waiting for the caller.
             ActorStopped: The entities are shutting down.
             ValueError: `timeout` or `request_id` is invalid, or the ID was used for another message class.

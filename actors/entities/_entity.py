@@ -86,8 +86,8 @@ class Entity(Generic[M_contra, S]):
 
         Messages from one entity to another arrive in order, except that one whose handler raises is retried later.
 
-        Raises the errors of `Entities.ref`, `MessageRefused` if the type has no handler for `msg`, `NotPortable` if it
-        is not serializable, and `ValueError` above 10,000 messages or 16 MB per turn.
+        Raises the errors of `Entities.ref`, `MessageRefused` if the type has no handler for `msg`, `NotSerializable` if
+        it is not serializable, and `ValueError` above 10,000 messages or 16 MB per turn.
         """
         self._turn().tell(entity_type, key, msg)
 

@@ -91,7 +91,7 @@ class EntityType:
         return self._state_codec.decode_own(self._state_codec.encode(self._state_type()))
 
     def encode_message(self, key: bytes, message: object) -> tuple[MessageType, bytes]:
-        """Serialize a message for the entity `key`. Raises `MessageRefused` or `NotPortable`."""
+        """Serialize a message for the entity `key`. Raises `MessageRefused` or `NotSerializable`."""
         message_type = self._by_class.get(type(message))
         if message_type is None:
             raise MessageRefused(path_of((self.name, key)), type(message))

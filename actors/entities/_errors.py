@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import attrs
 
 from actors._errors import ActorCrashed, ActorError, MailboxFull
-from actors.node import NotDelivered, NotPortable
+from actors.node import NotDelivered, NotSerializable
 from lifecycle._util._text import describe_error
 
 from ._partition_map import decode_text
@@ -43,8 +43,8 @@ class TurnFailed(ActorCrashed):
         return f"Entity {self.path} raised {describe_error(self.cause).removesuffix('.')}. The turn was rolled back."
 
 
-class UnserializableMessage(NotPortable):
-    """`NotPortable`, with a message that also fits a local entity."""
+class UnserializableMessage(NotSerializable):
+    """`NotSerializable`, with a message that also fits a local entity."""
 
     def __str__(self) -> str:
         return f"Cannot serialize {self.message_type.__qualname__} for entity {self.path}: {self.problem}"

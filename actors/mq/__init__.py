@@ -1,7 +1,7 @@
 """Channels: message queues with acknowledgments, stored in a coordination store and a payload store.
 
-A `KvClient` opens producers and consumers, each a supervised actor with its own lease. Producers (`_producer`) append
-batches to sub-channels. Each sub-channel is owned by one consumer (`_consumer`), which delivers its messages and
+A `ChannelClient` opens producers and consumers, each a supervised actor with its own lease. Producers (`_producer`)
+append batches to sub-channels. Each sub-channel is owned by one consumer (`_consumer`), which delivers its messages and
 deletes finished batches. Every write is a fenced transaction, so there is no broker and no coordinator. `_channel`
 holds what both sides share, `_payload` serializes message bodies, and `_stats` reports on channels.
 """
@@ -18,9 +18,9 @@ if TYPE_CHECKING:
         PutMessages as PutMessages,
     )
     from ._channel._keys import CHANNEL_KEYS as CHANNEL_KEYS
-    from ._channel._records import Fate as Fate
+    from ._channel._records import DeadLetterInfo as DeadLetterInfo, Fate as Fate
     from ._channel._settings import MPMC as MPMC, MPSC as MPSC, ChannelSettings as ChannelSettings
-    from ._client import ChannelOptions as ChannelOptions, KvClient as KvClient
+    from ._client import ChannelClient as ChannelClient, ChannelOptions as ChannelOptions, KvClient as KvClient
     from ._consumer._consumer import Consumer as Consumer
     from ._consumer._message import Message as Message
     from ._errors import (
@@ -32,6 +32,7 @@ if TYPE_CHECKING:
         ClientClosed as ClientClosed,
         CloseFailed as CloseFailed,
         ConsumerPresent as ConsumerPresent,
+        DeliveryEnded as DeliveryEnded,
         DeliveryOver as DeliveryOver,
         NoMessage as NoMessage,
         PayloadDamaged as PayloadDamaged,
@@ -40,7 +41,7 @@ if TYPE_CHECKING:
         PutInterrupted as PutInterrupted,
         SettingRefused as SettingRefused,
     )
-    from ._open import open_kv_client as open_kv_client
+    from ._open import open_channels as open_channels, open_kv_client as open_kv_client
     from ._payload._codec import Headers as Headers, Payload as Payload, Scalar as Scalar
     from ._producer._engine import Outgoing as Outgoing
     from ._producer._producer import Producer as Producer
@@ -49,6 +50,7 @@ if TYPE_CHECKING:
     from ._stats._local import (
         ConsumerSnapshot as ConsumerSnapshot,
         FeedSnapshot as FeedSnapshot,
+        MessageCounts as MessageCounts,
         ProducerSnapshot as ProducerSnapshot,
         Tally as Tally,
     )

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
     from actors._core._actor import Actor
     from actors._core._message import Exit
-    from actors._core._reply import Later
+    from actors._core._reply import DeferredReply
 
     from ._channel._engine import EndpointEngine
     from ._consumer._engine import ConsumerEngine
@@ -84,13 +84,13 @@ class ProducerActor(EndpointActor[PutMessages]):
         await self.publisher.close("it was closed")
 
     @handles(PutMessages)
-    def put(self, msg: PutMessages) -> Later[None]:
+    def put(self, msg: PutMessages) -> DeferredReply[None]:
         """Handle `PutMessages`. The actor takes its next message when the returned reply is complete."""
         context = self.context
         envelope = context.cell_.current
         is_told = envelope is None or envelope[2] is None
 
-        async def store(reply: Later[None]) -> None:
+        async def store(reply: DeferredReply[None]) -> None:
             try:
                 await self.publisher.put(msg.messages, persist=is_told)
             except (ChannelError, LeasesError) as error:
@@ -122,11 +122,11 @@ class ConsumerActor(EndpointActor[GetMessage]):
         await self.subscriber.close("it was closed")
 
     @handles(GetMessage)
-    def get(self, msg: GetMessage) -> Later[Message]:
+    def get(self, msg: GetMessage) -> DeferredReply[Message]:
         """Handle `GetMessage`. The actor takes its next message when the returned reply is complete."""
         receiver = self.subscriber.receiver
 
-        async def receive(reply: Later[Message]) -> None:
+        async def receive(reply: DeferredReply[Message]) -> None:
             try:
                 message = await receiver.get()
             except ChannelError as error:

@@ -43,7 +43,7 @@ _log = get_logger("tenure.mq")
 
 
 async def configure(stores: ClientContext, target: str | int, options: Mapping[str, Any]) -> None:
-    """Change a channel's stored settings; see `KvClient.configure`."""
+    """Change a channel's stored settings; see `ChannelClient.configure`."""
     settings = ChannelSettings.of(options)
     settings.check_ttl(stores.control.limits)
     settings.check_ttl(stores.payloads.limits)
@@ -66,7 +66,7 @@ async def configure(stores: ClientContext, target: str | int, options: Mapping[s
 
 
 async def delete(stores: ClientContext, target: str | int) -> None:
-    """Delete a channel; see `KvClient.delete`."""
+    """Delete a channel; see `ChannelClient.delete`."""
     control, channel = stores.control, await _id_of(stores, target)
     keys = ChannelKeys.of(stores.cluster, channel)
     item = await control.get(keys.meta)
@@ -96,7 +96,7 @@ async def delete(stores: ClientContext, target: str | int) -> None:
 
 
 async def purge(stores: ClientContext, target: str | int, *, dead_letters: bool, letter_id: str | None) -> int:
-    """Delete a channel's messages or dead letters; see `KvClient.purge`."""
+    """Delete a channel's messages or dead letters; see `ChannelClient.purge`."""
     if letter_id is not None and not dead_letters:
         raise SettingRefused("id", letter_id, "only a dead letter can be deleted by id; pass dead_letters=True")
     async with _joined(stores, target, "reader" if dead_letters else "producer") as member:
@@ -113,7 +113,7 @@ async def purge(stores: ClientContext, target: str | int, *, dead_letters: bool,
 
 
 async def redrive(stores: ClientContext, target: str | int, letter_id: str | None) -> int:
-    """Move dead letters back into their channel; see `KvClient.redrive`."""
+    """Move dead letters back into their channel; see `ChannelClient.redrive`."""
     # The reader role is exclusive. Another reader would delete the payloads of the letters that it sees disappear.
     async with _joined(stores, target, "reader") as member:
         mover, scan = _Redrive(member), PrefixScan(stores.control, member.keys.log(DEAD))

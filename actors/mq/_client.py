@@ -13,6 +13,7 @@ from actors._core._current import current_cell
 from actors._core._shutdown_order import SHUTDOWN_POLL_INTERVAL, wait_for_other_actors
 from actors._supervision._child import Child
 from lifecycle._util._durations import to_seconds
+from lifecycle._util._released_name import released_as
 
 from .._errors import ActorStopped, StartFailed
 from . import _admin
@@ -62,8 +63,9 @@ class ChannelOptions(TypedDict, total=False):
     retention: float | timedelta | None
 
 
-class KvClient:
-    """A channel client, which opens producers and consumers. Create it with `open_kv_client`.
+@released_as("KvClient")
+class ChannelClient:
+    """A channel client, which opens producers and consumers. Create it with `open_channels`.
 
     A channel given by name is created if needed, and one given by id must exist. `None` creates a channel without a
     name. If an existing channel has other `ChannelSettings`, opening raises ChannelDiffers and changes nothing; use
@@ -88,7 +90,7 @@ class KvClient:
         supervision.before_stop_(self._outlast_users)
 
     def __repr__(self) -> str:
-        return f"<KvClient {self._stores.instance} of {self._stores.control.uid}, {self._children.state}>"
+        return f"<ChannelClient {self._stores.instance} of {self._stores.control.uid}, {self._children.state}>"
 
     @property
     def stores(self) -> ClientContext:
@@ -304,7 +306,7 @@ class KvClient:
     async def purge(self, channel: str | int, *, dead_letters: bool = False, id: str | None = None) -> int:
         """Delete a channel's unacknowledged messages, or its `dead_letters`, and return how many there were.
 
-        Members stay open. Messages in flight are deleted too, so settling them raises DeliveryOver. With `id`, which
+        Members stay open. Messages in flight are deleted too, so settling them raises DeliveryEnded. With `id`, which
         needs `dead_letters=True`, it deletes only that dead letter.
 
         Raises ChannelNotFound, ChannelBroken, ConsumerPresent (a consumer is reading the dead letters), NoMessage (no
@@ -378,3 +380,6 @@ class KvClient:
     def _is_needed(self) -> bool:
         has_time = trio.current_time() < self._system.deadline.work - CLOSE_MARGIN
         return has_time and self._children.state == "open" and len(self._children) > 0
+
+
+KvClient = ChannelClient  # the released name

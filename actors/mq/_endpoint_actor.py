@@ -1,8 +1,8 @@
 """The base class of the producer and consumer actors.
 
-Their public handlers are synchronous and return a `Later`, and subclasses rely on that. Ordinarily the actor would then
-take its next message at once, which gives neither ordering nor backpressure. Here each handler is dispatched through
-an async wrapper that returns only when the operation behind the `Later` has finished.
+Their public handlers are synchronous and return a `DeferredReply`, and subclasses rely on that. Ordinarily the actor
+would then take its next message at once, which gives neither ordering nor backpressure. Here each handler is dispatched
+through an async wrapper that returns only when the operation behind the `DeferredReply` has finished.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Coroutine
 
     from actors._core._message import Request
-    from actors._core._reply import Later
+    from actors._core._reply import DeferredReply
 
     Operation = Callable[[], Awaitable[None]]
     AsyncHandler = Callable[[Any, Any], Coroutine[Any, Any, Any]]
@@ -39,7 +39,7 @@ class EndpointActor(Actor[M_contra]):
         handlers |= {message: _wrap_async(fn) for message, fn in cls.handlers_.async_handlers.items()}
         cls.handlers_ = HandlerTable({}, handlers)
 
-    def defer_(self, msg: Request[R], operation: Callable[[Later[R]], Awaitable[None]]) -> Later[R]:
+    def defer_(self, msg: Request[R], operation: Callable[[DeferredReply[R]], Awaitable[None]]) -> DeferredReply[R]:
         """Schedule `operation`, which must complete the returned reply to the current message `msg`."""
         cell = self.context.cell_
         envelope = cell.current

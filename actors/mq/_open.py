@@ -27,7 +27,7 @@ from ._channel._client_context import ClientContext
 from ._channel._limits import TransactionLimits
 from ._channel._peer_monitor import PeerMonitor
 from ._channel._ready_lease import ReadyLease
-from ._client import KvClient
+from ._client import ChannelClient
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
@@ -47,7 +47,7 @@ _CLIENTS_OPENED: Final = trio.lowlevel.RunVar[int]("tenure_channel_clients", def
 
 
 @asynccontextmanager
-async def open_kv_client(
+async def open_channels(
     control: str | CoordinationStore = "embedded:",
     *,
     payload: str | PayloadStore | CoordinationStore | None = None,
@@ -57,7 +57,7 @@ async def open_kv_client(
     limits: StoreLimits | None = None,
     inline: int = 4096,
     close_within: float | timedelta = 10.0,
-) -> AsyncGenerator[KvClient, None]:
+) -> AsyncGenerator[ChannelClient, None]:
     """Open a channel client for an `async with` block.
 
     `control` is the coordination store, or a URL for `open_store` with optional `limits`. `payload` stores the messages
@@ -71,7 +71,7 @@ async def open_kv_client(
     Leaving the block closes all endpoints (allowing `close_within` seconds for those still opening), and then the
     stores that were given as URLs. Raises the errors of opening the stores, and CloseFailed.
     """
-    require_trio("open_kv_client")
+    require_trio("open_channels")
     close_within = to_seconds(close_within)
     if instance is None:
         environment = simulated_environment()
@@ -112,6 +112,9 @@ async def open_kv_client(
             yield client
 
 
+open_kv_client = open_channels  # the released name
+
+
 def _peer_monitor(store: CoordinationStore, stack: AsyncExitStack) -> PeerMonitor | None:
     """If the store is a SQLite file that can be locked, hold a lock until `stack` closes and return its monitor."""
     scheme, _, path = store.uid.partition(":")
@@ -143,9 +146,9 @@ async def _supervise(stores: ClientContext, system: System) -> Supervision:
 
 
 @asynccontextmanager
-async def _client(stores: ClientContext, system: System, close_within: float) -> AsyncGenerator[KvClient, None]:
+async def _client(stores: ClientContext, system: System, close_within: float) -> AsyncGenerator[ChannelClient, None]:
     supervision = await _supervise(stores, system)
-    client = KvClient(stores, supervision, close_within)
+    client = ChannelClient(stores, supervision, close_within)
     try:
         with observed("channels", client), system.showing_("channels", client):
             yield client

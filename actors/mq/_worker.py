@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
     from actors._workers._base import WorkerRun
 
-    from ._client import ChannelOptions, KvClient
+    from ._client import ChannelClient, ChannelOptions
     from ._consumer._consumer import Consumer
 
 T = TypeVar("T")
@@ -68,7 +68,7 @@ class ChannelWorker(QueueWorkerBase[Message]):
     @overload
     def __init__(
         self,
-        client: KvClient,
+        client: ChannelClient,
         channel: str | int,
         handler: Callable[[Message], object],
         *,
@@ -82,7 +82,7 @@ class ChannelWorker(QueueWorkerBase[Message]):
     @overload
     def __init__(
         self,
-        client: KvClient,
+        client: ChannelClient,
         channel: str | int,
         handler: Callable[[T], object],
         *,
@@ -95,7 +95,7 @@ class ChannelWorker(QueueWorkerBase[Message]):
 
     def __init__(
         self,
-        client: KvClient,
+        client: ChannelClient,
         channel: str | int,
         handler: Callable[[Any], object],
         *,
@@ -204,7 +204,7 @@ class ChannelWorker(QueueWorkerBase[Message]):
         error, outcome = attempt.error, "the handler had settled it"
         if message.is_settled_:
             pass
-        elif not message.is_in_hand:
+        elif not message.is_in_flight:
             run.process.remember(message.id, attempt)
             outcome = "the consumer had lost it"
             text = "Cannot settle %s, which may run again in another process unless it was purged. Cause: %s"

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from ._cluster._cluster import Cluster as Cluster, ClusterMember as ClusterMember
-    from ._cluster._keeper import ClusterKeeper as ClusterKeeper, GetMembers as GetMembers
+    from ._cluster._keeper import ClusterActor as ClusterActor, ClusterKeeper as ClusterKeeper, GetMembers as GetMembers
     from ._errors import (
         DeliveryUnknown as DeliveryUnknown,
         NameExported as NameExported,
@@ -23,11 +23,12 @@ if TYPE_CHECKING:
         NotExported as NotExported,
         NotGranted as NotGranted,
         NotPortable as NotPortable,
+        NotSerializable as NotSerializable,
         ProcessDied as ProcessDied,
         ProcessOverran as ProcessOverran,
         RemoteFailure as RemoteFailure,
     )
-    from ._keeper import GetNode as GetNode, NodeKeeper as NodeKeeper
+    from ._keeper import GetNode as GetNode, NodeActor as NodeActor, NodeKeeper as NodeKeeper
     from ._metrics import NodeMetrics as NodeMetrics
     from ._node import Node as Node
     from ._process._in_process import in_process as in_process

@@ -7,6 +7,7 @@ import signal
 import attrs
 
 from actors._errors import ActorError
+from lifecycle._util._released_name import released_as
 
 
 class NodeError(ActorError):
@@ -46,8 +47,9 @@ class NodeLost(NodeError):
         return f"Lost node {self.node!r} ({self.why}). Call find() for new refs after it reconnects."
 
 
+@released_as("NotPortable")
 @attrs.define(eq=False)
-class NotPortable(NodeError):
+class NotSerializable(NodeError):
     """A message or its reply is too large, or cannot be serialized or deserialized. See `problem` and `__cause__`."""
 
     path: str
@@ -56,6 +58,9 @@ class NotPortable(NodeError):
 
     def __str__(self) -> str:
         return f"Cannot send {self.message_type.__qualname__} to remote actor {self.path}: {self.problem}"
+
+
+NotPortable = NotSerializable  # the released name
 
 
 @attrs.define(eq=False)
@@ -100,7 +105,7 @@ class NodeStopped(NodeError):
     node: str
 
     def __str__(self) -> str:
-        return f"Node {self.node!r} is not running. Start a NodeKeeper for it."
+        return f"Node {self.node!r} is not running. Start a NodeActor for it."
 
 
 @attrs.define(eq=False)

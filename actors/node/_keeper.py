@@ -15,6 +15,7 @@ from actors._supervision._child import Child
 from actors._supervision._policy import one_for_one
 from lifecycle import leaves
 from lifecycle._metrics._discovery import observed
+from lifecycle._util._released_name import released_as
 
 from ._snapshot import NodeSnapshot, take_snapshot
 
@@ -32,8 +33,9 @@ class GetNode(Request[NodeSnapshot]):
     shield: ClassVar[bool] = True
 
 
-class NodeKeeper(Actor[GetNode]):
-    """The actor that runs a node: `Child(NodeKeeper, node, name="node")`.
+@released_as("NodeKeeper")
+class NodeActor(Actor[GetNode]):
+    """The actor that runs a node: `Child(NodeActor, node, name="node")`.
 
     It is ready once the node is listening. After a crash it reconnects; if that happens within `NodeSettings.patience`,
     only messages in flight are affected. At shutdown it keeps the links open while other actors are stopping, then
@@ -82,3 +84,6 @@ class NodeKeeper(Actor[GetNode]):
     def get(self, msg: GetNode) -> NodeSnapshot:
         """Return a snapshot of the node."""
         return take_snapshot(self.node)
+
+
+NodeKeeper = NodeActor  # the released name

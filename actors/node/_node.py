@@ -52,7 +52,7 @@ REDIAL_DELAY: Final = 1.0
 class Node:
     """The network endpoint of an actor system.
 
-    Create it once, and run it with a `NodeKeeper` in the system whose actors it exposes. Exports and remote refs
+    Create it once, and run it with a `NodeActor` in the system whose actors it exposes. Exports and remote refs
     survive a restart of the keeper. Call its methods only from the system's thread.
     """
 
@@ -163,7 +163,7 @@ class Node:
         """Return the distributed group `name`, whose members have the actor type `specimen`.
 
         An actor joins on its own node with `node.group("workers", Worker).join(ref)`, which also lets peers send to it.
-        Each call returns the same object. Raises `WrongSpecimen` if an earlier call named another actor type.
+        Each call returns the same object. Raises `ActorTypeMismatch` if an earlier call named another actor type.
         """
         self._types.learn(specimen)
         return self._local.groups.group(name, type_name(specimen))
@@ -185,7 +185,7 @@ class Node:
 
         Raises:
             NotExported: The name is not exported.
-            WrongSpecimen: The actor is not of the type `specimen`.
+            ActorTypeMismatch: The actor is not of the type `specimen`.
             NodeStopped: The local node is not running.
         """
         self._types.learn(specimen)
@@ -207,7 +207,7 @@ class Node:
             StartFailed: The actor failed to start.
             NotGranted: This node lacks the `spawn` grant.
             NotABody: The remote node has not called `allow` for `body`.
-            NotPortable: An argument cannot be serialized.
+            NotSerializable: An argument cannot be serialized.
             DeliveryUnknown: The link broke, and the actor may have started.
             NodeStopped: The local node is not running.
         """
@@ -253,7 +253,7 @@ class Node:
     # -- lifecycle
 
     def bind(self, system: System) -> None:
-        """Attach the node to `system`. Called by `NodeKeeper`."""
+        """Attach the node to `system`. Called by `NodeActor`."""
         self._check_not_running()
         self._local.bind(system)
         if not self.is_internal_:
@@ -261,14 +261,14 @@ class Node:
 
     def _check_not_running(self) -> None:
         if self.is_running:
-            raise InvalidSetting(f"Node {self.name!r} is already running. Start only one NodeKeeper for each node.")
+            raise InvalidSetting(f"Node {self.name!r} is already running. Start only one NodeActor for each node.")
 
     def spawn_by(self, spawner: Callable[..., Awaitable[Ref[Any]]]) -> None:
-        """Set the function that starts actors on behalf of peers. Called by `NodeKeeper`."""
+        """Set the function that starts actors on behalf of peers. Called by `NodeActor`."""
         self._local.spawner = spawner
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Listen, connect to the seeds, and transfer messages until canceled. Called by `NodeKeeper`."""
+        """Listen, connect to the seeds, and transfer messages until canceled. Called by `NodeActor`."""
         self._check_not_running()
         settings = self.settings
         try:

@@ -9,7 +9,7 @@ import msgspec
 import trio
 
 from lifecycle._util._text import printable
-from transport import HttpAnswer
+from transport import HttpResponse
 
 from ._admin import ActionRejected, AdminRequest, apply_action
 from ._listing import BadQuery, TreeQuery, select
@@ -40,7 +40,7 @@ class JsonApi:
         self._index = index
         self._presenter_for = presenter_for
 
-    async def tree(self, request: HttpRequest) -> HttpAnswer:
+    async def tree(self, request: HttpRequest) -> HttpResponse:
         """`GET /tree.json?under=/path&sort=path&limit=1000&filter=text`"""
         presenter, tree = self._presenter_for(request), await self._index.refresh()
         try:
@@ -56,7 +56,7 @@ class JsonApi:
         }
         return json_answer({**presenter.present(head), "actors": rows}, presenter)
 
-    async def actor(self, request: HttpRequest) -> HttpAnswer:
+    async def actor(self, request: HttpRequest) -> HttpResponse:
         """`GET /actor.json?path=/a/b`"""
         path = parse_qs(request.query).get("path", [""])[0]
         if not path:
@@ -67,15 +67,15 @@ class JsonApi:
             return text_answer(404, f"No such actor: {path}")
         return json_answer({"format": FORMAT, **presenter.present(detail_of(cell, presenter.path_of))}, presenter)
 
-    async def stop(self, request: HttpRequest) -> HttpAnswer:
+    async def stop(self, request: HttpRequest) -> HttpResponse:
         """`POST /actor/stop` with `{"path": "/a/b"}`"""
         return self._apply("stop", request)
 
-    async def restart(self, request: HttpRequest) -> HttpAnswer:
+    async def restart(self, request: HttpRequest) -> HttpResponse:
         """`POST /actor/restart` with the same body as `stop`."""
         return self._apply("restart", request)
 
-    def _apply(self, action: AdminAction, request: HttpRequest) -> HttpAnswer:
+    def _apply(self, action: AdminAction, request: HttpRequest) -> HttpResponse:
         try:
             target = _read_target(request.body)
             apply_action(self._system, action, target.path)
@@ -86,12 +86,12 @@ class JsonApi:
         return json_answer({"status": "ordered", "order": action, "path": target.path}, self._presenter_for(request))
 
 
-def json_answer(value: object, presenter: Presenter) -> HttpAnswer:
+def json_answer(value: object, presenter: Presenter) -> HttpResponse:
     """Encode a value that has passed through `presenter`. A header tells the client if it is redacted."""
     headers = (("Tenure-Redacted", "true"),) if presenter.redacted else ()
-    return HttpAnswer(200, "application/json", msgspec.json.encode(value), headers)
+    return HttpResponse(200, "application/json", msgspec.json.encode(value), headers)
 
 
-def text_answer(status: int, line: str) -> HttpAnswer:
+def text_answer(status: int, line: str) -> HttpResponse:
     """Return an error as one printable line. It must quote nothing but the request."""
-    return HttpAnswer(status, "text/plain; charset=utf-8", printable(line, MAX_TEXT).encode() + b"\n")
+    return HttpResponse(status, "text/plain; charset=utf-8", printable(line, MAX_TEXT).encode() + b"\n")

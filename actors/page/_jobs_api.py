@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from actors.app._status import FailedJob, JobMonitor, JobStatus
-    from transport import HttpAnswer, HttpRequest
+    from transport import HttpRequest, HttpResponse
 
     from ._jobs import JobsPanel
     from ._presenter import Presenter
@@ -65,11 +65,11 @@ class JobsApi:
         self.views = {"/jobs/failed.json": self._failed}
         self.actions = {f"/jobs/{name}": partial(self._act, name) for name in ("retry", "discard")}
 
-    async def _failed(self, request: HttpRequest) -> HttpAnswer:
+    async def _failed(self, request: HttpRequest) -> HttpResponse:
         """`GET /jobs/failed.json?job=name`"""
         presenter = self._presenter_for(request)
 
-        async def list_failed(monitor: JobMonitor, job: JobStatus) -> HttpAnswer:
+        async def list_failed(monitor: JobMonitor, job: JobStatus) -> HttpResponse:
             failed = [*map(_row, await monitor.failed(job, limit=MAX_FAILED))]
             return json_answer(presenter.present({"format": FORMAT, "failed": failed}), presenter)
 
@@ -78,7 +78,7 @@ class JobsApi:
         async with self._listing[presenter.redacted]:
             return await self._with_job(name, list_failed, presenter, "Cannot list the failed jobs")
 
-    async def _act(self, action: Literal["retry", "discard"], request: HttpRequest) -> HttpAnswer:
+    async def _act(self, action: Literal["retry", "discard"], request: HttpRequest) -> HttpResponse:
         """`POST /jobs/retry` or `/jobs/discard` with `{"job": "name", "id": "ID"}`. The id null stands for all."""
         presenter = self._presenter_for(request)
         try:
@@ -86,7 +86,7 @@ class JobsApi:
         except (msgspec.MsgspecError, UnicodeError) as exc:
             return text_answer(400, f'Invalid body, expected {{"job": "name", "id": "ID" or null for all}}: {exc}')
 
-        async def apply(monitor: JobMonitor, job: JobStatus) -> HttpAnswer:
+        async def apply(monitor: JobMonitor, job: JobStatus) -> HttpResponse:
             which = "all failed jobs" if target.id is None else f"failed job {public(target.id)}"
             _log.warning("%s: %s of %s of %s requested through the dashboard", monitor.name, action, which, target.job)
             count = await (monitor.retry if action == "retry" else monitor.discard)(job, target.id)
@@ -101,10 +101,10 @@ class JobsApi:
     async def _with_job(
         self,
         name: str,
-        handle: Callable[[JobMonitor, JobStatus], Awaitable[HttpAnswer]],
+        handle: Callable[[JobMonitor, JobStatus], Awaitable[HttpResponse]],
         presenter: Presenter,
         failure: str,
-    ) -> HttpAnswer:
+    ) -> HttpResponse:
         """Call `handle` for the job called `name`. `failure` begins the response to a store error."""
         try:
             with trio.move_on_after(STORE_TIMEOUT):

@@ -11,7 +11,7 @@ from actors._core._actor import Actor
 from actors._core._handlers import handles
 from actors._core._message import Request
 from actors._core._shutdown_order import wait_for_other_actors
-from transport import HttpFile, HttpSettings, HttpSite, HttpSurface, ProbeServer, SocketClosed
+from transport import HttpFile, HttpServer, HttpSettings, HttpSite, ProbeServer, SocketClosed
 
 from ._api import JsonApi
 from ._jobs_api import JobsApi
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from actors._core._cell import Cell
-    from transport import HttpAnswer, HttpPage, HttpRequest, HttpSocket
+    from transport import HttpPage, HttpRequest, HttpResponse, HttpSocket
 
 CONTENT_TYPES: Final = {
     ".html": "text/html; charset=utf-8",
@@ -107,7 +107,7 @@ class LivePage(Actor[GetAddress]):
         )
         service = self._sources.service
         probes = None if service is None else ProbeServer.handlers_(service)
-        surface = self._surface = HttpSurface(
+        surface = self._surface = HttpServer(
             HttpSettings(host=settings.host, port=settings.port, request_bytes=MAX_REQUEST_BYTES),
             pages={**(self._pages or {}), **({} if probes is None else probes.pages)},
             actions=None if probes is None else probes.actions,
@@ -132,7 +132,7 @@ class LivePage(Actor[GetAddress]):
     def _is_authorized(self, request: HttpRequest) -> bool:
         return True
 
-    async def _open(self, surface: HttpSurface) -> None:
+    async def _open(self, surface: HttpServer) -> None:
         await surface.bind()
 
     async def _serve_http(self, stopping: trio.Event, nursery: trio.Nursery) -> None:
@@ -164,7 +164,7 @@ class LivePage(Actor[GetAddress]):
         admin_enabled = self._settings.admin_token_file is not None
         return ViewerState(self._sampler, self._panels, presenter, admin_enabled=admin_enabled)
 
-    async def _poll(self, request: HttpRequest) -> HttpAnswer:
+    async def _poll(self, request: HttpRequest) -> HttpResponse:
         return await self._polling[self._presenter_for(request)].answer(request)
 
     async def _serve_viewer(self, socket: HttpSocket) -> None:

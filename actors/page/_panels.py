@@ -28,7 +28,7 @@ from ._text import public
 
 if TYPE_CHECKING:
     from actors import System
-    from actors.mq import KvClient
+    from actors.mq import ChannelClient
     from leases import LeaseManager
     from lifecycle import Schedule, Schedules, ScheduleSnapshot, ServiceLifecycle
     from transport import HttpPage
@@ -60,7 +60,7 @@ class PageSources:
     automatically.
     """
 
-    channels: KvClient | None = None
+    channels: ChannelClient | None = None
     """A client whose cluster's channels are listed, instead of those of the system's clients."""
 
     schedules: Schedules | None = None
@@ -137,11 +137,11 @@ class Panels:
         seen = [each.snapshot() for each in running if registry is None or registry.find(each.name) is not each]
         return [*seen, *(registry.snapshot() if registry else ())]
 
-    def _clients(self) -> list[KvClient]:
+    def _clients(self) -> list[ChannelClient]:
         """Return the given client, or else one of the system's for each store and cluster."""
         if self._sources.channels is not None:
             return [self._sources.channels]
-        clients: list[KvClient] = components(self._system, "channels")
+        clients: list[ChannelClient] = components(self._system, "channels")
         return [*{(each.stores.control.uid, each.stores.cluster): each for each in clients}.values()]
 
     async def _read_channels(self) -> list[Table]:

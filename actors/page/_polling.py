@@ -20,7 +20,7 @@ from ._view import ViewerState, ViewRequest
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from transport import HttpAnswer, HttpRequest
+    from transport import HttpRequest, HttpResponse
 
     from ._presenter import Presenter
     from ._sampler import TreeSampler
@@ -76,7 +76,7 @@ class PollingViewers:
                     self._viewers = {key: viewer for key, viewer in self._viewers.items() if viewer.expires_at > now}
             self._arrived = trio.Event()
 
-    async def answer(self, request: HttpRequest) -> HttpAnswer:
+    async def answer(self, request: HttpRequest) -> HttpResponse:
         """Return the viewer's next update, or `{}` if its last one did not come from this process."""
         try:
             poll = _decode(request.header(b"tenure-view") or b"")

@@ -19,7 +19,7 @@ from ._errors import Unexpected
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from actors import ActorContext, AnyRef, Asked, Exit, Inbox, Later, Mailbox, Ref, System
+    from actors import ActorContext, AnyRef, Asked, DeferredReply, Exit, Inbox, Mailbox, Ref, System
 
 A = TypeVar("A")
 B = TypeVar("B")
@@ -37,7 +37,7 @@ DEFAULT_TIMEOUT = 1.0
 class _Received(Generic[M]):
     message: M
     sender: AnyRef | None
-    later: Later[Any] | None
+    later: DeferredReply[Any] | None
 
 
 @final
@@ -136,7 +136,7 @@ class Probe(Generic[M]):
         """Make an ask that the test has read raise `error`."""
         self._later(msg).fail(error)
 
-    def _later(self, msg: object) -> Later[Any]:
+    def _later(self, msg: object) -> DeferredReply[Any]:
         for received in self._taken:
             if received.message is msg and received.later is not None:
                 self._taken.remove(received)
@@ -183,7 +183,7 @@ class Probe(Generic[M]):
             self._ends[message.ref] = message.reason
         if isinstance(message, self._takes):
             sender = inbox.context.sender
-            later: Later[Any] | None = inbox.later(msg) if isinstance(message, Request) else None
+            later: DeferredReply[Any] | None = inbox.later(msg) if isinstance(message, Request) else None
             if later is not None and later.abandoned:
                 later = None  # sent with tell or send
             self._unread.append(_Received(cast("M", msg), sender, later))

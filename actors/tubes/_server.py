@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from actors._core._ref import Ref
-    from actors._core._reply import Later
+    from actors._core._reply import DeferredReply
 
     from ._owner._slots import Slots
 
@@ -135,7 +135,7 @@ class TubeServer(ServerBase[Connect | GetAddresses | Drain]):
             await self._slots.close()
 
     @handles(Connect)
-    def connect(self, msg: Connect) -> Later[None]:
+    def connect(self, msg: Connect) -> DeferredReply[None]:
         """See `Connect`."""
         later = self.context.later(msg)
 
@@ -160,7 +160,7 @@ class TubeServer(ServerBase[Connect | GetAddresses | Drain]):
         return (*map(name_of, (*self._given, *self._own)), *simulated)
 
     @handles(Drain)
-    def drain(self, msg: Drain) -> Later[None]:
+    def drain(self, msg: Drain) -> DeferredReply[None]:
         """See `Drain`."""
         server, later = self._server, self.context.later(msg)
 

@@ -9,7 +9,7 @@ import trio
 from _jobs import Order, Tally, argument, main
 
 from actors.app import App
-from actors.mq import open_kv_client
+from actors.mq import open_channels
 
 app = App("bench")
 tallies: list[Tally] = []
@@ -46,7 +46,7 @@ async def install(url: str) -> None:
 
 
 async def count_unfinished(url: str) -> int:
-    async with open_kv_client(url, cluster=app.name) as kv:
+    async with open_channels(url, cluster=app.name) as kv:
         return (await kv.channel(noop.name)).messages
 
 

@@ -12,7 +12,7 @@ from _link import main
 from _trio_link import TrioLink, print_address, wait_for_eof
 
 from actors import Actor, Child, Ref, Request, handles, one_for_one, open_system
-from actors.node import Node, NodeKeeper, NodeSettings
+from actors.node import Node, NodeActor, NodeSettings
 
 TOKEN = b"for benchmarks only"
 
@@ -85,7 +85,7 @@ async def connect(address: str) -> AsyncIterator[TenureLink]:
     """Start a node and look up the server's actors."""
     async with open_system(name="near", shutdown_within=5) as system:
         node = Node(NodeSettings("near", seeds=[address], token=TOKEN))
-        await system.supervise(one_for_one(), Child(NodeKeeper, node, name="node"))
+        await system.supervise(one_for_one(), Child(NodeActor, node, name="node"))
         echo, sink = await node.find("asked", EchoActor, at="far"), await node.find("told", SinkActor, at="far")
         yield TenureLink(echo, sink)
 
@@ -96,7 +96,7 @@ async def serve() -> None:
         node = Node(NodeSettings("far", listen=["tcp://127.0.0.1:0"], token=TOKEN))
         node.export(await system.spawn(EchoActor), "asked")
         node.export(await system.spawn(SinkActor), "told")
-        await system.supervise(one_for_one(), Child(NodeKeeper, node, name="node"))
+        await system.supervise(one_for_one(), Child(NodeActor, node, name="node"))
         print_address(node.addresses[0])
         await wait_for_eof()
 

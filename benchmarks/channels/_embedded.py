@@ -9,7 +9,7 @@ from typing import Final
 
 import trio
 
-from actors.mq import Consumer, open_kv_client
+from actors.mq import Consumer, open_channels
 from benchmarks._common._harness import Case, Stopwatch, trio_case
 from benchmarks.channels._engines import as_array
 from benchmarks.channels._sizes import SHAPES, SIZES
@@ -68,7 +68,7 @@ async def _channel(
         message = await consumer.get()
         await message.ack()
 
-    async with open_kv_client() as client:
+    async with open_channels() as client:
         ends = [await client.open_producer("bench", capacity=capacity) for _ in range(producers)]
         takes = [partial(take, await client.open_consumer("bench")) for _ in range(consumers)]
         puts = [partial(producer.put, payload) for producer in ends]

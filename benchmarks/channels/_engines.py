@@ -7,12 +7,12 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 
-from actors.mq import Outgoing, open_kv_client
+from actors.mq import Outgoing, open_channels
 from benchmarks._peers._flow import Job
 from leases import StoreLimits
 
 if TYPE_CHECKING:
-    from actors.mq import KvClient
+    from actors.mq import ChannelClient
 
 Put = Callable[[list[bytes]], Awaitable[object]]
 """Puts a batch and returns when it is durable."""
@@ -39,7 +39,7 @@ class Engine(Protocol):
 class Channel:
     """The Tenure adapter. All members share one client."""
 
-    def __init__(self, client: KvClient, job: Job) -> None:
+    def __init__(self, client: ChannelClient, job: Job) -> None:
         self._client = client
         self._job = job
 
@@ -86,7 +86,7 @@ def as_array(body: bytes) -> memoryview:
 @asynccontextmanager
 async def _channels(job: Job) -> AsyncGenerator[Engine, None]:
     control, payload = job.urls
-    async with open_kv_client(control, payload=payload, limits=LIMITS) as client:
+    async with open_channels(control, payload=payload, limits=LIMITS) as client:
         yield Channel(client, job)
 
 

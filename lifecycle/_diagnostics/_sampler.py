@@ -76,7 +76,7 @@ class DiagnosticsSampler:
         return last
 
     def page(self) -> tuple[int, str, bytes]:
-        """Return the HTTP status, content type and JSON snapshot, for `pages` of `transport.HttpSurface`.
+        """Return the HTTP status, content type and JSON snapshot, for `pages` of `transport.HttpServer`.
 
         Do not expose the page publicly if the options include names.
         """

@@ -65,7 +65,7 @@ class Collector:
 
     @property
     def page(self) -> Callable[[], tuple[int, str, bytes]]:
-        """A function that returns the metrics as status, content type and body, for `pages` of `transport.HttpSurface`.
+        """A function that returns the metrics as status, content type and body, for `pages` of `transport.HttpServer`.
 
         Use `metrics_page` to serve several collectors together.
         """

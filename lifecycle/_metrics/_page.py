@@ -29,7 +29,7 @@ class Collecting(Protocol):
 
 
 def metrics_page(*collectors: Collecting) -> Callable[[], tuple[int, str, bytes]]:
-    """Combine `collectors` into one endpoint for `pages` of `transport.HttpSurface`.
+    """Combine `collectors` into one endpoint for `pages` of `transport.HttpServer`.
 
     Accepts Tenure's collectors, such as `RuntimeMetrics`, and any others, such as `prometheus_client.REGISTRY`.
     Collectors of the same class are distinguished by a name label, so give systems, nodes and managers unique names.

@@ -1,5 +1,5 @@
 """The HTTP server for health probes, metrics and the dashboard.
 
-`HttpSurface` serves one request per connection, with limits on size, time and concurrency. `HttpExchange` parses it
+`HttpServer` serves one request per connection, with limits on size, time and concurrency. `HttpExchange` parses it
 without I/O. `HttpRoutes` serves simple handlers, and `HttpSite` adds files, WebSockets and browser security checks.
 """

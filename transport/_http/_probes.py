@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, final
 
 from ._request import json_body
-from ._server import HttpSurface
+from ._server import HttpServer
 from ._settings import HttpSettings
 
 if TYPE_CHECKING:
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 @final
 class ProbeHandlers:
-    """The probe handlers of one service, for use with any `HttpSurface`."""
+    """The probe handlers of one service, for use with any `HttpServer`."""
 
     def __init__(self, lifecycle: ServiceLifecycle) -> None:
         self._lifecycle = lifecycle
@@ -48,7 +48,7 @@ class ProbeHandlers:
 
 
 @final
-class ProbeServer(HttpSurface):
+class ProbeServer(HttpServer):
     """An HTTP server for a service's health checks. Pass it to `ServiceLifecycle.start`.
 
     `GET /livez` and `GET /readyz` return 200 or 503. `POST /drainz` requires the admin token and requests a shutdown

@@ -8,6 +8,8 @@ from typing import final
 import attrs
 import h11
 
+from lifecycle._util._released_name import released_as
+
 
 @attrs.frozen
 class HttpRequest:
@@ -27,14 +29,18 @@ class HttpRequest:
         return next((value for key, value in self.headers if key == name), None)
 
 
+@released_as("HttpAnswer")
 @attrs.frozen
-class HttpAnswer:
+class HttpResponse:
     """An HTTP response. The server adds the framing headers."""
 
     status: int
     content_type: str
     body: bytes
     headers: tuple[tuple[str, str], ...] = ()
+
+
+HttpAnswer = HttpResponse  # the released name
 
 
 class HttpRefused(Exception):
@@ -62,9 +68,9 @@ def json_body(**fields: str) -> bytes:
     return json.dumps(fields).encode() + b"\n"
 
 
-def error_response(status: int, headers: tuple[tuple[str, str], ...] = ()) -> HttpAnswer:
+def error_response(status: int, headers: tuple[tuple[str, str], ...] = ()) -> HttpResponse:
     """Return an error response that reveals only its status."""
-    return HttpAnswer(status, "application/json", json_body(status=REASONS.get(status, "Error").lower()), headers)
+    return HttpResponse(status, "application/json", json_body(status=REASONS.get(status, "Error").lower()), headers)
 
 
 @final
@@ -125,7 +131,7 @@ class HttpExchange:
             return b""
         return self._connection.send(h11.InformationalResponse(status_code=100, headers=[])) or b""
 
-    def render(self, answer: HttpAnswer) -> bytes:
+    def render(self, answer: HttpResponse) -> bytes:
         """Encode a response. Raises `h11.LocalProtocolError` if it is invalid."""
         headers = [("Connection", "close"), *answer.headers]
         if answer.status != 304:

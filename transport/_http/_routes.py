@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, final
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._logs import get_logger
 
-from ._request import HttpAnswer, HttpRequest, error_response
+from ._request import HttpRequest, HttpResponse, error_response
 
 if TYPE_CHECKING:
     from ._admin_token import AdminToken
@@ -30,7 +30,7 @@ class HttpRoutes:
         self._pages = dict(pages)
         self._actions = dict(actions)
 
-    async def answer(self, request: HttpRequest, token: AdminToken | None) -> HttpAnswer:
+    async def answer(self, request: HttpRequest, token: AdminToken | None) -> HttpResponse:
         """Return the response. Raises only `Cancelled`. Without a token, every POST is rejected."""
         page, action = self._pages.get(request.path), self._actions.get(request.path)
         if page is None and action is None:
@@ -47,12 +47,12 @@ class HttpRoutes:
         return await self._call_handler(action, request.path)
 
     @staticmethod
-    async def _call_handler(page: HttpPage, path: str) -> HttpAnswer:
+    async def _call_handler(page: HttpPage, path: str) -> HttpResponse:
         try:
             # A large page, such as the metrics, can let other tasks run while it is rendered.
             render = getattr(page, "render_async_", None)
             status, content_type, body = page() if render is None else await render()
-            return HttpAnswer(status, content_type, body)
+            return HttpResponse(status, content_type, body)
         except Exception as error:
             report_caught(error, f"the HTTP handler for {path}")
             _log.exception("HTTP handler for %s failed", path)

@@ -15,11 +15,12 @@ from lifecycle._util._accept import AcceptPolicy
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._fork import close_in_child
 from lifecycle._util._logs import get_logger
+from lifecycle._util._released_name import released_as
 from lifecycle._util._text import printable
 from transport._errors import AcceptFailed, ListenFailed, NotBound, SocketClosed
 
 from ._admin_token import AdminToken
-from ._request import HttpAnswer, HttpExchange, HttpGone, HttpRefused, HttpRequest, error_response
+from ._request import HttpExchange, HttpGone, HttpRefused, HttpRequest, HttpResponse, error_response
 from ._routes import HttpPage, HttpRoutes
 from ._settings import HttpSettings
 
@@ -43,7 +44,8 @@ class _Listener(Protocol):
     async def accept(self) -> HalfCloseableStream: ...
 
 
-class HttpSurface:
+@released_as("HttpSurface")
+class HttpServer:
     """An HTTP server.
 
     Call `run`, or pass it to `ServiceLifecycle.start`, which calls `bind`, `serve` and `close`. An invalid request gets
@@ -177,14 +179,14 @@ class HttpSurface:
         """Return whether the request carries the admin token."""
         return self._token is not None and self._token.admits(request.header(b"authorization"))
 
-    async def answer_(self, request: HttpRequest) -> HttpAnswer | WebSocketUpgrade:
+    async def answer_(self, request: HttpRequest) -> HttpResponse | WebSocketUpgrade:
         """Apply the access checks and route the request. Raises only `Cancelled`."""
         if self._site is not None and self._site.has(request.path):
             return await self._site.answer(request, self._token)
         return await self._routes.answer(request, self._token)
 
     @staticmethod
-    def error_(status: int) -> HttpAnswer:
+    def error_(status: int) -> HttpResponse:
         """Return the standard error response for `status`."""
         return error_response(status)
 
@@ -259,7 +261,7 @@ class HttpSurface:
             return
         except HttpRefused as exc:
             answer = error_response(exc.status)
-        if not isinstance(answer, HttpAnswer):
+        if not isinstance(answer, HttpResponse):
             await self._serve_websocket(stream, exchange, answer)
             return
         with trio.move_on_after(self._settings.write_timeout) as scope:
@@ -292,7 +294,7 @@ class HttpSurface:
             raise HttpGone
         raise HttpRefused(408)
 
-    def _render(self, exchange: HttpExchange, answer: HttpAnswer) -> bytes:
+    def _render(self, exchange: HttpExchange, answer: HttpResponse) -> bytes:
         try:
             return exchange.render(answer)
         except Exception:
@@ -319,3 +321,6 @@ class HttpSurface:
                 yield scope
             finally:
                 self._interruptible.discard(scope)
+
+
+HttpSurface = HttpServer  # the released name

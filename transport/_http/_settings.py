@@ -21,7 +21,7 @@ class HttpSettings:
     """The IP address to listen on, or `localhost`. A non-loopback address exposes the server and its admin token."""
 
     port: int = 0
-    """The TCP port. 0 selects a free one; see `HttpSurface.address`."""
+    """The TCP port. 0 selects a free one; see `HttpServer.address`."""
 
     connections: int = 64
     """Maximum concurrent connections, 1 to 4096. Further ones wait in the listen backlog."""

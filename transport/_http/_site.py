@@ -16,14 +16,14 @@ from lifecycle._util._address import is_ip_address
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._logs import get_logger
 
-from ._request import HttpAnswer, HttpRequest, error_response
+from ._request import HttpRequest, HttpResponse, error_response
 from ._settings import without_brackets
 from ._websocket import HttpSocket, accept_headers
 
 if TYPE_CHECKING:
     from ._admin_token import AdminToken
 
-HttpView = Callable[[HttpRequest], Awaitable[HttpAnswer]]
+HttpView = Callable[[HttpRequest], Awaitable[HttpResponse]]
 """An async HTTP handler with a 10-second timeout. An exception is logged and produces status 500."""
 
 HttpConversation = Callable[[HttpSocket], Awaitable[None]]
@@ -66,13 +66,13 @@ class HttpFile:
     def __attrs_post_init__(self) -> None:
         object.__setattr__(self, "etag", f'"{hashlib.sha256(self.body).hexdigest()[:20]}"')
 
-    def answer(self, request: HttpRequest) -> HttpAnswer:
+    def answer(self, request: HttpRequest) -> HttpResponse:
         """Return the file, or status 304 if the client's copy is current."""
         headers = (("ETag", self.etag), ("Cache-Control", "no-cache"))
         known = (request.header(b"if-none-match") or b"").decode("latin-1")
         if self.etag in (tag.strip().removeprefix("W/") for tag in known.split(",")):
-            return HttpAnswer(304, self.content_type, b"", headers)
-        return HttpAnswer(200, self.content_type, self.body, headers)
+            return HttpResponse(304, self.content_type, b"", headers)
+        return HttpResponse(200, self.content_type, self.body, headers)
 
 
 @final
@@ -114,11 +114,11 @@ class HttpSite:
         """Return whether the site has a route for `path`."""
         return any(path in paths for paths in (self.files, self.views, self.actions, self.talks))
 
-    async def answer(self, request: HttpRequest, token: AdminToken | None) -> HttpAnswer | WebSocketUpgrade:
+    async def answer(self, request: HttpRequest, token: AdminToken | None) -> HttpResponse | WebSocketUpgrade:
         """Return the response or the accepted WebSocket upgrade. Raises only `Cancelled`."""
         status = self._refused(request)
         if status == 421:
-            return HttpAnswer(status, "text/plain; charset=utf-8", UNKNOWN_HOST_BODY)
+            return HttpResponse(status, "text/plain; charset=utf-8", UNKNOWN_HOST_BODY)
         if status is not None:
             return error_response(status)
         talk = self.talks.get(request.path)
@@ -156,7 +156,7 @@ class HttpSite:
         host = (request.header(b"host") or b"").decode("latin-1").strip().lower()
         return asked_by == host or asked_by in self.hosts
 
-    async def _answer(self, request: HttpRequest, token: AdminToken | None) -> HttpAnswer:
+    async def _answer(self, request: HttpRequest, token: AdminToken | None) -> HttpResponse:
         path, reads = request.path, request.method in ("GET", "HEAD")
         if path in self.files and reads:
             return self.files[path].answer(request)
@@ -168,14 +168,14 @@ class HttpSite:
             if not self.permits_(request):
                 return error_response(403) if token is None else error_response(401, (("WWW-Authenticate", "Bearer"),))
             if not self._is_same_origin(request):
-                return HttpAnswer(403, "text/plain; charset=utf-8", CROSS_ORIGIN_BODY)
+                return HttpResponse(403, "text/plain; charset=utf-8", CROSS_ORIGIN_BODY)
         # CSRF protection: an HTML form cannot send this content type.
         if (request.header(b"content-type") or b"").partition(b";")[0].strip().lower() != b"application/json":
             return error_response(415)
         return await _call_handler(self.actions[path], request)
 
 
-async def _call_handler(view: HttpView, request: HttpRequest) -> HttpAnswer:
+async def _call_handler(view: HttpView, request: HttpRequest) -> HttpResponse:
     try:
         with trio.move_on_after(VIEW_TIMEOUT):
             return await view(request)

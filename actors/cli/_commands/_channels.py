@@ -205,11 +205,11 @@ async def _list_dead_letters(
     url: str, channel: int, payload: str | None, cluster: str, limit: int | None, as_json: bool
 ) -> int:
     """Print a channel's dead letters and return the exit status."""
-    from actors.mq import open_kv_client
+    from actors.mq import open_channels
 
     from ._channels_dead_letters import DEFAULT_LIMIT, print_dead_letters
 
-    async with open_kv_client(url, payload=payload, cluster=cluster) as kv:
+    async with open_channels(url, payload=payload, cluster=cluster) as kv:
         await print_dead_letters(kv, channel, limit or (_LARGEST if as_json else DEFAULT_LIMIT), as_json)
     return 0
 
@@ -224,9 +224,9 @@ async def _change(
     letter_id: str | None,
 ) -> int:
     """Apply one action to a channel, print the result and return the exit status."""
-    from actors.mq import open_kv_client
+    from actors.mq import open_channels
 
-    async with open_kv_client(url, payload=payload, cluster=cluster) as kv:
+    async with open_channels(url, payload=payload, cluster=cluster) as kv:
         if action == "delete":
             await kv.delete(channel)
             print(f"Deleted channel {channel}.")

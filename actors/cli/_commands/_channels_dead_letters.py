@@ -10,7 +10,7 @@ from actors.cli._format import plain, printable, shortened, timestamp
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from actors.mq import FailedMessage, KvClient
+    from actors.mq import ChannelClient, FailedMessage
 
 DEFAULT_LIMIT: Final = 100
 """Dead letters to print as text. JSON has no default limit."""
@@ -18,7 +18,7 @@ DEFAULT_LIMIT: Final = 100
 _PAGE: Final = 1000
 
 
-async def print_dead_letters(kv: KvClient, channel: int, limit: int, as_json: bool) -> None:
+async def print_dead_letters(kv: ChannelClient, channel: int, limit: int, as_json: bool) -> None:
     """Print the oldest `limit` dead letters, one page at a time so that memory is bounded."""
     count, last = 0, None
     while count < limit and (page := await kv.dead_letters(channel, limit=min(_PAGE, limit - count), after=last)):

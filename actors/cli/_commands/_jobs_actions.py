@@ -12,7 +12,7 @@ import attrs
 from actors.app._status import FailedJob, JobMonitor, JobStatus
 from actors.cli._format import columns, duration, plain, printable, shortened, timestamp
 from actors.cli._help import UsageError, fail, page, redact
-from actors.mq import ConsumerPresent, open_kv_client
+from actors.mq import ConsumerPresent, open_channels
 
 from ._channels_dead_letters import DEFAULT_LIMIT
 
@@ -41,7 +41,7 @@ class JobsCommand:
 
     async def run(self) -> int:
         """Print the result and return the exit status. Raises `UsageError`, and channel and store errors."""
-        async with open_kv_client(self.url, cluster=self.app.name) as kv:
+        async with open_channels(self.url, cluster=self.app.name) as kv:
             monitor = JobMonitor(kv, self.app.registry_.jobs)
             known = await monitor.jobs()
             jobs = [job for job in known if self.name in (None, job.name)]

@@ -13,7 +13,7 @@ from actors import Child, Supervisor, one_for_one, open_system
 from actors.demo._files import list_files
 from actors.demo._pipeline import require_files, until_stopped
 from actors.metadata_io import MetadataIo
-from actors.mq import ChannelWorker, open_kv_client
+from actors.mq import ChannelWorker, open_channels
 from actors.node import in_process
 from actors.page import GetAddress, LivePage, PageSettings, PageSources
 from actors.scheduled import ScheduledTask
@@ -28,7 +28,7 @@ from ._worker import CHANNEL, RETENTION, TUBE, worker
 if TYPE_CHECKING:
     from actors import System
     from actors.demo._settings import Settings
-    from actors.mq import KvClient
+    from actors.mq import ChannelClient
     from lifecycle import ServiceContext, ShutdownReport
 
 STALL_TIMEOUT = 120.0
@@ -76,7 +76,7 @@ class _Service:
         try:
             async with (
                 open_system(context, name="checksums", shutdown_within=settings.within) as system,
-                open_kv_client(self._store_url, system=system, instance="demo") as client,
+                open_channels(self._store_url, system=system, instance="demo") as client,
             ):
                 monitor = Monitor(client.stores.control, manifest, self._result, terminal)
                 with trio.CancelScope() as scope, until_stopped(system):
@@ -93,7 +93,7 @@ class _Service:
             self._result.recorded = len(manifest.saved)
             announce(terminal, "")
 
-    async def _start(self, system: System, client: KvClient, monitor: Monitor) -> str:
+    async def _start(self, system: System, client: ChannelClient, monitor: Monitor) -> str:
         """Start the actors and return the tube server's address. The client has started its own lease keepalive."""
         settings, manifest = self._settings, monitor.manifest
         page = await system.spawn(LivePage, PageSettings(port=0), PageSources(channels=client), name="dashboard")

@@ -10,7 +10,7 @@ from pathlib import Path
 import trio
 
 from actors import Child, Inbox, one_for_one
-from actors.mq import open_kv_client
+from actors.mq import open_channels
 from actors.tubes import TubeJob, TubeWorker
 from leases import NO_LEASE, KeyExists
 
@@ -40,7 +40,7 @@ async def worker(inbox: Inbox[None], root: str, store_url: str, tube_address: st
         await producer.put(json.dumps([path, await checksum(Path(root), path)]).encode())
 
     async with (
-        open_kv_client(store_url, system=inbox.context.system) as client,
+        open_channels(store_url, system=inbox.context.system) as client,
         client.producer(CHANNEL, retention=RETENTION) as producer,
     ):
         store = client.stores.control

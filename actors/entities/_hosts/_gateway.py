@@ -22,7 +22,7 @@ from ._protocol import Invoke, MessagesDue, PartitionsMoved, Response, encode_re
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from actors._core._reply import Ask, Later
+    from actors._core._reply import Ask, DeferredReply
     from actors.entities._runtime._activations import ActivationTable
     from actors.entities._runtime._call import Result
 
@@ -46,12 +46,12 @@ class Gateway(Actor[Invoke | MessagesDue | PartitionsMoved]):
         self._local = local
         self._on_due = on_due
         self._on_refusal = on_refusal
-        self._pending: dict[Call, tuple[Ask, Later[Response], bytes]] = {}
+        self._pending: dict[Call, tuple[Ask, DeferredReply[Response], bytes]] = {}
         self._accepted: OrderedDict[bytes, None] = OrderedDict()
         """The attempts that a later call of their key may follow. Forgetting one only costs a retry."""
 
     @handles(Invoke)
-    def invoke(self, msg: Invoke) -> Later[Response]:
+    def invoke(self, msg: Invoke) -> DeferredReply[Response]:
         cell, shared = self.context.cell_, self._shared
         assert cell.current is not None
         _, _, ask = item = cell.current

@@ -11,7 +11,7 @@ from actors._core._actor import Actor
 from actors._core._reply import Ask
 from actors._errors import ActorError
 from actors.entities._errors import path_of
-from actors.node import NotDelivered, NotPortable
+from actors.node import NotDelivered, NotSerializable
 
 from ._protocol import Invoke, MessagesDue, PartitionsMoved, Response, decode_result
 
@@ -166,7 +166,7 @@ class Peer:
         try:
             if not box.offer((invoke, None, ask)):
                 box.add_blocked_send((invoke, None, ask))
-        except NotPortable as error:
+        except NotSerializable as error:
             return NotDelivered(path_of(call.entity), error.problem)
         self.in_flight.setdefault(call.entity, {})[attempt] = ask
         call.interrupt = ask.cancel
@@ -192,7 +192,7 @@ class _ForwardedCall(Ask):
         self._end(decode_result(self._call, value), value.may_be_applied)
 
     def fail(self, error: BaseException) -> None:
-        if isinstance(error, NotPortable):  # It is over the peer's size limit.
+        if isinstance(error, NotSerializable):  # It is over the peer's size limit.
             self._end(NotDelivered(path_of(self._call.entity), error.problem), False)
         else:
             self._end(str(error), not isinstance(error, NotDelivered))

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, Literal, TypeVar
 import msgspec
 
 from leases import NewerFormat, RecordDamaged
+from lifecycle._util._released_name import released_as
 from lifecycle._util._struct import Struct, field
 
 if TYPE_CHECKING:
@@ -105,7 +106,8 @@ class DeliveryOptions(Struct, frozen=True, array_like=True):
     expires: float = 0.0
 
 
-class Fate(Struct, frozen=True, array_like=True):
+@released_as("Fate")
+class DeadLetterInfo(Struct, frozen=True, array_like=True):
     """The cause of a dead letter: the `reason`, its failed `deliveries`, and its original `producer` and `number`.
 
     `id` is the message's id. `error` is the type and text of the last exception, up to 1,000 characters, and `crashed`
@@ -119,6 +121,9 @@ class Fate(Struct, frozen=True, array_like=True):
     id: str = ""
     error: str = ""
     crashed: bool = False
+
+
+Fate = DeadLetterInfo  # the released name
 
 
 class PayloadRef(Struct, frozen=True, array_like=True):
@@ -152,7 +157,7 @@ class Batch(Struct, array_like=True, gc=False):
     weight: Weight
     bodies: Annotated[list[bytes | PayloadRef], msgspec.Meta(min_length=1)]
     traits: dict[int, DeliveryOptions] | None = None
-    fate: Fate | None = None
+    fate: DeadLetterInfo | None = None
     before: int = 0
     bundle: str = ""
     stream: str = ""

@@ -59,7 +59,7 @@ class ChannelSettings:
     A message becomes a dead letter after `max_deliveries` failures (default 10). Beyond `max_dead_letters` (default
     10,000), `dead_letter_policy` applies: "drop_oldest" (default) or "drop_newest".
 
-    `KvClient.configure` changes the stored settings. A `ChannelWorker` uses its own `ttl`, `max_deliveries` and
+    `ChannelClient.configure` changes the stored settings. A `ChannelWorker` uses its own `ttl`, `max_deliveries` and
     dead-letter limits, if it has them, instead of the stored ones.
 
     Raises SettingRefused for an invalid value.

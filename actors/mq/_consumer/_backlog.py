@@ -386,7 +386,7 @@ class Backlog:
 
     # ---------------------------------------------------------------- settling
 
-    def is_in_hand(self, item: UnackedMessage, attempt: int) -> bool:
+    def is_in_flight(self, item: UnackedMessage, attempt: int) -> bool:
         """Return whether `attempt` is the message's current delivery."""
         return item.attempt == attempt and item in self.in_flight
 

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 @final
 class Consumer(ChannelEndpoint):
-    """A reader of a channel: `async for message in consumer`. Open it with `KvClient.consumer`.
+    """A reader of a channel: `async for message in consumer`. Open it with `ChannelClient.consumer`.
 
     Settle each message with `ack` or `nack`; unsettled ones are redelivered after the consumer closes. Several tasks
     may read concurrently, and each message goes to one of them.
@@ -95,7 +95,7 @@ class Consumer(ChannelEndpoint):
     async def flush(self) -> None:
         """Wait until all earlier acks and nacks are written to the store. A checkpoint; cancelling it cancels no write.
 
-        Raises DeliveryOver if an ack since the last flush could not be written, because the consumer lost its lease or
+        Raises DeliveryEnded if an ack since the last flush could not be written, because the consumer lost its lease or
         its sub-channel. That message may be delivered again.
         """
         await self._subscriber.receiver.flush()

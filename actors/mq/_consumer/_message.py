@@ -10,12 +10,12 @@ from trio.lowlevel import current_task, in_trio_run
 
 from actors._workers._failures import describe_failure, is_permanent
 from actors.mq._channel._keys import producer_of
-from actors.mq._errors import DeliveryOver
+from actors.mq._errors import DeliveryEnded
 from actors.mq._payload._typed import decode_as
 from lifecycle._util._durations import to_seconds
 
 if TYPE_CHECKING:
-    from actors.mq._channel._records import Fate
+    from actors.mq._channel._records import DeadLetterInfo
     from actors.mq._payload._codec import Content, Scalar, Unpacked
 
     from ._progress import UnackedMessage
@@ -28,7 +28,7 @@ class Message:
     """A delivered message. Settle it once, with `ack` or `nack`.
 
     It is redelivered if it is not settled within `ack_within` seconds or before its consumer closes. Settling or
-    extending it raises DeliveryOver once this delivery has ended.
+    extending it raises DeliveryEnded once this delivery has ended.
     """
 
     __slots__ = ("_attempt", "_feed", "_item", "deliveries", "headers", "is_settled_", "payload")
@@ -54,10 +54,12 @@ class Message:
         return self._feed
 
     @property
-    def is_in_hand(self) -> bool:
+    def is_in_flight(self) -> bool:
         """Whether this delivery is still in flight: not settled, timed out or lost."""
         item, feed = self._item, self._feed
         return item.attempt == self._attempt and item in feed.backlog.in_flight and not feed.is_over
+
+    is_in_hand = is_in_flight  # the released name
 
     @property
     def id(self) -> str:
@@ -75,7 +77,7 @@ class Message:
         return self._item.put_at
 
     @property
-    def fate(self) -> Fate | None:
+    def fate(self) -> DeadLetterInfo | None:
         """The cause of a dead letter, or None for other messages."""
         return self._item.entry.fate
 
@@ -151,6 +153,6 @@ class Message:
         self._feed, self._item, self._attempt = redelivery._feed, redelivery._item, redelivery._attempt
 
     def _current_delivery(self) -> tuple[SubChannelReader, UnackedMessage]:
-        if not self.is_in_hand:
-            raise DeliveryOver(self.id)
+        if not self.is_in_flight:
+            raise DeliveryEnded(self.id)
         return self._feed, self._item

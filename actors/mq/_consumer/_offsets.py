@@ -13,7 +13,7 @@ from actors.mq._channel._records import (
     FORMAT,
     AckBitmap,
     Batch,
-    Fate,
+    DeadLetterInfo,
     Offsets,
     Total,
     batch_format,
@@ -246,7 +246,7 @@ class OffsetWriter:
             self._membership.dead_letters += 1
         number = int(item.id_in(self._sub).rpartition("/")[2])  # its number before any move
         producer = producer_of(item.entry.progress.producer)
-        fate = item.entry.fate or Fate(
+        fate = item.entry.fate or DeadLetterInfo(
             item.reason, item.failed_deliveries, producer, number, item.id_in(self._sub), item.error, item.is_crashed
         )
         batch = Batch(batch_format([item.body]), item.put_at, 1, [item.body], None, fate)

@@ -44,13 +44,13 @@ class PrefetchEntry:
         self.was_started: bool = False
 
     @property
-    def is_in_hand(self) -> bool:
+    def is_in_flight(self) -> bool:
         """Whether the backlog still lists this attempt as in flight."""
         return self.item.attempt == self.attempt and self.item in self.feed.backlog.in_flight
 
     def extend(self) -> None:
         """Restart its ack timeout."""
-        if self.is_in_hand:
+        if self.is_in_flight:
             self.feed.extend(self.item)
 
 
@@ -122,7 +122,7 @@ class Prefetcher:
             if slot.content is None or stream in fetching:
                 fetching.add(stream)
                 continue
-            if not slot.is_in_hand:  # a sub-channel was lost, or it was recalled behind an isolated message
+            if not slot.is_in_flight:  # a sub-channel was lost, or it was recalled behind an isolated message
                 if slot in self.slots:
                     self.slots.remove(slot)
                 continue
@@ -149,7 +149,7 @@ class Prefetcher:
 
     def count(self, feed: SubChannelReader) -> int:
         """Return how many of a feed's messages are prefetched."""
-        return sum(slot.feed is feed and slot.is_in_hand for slot in self.slots)
+        return sum(slot.feed is feed and slot.is_in_flight for slot in self.slots)
 
     def recall(self, feed: SubChannelReader, first: UnackedMessage | None = None) -> None:
         """Requeue a feed's prefetched messages: all, or those that must follow the redelivery of `first`."""
@@ -164,7 +164,7 @@ class Prefetcher:
 
     def _put_back(self, slots: list[PrefetchEntry]) -> None:
         for slot in reversed(slots):
-            if slot.is_in_hand:
+            if slot.is_in_flight:
                 if slot.item.is_started:
                     slot.feed.cancel_start(slot.item)
                 slot.feed.backlog.requeue(slot.item)
@@ -180,7 +180,7 @@ class Prefetcher:
     async def _expire_start(self, slot: PrefetchEntry) -> None:
         await slot.feed.flush()
         await trio.sleep(UNCLAIMED_FOR)
-        if slot in self.slots and slot.is_in_hand:
+        if slot in self.slots and slot.is_in_flight:
             slot.feed.cancel_start(slot.item)
             self._on_ready()
 
@@ -211,7 +211,7 @@ class Prefetcher:
         for slot, name in zip(part, names, strict=True):
             if slot not in self.slots:
                 continue  # requeued during the fetch
-            slot.content = content_of(slot.feed, slot.item, found.get(name)) if slot.is_in_hand else None
+            slot.content = content_of(slot.feed, slot.item, found.get(name)) if slot.is_in_flight else None
             if slot.content is None:
                 self.slots.remove(slot)
         self._on_ready()

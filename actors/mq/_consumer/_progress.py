@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
     import trio
 
-    from actors.mq._channel._records import Batch, DeliveryOptions, Fate, Origin
+    from actors.mq._channel._records import Batch, DeadLetterInfo, DeliveryOptions, Origin
 
     from ._ready_queue import ProducerQueue
 
@@ -143,7 +143,7 @@ class StoredBatch(Struct, eq=False):
     count: int
     left: int
     at: float
-    fate: Fate | None
+    fate: DeadLetterInfo | None
     bundle: str = ""  # the payload to delete with it
     is_gone: bool = False  # deleted by another client
 

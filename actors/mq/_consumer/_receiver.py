@@ -12,8 +12,8 @@ import trio
 from actors._workers._process import Attempt, ProcessJobs, process_jobs
 from actors.mq._channel._records import PayloadRef
 from actors.mq._channel._settings import check_integer
-from actors.mq._errors import ChannelClosed, DeliveryOver, SettingRefused
-from actors.mq._stats._local import Tally
+from actors.mq._errors import ChannelClosed, DeliveryEnded, SettingRefused
+from actors.mq._stats._local import MessageCounts
 from leases import InstantPayloads, LeasesError
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._validation import is_number
@@ -41,7 +41,7 @@ Delivery = Literal["at-least-once", "at-most-once"]
 
 @attrs.frozen(kw_only=True)
 class ConsumerOptions:
-    """A consumer's validated options; see `KvClient.open_consumer`, and `BacklogLimits` for the last two.
+    """A consumer's validated options; see `ChannelClient.open_consumer`, and `BacklogLimits` for the last two.
 
     A worker's messages have no ack timeout.
     """
@@ -77,7 +77,7 @@ class MessageReceiver:
         self.ran_empty: bool = False
         """Set when a get found no message although the prefetch window had space."""
         self.got: int = 0
-        self.past: Tally = Tally()  # totals of the feeds that have ended
+        self.past: MessageCounts = MessageCounts()  # totals of the feeds that have ended
         self._stores: ClientContext = stores
         self._lost_ack: str = ""  # the id of a message whose ack was lost, until a flush has reported it
         self._lost_acks: WeakKeyDictionary[trio.lowlevel.Task, str] = WeakKeyDictionary()  # the same, by acking task
@@ -169,7 +169,7 @@ class MessageReceiver:
         self._ready.unpark_all()
 
     async def flush(self) -> None:
-        """Wait until all settlements are written. Raises DeliveryOver if an acknowledgment was lost."""
+        """Wait until all settlements are written. Raises DeliveryEnded if an acknowledgment was lost."""
         lost = ""
         for feed in self._order:
             if not feed.is_over and not await feed.flush():
@@ -178,7 +178,7 @@ class MessageReceiver:
             await trio.lowlevel.checkpoint()
         lost, self._lost_ack = self._lost_acks.pop(trio.lowlevel.current_task(), lost) or self._lost_ack, ""
         if lost:
-            raise DeliveryOver(lost)
+            raise DeliveryEnded(lost)
 
     def _note_lost_acks(self, feed: SubChannelReader) -> None:
         items = feed.unwritten_acks()
@@ -265,7 +265,7 @@ class MessageReceiver:
         if self._options.delivery == "at-least-once":
             return messages
         for message in messages:
-            if message.is_in_hand:
+            if message.is_in_flight:
                 await message.ack()
                 self._settled.add(message)
         settled = [message for message in messages if message in self._settled]
@@ -280,7 +280,7 @@ class MessageReceiver:
     def put_back(self, messages: Sequence[Message]) -> None:
         """Requeue messages that never reached the application."""
         for message in reversed(messages):
-            if message.is_in_hand:
+            if message.is_in_flight:
                 message.put_back()
             elif message in self._settled:
                 self._kept.append(message)

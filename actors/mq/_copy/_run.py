@@ -27,7 +27,7 @@ _CLEANUP_TIMEOUT: Final = 10.0
 
 @asynccontextmanager
 async def open_stores(control: str | CoordinationStore, payload: str | None) -> AsyncGenerator[Stores]:
-    """Open a pair of stores as `open_kv_client` does."""
+    """Open a pair of stores as `open_channels` does."""
     async with open_store(control) as store, open_payloads(payload or store, min_ttl=store.limits.min_ttl) as payloads:
         yield Stores(store, payloads)
 

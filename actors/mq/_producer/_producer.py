@@ -31,7 +31,7 @@ DRAIN_WITHIN: Final = 5.0
 
 @final
 class Producer(ChannelEndpoint):
-    """A writer to a channel. Open it with `KvClient.producer`.
+    """A writer to a channel. Open it with `ChannelClient.producer`.
 
     Several tasks may put concurrently; their messages share transactions.
     """

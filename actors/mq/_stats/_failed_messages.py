@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 import attrs
 
 from actors.mq._channel._keys import DEAD, PAGE_SIZE, ChannelKeys
-from actors.mq._channel._records import Batch, Fate, Meta, read, size_of
+from actors.mq._channel._records import Batch, DeadLetterInfo, Meta, read, size_of
 from actors.mq._errors import ChannelNotFound, PayloadDamaged
 from actors.mq._payload._codec import Content, Scalar, Unpacked, unpack
 from actors.mq._payload._typed import SerializedObject, decode_as
@@ -26,7 +26,7 @@ MAX_PAGE_BYTES: Final = 16 * 1024 * 1024
 
 @attrs.frozen
 class FailedMessage:
-    """A copy of a dead letter, from `KvClient.dead_letters`. Pass its `id` to `KvClient.redrive` or `KvClient.purge`.
+    """A copy of a dead letter, from `ChannelClient.dead_letters`. Pass its `id` to `redrive` or `purge`.
 
     The fields are those of `Message`. If its content cannot be read, `problem` says why, `payload` is None and
     `headers` is empty. If its record is corrupt, `put_at` and `fate` are None too.
@@ -36,7 +36,7 @@ class FailedMessage:
     payload: Content
     headers: dict[str, Scalar]
     put_at: float | None
-    fate: Fate | None
+    fate: DeadLetterInfo | None
     problem: str
     position_: tuple[int, str] = attrs.field(repr=False)  # the revision that created its key, and the key
 
@@ -68,7 +68,7 @@ class FailedMessage:
 async def list_dead_letters(
     stores: ClientContext, channel: int, limit: int, after: FailedMessage | None
 ) -> tuple[FailedMessage, ...]:
-    """Return one page of dead letters; see `KvClient.dead_letters`."""
+    """Return one page of dead letters; see `ChannelClient.dead_letters`."""
     control, keys = stores.control, ChannelKeys.of(stores.cluster, channel)
     item = await control.get(keys.meta)
     if item is None:

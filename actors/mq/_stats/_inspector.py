@@ -35,8 +35,8 @@ async def channels(
 ) -> tuple[ChannelSnapshot, ...]:
     """Return snapshots of the `wanted` channels (names or ids), or of all by id, without opening a client.
 
-    `control` and `cluster` are as for `open_kv_client`. With `payload`, snapshots include that store's usage. See
-    `KvClient.channels` for the cost. It creates no file or tables: a store that does not exist has no channels.
+    `control` and `cluster` are as for `open_channels`. With `payload`, snapshots include that store's usage. See
+    `ChannelClient.channels` for the cost. It creates no file or tables: a store that does not exist has no channels.
 
     Raises ChannelNotFound and store errors. Safe to cancel.
     """

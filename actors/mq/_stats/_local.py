@@ -6,6 +6,8 @@ from typing import TYPE_CHECKING
 
 import attrs
 
+from lifecycle._util._released_name import released_as
+
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
@@ -65,7 +67,8 @@ class ConsumerSnapshot:
     closed: str | None
 
 
-class Tally:
+@released_as("Tally")
+class MessageCounts:
     """Counters of message outcomes, summed over sub-channels."""
 
     __slots__ = ("acked", "dead", "expired", "failed")
@@ -76,7 +79,7 @@ class Tally:
         self.expired: int = 0
         self.dead: int = 0
 
-    def add(self, part: Backlog | Tally) -> None:
+    def add(self, part: Backlog | MessageCounts) -> None:
         """Add the counters of `part`."""
         self.acked += part.acked
         self.failed += part.failed
@@ -84,11 +87,14 @@ class Tally:
         self.dead += part.dead
 
 
+Tally = MessageCounts  # the released name
+
+
 def consumer_snapshot(
     membership: ChannelMembership, receiver: MessageReceiver, set_aside: Mapping[str, Exception], now: float
 ) -> ConsumerSnapshot:
     """Return a consumer's counters at the wall-clock time `now`."""
-    tally = Tally()
+    tally = MessageCounts()
     tally.add(receiver.past)
     for feed in receiver.feeds.values():
         tally.add(feed.backlog)

@@ -12,7 +12,7 @@ from ._counters import ChannelCounters
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from actors.mq._client import KvClient
+    from actors.mq._client import ChannelClient
     from lifecycle._metrics._collector import Sample
 
     from ._snapshots import ChannelSnapshot
@@ -51,7 +51,7 @@ class ChannelMetrics(Collector):
     not installed.
     """
 
-    def __init__(self, client: KvClient) -> None:
+    def __init__(self, client: ChannelClient) -> None:
         super().__init__(METRICS)
         self._figures = client.figures
         self._shown: dict[str, ChannelCounters] = {}

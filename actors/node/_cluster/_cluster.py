@@ -49,7 +49,7 @@ class ClusterMember:
 class Cluster:
     """A node's cluster membership and a live view of the members.
 
-    The node connects only to members, and only while it is a member itself. Run it with a `ClusterKeeper`.
+    The node connects only to members, and only while it is a member itself. Run it with a `ClusterActor`.
 
     Args:
         node: The local node. Its `NodeSettings.cluster` names the cluster.
@@ -150,21 +150,21 @@ class Cluster:
         child.
         """
         from actors.keepalive import LeaseKeepalive, WatchFollower
-        from actors.node._keeper import NodeKeeper
+        from actors.node._keeper import NodeActor
 
-        from ._keeper import ClusterKeeper
+        from ._keeper import ClusterActor
 
         return (
             Child[Any](LeaseKeepalive, self.leases.manager, True, name="leases"),
             Child[Any](WatchFollower, self.leases.hub, True, name="watches"),
-            Child[Any](NodeKeeper, self.node, name="node"),
-            Child[Any](ClusterKeeper, self, name="cluster"),
+            Child[Any](NodeActor, self.node, name="node"),
+            Child[Any](ClusterActor, self, name="cluster"),
         )
 
     # -- lifecycle
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Maintain the membership until canceled. Called by `ClusterKeeper`.
+        """Maintain the membership until canceled. Called by `ClusterActor`.
 
         Reports `started` after the first join. After a store error or a lost lease, the node rejoins as a new
         incarnation. Other errors, such as invalid settings, propagate.

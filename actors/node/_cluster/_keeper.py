@@ -10,6 +10,7 @@ from actors._core._actor import Actor
 from actors._core._handlers import handles
 from actors._core._message import Request
 from actors._core._shutdown_order import wait_for_other_actors
+from lifecycle._util._released_name import released_as
 
 from ._cluster import ClusterMember
 
@@ -24,8 +25,9 @@ class GetMembers(Request[tuple[ClusterMember, ...]]):
     shield: ClassVar[bool] = True
 
 
-class ClusterKeeper(Actor[GetMembers]):
-    """The actor that runs a cluster: `Child(ClusterKeeper, cluster, name="cluster")`.
+@released_as("ClusterKeeper")
+class ClusterActor(Actor[GetMembers]):
+    """The actor that runs a cluster: `Child(ClusterActor, cluster, name="cluster")`.
 
     It is ready once the node has joined, and needs the other actors in `Cluster.children`. At shutdown it remains a
     member while other actors are stopping, then leaves. After a crash the node rejoins, and peers see it as restarted.
@@ -63,3 +65,6 @@ class ClusterKeeper(Actor[GetMembers]):
     def get(self, msg: GetMembers) -> tuple[ClusterMember, ...]:
         """Return the current members."""
         return self.cluster.members
+
+
+ClusterKeeper = ClusterActor  # the released name

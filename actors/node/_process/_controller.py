@@ -19,7 +19,7 @@ from lifecycle._util._released_name import released_as
 if TYPE_CHECKING:
     from actors._core._cell import Cell
     from actors._core._ref import Ref
-    from actors._core._reply import Later
+    from actors._core._reply import DeferredReply
     from actors._core._system import System
     from actors.node._remoting._spawn_spec import SpawnSpec
 
@@ -64,7 +64,7 @@ class ProcessController(Actor[End | AwaitCancellation | GetReport]):
     def __init__(self, inside: System) -> None:
         self._inside = inside
         self._actor: Cell | None = None
-        self._reports: list[Later[bytes]] = []
+        self._reports: list[DeferredReply[bytes]] = []
         self.actor_started = trio.Event()
         """Set once the actor has started."""
 
@@ -107,7 +107,7 @@ class ProcessController(Actor[End | AwaitCancellation | GetReport]):
         return actor is None or actor.is_leaving or actor.state != "running"
 
     @handles(GetReport)
-    def get_report(self, msg: GetReport) -> Later[bytes]:
+    def get_report(self, msg: GetReport) -> DeferredReply[bytes]:
         later = self.context.later(msg)
         self._reports.append(later)
         return later

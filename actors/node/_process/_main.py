@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, TypedDict
 import trio
 
 from actors._core._open_system import open_system
-from actors.node._keeper import NodeKeeper
+from actors.node._keeper import NodeActor
 from actors.node._node import Node
 from actors.node._settings import NodeSettings
 from lifecycle._util._fork import close_in_child
@@ -76,7 +76,7 @@ async def _main(link: socket.socket, setup: Setup) -> None:
     )
     stream = trio.SocketStream(trio.socket.from_stdlib_socket(close_in_child(link)))
     async with open_system(name=node.name, shutdown_within=setup["within"]) as outside:
-        await outside.spawn(NodeKeeper, node, name="node")
+        await outside.spawn(NodeActor, node, name="node")
         async with open_system(outside.service, name=node.name, shutdown_within=setup["within"]) as inside:
             controller = ProcessController(inside)
             node.export(await outside.spawn(controller, name=CONTROLLER), CONTROLLER)

@@ -9,7 +9,7 @@ from actors._core._reply import Ask
 from actors._errors import ActorCrashed, ActorStopped, MailboxFull, MessageDropped, MessageRefused, NoReply
 from actors._mailbox._queue import uncharge
 from actors._telemetry._trace_hooks import trace_of
-from actors.node._errors import DeliveryUnknown, NodeLost, NotDelivered, NotPortable
+from actors.node._errors import DeliveryUnknown, NodeLost, NotDelivered, NotSerializable
 from lifecycle._util._logs import get_logger
 
 if TYPE_CHECKING:
@@ -79,14 +79,14 @@ class ForwardedMessage(Ask):
         self.done = True
         message, sender, ask = self.item
         here = self._in_flight.cell
-        if isinstance(error, (ActorCrashed, ActorStopped, MessageRefused, NoReply, NotPortable)):
+        if isinstance(error, (ActorCrashed, ActorStopped, MessageRefused, NoReply, NotSerializable)):
             error.path = here.path  # The caller knows only the proxy's path.
         if ask is not None:
             ask.fail(error)
         elif isinstance(error, ActorCrashed):
             here.dead_letter(message, sender, "crashed")
-        elif isinstance(error, (MessageRefused, NotPortable)):
-            if isinstance(error, NotPortable):
+        elif isinstance(error, (MessageRefused, NotSerializable)):
+            if isinstance(error, NotSerializable):
                 _log.warning("Dropped a queued message: %s", error)
             here.dead_letter(message, sender, "refused")
         elif isinstance(error, ActorStopped):

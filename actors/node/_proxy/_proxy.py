@@ -9,7 +9,7 @@ import trio
 
 from actors._core._actor import Actor
 from actors._errors import ActorStopped, InvalidSetting
-from actors.node._errors import NotPortable
+from actors.node._errors import NotSerializable
 from lifecycle._util._released_name import released_as
 from lifecycle._util._validation import is_integer
 
@@ -153,7 +153,7 @@ class ProxyActor(Actor[Any]):
         try:
             if not box.offer(item):
                 box.add_blocked_send(item)
-        except NotPortable as error:
-            forwarded.end(NotPortable(self.cell.path, error.message_type, error.problem))
+        except NotSerializable as error:
+            forwarded.end(NotSerializable(self.cell.path, error.message_type, error.problem))
         except ActorStopped:
             forwarded.unsent = True

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar, final
 import msgspec
 import trio
 
-from actors.node._errors import DeliveryUnknown, NotDelivered, NotPortable, RemoteFailure
+from actors.node._errors import DeliveryUnknown, NotDelivered, NotSerializable, RemoteFailure
 from lifecycle._util._struct import Struct
 from transport.link import FrameTooLarge
 from transport.wire import FrameUnfit, Operation
@@ -89,7 +89,7 @@ class ControlRequests:
     async def ask(self, operation: Operation, content: Struct, about: str) -> Ref[Any]:
         """Send a request and return the ref in its reply.
 
-        `about` is the path used in errors. Raises the peer's error, `NotPortable` if the request is too large,
+        `about` is the path used in errors. Raises the peer's error, `NotSerializable` if the request is too large,
         `NotDelivered` if there is no link, or `DeliveryUnknown` if the link breaks. This is a checkpoint; after
         cancellation the outcome is unknown.
         """
@@ -104,7 +104,7 @@ class ControlRequests:
             outbound.send_control(operation, content, id=serial, deadline=trio.current_effective_deadline())
             await request.answered.wait()
         except (FrameTooLarge, FrameUnfit, UnicodeEncodeError) as error:
-            raise NotPortable(about, type(content), str(error)) from error
+            raise NotSerializable(about, type(content), str(error)) from error
         finally:
             self._open.pop(serial, None)
         if request.error is not None:

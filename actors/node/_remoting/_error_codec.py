@@ -12,6 +12,7 @@ from actors._core._message import Exit, ExitKind
 from actors._errors import (
     ActorCrashed,
     ActorStopped,
+    ActorTypeMismatch,
     MailboxFull,
     MessageDropped,
     MessageRefused,
@@ -22,9 +23,8 @@ from actors._errors import (
     StartFailed,
     StashFull,
     SystemStopped,
-    WrongSpecimen,
 )
-from actors.node._errors import NotExported, NotGranted, NotPortable, RemoteFailure
+from actors.node._errors import NotExported, NotGranted, NotSerializable, RemoteFailure
 from lifecycle._util._struct import Struct
 from lifecycle._util._text import encodable, error_text
 from transport.link import FrameTooLarge
@@ -66,7 +66,7 @@ _PLAIN: Final[dict[str, Any]] = {
     kind.__name__: kind
     for kind in (
         MailboxFull, MessageDropped, StashFull, NameInvalid, NameTaken, NotABody, NotExported, NotGranted,
-        SystemStopped, WrongSpecimen,
+        SystemStopped, ActorTypeMismatch,
     )
 }  # fmt: skip
 """Errors whose fields are all scalars."""
@@ -134,9 +134,9 @@ def decode_error(encoded: EncodedError, path: str, message: object) -> Exception
         case "NoReply":
             return NoReply(path, message)
         case "Refused":
-            return NotPortable(path, type(message), f"the receiving node rejected it ({encoded.text})")
+            return NotSerializable(path, type(message), f"the receiving node rejected it ({encoded.text})")
         case "WireError":
-            return NotPortable(path, type(message), f"its reply cannot be serialized ({encoded.text})")
+            return NotSerializable(path, type(message), f"its reply cannot be serialized ({encoded.text})")
         case code if code in _PLAIN:
             return _plain(_PLAIN[code], encoded.fields, path) or failure
         case _:

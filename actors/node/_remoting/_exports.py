@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, final
 import attrs
 
 from actors._core._body import original
-from actors._errors import WrongSpecimen
+from actors._errors import ActorTypeMismatch
 from actors.node._errors import NameExported, NotExported
 from lifecycle._util._callables import layers
 
@@ -124,7 +124,7 @@ def type_names_of(cell: Cell) -> tuple[str, ...]:
 
 
 def check_actor_type(cell: Cell, specimen: str) -> None:
-    """Raise `WrongSpecimen` unless the actor's type or a base class is named `specimen`."""
+    """Raise `ActorTypeMismatch` unless the actor's type or a base class is named `specimen`."""
     names = type_names_of(cell)
     if specimen and specimen not in names:
-        raise WrongSpecimen(cell.path, specimen, names[0])
+        raise ActorTypeMismatch(cell.path, specimen, names[0])

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar, final
 
 import msgspec
 
-from actors._errors import InvalidSetting, WrongSpecimen
+from actors._errors import ActorTypeMismatch, InvalidSetting
 from actors._routing._group import Group
 from lifecycle._util._logs import get_logger
 from lifecycle._util._struct import Struct
@@ -58,7 +58,7 @@ class NodeGroup(Group[M]):
     def join(self, ref: Ref[M], /) -> None:
         """Add `ref` like `Group.join`, announce it to all peers, and let them send to it.
 
-        Raises `WrongSpecimen` for another actor type, and `InvalidSetting` for a remote actor.
+        Raises `ActorTypeMismatch` for another actor type, and `InvalidSetting` for a remote actor.
         """
         cell = ref.box_.cell
         if isinstance(cell, RemoteCell):
@@ -140,7 +140,7 @@ class GroupRegistry:
     def group(self, name: str, specimen: str) -> NodeGroup[Any]:
         """Return a group, creating it from the known memberships on first use.
 
-        Raises `WrongSpecimen` if it exists with another actor type.
+        Raises `ActorTypeMismatch` if it exists with another actor type.
         """
         group = self._groups.get(name)
         if group is None:
@@ -149,7 +149,7 @@ class GroupRegistry:
                 for membership in session.memberships:
                     self._add_remote(session, membership)
         elif group.specimen != specimen:
-            raise WrongSpecimen(f"the group {name}", specimen, group.specimen)
+            raise ActorTypeMismatch(f"the group {name}", specimen, group.specimen)
         return group
 
     # -- local changes

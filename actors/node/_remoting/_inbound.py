@@ -10,7 +10,7 @@ from trio.lowlevel import reschedule
 
 from actors._core._handlers import COROUTINE, PLAIN_HANDLER
 from actors._errors import ActorCrashed, ActorError, ActorStopped, MessageRefused
-from actors.node._errors import NotPortable
+from actors.node._errors import NotSerializable
 from lifecycle._util._callables import refuse_coroutine
 from transport.wire import ClassNotAdded, Frame, NamesReceived, Operation, Refused, read_frame
 
@@ -253,7 +253,7 @@ class FrameDispatcher:
         elif entry := session.asks.pop(frame.id, None):
             ask, box, *_ = entry
             box.load -= 1
-            ask.fail(NotPortable(ask.cell.path, type(ask.message), f"its reply is too large ({problem})"))
+            ask.fail(NotSerializable(ask.cell.path, type(ask.message), f"its reply is too large ({problem})"))
 
     def _dead_letter(self, recipient: Cell | str, message: object, sender: Cell | None, error: Exception) -> None:
         """Record a tell that cannot be delivered. `recipient` is only a path if the actor is gone."""

@@ -11,7 +11,7 @@ from actors._core._actor import Actor, is_actor
 from actors._core._body import inbox_protocol, original, takes_inbox
 from actors._core._handlers import message_kinds
 from actors._core._message import Request
-from actors.node._errors import NotPortable
+from actors.node._errors import NotSerializable
 from lifecycle._util import _annotations
 from lifecycle._util._annotations import base_arguments, runtime_class
 from lifecycle._util._callables import call_target, layers
@@ -70,10 +70,10 @@ class MessageTypeRegistry:
         except ClassUnfit as error:
             self._unsupported[kind] = error
 
-    def not_portable(self, path: str, message: object, error: Exception) -> NotPortable:
+    def not_portable(self, path: str, message: object, error: Exception) -> NotSerializable:
         """Return the error for the sender of a message that failed to serialize with `error`."""
         problem = self.problem(type(message)) if isinstance(error, ClassNotAdded) else str(error)
-        return NotPortable(path, type(message), problem)
+        return NotSerializable(path, type(message), problem)
 
     def problem(self, cls: type[object]) -> str:
         """Return the reason that `cls` cannot be sent."""

@@ -61,7 +61,7 @@ class FrameSender:
         return self._link
 
     def carry(self, box: RemoteQueue, item: MessageEnvelope) -> bool:
-        """Queue a message on the link. Return False if the link is full or closed. Raises `NotPortable`."""
+        """Queue a message on the link. Return False if the link is full or closed. Raises `NotSerializable`."""
         message, sender, ask = item
         names, link = self._names, self._link
         try:
@@ -100,7 +100,7 @@ class FrameSender:
         return True
 
     def check_portable(self, path: str, message: object) -> None:
-        """Raise `NotPortable` if `message` cannot be serialized or is too large. This also works on a closed link."""
+        """Raise `NotSerializable` if `message` cannot be serialized or is too large, even on a closed link."""
         try:
             size = sum(map(len, self._messages.write(message, NamesSent(lambda _: None))))
             if size > MAX_CONTROL_BYTES:

@@ -21,7 +21,7 @@ from actors._errors import AlreadyReplied, WrongThread
 from actors._mailbox._queue import MessageQueue
 from actors._mailbox._settings import Mailbox
 from actors._mailbox._traced import TracingMixin
-from actors.node._errors import NotPortable
+from actors.node._errors import NotSerializable
 from lifecycle._util._logs import get_logger
 
 if TYPE_CHECKING:
@@ -126,7 +126,7 @@ class RemoteQueue(MessageQueue):
             outbound = self.outbound
             if outbound is None or self.credit <= 0 or not outbound.carry(self, parked.item):
                 return False
-        except NotPortable as error:
+        except NotSerializable as error:
             if ask is not None:
                 ask.fail(error)
             elif parked.task is not None:

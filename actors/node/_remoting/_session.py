@@ -118,7 +118,7 @@ class PeerSession:
         return self._serial
 
     def check_portable(self, path: str, message: object) -> None:
-        """Raise `NotPortable` unless `message` can be sent to the actor at `path`."""
+        """Raise `NotSerializable` unless `message` can be sent to the actor at `path`."""
         assert self._latest is not None
         self._latest.check_portable(path, message)
 

@@ -12,7 +12,7 @@ import attrs
 from actors._core._actor import Actor
 from actors._core._body import takes_inbox
 from actors._errors import NotABody
-from actors.node._errors import NotPortable
+from actors.node._errors import NotSerializable
 from lifecycle._util._callables import own_signature
 from transport.wire import NamesReceived, NamesSent, WireError
 
@@ -51,11 +51,11 @@ class SpawnSpec:
             messages.add(self._arguments, name=f"arguments of {self.name}")
 
     def pack(self, args: tuple[object, ...], messages: Messages) -> bytes:
-        """Serialize the arguments. Raises `NotPortable`, or `TypeError` if they do not match the signature."""
+        """Serialize the arguments. Raises `NotSerializable`, or `TypeError` if they do not match the signature."""
         try:
             meta, body = messages.write(self._arguments(*args), NamesSent(lambda _: None, most=0))
         except WireError as error:
-            raise NotPortable(self.name, self.body, str(error)) from error
+            raise NotSerializable(self.name, self.body, str(error)) from error
         return len(meta).to_bytes(4, "little") + meta + body
 
     def unpack(self, data: bytes, messages: Messages) -> tuple[object, ...]:

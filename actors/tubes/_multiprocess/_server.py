@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from actors._core._ref import Ref
-    from actors._core._reply import Later
+    from actors._core._reply import DeferredReply
     from actors.tubes._datadir._directory import DataDirectory
     from actors.tubes._datadir._ids_file import IdsFile
     from lifecycle import RunBlocking
@@ -131,7 +131,7 @@ class TubeProcesses(ServerBase[GetAddresses | Drain]):
         return tuple(map(name_of, self._listeners))
 
     @handles(Drain)
-    def drain(self, msg: Drain) -> Later[None]:
+    def drain(self, msg: Drain) -> DeferredReply[None]:
         """See `Drain`."""
         assert self._shared is not None
         later, numbers = self.context.later(msg), self._shared.numbers

@@ -106,8 +106,8 @@ def test_ack_timeout_requeues_the_message() -> None:
     assert backlog.next_time() == 30.0
     assert backlog.advance(30.0)
     assert sub_store.take(backlog, 30.0) is other
-    assert not backlog.is_in_hand(other, hand)
-    assert backlog.is_in_hand(one, one.attempt)
+    assert not backlog.is_in_flight(other, hand)
+    assert backlog.is_in_flight(one, one.attempt)
     assert backlog.next_time() == 50.0
 
 
