@@ -1,4 +1,4 @@
-"""Generate docs/conformance.md, which maps each conformance requirement to its tests.
+"""Generate docs/contributing/conformance.md, which maps each conformance requirement to its tests.
 
 `python -m tools.conformance` writes the page, and `--check` verifies that it is current. A test declares each row that
 it covers with `@pytest.mark.row("suite:ID")`. The requirements and deliberate differences are in conformance.toml.
@@ -18,7 +18,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).resolve().parent.parent
-PAGE = ROOT / "docs" / "conformance.md"
+PAGE = ROOT / "docs" / "contributing" / "conformance.md"
 
 REQUIREMENTS = tomllib.loads(Path(__file__).with_suffix(".toml").read_text(encoding="utf-8"))
 SUITES: dict[str, dict[str, str]] = {name: suite["rows"] for name, suite in REQUIREMENTS.items()}
@@ -140,7 +140,7 @@ def render(page: Page) -> str:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(prog="python -m tools.conformance", description="Write docs/conformance.md.")
+    parser = argparse.ArgumentParser(prog="python -m tools.conformance", description="Write the conformance page.")
     parser.add_argument("--check", action="store_true", help="write nothing; fail if the page is not up to date")
     options = parser.parse_args()
     try:
@@ -150,7 +150,7 @@ def main() -> int:
         return 1
     shown = PAGE.relative_to(ROOT)
     if not options.check:
-        PAGE.parent.mkdir(exist_ok=True)
+        PAGE.parent.mkdir(parents=True, exist_ok=True)
         PAGE.write_text(text, encoding="utf-8")
         print(f"Wrote {shown}")
     elif not PAGE.exists() or PAGE.read_text(encoding="utf-8") != text:

@@ -199,7 +199,7 @@ def test_the_conformance_page_shows_each_row_with_its_tests(tmp_path: Path) -> N
     assert stale.returncode == 1
     assert "run `make docs`" in stale.stderr
     assert conformance(place).returncode == 0
-    page = (place / "docs" / "conformance.md").read_text()
+    page = (place / "docs" / "contributing" / "conformance.md").read_text()
     assert f"| R135 | {SUITES['runtime']['R135']} | `tests/test_planted.py::test_it` |" in page
     assert f"| G | {SUITES['tubes']['G']} | `tests/test_planted.py::test_it` |" in page
     assert f"| A7 | {SUITES['channels']['A7']}<br>**Deliberate difference:** " in page
