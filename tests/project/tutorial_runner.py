@@ -3,7 +3,8 @@
 A code block after a line that ends in "`hello.py`:" is the full content of that file. A `console` block is a terminal
 transcript with `$ command` lines, expected output, `^C` for SIGINT and `^\\` for SIGQUIT. It uses the first terminal
 unless the preceding line names another. A block without a command continues that terminal's output. `...` matches any
-text or lines, and a decimal number matches any decimal number.
+text or lines, and a decimal number matches any decimal number. A block after `<!-- test: NAME -->` is left to
+that test.
 
 `python -m tests.project.tutorial_runner --bin VENV/bin` runs the whole tutorial in another environment, including its
 install commands.
@@ -19,7 +20,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -30,16 +31,19 @@ from tests.examples.programs import is_listening
 from tools.conformance import ROOT
 
 TUTORIAL: Final = sorted((ROOT / "docs/tutorial").glob("[0-9]*.md"), key=lambda page: int(page.stem.split("-")[0]))
-TASKS: Final = [page for page in sorted((ROOT / "docs/howto").glob("*.md")) if "```console" in page.read_text()]
+PAGES: Final = sorted((ROOT / "docs").rglob("*.md"))
+TASKS: Final = [page for page in PAGES if page not in TUTORIAL and "```console" in page.read_text()]
 TERMINALS: Final = ("first", "second", "third", "fourth")
 KEYS: Final = {"^C": signal.SIGINT, "^\\": signal.SIGQUIT}
-PORTS: Final = ("11300", "7101", "7102", "7103", "2379", "2380", "8080")
+PORTS: Final = ("11300", "7101", "7102", "7103", "2379", "2380", "8000", "8080", "9100")
 """Ports that the pages use. Tests replace them, because they may be taken."""
 SERVERS: Final = {"tenure tubes": "11300", "etcd": "2379", "TENURE_HEALTH_BIND": "8080"}
 """Servers that print nothing when ready, and the port to poll for each."""
 
 BLOCK = re.compile(r"(?:^(?P<before>\S[^\n]*)\n\n)?^```(?P<language>\w+)\n(?P<text>.*?)^```$", re.MULTILINE | re.DOTALL)
 FILE = re.compile(r"`([\w/.-]+\.\w+)`[^`]*:$")
+MARKER = re.compile(r"<!-- test: (test_\w+) -->")
+DATABASE_URL = re.compile(r"postgres(?:ql)?://(?:[^\s\"'@]*@)?db\.example\.com(?::\d+)?/(\w+)[^\s\"']*")
 INSTALL = re.compile(r"(source|pip install) .*")
 
 
@@ -59,10 +63,20 @@ class Transcript:
     lines: Sequence[str]
 
 
+def marked_blocks(test: str) -> list[str]:
+    """Return the text of each block in the manual that is marked as run by `test`. There must be one."""
+    marker = f"<!-- test: {test} -->"
+    found = [block["text"] for page in PAGES for block in BLOCK.finditer(page.read_text()) if block["before"] == marker]
+    assert found, f"no block follows {marker}"
+    return found
+
+
 def steps(page: Path) -> Iterator[File | Transcript]:
     """Yield the page's files and transcripts in order."""
     for block in BLOCK.finditer(page.read_text()):
         before, text = block["before"] or "", block["text"]
+        if MARKER.fullmatch(before):
+            continue
         if block["language"] == "console":
             yield Transcript(
                 next((each for each in TERMINALS if f"{each} terminal" in before), "first"), text.splitlines()
@@ -81,16 +95,25 @@ def write_files(page: Path, folder: Path) -> None:
 
 
 def follow(
-    page: Path, folder: Path, ports: Mapping[str, str], programs: Path, *, installs: bool = False, ends: bool = True
+    page: Path,
+    folder: Path,
+    ports: Mapping[str, str],
+    programs: Path,
+    *,
+    installs: bool = False,
+    ends: bool = True,
+    database: Callable[[str], str] | None = None,
 ) -> None:
     """Execute a page in `folder`, which must contain the files of earlier pages.
 
     `ports` remaps `PORTS`, and `programs` is the directory of `python`. Install commands run only with `installs`.
-    With `ends`, every command must exit on its own; otherwise the remaining ones are killed.
+    With `ends`, every command must exit on its own; otherwise the remaining ones are killed. `database` returns the
+    URL to use for a database name on db.example.com.
     """
 
-    def remap_ports(text: str) -> str:
-        return re.sub("|".join(PORTS), lambda match: ports[match[0]], text)
+    def localize(text: str) -> str:
+        text = re.sub(rf"\b(?:{'|'.join(PORTS)})\b", lambda match: ports[match[0]], text)
+        return text if database is None else DATABASE_URL.sub(lambda match: database(match[1]), text)
 
     inner = {**environment(), **_etcd(ports), "PATH": f"{programs}:{os.environ['PATH']}", "PYTHONUNBUFFERED": "1"}
     with tempfile.TemporaryDirectory() as logs:
@@ -98,9 +121,9 @@ def follow(
         try:
             for step in steps(page):
                 if isinstance(step, File):
-                    (folder / step.name).write_text(remap_ports(step.text))
+                    (folder / step.name).write_text(localize(step.text))
                 else:
-                    terminals[step.terminal].replay([remap_ports(line) for line in step.lines], ports, installs)
+                    terminals[step.terminal].replay([localize(line) for line in step.lines], ports, installs)
             for terminal in terminals.values() if ends else ():
                 terminal.finish()
         finally:
