@@ -27,6 +27,18 @@ def parser(name: str, description: str, quick: str = "smaller cases") -> argpars
     return made
 
 
+def parse_figures(
+    common: argparse.ArgumentParser, argv: Sequence[str] | None, figures: Sequence[Figure]
+) -> tuple[argparse.Namespace, list[Figure]]:
+    """Parse the command line with an added `--only` option. Return the options and the figures to measure."""
+    known = [figure.name for figure in figures]
+    common.add_argument(
+        "--only", nargs="+", choices=known, default=known, metavar="KEY", help="measure only these figures"
+    )
+    options = common.parse_args(argv)
+    return options, [figure for figure in figures if figure.name in options.only]
+
+
 def size(options: argparse.Namespace) -> tuple[int, float]:
     """Return the number of rounds and the case size relative to a full run."""
     rounds, scale = _QUICK if options.quick else _FULL

@@ -58,13 +58,8 @@ FIGURES: Final = (
 def main(argv: Sequence[str] | None = None) -> int:
     """Run the benchmark and report the results. Returns 0 even if a target is missed."""
     parser = _command.parser("entities", "Measure durable entities against casty.")
-    known = [figure.name for figure in FIGURES]
-    parser.add_argument(
-        "--only", nargs="+", choices=known, default=known, metavar="KEY", help="measure only these figures"
-    )
-    options = parser.parse_args(argv)
+    options, figures = _command.parse_figures(parser, argv, FIGURES)
     rounds, scale = _command.size(options)
-    figures = [figure for figure in FIGURES if figure.name in options.only]
     names = {name for figure in figures for name in (figure.ours, figure.theirs)}
     left_out: dict[str, str] = {}
     with ExitStack() as stack:

@@ -70,12 +70,7 @@ FIGURES: Final = (
 def main(argv: Sequence[str] | None = None) -> int:
     """Run the benchmark and report the results. Returns 0 even if a target is missed."""
     parser = _command.parser("jobs", "Measure jobs from enqueue to acknowledgment.", "one round of smaller cases")
-    known = [figure.name for figure in FIGURES]
-    parser.add_argument(
-        "--only", nargs="+", choices=known, default=known, metavar="KEY", help="measure only these figures"
-    )
-    options = parser.parse_args(argv)
-    figures = [figure for figure in FIGURES if figure.name in options.only]
+    options, figures = _command.parse_figures(parser, argv, FIGURES)
     rounds, scale = options.rounds or (1 if options.quick else 3), options.scale or (0.5 if options.quick else 1.0)
     wanted = {name for one in figures for name in (one.ours, one.theirs)}
     wanted |= {f"{store}.{workload}" for store in STORES for workload in wanted}
