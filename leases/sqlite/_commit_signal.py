@@ -1,8 +1,8 @@
 """Wake the worker threads of other processes after a commit, with Linux's inotify.
 
 A writer reads one byte of the `-shm` file, which SQLite itself only maps, and listeners wait for that access. This
-works between containers that share the directory, and needs no other file. Watching the write-ahead log was rejected,
-because it changes before the commit is visible. The signal is only a hint: listeners still poll.
+needs no other file. Watching the write-ahead log was rejected, because it changes before the commit is visible. The
+signal is only a hint: listeners still poll.
 """
 
 from __future__ import annotations

@@ -9,6 +9,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Final
 
 from leases._errors import NotAStore
+from lifecycle._util._logs import get_logger
 
 from ._commit_signal import CommitListener
 from ._connection import GuardedConnection
@@ -20,6 +21,8 @@ if TYPE_CHECKING:
     from collections.abc import Generator, Sequence
     from contextlib import AbstractContextManager
     from pathlib import Path
+
+_log = get_logger("tenure.leases.sqlite")
 
 _OLDEST_SQLITE: Final = (3, 25)  # window functions
 _MIN_FILE_BYTES: Final = 512
@@ -106,7 +109,8 @@ class Database:
         """The listener for the commits of other connections, or None if there is only polling."""
         try:
             return CommitListener(self._index[0])
-        except OSError:
+        except OSError as error:
+            _log.info("%s: watches will poll for commits, because inotify is not available: %s", self._uid, error)
             return None
 
     def prepare_write(self) -> None:
