@@ -1,7 +1,8 @@
 """Sphinx extension that generates the API reference from each package's `__all__`.
 
-A line `{names of PACKAGE}` expands to the package's public names, grouped by the folder or module prefix that defines
-them. `{names elsewhere}` expands to all public modules that no page mentions.
+A line `{names of PACKAGE}` expands to the package's public names: the everyday ones, which `reference/index.md` lists,
+the advanced ones, by the folder or module prefix that defines them, and the errors.
+`{names elsewhere}` expands to all public modules that no page mentions.
 """
 
 from __future__ import annotations
@@ -42,8 +43,12 @@ ELSEWHERE = "{names elsewhere}"
 PAGES = Path(__file__).parent / "reference"
 MIN_NAMES_FOR_SECTIONS = 12
 """Packages with fewer names than this are not split into sections."""
-LAST = ("types", "errors")
-"""Sections that come last, because they are long and rarely read first."""
+EVERYDAY_ROW = re.compile(r"^(\| [^|]+ \| `([\w.]+)` \| )(`.*`)(?= \|$)", re.MULTILINE)
+EVERYDAY = {
+    f"{package}.{name}"
+    for _, package, names in EVERYDAY_ROW.findall((PAGES / "index.md").read_text())
+    for name in re.findall(r"\w+", names)
+}
 MEMBERS = """\
 :members:
 :inherited-members: object, BaseException, Exception, Enum, dict, list, tuple, int, str, Actor, Request"""
@@ -61,6 +66,11 @@ class Code(PyXRefRole):
 
 
 def setup(app: Sphinx) -> dict[str, Any]:
+    for package in _modules():
+        for released, standard in _aliases(package).items():
+            # Otherwise Sphinx would document the class, and show it in signatures, under its released name.
+            value = getattr(import_module(package), released)
+            value.__name__ = value.__qualname__ = standard
     app.add_role("code-or-name", Code(innernodeclass=nodes.literal))
     app.connect("autodoc-process-docstring", _read_docstring)
     app.connect("autodoc-process-signature", _name_defaults)
@@ -75,6 +85,10 @@ def setup(app: Sphinx) -> dict[str, Any]:
 def _expand_placeholders(app: Sphinx, page: str, source: list[str]) -> None:
     text = PLACEHOLDER.sub(lambda match: "\n".join(_sections(match[1], _level(match))), source[0])
     source[0] = text.replace(ELSEWHERE, "\n".join(_elsewhere())) if page.startswith("reference/") else text
+    if page == "reference/index":  # Its source has no roles, so that it is readable without a build.
+        source[0] = EVERYDAY_ROW.sub(
+            lambda row: row[1] + re.sub(r"`(\w+)`", rf"{{py:obj}}`~{row[2]}.\1`", row[3]), text
+        )
 
 
 def _level(place: re.Match[str]) -> int:
@@ -103,31 +117,69 @@ def _elsewhere() -> Iterator[str]:
             yield from _sections(name, 3)
 
 
+@cache
+def _aliases(package: str) -> dict[str, str]:
+    """Map each released name in a package that has a standard name to the latter."""
+    module = import_module(package)
+    names: defaultdict[object, list[str]] = defaultdict(list)
+    for name in module.__all__:
+        if inspect.isclass(value := getattr(module, name)) or inspect.isfunction(value):
+            names[value].append(name)
+    found = {}
+    for value, both in names.items():
+        if len(both) == 2 and value.__name__ in both:
+            own, other = sorted(both, key=lambda name: name != value.__name__)
+            released, standard = (own, other) if inspect.isclass(value) else (other, own)
+            found[released] = standard
+    return found
+
+
 def _sections(package: str, level: int = 2) -> Iterator[str]:
     """Yield the Markdown sections of a package."""
     module = import_module(package)
-    parts: defaultdict[str, list[str]] = defaultdict(list)
+    names = [name for name in module.__all__ if _is_documented_here(package, name, getattr(module, name))]
+    if len(names) < MIN_NAMES_FOR_SECTIONS:
+        yield from _section(package, names, "", level)
+        return
+    everyday, errors, released = [], [], []
+    advanced: defaultdict[str, list[str]] = defaultdict(list)
     homes: defaultdict[str, set[str]] = defaultdict(set)
-    for name in module.__all__:
+    for name in names:
         value = getattr(module, name)
-        if _is_documented_here(package, name, value):
+        if name in _aliases(package):
+            released.append(name)
+        elif isinstance(value, type) and issubclass(value, BaseException):
+            errors.append(name)
+        elif f"{package}.{name}" in EVERYDAY:
+            everyday.append(name)
+        else:
             home = _section_of(package, value)
             noun = home.partition("_")[0]
-            parts[noun].append(name)
+            advanced[noun].append(name)
             homes[noun].add(home)
-    if sum(map(len, parts.values())) < MIN_NAMES_FOR_SECTIONS:
-        parts = defaultdict(list, {"": [name for names in parts.values() for name in names]})
-    for noun in sorted(parts, key=lambda noun: (noun in LAST, noun)):
-        if noun:
-            title = homes[noun].pop() if len(homes[noun]) == 1 else noun
-            yield f"{'#' * level} {title.replace('_', ' ').capitalize()}\n"
-        yield "```{eval-rst}"
-        names = sorted(parts[noun], key=str.casefold)
-        if len(names) > 1:
-            yield ", ".join(f":py:obj:`{name} <{package}.{name}>`" for name in names) + "\n"
-        for name in names:
-            yield from _entry(package, name, getattr(module, name))
-        yield "```\n"
+    yield from _section(package, everyday, "Everyday names", level)
+    if advanced:
+        yield f"{'#' * level} Advanced names\n"
+    for noun in sorted(advanced, key=lambda noun: (noun == "types", noun)):
+        title = homes[noun].pop() if len(homes[noun]) == 1 else noun
+        yield from _section(package, advanced[noun], title.replace("_", " ").capitalize(), level + 1)
+    yield from _section(package, errors, "Errors", level)
+    yield from _section(package, released, "Other names for the same objects", level)
+
+
+def _section(package: str, names: list[str], title: str, level: int) -> Iterator[str]:
+    """Yield one section, unless it has no names."""
+    if not names:
+        return
+    if title:
+        yield f"{'#' * level} {title}\n"
+    yield "```{eval-rst}"
+    names = sorted(names, key=str.casefold)
+    if len(names) > 1:
+        yield ", ".join(f":py:obj:`{name} <{package}.{name}>`" for name in names) + "\n"
+    for name in names:
+        yield from _entry(package, name, getattr(import_module(package), name))
+    yield "```\n"
 
 
 def _is_documented_here(package: str, name: str, value: object) -> bool:
@@ -138,8 +190,6 @@ def _is_documented_here(package: str, name: str, value: object) -> bool:
 
 def _section_of(package: str, value: object) -> str:
     """Return the section for an object: its private folder or module, without the underscore."""
-    if isinstance(value, type) and issubclass(value, BaseException):
-        return "errors"
     home = getattr(value, "__module__", "") if inspect.isclass(value) or inspect.isroutine(value) else ""
     if not home.startswith(f"{package}."):
         package = package.partition(".")[0]  # it may come from a folder that several components share
@@ -149,7 +199,9 @@ def _section_of(package: str, value: object) -> str:
 
 
 def _entry(package: str, name: str, value: object) -> Iterator[str]:
-    if inspect.isclass(value) and not isinstance(value, types.GenericAlias):
+    if standard := _aliases(package).get(name):
+        yield f".. py:data:: {package}.{name}\n\n   The same as `{package}.{standard}`."
+    elif inspect.isclass(value) and not isinstance(value, types.GenericAlias):
         kind = "autoexception" if issubclass(value, BaseException) else "autoclass"
         yield f".. {kind}:: {package}.{name}"
         yield from (f"   {line}" for line in MEMBERS.splitlines())

@@ -24,8 +24,10 @@ from tests.project._snapshot import exports
 from tools.conformance import ROOT
 
 EXAMPLE = re.compile(r"^Example::\n\n((?:(?: {4}.*)?(?:\n|\Z))+)", re.MULTILINE)
-EVERYDAY_TABLE = (ROOT / "docs/reference/index.md").read_text().partition("## Everyday names")[2].partition("\n## ")[0]
-EVERYDAY = re.findall(r"\{py:obj\}`~([\w.]+)`", EVERYDAY_TABLE)
+ROWS = re.findall(
+    r"^\| [^|]+ \| `([\w.]+)` \| (`.*`) \|$", (ROOT / "docs/reference/index.md").read_text(), re.MULTILINE
+)
+EVERYDAY = [f"{package}.{name}" for package, names in ROWS for name in re.findall(r"\w+", names)]
 
 
 def example_of(value):
@@ -56,7 +58,7 @@ def test_example_runs(example, name, tmp_path, monkeypatch):
     code = compile(example, f"<example of {name}>", "exec", ast.PyCF_ALLOW_TOP_LEVEL_AWAIT, dont_inherit=True)
 
     async def run_in_a_system():
-        async with open_test_system(unread_failures=True) as module.system:
+        async with open_test_system() as module.system:
             await eval(code, vars(module))
 
     if code.co_flags & inspect.CO_COROUTINE:
