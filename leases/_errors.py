@@ -1,7 +1,7 @@
 """The exceptions of `leases`. Messages never include stored values or secrets.
 
-All derive from `LeasesError`. `LeaseContractViolation` reports API misuse, `StoreError` a failed store request, and
-`HoldingError` a lease, claim or membership that is not held.
+The public ones derive from `LeasesError`. `LeaseContractViolation` reports API misuse, `StoreError` a failed store
+request, and `HoldingError` a lease, claim or membership that is not held.
 """
 
 from __future__ import annotations
@@ -796,3 +796,23 @@ class CoredisMissing(StoreError):
 
     def __str__(self) -> str:
         return "The Redis payload store requires coredis. Run `pip install coredis`."
+
+
+# Private transport failures, which the etcd and Redis clients translate into the errors above
+
+
+class CallFailed(Exception):
+    """Base class of transport failures."""
+
+
+class NotSent(CallFailed):
+    """The request was not sent, so it had no effect and can be retried.
+
+    `problem` is a short description without secrets. `error`, if given, is raised to the caller when no other endpoint
+    succeeds (for example, CertificateRefused); the default is StoreUnavailable.
+    """
+
+    def __init__(self, problem: str, error: StoreError | None = None) -> None:
+        super().__init__(problem)
+        self.problem = problem
+        self.error = error

@@ -35,7 +35,6 @@ if TYPE_CHECKING:
         DiagnosticsSnapshot as DiagnosticsSnapshot,
         diagnose as diagnose,
     )
-    from ._diagnostics._errors import DiagnosticsInvalid as DiagnosticsInvalid
     from ._diagnostics._metrics import RuntimeMetrics as RuntimeMetrics
     from ._diagnostics._sampler import DiagnosticsSampler as DiagnosticsSampler
     from ._diagnostics._sections import (
@@ -63,22 +62,41 @@ if TYPE_CHECKING:
         SchedulesSource as SchedulesSource,
     )
     from ._errors import (
+        MEMORY_VARIABLE as MEMORY_VARIABLE,
         AlreadyInTrio as AlreadyInTrio,
         AlreadyRun as AlreadyRun,
         ConfigInvalid as ConfigInvalid,
         ContractViolation as ContractViolation,
+        CronUnavailable as CronUnavailable,
+        DependenciesExhausted as DependenciesExhausted,
+        DiagnosticsInvalid as DiagnosticsInvalid,
         FormatTooNew as FormatTooNew,
         GroupClosed as GroupClosed,
         GroupPoisoned as GroupPoisoned,
+        InvalidSchedule as InvalidSchedule,
         LifecycleError as LifecycleError,
+        MemoryInvalid as MemoryInvalid,
+        MemoryTooSmall as MemoryTooSmall,
+        MemoryUndetected as MemoryUndetected,
+        MemoryVariableInvalid as MemoryVariableInvalid,
+        MetricsUnavailable as MetricsUnavailable,
+        MonitorMisplaced as MonitorMisplaced,
         NameBlank as NameBlank,
         ObserverRefused as ObserverRefused,
         OperationalError as OperationalError,
         OperationBound as OperationBound,
         OperationClosed as OperationClosed,
         ReportMalformed as ReportMalformed,
+        ScheduleInUse as ScheduleInUse,
+        ScheduleNotRunning as ScheduleNotRunning,
+        SchedulesActive as SchedulesActive,
+        ServiceObserverRefused as ServiceObserverRefused,
+        ServiceStarted as ServiceStarted,
         SignalsUnavailable as SignalsUnavailable,
+        SubscribersExhausted as SubscribersExhausted,
         TaskDidNotComplete as TaskDidNotComplete,
+        TooManySchedules as TooManySchedules,
+        TransitionRefused as TransitionRefused,
     )
     from ._files._envelope import (
         ENVELOPE_FORMAT as ENVELOPE_FORMAT,
@@ -147,13 +165,6 @@ if TYPE_CHECKING:
     from ._machine._machine import LocalMachine as LocalMachine, MachineView as MachineView
     from ._machine._memory import MemoryLimit as MemoryLimit, MemoryPolicy as MemoryPolicy, MemorySource as MemorySource
     from ._machine._memory_detection import detect_memory_limit as detect_memory_limit
-    from ._machine._memory_errors import (
-        MEMORY_VARIABLE as MEMORY_VARIABLE,
-        MemoryInvalid as MemoryInvalid,
-        MemoryTooSmall as MemoryTooSmall,
-        MemoryUndetected as MemoryUndetected,
-        MemoryVariableInvalid as MemoryVariableInvalid,
-    )
     from ._machine._parallelism import available_parallelism as available_parallelism
     from ._metadata._errors import (
         FenceReason as FenceReason,
@@ -197,7 +208,6 @@ if TYPE_CHECKING:
         Unobserved as Unobserved,
     )
     from ._metadata._writer import MetadataWriter as MetadataWriter, RunBlocking as RunBlocking
-    from ._metrics._errors import MetricsUnavailable as MetricsUnavailable
     from ._metrics._histogram import Histogram as Histogram
     from ._metrics._page import metrics_page as metrics_page
     from ._queues._item import (
@@ -232,14 +242,6 @@ if TYPE_CHECKING:
         bounded_catch_up as bounded_catch_up,
     )
     from ._schedules._cron import Cron as Cron
-    from ._schedules._errors import (
-        CronUnavailable as CronUnavailable,
-        InvalidSchedule as InvalidSchedule,
-        ScheduleInUse as ScheduleInUse,
-        ScheduleNotRunning as ScheduleNotRunning,
-        SchedulesActive as SchedulesActive,
-        TooManySchedules as TooManySchedules,
-    )
     from ._schedules._registry import ScheduleObserver as ScheduleObserver, Schedules as Schedules
     from ._schedules._run import ScheduleControl as ScheduleControl
     from ._schedules._schedule import Schedule as Schedule
@@ -253,14 +255,6 @@ if TYPE_CHECKING:
         spawn_critical as spawn_critical,
         spawn_critical_service as spawn_critical_service,
         spawn_monitor as spawn_monitor,
-    )
-    from ._service._errors import (
-        DependenciesExhausted as DependenciesExhausted,
-        MonitorMisplaced as MonitorMisplaced,
-        ServiceObserverRefused as ServiceObserverRefused,
-        ServiceStarted as ServiceStarted,
-        SubscribersExhausted as SubscribersExhausted,
-        TransitionRefused as TransitionRefused,
     )
     from ._service._service import (
         RecoveryPolicy as RecoveryPolicy,

@@ -14,9 +14,8 @@ from lifecycle._util._fork import close_in_child
 from lifecycle._util._thread_limit import on_thread_limit
 from lifecycle._util._tls import describe_tls_failure
 
-from .._errors import CertificateRefused
+from .._errors import CertificateRefused, NotSent
 from ._endpoint import TlsFiles
-from ._errors import NotSent
 
 if TYPE_CHECKING:
     from ._endpoint import Endpoint

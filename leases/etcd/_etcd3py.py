@@ -12,9 +12,8 @@ import trio
 
 from lifecycle._util._thread_limit import on_thread_limit
 
-from .._errors import Etcd3PyMissing
+from .._errors import Etcd3PyMissing, NotSent
 from .._net._endpoint import TlsFiles
-from .._net._errors import NotSent
 from ._gateway import Gateway
 from ._http import MAX_RESPONSE_SIZE, PooledConnection
 from ._protocol import HttpStatusError, SentUnanswered

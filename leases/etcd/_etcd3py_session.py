@@ -19,8 +19,7 @@ import requests.adapters
 from etcd3 import Client  # type: ignore[import-untyped]  # pyright: ignore[reportMissingTypeStubs]
 from requests.structures import CaseInsensitiveDict
 
-from .._errors import NotAStore
-from .._net._errors import CallFailed, NotSent
+from .._errors import CallFailed, NotAStore, NotSent
 from ._http import MAX_ERROR_SIZE, certificate_refusal, unanswered
 from ._protocol import ResponseTooLarge, SentUnanswered
 

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 import attrs
 import trio
 
+from .._errors import NotSent
 from .._net._dial import StoreDialer
 from .._net._endpoint import TlsFiles
-from .._net._errors import NotSent
 from ._http import MAX_RESPONSE_SIZE, H11Connection
 from ._protocol import SentUnanswered
 

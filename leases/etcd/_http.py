@@ -10,8 +10,7 @@ import trio
 
 from lifecycle._util._tls import describe_tls_failure, is_certificate_alert
 
-from .._errors import CertificateRefused, NotAStore
-from .._net._errors import CallFailed, NotSent
+from .._errors import CallFailed, CertificateRefused, NotAStore, NotSent
 from ._protocol import HttpStatusError, ResponseTooLarge, SentUnanswered
 
 if TYPE_CHECKING:

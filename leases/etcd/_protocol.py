@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Literal, Protocol
 
-from .._net._errors import CallFailed
+from .._errors import CallFailed
 
 if TYPE_CHECKING:
     from contextlib import AbstractAsyncContextManager

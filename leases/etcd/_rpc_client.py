@@ -13,9 +13,16 @@ from lifecycle._util._backoff import backoff_delay
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._rate_limited_log import RateLimitedLog
 
-from .._errors import CertificateRefused, LoginRefused, NotAStore, OutcomeUnknown, ServerError, StoreUnavailable
+from .._errors import (
+    CertificateRefused,
+    LoginRefused,
+    NotAStore,
+    NotSent,
+    OutcomeUnknown,
+    ServerError,
+    StoreUnavailable,
+)
 from .._net._credentials import Credentials
-from .._net._errors import NotSent
 from .._net._limiter import CallLimiter
 from ._auth import Authenticator
 from ._error_mapping import error_of

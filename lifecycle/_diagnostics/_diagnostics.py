@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Any
 import attrs
 import trio
 
+from lifecycle._errors import DiagnosticsInvalid
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._text import encodable_json
 from lifecycle._util._validation import is_integer, is_number
 
-from ._errors import DiagnosticsInvalid
 from ._job_sections import metadata_section, schedules_section
 from ._resource_sections import budgets_section, lanes_section, memory_section, service_section, shutdown_section
 from ._sections import (

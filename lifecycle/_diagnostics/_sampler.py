@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, final
 
 import trio
 
+from lifecycle._errors import DiagnosticsInvalid
 from lifecycle._util._durations import to_seconds
 
 from ._diagnostics import DEFAULT_OPTIONS, diagnose
-from ._errors import DiagnosticsInvalid
 
 if TYPE_CHECKING:
     from lifecycle._runtime._context import ServiceContext

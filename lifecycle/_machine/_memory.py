@@ -7,9 +7,8 @@ from typing import Literal, get_args
 
 import attrs
 
+from lifecycle._errors import MemoryInvalid, MemoryTooSmall
 from lifecycle._util._validation import is_integer
-
-from ._memory_errors import MemoryInvalid, MemoryTooSmall
 
 MemorySource = Literal["configured", "environment", "cgroup_v2", "cgroup_v1", "physical"]
 """The origin of a memory limit: configuration, environment, cgroup v2 or v1, or physical memory."""

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from lifecycle._errors import MEMORY_VARIABLE, MemoryUndetected, MemoryVariableInvalid
 from lifecycle._util._parse import parse_size
 
 from ._cgroup import MEMBERSHIP, cgroup_directories
 from ._machine import LocalMachine
 from ._memory import MemoryLimit
-from ._memory_errors import MEMORY_VARIABLE, MemoryUndetected, MemoryVariableInvalid
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

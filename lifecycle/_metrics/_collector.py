@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, TypeAlias, TypeVar, cast
 
 import trio
 
-from ._errors import MetricsUnavailable
+from lifecycle._errors import MetricsUnavailable
+
 from ._histogram import Histogram
 from ._label_limit import label_value
 from ._page import MetricsPage

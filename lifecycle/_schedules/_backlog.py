@@ -7,9 +7,8 @@ from typing import Literal, TypeAlias, final
 
 import attrs
 
+from lifecycle._errors import InvalidSchedule
 from lifecycle._util._validation import is_integer
-
-from ._errors import InvalidSchedule
 
 MAX_PENDING = 10_000
 """The upper limit for queued catch-up runs and for `max_active`."""

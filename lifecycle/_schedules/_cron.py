@@ -15,10 +15,10 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError, available_timezones
 
 import attrs
 
+from lifecycle._errors import CronUnavailable, InvalidSchedule
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._validation import is_number
 
-from ._errors import CronUnavailable, InvalidSchedule
 from ._trigger import Now, Tick, TriggerResult, TriggerState, offset
 
 MAX_POLL_INTERVAL = 30.0

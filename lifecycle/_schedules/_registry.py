@@ -7,9 +7,7 @@ from typing import TYPE_CHECKING, Literal, final
 
 import attrs
 
-from lifecycle._errors import ContractViolation
-
-from ._errors import InvalidSchedule, ScheduleInUse, SchedulesActive, TooManySchedules
+from lifecycle._errors import ContractViolation, InvalidSchedule, ScheduleInUse, SchedulesActive, TooManySchedules
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

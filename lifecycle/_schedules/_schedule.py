@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, TypeAlias, final
 import attrs
 import trio
 
-from lifecycle._errors import OperationalError
+from lifecycle._errors import InvalidSchedule, OperationalError, ScheduleInUse, ScheduleNotRunning
 from lifecycle._metrics._discovery import observed
 from lifecycle._tasks._task import TaskHandle, WatchedTask, enclosing_tasks
 from lifecycle._util._durations import to_optional_seconds
@@ -18,7 +18,6 @@ from lifecycle._util._error_observers import report_caught
 from lifecycle._util._logs import get_logger
 
 from ._backlog import MissedTicks, RunBacklog, RunNowAnswer
-from ._errors import InvalidSchedule, ScheduleInUse, ScheduleNotRunning
 from ._run import ScheduledRun
 from ._settings import OnFailure, ScheduleSettings, Trigger
 from ._snapshot import ScheduleCounters, ScheduleSnapshot, ScheduleState

@@ -6,12 +6,12 @@ from typing import Literal, TypeAlias
 
 import attrs
 
+from lifecycle._errors import InvalidSchedule
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._validation import is_number
 
 from ._backlog import MissedTicks, check_limits
 from ._cron import Cron
-from ._errors import InvalidSchedule
 from ._trigger import FixedDelay, FixedRate
 
 Trigger: TypeAlias = FixedDelay | FixedRate | Cron

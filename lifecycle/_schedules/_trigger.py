@@ -12,10 +12,9 @@ from typing import ClassVar
 
 import attrs
 
+from lifecycle._errors import InvalidSchedule
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._validation import is_number
-
-from ._errors import InvalidSchedule
 
 MIN_PERIOD = 0.001
 """The minimum period in seconds, which prevents a busy loop."""

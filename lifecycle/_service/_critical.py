@@ -7,13 +7,11 @@ from typing import TYPE_CHECKING, Literal, TypeVar, TypeVarTuple, final
 import attrs
 import trio
 
-from lifecycle._errors import ContractViolation
+from lifecycle._errors import ContractViolation, MonitorMisplaced, SubscribersExhausted
 from lifecycle._tasks._task import TaskHandle, WatchedTask
 from lifecycle._util._callables import name_of, resolved
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._logs import get_logger, place
-
-from ._errors import MonitorMisplaced, SubscribersExhausted
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Literal, final
 import attrs
 import trio
 
+from lifecycle._errors import ServiceObserverRefused, ServiceStarted
 from lifecycle._runtime._config import RuntimeConfig
 from lifecycle._runtime._signals import take_signals
 from lifecycle._runtime._watchdog import DeadlineWatchdog
@@ -21,7 +22,6 @@ from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._logs import get_logger
 
-from ._errors import ServiceObserverRefused, ServiceStarted
 from ._settings import ServiceSettings
 from ._state import ServiceStates
 from ._tasks import ServiceTasks

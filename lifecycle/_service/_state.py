@@ -11,7 +11,7 @@ from typing import Literal, final
 
 import attrs
 
-from ._errors import DependenciesExhausted, TransitionRefused
+from lifecycle._errors import DependenciesExhausted, TransitionRefused
 
 ServiceState = Literal["starting", "ready", "maintenance", "draining", "stopped", "failed"]
 """The state of a service. `stopped` and `failed` are terminal."""

@@ -11,6 +11,7 @@ from leases._errors import (
     LeasesError,
     LoginRefused,
     NotAStore,
+    NotSent,
     PayloadsFull,
     PermissionRefused,
     RecordDamaged,
@@ -20,7 +21,6 @@ from leases._errors import (
     StoreSilent,
     StoreUnavailable,
 )
-from leases._net._errors import NotSent
 from lifecycle._util._thread_limit import NO_THREAD, is_thread_limit
 
 if TYPE_CHECKING:

@@ -11,8 +11,8 @@ import pytest
 import trio
 import trio.testing
 
+from leases._errors import NotSent
 from leases._net._endpoint import Endpoint
-from leases._net._errors import NotSent
 from leases.etcd import _etcd3py_session
 from leases.etcd._etcd3py import Etcd3Py
 from leases.etcd._gateway import Gateway

@@ -12,9 +12,9 @@ import trio
 import trio.testing
 
 from leases import _errors
+from leases._errors import NotSent
 from leases._net._credentials import Credentials
 from leases._net._endpoint import Endpoint
-from leases._net._errors import NotSent
 from leases.etcd._auth import REJECTION_CACHE_TTL
 from leases.etcd._gateway import Gateway
 from leases.etcd._protocol import HttpStatusError, SentUnanswered

@@ -17,8 +17,8 @@ import trio.testing
 
 from actors.testing import eventually
 from leases import Etcd3PyMissing
+from leases._errors import NotSent
 from leases._net._endpoint import Endpoint, TlsFiles
-from leases._net._errors import NotSent
 from leases.etcd import _etcd3py, _etcd3py_session
 from leases.etcd._etcd3py import Etcd3Py
 from leases.etcd._protocol import HttpStatusError, SentUnanswered

@@ -14,8 +14,8 @@ import trio.testing
 
 from actors.testing import eventually
 from leases import _errors
+from leases._errors import NotSent
 from leases._net._endpoint import Endpoint, TlsFiles
-from leases._net._errors import NotSent
 from leases.etcd._gateway import Gateway
 from leases.etcd._http import H11Connection
 from leases.etcd._protocol import HttpStatusError, SentUnanswered

@@ -16,8 +16,8 @@ from hypothesis import strategies as st
 
 from actors.testing import eventually
 from leases import _errors
+from leases._errors import NotSent
 from leases._net._endpoint import Endpoint
-from leases._net._errors import NotSent
 from leases.etcd import CallSettings
 from leases.etcd._failover import MAX_BACKOFF, EndpointSelector
 from leases.etcd._gateway import Gateway

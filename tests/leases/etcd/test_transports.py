@@ -13,8 +13,8 @@ import trio.testing
 
 from actors.testing import eventually
 from leases import _errors
+from leases._errors import NotSent
 from leases._net._endpoint import Endpoint, TlsFiles
-from leases._net._errors import NotSent
 from leases.etcd._etcd3py import Etcd3Py
 from leases.etcd._gateway import Gateway
 from leases.etcd._http import MAX_ERROR_SIZE
