@@ -33,7 +33,7 @@ class PendingAsks:
         target = ask.cell
         if target is asker:
             raise AskCycle((asker.path, asker.path))
-        if target.box.waiter is None and (target.asks or target.extras_if_any is not None):
+        if target.mailbox.waiter is None and (target.asks or target.extras_if_any is not None):
             check_wait(asker, [(target,)])
         self.add(ask)
 

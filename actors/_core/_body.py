@@ -83,9 +83,9 @@ class Body:
         """Return whether the incarnation that just failed can continue with the next message."""
         return False
 
-    async def end_children(self, cell: Cell, own: TaskGroup, mode: StopMode) -> None:
+    async def end_children(self, cell: Cell, child_group: TaskGroup, mode: StopMode) -> None:
         """Ask all children to stop concurrently."""
-        own.close(mode)
+        child_group.close(mode)
 
     def escalate_child_stop(self, cell: Cell) -> bool:
         """Handle a stronger stop request while children are stopping. Return True if the caller must forward it."""
@@ -221,13 +221,13 @@ class ClassBody(Body):
         made = cell.original_instance
         return made is not None and cell.has_instance and "__call__" not in made.hooks_
 
-    async def end_children(self, cell: Cell, own: TaskGroup, mode: StopMode) -> None:
+    async def end_children(self, cell: Cell, child_group: TaskGroup, mode: StopMode) -> None:
         end = getattr(cell.target, "end_children_", None)
         if end is None or mode == "kill":
-            own.close(mode)
+            child_group.close(mode)
         else:
             await end()
-            own.close("kill")
+            child_group.close("kill")
 
     def escalate_child_stop(self, cell: Cell) -> bool:
         harder = getattr(cell.target, "escalate_child_stop_", None)
@@ -329,7 +329,7 @@ def inbox_protocol(fn: Callable[..., object]) -> object:
 
 def accepted_types(fn: Callable[..., object]) -> tuple[type[object], ...] | None:
     """Return the message classes that a function actor accepts, or None if `isinstance` cannot decide that."""
-    classes = [runtime_class(kind) or object for kind in union_members(inbox_protocol(fn))]
+    classes = [runtime_class(member) or object for member in union_members(inbox_protocol(fn))]
     try:
         for cls in classes:
             issubclass(object, cls)

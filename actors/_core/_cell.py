@@ -84,9 +84,10 @@ class Cell(TaskRecord):
         "async_handlers",
         "awaited",
         "body",
-        "box",
         "cause",
+        "child_group",
         "current",
+        "decision",
         "ending",
         "exit",
         "failures",
@@ -95,9 +96,9 @@ class Cell(TaskRecord):
         "inline_error",
         "inline_expires_at",
         "instance",
-        "node",
+        "mailbox",
+        "namespace",
         "outer_nurseries",
-        "own",
         "scope",
         "shortfall",
         "signal",
@@ -110,7 +111,6 @@ class Cell(TaskRecord):
         "system",
         "target",
         "vars",
-        "verdict",
     )  # fmt: skip
 
     kind: TaskKind = "actor"
@@ -119,28 +119,28 @@ class Cell(TaskRecord):
     def __init__(
         self,
         name: str,
-        node: ChildNamespace,
+        namespace: ChildNamespace,
         body: Body,
         spec: Mailbox,
         supervisor: Supervisor | None,
         group: TaskGroup,
     ) -> None:
         super().__init__(name, group)
-        system = node.system
-        self.node: ChildNamespace = node
+        system = namespace.system
+        self.namespace: ChildNamespace = namespace
         self.system: System = system
         self.body: Body = body
         self.supervisor: Supervisor | None = supervisor
-        self.box: MessageQueue = create_mailbox(spec, self)
+        self.mailbox: MessageQueue = create_mailbox(spec, self)
         self._ref: Ref[Any] | None = None
-        self.own: TaskGroup | None = None
+        self.child_group: TaskGroup | None = None
         # The state machine; see `_cell_state`.
         self.state: State = "starting"
         self.instance: InstanceState = "never_started"
         self.ending: StopMode | None = None
         self.stop_origin: StopOrigin | None = None
         self.supervision: SupervisionState = "undecided"
-        self.verdict: SupervisorDecision | None = None
+        self.decision: SupervisorDecision | None = None
         self.signal: LoopSignal | None = None
         self.shortfall: Shortfall | None = None
         # The current incarnation.
@@ -200,7 +200,7 @@ class Cell(TaskRecord):
         """Let reference counting free a terminated actor. One that has a ref or extras needs the garbage collector."""
         if self._ref is None:
             self._context = None
-            self.box.cell = weakref.proxy(self)
+            self.mailbox.cell = weakref.proxy(self)
             if CURRENT.get() is self:  # an abandoned coroutine is closed in another context
                 CURRENT.set(None)
 
@@ -233,7 +233,7 @@ class Cell(TaskRecord):
 
     @property
     def path(self) -> str:
-        return self.node.path_of(self.name)
+        return self.namespace.path_of(self.name)
 
     @property
     def place(self) -> str:
@@ -243,8 +243,8 @@ class Cell(TaskRecord):
     def ref(self) -> Ref[Any]:
         """The actor's only ref, created on first use."""
         if self._ref is None:
-            self.box.cell = self  # A ref keeps the cell alive through the mailbox, also after `break_cycles`.
-            self._ref = Ref(self.box)
+            self.mailbox.cell = self  # A ref keeps the cell alive through the mailbox, also after `break_cycles`.
+            self._ref = Ref(self.mailbox)
         return self._ref
 
     @property
@@ -268,15 +268,15 @@ class Cell(TaskRecord):
 
     def load(self) -> int:
         """Return the number of queued and in-flight messages, plus a penalty if the actor is not running."""
-        return self.box.depth + (self.current is not None) + (0 if self.state == "running" else UNAVAILABLE_LOAD)
+        return self.mailbox.depth + (self.current is not None) + (0 if self.state == "running" else UNAVAILABLE_LOAD)
 
     def describe(self) -> str:
         item = self.current
         if item is None:
             doing = "waiting for its children to stop" if self.waits_for_children else self.state
-            return f"{doing}, {self.box.depth} queued"
+            return f"{doing}, {self.mailbox.depth} queued"
         message, _, _ = item
-        return f"handling {type(message).__qualname__} for {self.age:.3f} s, {self.box.depth} queued"
+        return f"handling {type(message).__qualname__} for {self.age:.3f} s, {self.mailbox.depth} queued"
 
     @property
     def original_instance(self) -> Actor[Any] | None:
@@ -294,17 +294,17 @@ class Cell(TaskRecord):
     @property
     def waits_for_children(self) -> bool:
         """Whether the actor is stopping and still has running children."""
-        return self.state == "stopping" and self.own is not None and not self.own.over
+        return self.state == "stopping" and self.child_group is not None and not self.child_group.over
 
     @property
     def waits(self) -> bool:
         """Whether the actor is down and waiting for its supervisor's decision."""
-        return self.state == "restarting" and self.verdict is None
+        return self.state == "restarting" and self.decision is None
 
     @property
     def is_restart_decided(self) -> bool:
-        """Whether the actor is carrying out the supervisor's verdict to restart or resume."""
-        return self.state == "restarting" and self.verdict in ("clear", "restart", "resume")
+        """Whether the actor is carrying out the supervisor's decision to restart or resume."""
+        return self.state == "restarting" and self.decision in ("clear", "restart", "resume")
 
     @property
     def is_awaited(self) -> bool:
@@ -318,11 +318,11 @@ class Cell(TaskRecord):
 
     def unread(self) -> Iterable[MessageEnvelope]:
         """Iterate over the messages in the mailbox and the stash."""
-        return chain(self.box.control, self.box.data, () if self._extras is None else self._extras.stashed)
+        return chain(self.mailbox.control, self.mailbox.data, () if self._extras is None else self._extras.stashed)
 
     def backlog(self) -> int:
         """Count the unread messages that a drain must process: all but notices, timer ticks and abandoned asks."""
-        if self._extras is None and not self.box.depth:
+        if self._extras is None and not self.mailbox.depth:
             return 0
         return sum(
             not (isinstance(item, SystemEnvelope) or timer_of(item) or is_abandoned(item)) for item in self.unread()
@@ -330,7 +330,7 @@ class Cell(TaskRecord):
 
     def check_thread(self) -> None:
         """Raise `WrongThread` unless the caller runs in the thread of the actor's system."""
-        if self.box.slice.thread != get_ident():
+        if self.mailbox.slice.thread != get_ident():
             raise WrongThread(self.path)
 
     def owns_task(self, task: trio.lowlevel.Task) -> bool:
@@ -362,11 +362,11 @@ class Cell(TaskRecord):
 
     def is_below(self, other: Cell) -> bool:
         """Return whether this actor is a descendant of `other`."""
-        node = self.node
-        while node.cell is not None:
-            if node.cell is other:
+        namespace = self.namespace
+        while namespace.cell is not None:
+            if namespace.cell is other:
                 return True
-            node = node.cell.node
+            namespace = namespace.cell.namespace
         return False
 
     # -- waiting for state changes
@@ -405,12 +405,12 @@ class Cell(TaskRecord):
             await self.wait_change()
         return not self.waits
 
-    async def wait_verdict(self) -> SupervisorDecision:
+    async def wait_decision(self) -> SupervisorDecision:
         """Wait for the supervisor's decision. Runs in the actor's own task."""
         self.changed()
-        while self.verdict is None:
+        while self.decision is None:
             await self.wait_change()
-        return self.verdict
+        return self.decision
 
     async def wait_change(self) -> None:
         """Wait for the next call of `changed`. Cancellable."""
@@ -447,12 +447,12 @@ class Cell(TaskRecord):
             from actors._telemetry._trace_hooks import traced_handlers
 
             self.sync_handlers, self.async_handlers = traced_handlers(tracer, self, table)
-        if self.box.charged:
+        if self.mailbox.charged:
             from actors._mailbox._budgeted import charged_handlers
 
             self.sync_handlers, self.async_handlers = charged_handlers(self)
         target.context = self.context
-        if self.box.inline is not NO_HANDLERS:
+        if self.mailbox.inline is not NO_HANDLERS:
             self.dispatch_inline()
 
     def started_loop(self) -> None:
@@ -464,16 +464,16 @@ class Cell(TaskRecord):
     def dispatch_inline(self) -> None:
         """Allow callers to run synchronous handlers inline while the loop is parked, if the settings permit it."""
         target = self.target
-        if target is not None and not self.box.closed:
-            inline = self.body.inline and target.inline and not self.box.charged
-            self.box.inline = target.handlers_.sync_handlers if inline else NONE_INLINE
+        if target is not None and not self.mailbox.closed:
+            inline = self.body.inline and target.inline and not self.mailbox.charged
+            self.mailbox.inline = target.handlers_.sync_handlers if inline else NONE_INLINE
 
     def ready(self) -> None:
         """Mark the incarnation as started, and notify the spawner and the supervisor."""
         self.instance = "started"
         self.enter("running")
-        if self.box.waiting:
-            self.box.admit()  # wakes the routers that skipped this actor
+        if self.mailbox.waiting:
+            self.mailbox.admit()  # wakes the routers that skipped this actor
         if self.supervisor is not None:
             if not self.halting:
                 self.cause = None  # its traceback refers to the crashed instance
@@ -494,7 +494,7 @@ class Cell(TaskRecord):
 
     def fail(self) -> Exit:
         """Fail the current message with the recorded failures, and return the exit. Queued messages are kept."""
-        self.box.inline = NO_HANDLERS
+        self.mailbox.inline = NO_HANDLERS
         cause = combine_failures(self.failures or [])
         self.extras.record_crash(cause)
         if self.supervisor is not None and self.is_ready:  # it is logged, and the supervisor keeps it
@@ -519,9 +519,9 @@ class Cell(TaskRecord):
         self.current = None
         if not isinstance(exc, Exception):
             raise exc
-        self.box.inline = NO_HANDLERS
+        self.mailbox.inline = NO_HANDLERS
         self.inline_error = exc
-        self.box.wake()
+        self.mailbox.wake()
         if not stashed:
             message, sender, _ = item
             if sender is INLINE:  # a remote message may be a tell
@@ -555,7 +555,7 @@ class Cell(TaskRecord):
         self.signal = "leave"
         if self.scope is not None:
             self.scope.cancel()
-        self.box.wake()
+        self.mailbox.wake()
 
     def exit_with_failures(self, exit_: Exit) -> Exit:
         """Return `exit_`, or a failed exit if further failures have been recorded since it was created."""
@@ -574,7 +574,7 @@ class Cell(TaskRecord):
         if self._extras is not None and ask in self._extras.forwarded:
             self._extras.forwarded[ask]()
         elif current is not ask:
-            self.box.forget(ask)
+            self.mailbox.forget(ask)
             if self._extras is not None:
                 self._extras.ask_abandoned()
         elif self.scope is not None and self.body.may_interrupt(self, ask.message):
@@ -617,9 +617,9 @@ class Cell(TaskRecord):
         message, _, _ = item
         if self.target is None or not self.target.handlers_.adopt(type(message)):
             return False
-        if self.system.tracer is not None or self.box.charged:
+        if self.system.tracer is not None or self.mailbox.charged:
             self.bind(self.target)  # the table in use is a copy
-        self.box.put_back([item])
+        self.mailbox.put_back([item])
         return True
 
     def dead_letter(self, message: object, sender: Cell | None, reason: DeadReason) -> None:
@@ -671,32 +671,32 @@ class Cell(TaskRecord):
         self.stop_origin = "external" if explicit else self.stop_origin or "self"
         if not weaker:
             self.ending = mode
-            self.close_box()
+            self.close_mailbox()
             if mode != "drain":
-                self.box.flush("killed" if mode == "kill" else "stopped")
+                self.mailbox.flush("killed" if mode == "kill" else "stopped")
             if self.scope is not None and (mode == "kill" or self.body.interrupt_on_stop or self.state == "restarting"):
                 self.signal = "leave"
                 self.scope.cancel()
         if self.state == "restarting" and self.stop_requested:
             self.decide("end")
             self.changed()
-        self.box.wake()
+        self.mailbox.wake()
         if mode == "kill":
-            return self.own
+            return self.child_group
         if self.state == "stopping" and not weaker and self.body.escalate_child_stop(self):
-            return self.own
+            return self.child_group
         return None
 
     def reopen(self) -> None:
         """Undo a self-requested stop, because the supervisor is restarting the actor."""
         if not self.stop_requested and self.ending is not None:
             self.ending = self.stop_origin = None
-            self.box.reopen()
+            self.mailbox.reopen()
 
-    def decide(self, verdict: SupervisorDecision, cause: Exception | None = None) -> None:
+    def decide(self, decision: SupervisorDecision, cause: Exception | None = None) -> None:
         """Deliver the supervisor's decision if the actor is waiting for one. `cause` is the reason for a restart."""
         if self.waits:
-            self.verdict = verdict
+            self.decision = decision
             if cause is not None:
                 self.cause = cause
             self.changed()
@@ -709,8 +709,8 @@ class Cell(TaskRecord):
             self.cause = cause
             self.supervision = "halting"
             self.signal = self.signal or "leave"
-            self.box.inline = NO_HANDLERS
-            self.box.wake()
+            self.mailbox.inline = NO_HANDLERS
+            self.mailbox.wake()
 
     def halt_now(self) -> None:
         """Force a pending `halt` by cancelling the current handler."""
@@ -732,11 +732,11 @@ class Cell(TaskRecord):
     @property
     def is_leaving(self) -> bool:
         """Whether the mailbox is closed permanently. A supervised actor that stopped itself may still restart."""
-        return self.exit is not None or (self.box.closed and (self.stop_requested or self.supervisor is None))
+        return self.exit is not None or (self.mailbox.closed and (self.stop_requested or self.supervisor is None))
 
-    def close_box(self) -> None:
+    def close_mailbox(self) -> None:
         """Close the mailbox. If that is permanent, leave all groups and topics."""
-        self.box.close()
+        self.mailbox.close()
         if self._extras is not None and self.is_leaving:
             self._extras.leave()
 

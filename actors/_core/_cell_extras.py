@@ -71,6 +71,7 @@ class CellExtras:
         "_postpone_timer_set",
         "_postponed",
         "_stash",
+        "children",
         "crash",
         "dependents",
         "exit_callbacks",
@@ -78,7 +79,6 @@ class CellExtras:
         "groups",
         "laters",
         "needs",
-        "node",
         "restart_at",
         "restart_waiters",
         "timers",
@@ -89,7 +89,7 @@ class CellExtras:
 
     def __init__(self, cell: Cell) -> None:
         self._cell = cell
-        self.node: ChildNamespace | None = None
+        self.children: ChildNamespace | None = None
         self.crash: CrashSummary | None = None
         """The most recent crash or failed job, for diagnostics. Survives restarts."""
         self.watchers: dict[Cell, object] = {}
@@ -127,9 +127,9 @@ class CellExtras:
 
     def child_namespace(self) -> ChildNamespace:
         """Return the namespace for this actor's children, creating it on first use."""
-        if self.node is None:
-            self.node = ChildNamespace(self._cell.system, self._cell, transparent=self._cell.body.transparent)
-        return self.node
+        if self.children is None:
+            self.children = ChildNamespace(self._cell.system, self._cell, transparent=self._cell.body.transparent)
+        return self.children
 
     # -- deferred replies
 
@@ -184,7 +184,7 @@ class CellExtras:
     def stash(self) -> None:
         """Move the current message to the stash."""
         cell = self._cell
-        limit = cell.box.spec.limit
+        limit = cell.mailbox.spec.limit
         if len(self._stash) >= limit:
             self._purge_stash()
         if len(self._stash) >= limit:
@@ -225,11 +225,11 @@ class CellExtras:
         """Move stashed messages to the front of the mailbox, and return their number."""
         items = list(self._stash)
         cell = self._cell
-        if cell.box.closed and (cell.ending != "drain" or cell.state == "stopping"):
+        if cell.mailbox.closed and (cell.ending != "drain" or cell.state == "stopping"):
             self.discard_stash()
         elif items:
             self._stash.clear()
-            cell.box.put_back(items)
+            cell.mailbox.put_back(items)
         return len(items)
 
     def discard_stash(self) -> None:
@@ -271,12 +271,12 @@ class CellExtras:
     def watch(self, other: Cell, message: object) -> None:
         """Subscribe to one notification when `other` terminates."""
         cell = self._cell
-        if other.box.slice.thread != cell.box.slice.thread:
+        if other.mailbox.slice.thread != cell.mailbox.slice.thread:
             raise WrongThread(other.path)
         self._check_accepts(Terminated if message is None else type(message))
         if other.exit is not None:
-            if not cell.box.has_notice(other):
-                cell.box.post(_notice(other, message), other)
+            if not cell.mailbox.has_notice(other):
+                cell.mailbox.post(_notice(other, message), other)
         elif cell not in other.extras.watchers:
             other.extras.watchers[cell] = message
             self.watching.add(other)
@@ -295,7 +295,7 @@ class CellExtras:
         self.watching.discard(other)
         if other.extras_if_any is not None:
             other.extras_if_any.watchers.pop(self._cell, None)
-        self._cell.box.take_notices(other)
+        self._cell.mailbox.take_notices(other)
         kept = [item for item in self._stash if not (isinstance(item, SystemEnvelope) and item.about is other)]
         self._stash = deque(kept)
 
@@ -348,7 +348,7 @@ class CellExtras:
         self._behaviors.clear()
         self._original = None
         self.unstash_all()
-        self._cell.box.take_notices()
+        self._cell.mailbox.take_notices()
 
     def leave(self) -> None:
         """Leave all groups and topics."""
@@ -376,7 +376,7 @@ class CellExtras:
         for watcher, message in watchers.items():
             if watcher.extras_if_any is not None:
                 watcher.extras_if_any.watching.discard(cell)
-            watcher.box.post(_notice(cell, message), cell)
+            watcher.mailbox.post(_notice(cell, message), cell)
         self._unwatch_all()
         self.leave()
         for needed in self.needs:
@@ -418,7 +418,7 @@ def _must_end_before(cell: Cell) -> set[Cell]:
     todo = [cell]
     while todo:
         each = todo.pop()
-        above = each.node.cell
+        above = each.namespace.cell
         waited_for = [] if each.extras_if_any is None else list(each.extras_if_any.dependents)
         for other in [*waited_for, *(child for one in waited_for for child in _children(one))]:
             if other not in found:
@@ -431,5 +431,5 @@ def _must_end_before(cell: Cell) -> set[Cell]:
 
 
 def _children(cell: Cell) -> list[Cell]:
-    node = None if cell.extras_if_any is None else cell.extras_if_any.node
-    return [] if node is None else list(node.names.values())
+    namespace = None if cell.extras_if_any is None else cell.extras_if_any.children
+    return [] if namespace is None else list(namespace.names.values())

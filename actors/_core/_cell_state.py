@@ -18,7 +18,7 @@ A request can arrive in any state, so each independent concern has a small state
 | `ending`      | How was it asked to stop: drain, stop or kill?    | `end`, `reopen`                          |
 | `stop_origin` | Who asked?                                        | `end`, `reopen`                          |
 | `supervision` | Has the supervisor dealt with this incarnation?   | `halt`, the supervisor, `_runner`        |
-| `verdict`     | While *restarting*: what happens next?            | `decide`, `_runner`                      |
+| `decision`     | While *restarting*: what happens next?            | `decide`, `_runner`                      |
 | `signal`      | Why must the message loop return?                 | any request; reset by `_runner`          |
 | `shortfall`   | Why is the shutdown report unhealthy?             | `cleanup_timed_out`, `drain_failed`      |
 """
@@ -61,7 +61,7 @@ SupervisionState = Literal[
 ]
 
 SupervisorDecision = Literal[
-    "clear",  # Discard the instance, then wait for the next verdict.
+    "clear",  # Discard the instance, then wait for the next decision.
     "restart",
     "resume",  # Continue with the same instance.
     "forget",  # The supervisor removes the child.

@@ -54,7 +54,7 @@ class ActorContext(Spawner, Generic[M_contra]):
     def __repr__(self) -> str:
         return f"<ActorContext {self.path}>"
 
-    def node_(self) -> ChildNamespace:
+    def children_(self) -> ChildNamespace:
         return self.cell_.extras.child_namespace()
 
     @property
@@ -84,7 +84,7 @@ class ActorContext(Spawner, Generic[M_contra]):
         They are asked to stop when the message loop exits, and cancelled if the actor fails. Raises `ActorStopped` or
         `SystemStopped` if the actor or the system is stopping.
         """
-        return ServiceContext(self.node_().group(), self.system.service.runtime)
+        return ServiceContext(self.children_().group(), self.system.service.runtime)
 
     @property
     def log(self) -> ActorLog:
@@ -256,7 +256,7 @@ class ActorContext(Spawner, Generic[M_contra]):
         An unhandled exception in the task crashes the actor. Asks from the task have the actor as their sender, but are
         not checked for deadlock.
         """
-        return self.node_().group().spawn_cancellable(_helper, self.cell_, fn, args, name=name or name_of(fn))
+        return self.children_().group().spawn_cancellable(_helper, self.cell_, fn, args, name=name or name_of(fn))
 
     def start_service(
         self, fn: Callable[[*Ts], Awaitable[object]], /, *args: *Ts, name: str | None = None
@@ -266,7 +266,7 @@ class ActorContext(Spawner, Generic[M_contra]):
         When the message loop exits, `service.stopping` is set and the actor waits for the task, at most until the
         shutdown's work deadline. Otherwise like `start_soon`.
         """
-        return self.node_().group().spawn_service(_helper, self.cell_, fn, args, name=name or name_of(fn))
+        return self.children_().group().spawn_service(_helper, self.cell_, fn, args, name=name or name_of(fn))
 
     def cleanup(self, within: float | timedelta | None = None) -> AbstractContextManager[trio.CancelScope]:
         """Return a shielded cancel scope for async cleanup, such as in a function actor's `finally` block.

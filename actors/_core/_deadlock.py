@@ -60,8 +60,8 @@ def stop_edges(cell: Cell) -> list[Edge]:
         if cell.exit is None and cell.ending != "kill" and not cell.body.interrupt_on_stop:
             # This skips supervisors, which kill a child that does not stop in time.
             edges.append((cell,))
-            if cell.extras_if_any is not None and cell.extras_if_any.node is not None:
-                todo.extend(child for child in cell.extras_if_any.node.names.values() if child.supervisor is None)
+            if cell.extras_if_any is not None and cell.extras_if_any.children is not None:
+                todo.extend(child for child in cell.extras_if_any.children.names.values() if child.supervisor is None)
     return edges
 
 
@@ -86,9 +86,9 @@ def check_wait(waiter: Cell, edges: list[Edge]) -> None:
 
 
 def _edges_of(cell: Cell) -> list[Edge]:
-    if cell.waits and cell.node.cell is not None:
-        return [(cell.node.cell,)]  # only its supervisor can restart it
-    if cell.box.waiter is not None or (cell.scope is not None and cell.scope.cancel_called):
+    if cell.waits and cell.namespace.cell is not None:
+        return [(cell.namespace.cell,)]  # only its supervisor can restart it
+    if cell.mailbox.waiter is not None or (cell.scope is not None and cell.scope.cancel_called):
         return []
     edges: list[Edge] = [] if cell.asks is None else [(target,) for target in cell.asks.targets()]
     if cell.extras_if_any is not None:

@@ -69,12 +69,12 @@ def handles(message_type: object, /) -> object:
     and the next message waits until it returns. A handler for a `Request[R]` returns an `R` or `context.later(msg)`.
     Dispatch ignores the arguments of a generic class. Raises `TypeError` if `message_type` is not a class.
     """
-    kinds = union_members(message_type)
-    if len(kinds) != 1 or runtime_class(kinds[0]) is None:
+    members = union_members(message_type)
+    if len(members) != 1 or runtime_class(members[0]) is None:
         raise TypeError(
             f"@handles requires a message class (got {message_type!r}). For a union, write one method per class."
         )
-    return _Handles[Any, Any](kinds[0])
+    return _Handles[Any, Any](members[0])
 
 
 @attrs.frozen(eq=False)
@@ -109,13 +109,13 @@ def compile_handlers(cls: type[object]) -> HandlerTable:
     # A mark below a decorator that hides it comes last, because a helper may also refer to a handler.
     for guess in (False, True):
         for name, method in list(methods.items()):
-            message_type = runtime_class(kind := _mark(cls, name, guess))
+            message_type = runtime_class(annotation := _mark(cls, name, guess))
             if message_type is None or (guess and message_type in found):
                 continue
             if message_type in found:
                 raise HandlerDoubled(cls, message_type, (found[message_type][0], name))
             found[message_type] = (name, method)
-            table.declared.append(kind)
+            table.declared.append(annotation)
             del methods[name]
     for message_type, (name, method) in found.items():
         fn = _as_function(name, method)
@@ -135,16 +135,16 @@ def check_complete(cls: type[object], protocol: object, table: HandlerTable) -> 
 
 def message_classes(protocol: object) -> tuple[type[object], ...]:
     """Return the classes in a union of message types, ignoring `object` and members that are not classes."""
-    classes = (runtime_class(kind) for kind in union_members(protocol))
+    classes = (runtime_class(annotation) for annotation in union_members(protocol))
     return tuple(dict.fromkeys(cls for cls in classes if cls is not None and cls is not object))
 
 
-def message_kinds(*protocols: object) -> list[Any]:
+def message_annotations(*protocols: object) -> list[Any]:
     """Return the message classes with their type arguments, for serialization. Concrete arguments win over none."""
-    kinds = [kind for one in protocols for kind in union_members(one) if runtime_class(kind) not in (None, object)]
-    concrete = {runtime_class(kind) for kind in kinds if not getattr(kind, "__parameters__", ())}
-    kinds = [kind for kind in kinds if not getattr(kind, "__parameters__", ()) or runtime_class(kind) not in concrete]
-    return [kind for index, kind in enumerate(kinds) if kind not in kinds[:index]]
+    found = [one for union in protocols for one in union_members(union) if runtime_class(one) not in (None, object)]
+    concrete = {runtime_class(one) for one in found if not getattr(one, "__parameters__", ())}
+    kept = [one for one in found if not getattr(one, "__parameters__", ()) or runtime_class(one) not in concrete]
+    return [one for index, one in enumerate(kept) if one not in kept[:index]]
 
 
 def _methods(cls: type[object]) -> dict[str, Any]:

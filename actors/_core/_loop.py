@@ -28,7 +28,7 @@ async def serve(cell: Cell) -> None:
 
     Return early on the `leave` signal, or with `needs_scope` before the first async handler.
     """
-    box = cell.box
+    box = cell.mailbox
     slice_ = box.slice
     clock = slice_.clock
     task = current_task()

@@ -34,12 +34,12 @@ class ChildNamespace:
         self._serial = 0
 
     @property
-    def namespace(self) -> ChildNamespace:
+    def registry(self) -> ChildNamespace:
         """The nearest namespace that is not transparent."""
-        node = self
-        while node.transparent and node.cell is not None:
-            node = node.cell.node
-        return node
+        namespace = self
+        while namespace.transparent and namespace.cell is not None:
+            namespace = namespace.cell.namespace
+        return namespace
 
     @property
     def path(self) -> str:
@@ -48,23 +48,23 @@ class ChildNamespace:
     def path_of(self, name: str) -> str:
         """Return the absolute path of the child `name`."""
         parts = [name]
-        node = self
-        while (cell := node.cell) is not None:
-            if not node.transparent:
+        namespace = self
+        while (cell := namespace.cell) is not None:
+            if not namespace.transparent:
                 parts.append(cell.name)
-            node = cell.node
+            namespace = cell.namespace
         parts.append("")
         return "/".join(reversed(parts))
 
     def free_name(self, wanted: str | None, stem: str) -> str:
         """Return `wanted`, or `stem` with a unique number if it is None. Raise `NameTaken` or `NameInvalid`."""
-        names = self.namespace.names
+        names = self.registry.names
         if wanted is not None:
             check_name(wanted)
             if wanted in names:
-                raise NameTaken(wanted, self.namespace.path)
+                raise NameTaken(wanted, self.registry.path)
             return wanted
-        space = self.namespace
+        space = self.registry
         while True:
             space._serial += 1
             name = f"{stem}-{space._serial}"
@@ -73,12 +73,12 @@ class ChildNamespace:
 
     def take(self, cell: Cell) -> None:
         self.system.changes += 1
-        self.namespace.names[cell.name] = cell
+        self.registry.names[cell.name] = cell
 
     def forget(self, cell: Cell) -> None:
         """Release the name of a terminated child."""
         self.system.changes += 1
-        names = self.namespace.names
+        names = self.registry.names
         if names.get(cell.name) is cell:
             del names[cell.name]
 
@@ -94,9 +94,9 @@ class ChildNamespace:
             else:
                 if cell.exit is not None or cell.state in ("restarting", "stopping"):
                     raise ActorStopped(cell.path, cell.exit)
-                if cell.own is None:
-                    cell.own = cell.group.child(cell.name, owner=cell)
-                group = cell.own
+                if cell.child_group is None:
+                    cell.child_group = cell.group.child(cell.name, owner=cell)
+                group = cell.child_group
                 group.check_open()
         except (GroupClosed, GroupPoisoned) as exc:
             if cell is None or self.system.stopping.is_set():
@@ -113,16 +113,16 @@ class ChildNamespace:
 
     def find(self, path: str) -> Cell | None:
         """Return the actor at `path`, relative to this namespace, or None."""
-        node: ChildNamespace | None = self
+        namespace: ChildNamespace | None = self
         cell: Cell | None = None
         for name in path.strip("/").split("/"):
-            if node is None:
+            if namespace is None:
                 return None
-            cell = node.names.get(name)
+            cell = namespace.names.get(name)
             if cell is None:
                 return None
             extras = cell.extras_if_any
-            node = extras.node if extras is not None else None
+            namespace = extras.children if extras is not None else None
         return cell
 
 

@@ -60,12 +60,12 @@ async def _run_incarnations(cell: Cell) -> Exit:
         if supervisor is None or not cell.is_ready:
             return exit_
         if cell.stop_requested:
-            verdict, exit_ = await _while_draining(cell, supervisor, exit_)
+            decision, exit_ = await _while_draining(cell, supervisor, exit_)
         else:
-            verdict, exit_ = await _await_supervisor(cell, supervisor, exit_)
-        if verdict == "end":
+            decision, exit_ = await _await_supervisor(cell, supervisor, exit_)
+        if decision == "end":
             return exit_
-        fresh = verdict == "restart"
+        fresh = decision == "restart"
         del exit_  # its traceback refers to the crashed instance
 
 
@@ -165,25 +165,25 @@ async def _await_supervisor(cell: Cell, supervisor: Supervisor, exit_: Exit) -> 
     reported = 0
     while not cell.stop_requested and not supervisor.is_draining_:
         reported = len(cell.failures or ())
-        verdict = _acknowledge_halt(cell)
-        if verdict is None:
+        decision = _acknowledge_halt(cell)
+        if decision is None:
             cell.enter("restarting")
-            cell.verdict = None
+            cell.decision = None
             if not supervisor_knows:
                 supervisor_knows = True
                 supervisor.child_down(cell, exit_)
-            verdict = await cell.wait_verdict()
-        if verdict == "forget":
+            decision = await cell.wait_decision()
+        if decision == "forget":
             return "end", exit_
-        if verdict == "end" or (cell.stop_requested and not cell.is_draining):
+        if decision == "end" or (cell.stop_requested and not cell.is_draining):
             break
-        if verdict == "resume":
+        if decision == "resume":
             cell.failures = (cell.failures or [])[reported:]
             return "resume", exit_
         exit_ = await _clear(cell, exit_)
         if cell.ending is not None:
             break
-        if verdict == "restart" and not cell.halting:
+        if decision == "restart" and not cell.halting:
             return "restart", exit_
     if await _must_restart_to_drain(cell, exit_):
         return await _restart_to_drain(cell, supervisor, exit_)
@@ -199,7 +199,7 @@ def _acknowledge_halt(cell: Cell) -> SupervisorDecision | None:
         return None
     cell.supervision = "decided"
     cell.enter("restarting")
-    cell.verdict = "clear"
+    cell.decision = "clear"
     return "clear"
 
 
@@ -218,8 +218,8 @@ def _detach(cell: Cell, exit_: Exit) -> None:
     if cell.halting:
         cell.supervision = "decided" if cell.is_restart_decided or not exit_.failed else "undecided"
     cell.enter("restarting")
-    cell.verdict = "end"
-    cell.box.inline = NO_HANDLERS
+    cell.decision = "end"
+    cell.mailbox.inline = NO_HANDLERS
     cell.changed()
 
 
@@ -227,22 +227,22 @@ async def _must_restart_to_drain(cell: Cell, exit_: Exit) -> bool:
     """Return whether an actor that is down has work left. Waits as long as draining siblings may still send some."""
     _detach(cell, exit_)
     while not cell.stop_requested or cell.is_draining:
-        if cell.backlog() or cell.extras.restart_waiters or (cell.box.waiting and not cell.box.has_space):
+        if cell.backlog() or cell.extras.restart_waiters or (cell.mailbox.waiting and not cell.mailbox.has_space):
             return True
         if cell.stop_requested:
             break
-        await cell.box.park()
+        await cell.mailbox.park()
     return False
 
 
 async def _restart_to_drain(cell: Cell, supervisor: Supervisor, exit_: Exit) -> tuple[SupervisorDecision, Exit]:
     """Restart or resume the actor without its siblings, if the strategy and the shutdown deadline allow it."""
     if cell.supervision != "decided":
-        verdict = supervisor.while_draining(cell, exit_)
-        if verdict == "resume":
+        decision = supervisor.while_draining(cell, exit_)
+        if decision == "resume":
             cell.failures = None
-        if verdict != "restart":
-            return verdict, exit_
+        if decision != "restart":
+            return decision, exit_
     exit_ = await _end_old_children(cell, exit_)
     while not _drain_overruled(cell):
         if cell.extras.restart_at >= cell.group.deadline.work:
@@ -276,10 +276,10 @@ def _check_drained(cell: Cell, exit_: Exit) -> Exit:
 
 async def _end_old_children(cell: Cell, exit_: Exit) -> Exit:
     """Kill the children and background tasks, so that none overlaps with the next incarnation."""
-    if cell.own is not None:
+    if cell.child_group is not None:
         await _end_children(cell, "kill")
-        cell.group.absorb(cell.own)
-        cell.own = None
+        cell.group.absorb(cell.child_group)
+        cell.child_group = None
     return cell.exit_with_failures(exit_)
 
 
@@ -303,14 +303,14 @@ async def _finish(cell: Cell, exit_: Exit) -> Exit:
     cell.enter("stopping")
     if cell.ending in (None, "drain"):
         exit_ = _check_drained(cell, exit_)
-    cell.close_box()
+    cell.close_mailbox()
     cell.discard_current()
-    cell.box.flush("stopped")
+    cell.mailbox.flush("stopped")
     if cell.extras_if_any is not None:
         cell.extras_if_any.discard_stash()
         cell.extras_if_any.end_timers()
     try:
-        if cell.own is not None:
+        if cell.child_group is not None:
             abnormal = exit_.kind in ("failed", "killed")
             await _end_children(cell, cell.ending or ("kill" if abnormal else "stop"))
     finally:
@@ -326,15 +326,15 @@ async def _finish(cell: Cell, exit_: Exit) -> Exit:
 
 async def _end_children(cell: Cell, mode: StopMode) -> None:
     """Stop the children and wait for them, even under cancellation: a parent never terminates first."""
-    own = cell.own
-    assert own is not None
+    child_group = cell.child_group
+    assert child_group is not None
     try:
-        await cell.body.end_children(cell, own, mode)
-        await own.wait_over()
+        await cell.body.end_children(cell, child_group, mode)
+        await child_group.wait_over()
     except BaseException:
-        own.close("kill")
+        child_group.close("kill")
         with trio.CancelScope(shield=True):
-            await own.wait_over()
+            await child_group.wait_over()
         raise
 
 
@@ -365,7 +365,7 @@ def _publish_exit(cell: Cell, exit_: Exit, interrupted: bool) -> None:
     cell.exit = exit_
     cell.enter("ended")
     cell.target = cell.cause = None
-    cell.node.forget(cell)
+    cell.namespace.forget(cell)
     cell.system.handled_by_ended_ += cell.handled
     if cell.system.census is not None:
         cell.system.census.ended(cell)
@@ -374,13 +374,13 @@ def _publish_exit(cell: Cell, exit_: Exit, interrupted: bool) -> None:
     if cell.supervisor is not None:
         cell.supervisor.child_gone(cell)
     elif cell.failures and cell.is_ready:
-        cell.node.child_failed(cell.failures)
+        cell.namespace.child_failed(cell.failures)
     cancelled = interrupted or cell.shortfall == "cleanup_timed_out" or exit_.kind == "killed"
     late = cancelled and cell.group.deadline.is_past_work(trio.current_time())
     if not late and cell.system.group.stop_requested:
         late = trio.current_time() > cell.system.deadline.end  # a blocking call delays the cancellation too
     outcome = _outcome(cell, exit_, late)
-    cell.group.settle(cell, outcome, timed_out=late and outcome == "aborted", own=cell.own, end=exit_.kind)
+    cell.group.settle(cell, outcome, timed_out=late and outcome == "aborted", own=cell.child_group, end=exit_.kind)
     cell.changed()
 
 
@@ -388,7 +388,7 @@ def _outcome(cell: Cell, exit_: Exit, late: bool) -> Outcome:
     if exit_.failed and cell.is_ready:
         if cell.supervisor is None:
             # The failure propagates to a parent actor, and is reported there.
-            return "panicked" if cell.node.cell is None else "completed"
+            return "panicked" if cell.namespace.cell is None else "completed"
         # A failure is healthy only if the supervisor handled it and no messages were lost.
         return "completed" if cell.supervision == "decided" and cell.shortfall != "messages_left" else "failed"
     if cell.shortfall == "messages_left":

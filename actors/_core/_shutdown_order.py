@@ -58,6 +58,6 @@ def _only_waits_for_children(actor: Cell) -> bool:
 
     The children are checked separately. Ignoring the parent keeps infrastructure actors from waiting for each other.
     """
-    below = [] if actor.own is None else list(actor.own.records())
+    below = [] if actor.child_group is None else list(actor.child_group.records())
     children = [record for record in below if isinstance(record, Cell)]
     return len(children) == len(below) and any(child.ending is not None for child in children)

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 
 def start_cell(
-    node: ChildNamespace,
+    namespace: ChildNamespace,
     what: Any,
     args: tuple[Any, ...],
     name: str | None = None,
@@ -42,11 +42,13 @@ def start_cell(
     stem: str | None = None,
 ) -> Cell:
     """Create a cell, register it and start its task. If this raises, nothing stays registered."""
-    system = node.system
+    system = namespace.system
     body = body_of(what, args, system.inline if inline is None else inline and system.inline)
     body.transparent = transparent
-    group = node.group()
-    cell = Cell(node.free_name(name, stem or body.name), node, body, mailbox_of(what, mailbox), supervisor, group)
+    group = namespace.group()
+    cell = Cell(
+        namespace.free_name(name, stem or body.name), namespace, body, mailbox_of(what, mailbox), supervisor, group
+    )
     if supervisor is None and body.begins_early:
         # The factory runs as the new actor, in a context that the actor's task inherits.
         copy_context().run(_begin_early, cell, needs, group)
@@ -72,7 +74,7 @@ def _begin_early(cell: Cell, needs: Iterable[AnyRef], group: TaskGroup) -> None:
 def _enter_tree(cell: Cell, needs: Iterable[AnyRef], group: TaskGroup) -> None:
     if needs:
         declare_needs(cell, tuple(ref.box_.cell for ref in needs))
-    cell.node.take(cell)
+    cell.namespace.take(cell)
     group.adopt(cell, run, cell)
     if cell.generation and cell.system.census is not None:
         cell.system.census.begun(cell)
@@ -115,7 +117,7 @@ def _log_failed_start(cell: Cell) -> None:
 
 
 async def spawn(
-    node: ChildNamespace,
+    namespace: ChildNamespace,
     what: Any,
     args: tuple[Any, ...],
     name: str | None,
@@ -123,15 +125,15 @@ async def spawn(
     inline: bool | None,
     needs: Iterable[AnyRef],
 ) -> Ref[Any]:
-    """Start an actor in `node`, and return its ref when it is ready. See `Spawner.spawn`."""
-    slice_ = node.system.slice
+    """Start an actor in `namespace`, and return its ref when it is ready. See `Spawner.spawn`."""
+    slice_ = namespace.system.slice
     slice_.left -= 1
     if slice_.left < 0 or slice_.clock() > slice_.end:
         await trio.lowlevel.checkpoint()
         slice_.renew()
     else:
         await trio.lowlevel.checkpoint_if_cancelled()
-    cell = start_cell(node, what, args, name, mailbox, inline, needs)
+    cell = start_cell(namespace, what, args, name, mailbox, inline, needs)
     if not cell.is_ready:
         await await_ready(cell)
         slice_.renew()

@@ -36,7 +36,7 @@ class Spawner:
 
     __slots__ = ()
 
-    def node_(self) -> ChildNamespace:
+    def children_(self) -> ChildNamespace:
         raise NotImplementedError
 
     @overload
@@ -67,7 +67,7 @@ class Spawner:
         Also raises `NameTaken`, `NameInvalid`, `NotABody`, `SystemStopped` or `ActorStopped`. Always checks for
         cancellation, and yields at least once per time slice. Cancellation kills the partly started actor.
         """
-        return await spawn(self.node_(), body, args, name, mailbox, inline, tuple(needs))
+        return await spawn(self.children_(), body, args, name, mailbox, inline, tuple(needs))
 
     async def supervise(
         self, strategy: Strategy, /, *children: AnyChild, name: str | None = None, needs: Iterable[AnyRef] = ()
@@ -84,7 +84,7 @@ class Spawner:
 
         await trio.lowlevel.checkpoint_if_cancelled()
         cell = start_cell(
-            self.node_(), Supervisor, (strategy, *children), name,
+            self.children_(), Supervisor, (strategy, *children), name,
             needs=tuple(needs), transparent=name is None, stem="supervisor",
         )  # fmt: skip
         await await_ready(cell)
@@ -141,11 +141,11 @@ class Spawner:
         """
         from actors._supervision._handle import check_actor_type
 
-        node = self.node_()
-        root = node.system.root if path.startswith("/") else node.namespace
+        namespace = self.children_()
+        root = namespace.system.root if path.startswith("/") else namespace.registry
         cell = root.find(path)
         if cell is None:
-            raise NoSuchActor(path, node.system.stopping.is_set())
+            raise NoSuchActor(path, namespace.system.stopping.is_set())
         check_actor_type(cell, specimen)
         return cell.ref
 

@@ -121,7 +121,7 @@ class System(Spawner):
         """Create an actor's context. `Cell` cannot import the class, because contexts create cells."""
         return ActorContext(cell)
 
-    def node_(self) -> ChildNamespace:
+    def children_(self) -> ChildNamespace:
         return self.root
 
     @property

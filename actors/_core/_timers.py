@@ -104,11 +104,11 @@ class Timer:
     def _is_unread(self) -> bool:
         if self._blocked is not None:
             return True
-        waiting = (parked.item for parked in self._to.box.waiting or ())  # a disconnected remote ref buffers here
+        waiting = (parked.item for parked in self._to.mailbox.waiting or ())  # a disconnected remote ref buffers here
         return any(timer_of(item) is self for item in chain(self._to.unread(), waiting))
 
     def _send(self) -> None:
-        box = self._to.box
+        box = self._to.mailbox
         tick = TimerEnvelope((self._message, self._cell, None))
         tick.timer = self
         try:

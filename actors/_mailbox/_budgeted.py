@@ -224,11 +224,13 @@ class BudgetedMessageQueue(MessageQueue):
             return True
         # Other holders may release their permits, so count only those of the receiver and the blocked sender.
         _, sender, _ = item
-        holders = {cell for cell in (self.cell, sender) if cell is not None and cell.box.spec.budget is self._budget}
+        holders = {
+            cell for cell in (self.cell, sender) if cell is not None and cell.mailbox.spec.budget is self._budget
+        }
         permits = [
             held.permit
             for cell in holders
-            for held in (cell.current, *cell.box.data)
+            for held in (cell.current, *cell.mailbox.data)
             if isinstance(held, BudgetedEnvelope) and not held.permit.control_
         ]
         nbytes = self._bytes(item) + sum(permit.bytes_ for permit in permits)

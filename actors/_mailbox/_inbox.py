@@ -57,7 +57,7 @@ class Inbox(Generic[M_co]):
     @trio.lowlevel.enable_ki_protection
     async def __anext__(self) -> M_co:
         cell = self._cell
-        box = cell.box
+        box = cell.mailbox
         if self._taken:
             self._finish()
         if cell.state == "starting":

@@ -107,10 +107,10 @@ def uncharge(item: MessageEnvelope) -> None:
 class BlockedSend:
     """A message waiting for mailbox space. `task` is the sender, or None for an ask, which waits for its reply."""
 
-    __slots__ = ("box", "cancelled", "error", "item", "notify_on_close", "on_admitted", "task")
+    __slots__ = ("cancelled", "error", "item", "mailbox", "notify_on_close", "on_admitted", "task")
 
-    def __init__(self, box: MessageQueue, item: MessageEnvelope) -> None:
-        self.box: MessageQueue = box
+    def __init__(self, mailbox: MessageQueue, item: MessageEnvelope) -> None:
+        self.mailbox: MessageQueue = mailbox
         self.item: MessageEnvelope = item
         self.task: trio.lowlevel.Task | None = None
         self.error: Exception | None = None
@@ -129,7 +129,7 @@ class BlockedSend:
     def abort(self, _: object) -> Abort:
         self.cancelled = True
         self.task = None
-        self.box.on_sender_cancelled()
+        self.mailbox.on_sender_cancelled()
         return Abort.SUCCEEDED
 
     def wake(self) -> None:

@@ -121,10 +121,10 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
 
     def add_child_(self, spec: AnyChild) -> Cell:
         """Add and start a child without waiting until it is ready."""
-        node = self.context.cell_.extras.child_namespace()
+        namespace = self.context.cell_.extras.child_namespace()
         cell = start_cell(
-            node, spec.body, spec.args, spec.name, mailbox_of(spec.body, spec.mailbox), spec.inline, supervisor=self,
-            transparent=spec.name is None and spec.body is Supervisor,
+            namespace, spec.body, spec.args, spec.name, mailbox_of(spec.body, spec.mailbox), spec.inline,
+            supervisor=self, transparent=spec.name is None and spec.body is Supervisor,
         )  # fmt: skip
         self._children[cell] = spec
         self._policy.add(_key(cell), spec.restart)
@@ -140,7 +140,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
 
     def child_down(self, cell: Cell, exit_: Exit) -> None:
         """Queue a request for a decision about a child whose incarnation has ended."""
-        self.context.cell_.box.post(ChildDown(cell, cell.generation, exit_))
+        self.context.cell_.mailbox.post(ChildDown(cell, cell.generation, exit_))
 
     def child_gone(self, cell: Cell) -> None:
         """Remove a terminated child."""
@@ -194,7 +194,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
                 return
             while earlier.state in ("starting", "restarting"):
                 earlier.extras.restart_waiters += 1
-                earlier.box.wake()
+                earlier.mailbox.wake()
                 try:
                     await earlier.wait_change()
                 finally:
@@ -292,7 +292,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
             cell.extras.restart_at = restart_at
             cell.cause = due.cause
         if delay > 0:
-            box = self.context.cell_.box
+            box = self.context.cell_.mailbox
             due.timer = self.context.system.timers.add(restart_at, lambda: box.post(due))
         else:
             self._begin_restart(due)

@@ -104,7 +104,7 @@ def walk(system: System) -> Iterator[tuple[Cell, int, str, int]]:
     while todo:
         cell, level, above = todo.pop()
         path = f"{above}/{cell.name}"
-        children = [] if cell.own is None else cells_of(cell.own)
+        children = [] if cell.child_group is None else cells_of(cell.child_group)
         below = above if cell.body.transparent else path
         todo.extend([(child, level + 1, below) for child in children])
         yield cell, level, path, len(children)
@@ -124,7 +124,7 @@ def dump_actor(cell: Cell, level: int, path: str, *, stack: bool = True) -> Acto
     """Return a snapshot of one actor. Capturing the stack dominates the cost."""
     item = cell.current
     message, _, _ = item or NO_ITEM
-    busy = cell.box.waiter is None and cell.task is not None
+    busy = cell.mailbox.waiter is None and cell.task is not None
     crash = None if cell.extras_if_any is None else cell.extras_if_any.crash
     return ActorDump(
         path=path,
@@ -132,8 +132,8 @@ def dump_actor(cell: Cell, level: int, path: str, *, stack: bool = True) -> Acto
         body=body_name(cell),
         state="idle" if cell.state == "running" and not busy else cell.state,
         generation=cell.generation,
-        queued=cell.box.depth,
-        capacity=cell.box.spec.limit,
+        queued=cell.mailbox.depth,
+        capacity=cell.mailbox.spec.limit,
         handled=cell.handled,
         abandoned=cell.abandoned,
         message=None if item is None else type(message).__qualname__,

@@ -59,7 +59,7 @@ class _ActorSample:
 
     def update(self, cell: Cell) -> None:
         """Add the changes since the last sample to the totals."""
-        sums, box = self.sums, cell.box
+        sums, box = self.sums, cell.mailbox
         if cell.handled != self.handled:
             sums.handled += cell.handled - self.handled
             self.handled = cell.handled

@@ -76,7 +76,7 @@ class TracedInbox:
         self._tracer = tracer
         self._cell = cell
         self._inbox = inbox
-        self._turn = ExitStack()
+        self._span = ExitStack()
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._inbox, name)
@@ -85,17 +85,17 @@ class TracedInbox:
         return self
 
     def __exit__(
-        self, kind: type[BaseException] | None, exc: BaseException | None, traceback: TracebackType | None
+        self, exc_type: type[BaseException] | None, exc: BaseException | None, traceback: TracebackType | None
     ) -> bool | None:
-        return self._turn.__exit__(kind, exc, traceback)
+        return self._span.__exit__(exc_type, exc, traceback)
 
     def __aiter__(self) -> Self:
         return self
 
     async def __anext__(self) -> Any:
-        self._turn.close()
+        self._span.close()
         message = await self._inbox.__anext__()
         trace = trace_of(self._cell.current)
         if trace is not None:
-            self._turn.enter_context(self._tracer.handling(trace))
+            self._span.enter_context(self._tracer.handling(trace))
         return message

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Union, final, get_args, get_origin
 import attrs
 import msgspec
 
-from actors._core._handlers import check_complete, compile_handlers, message_classes, message_kinds
+from actors._core._handlers import check_complete, compile_handlers, message_annotations, message_classes
 from actors._core._message import Request
 from actors._errors import InvalidSetting, MessageRefused
 from lifecycle._util._annotations import base_arguments, evaluate, expand
@@ -196,7 +196,7 @@ def _message_types(cls: type[object], protocol: object) -> dict[type[object], Me
     # A handler for a common base class needs no codec of its own.
     bases = {base for message in declared for base in message.__mro__}
     undeclared = [message for message in (*table.sync_handlers, *table.async_handlers) if message not in bases]
-    kinds = message_kinds(protocol, *table.declared)
+    kinds = message_annotations(protocol, *table.declared)
     found: dict[type[object], MessageType] = {}
     for message in (*declared, *undeclared):
         table.adopt(message)

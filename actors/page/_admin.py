@@ -43,5 +43,5 @@ def apply_action(system: System, action: AdminAction, path: str) -> None:
             raise ActionRejected(409, f"{path} has no supervisor to restart it")
         if not supervisor.can_restart(cell):
             raise ActionRejected(409, f"Cannot restart {path}: it is temporary or not running")
-        supervisor.context.cell_.box.post(RestartWanted(cell))
+        supervisor.context.cell_.mailbox.post(RestartWanted(cell))
     _log.warning("%s: %s of %s requested through the dashboard", system.name, action, path, extra={"actor": path})

@@ -25,7 +25,7 @@ MAX_LIMIT: Final = 10_000
 """Maximum actors per response."""
 
 SORT_KEYS: Final[dict[str, Callable[[Cell], float]]] = {
-    "queued": lambda cell: cell.box.depth,
+    "queued": lambda cell: cell.mailbox.depth,
     "handled": lambda cell: cell.handled,
     "age": lambda cell: cell.age,
     "restarts": lambda cell: max(0, cell.generation - 1),

@@ -188,7 +188,7 @@ def _can_stop_last(cell: Cell) -> bool:
     while ancestor is not None:
         if ancestor.supervisor is not None and len(ancestor.supervisor.children) > 1:
             return False
-        ancestor = ancestor.node.cell
+        ancestor = ancestor.namespace.cell
     return True
 
 

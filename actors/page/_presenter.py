@@ -62,7 +62,7 @@ class Presenter:
         if entity is None:
             return public_path(cell.path)
         serial = _SERIAL.search(entity.name)
-        path = entity.node.path_of(f"{body_name(entity)}:{REDACTED}{serial[0] if serial else ''}")
+        path = entity.namespace.path_of(f"{body_name(entity)}:{REDACTED}{serial[0] if serial else ''}")
         return public_path(path if entity is cell else f"{path}/{REDACTED}")
 
     async def tree(self, tree: FlatTree) -> FlatTree:
@@ -100,7 +100,7 @@ def _entity_of(cell: Cell) -> Cell | None:
     while ancestor is not None:
         if _is_entity(ancestor):
             found = ancestor
-        ancestor = ancestor.node.cell
+        ancestor = ancestor.namespace.cell
     return found
 
 

@@ -91,10 +91,10 @@ def _row_fields(state: ActorDump) -> tuple[Any, ...]:
 def detail_of(cell: Cell, path_of: Callable[[Cell], str]) -> Detail:
     """Take a snapshot that includes the stack, mailbox and related actors."""
     state = dump_actor(cell, cell.group.level - cell.system.group.level, path_of(cell))
-    links, box, parent = cell.extras_if_any, cell.box, cell.node.cell
+    links, box, parent = cell.extras_if_any, cell.mailbox, cell.namespace.cell
     crash = None if links is None else links.crash
     sender = None if cell.current is None else cell.current[1]
-    children = [] if cell.own is None else cells_of(cell.own)[::-1]
+    children = [] if cell.child_group is None else cells_of(cell.child_group)[::-1]
     restart = None if cell.supervisor is None else cell.supervisor.restart_of(cell)
     return Detail(
         *_row_fields(state),
@@ -127,7 +127,7 @@ def _paths(cells: Iterable[Cell], path_of: Callable[[Cell], str]) -> tuple[str, 
 
 def _queued_classes(cell: Cell) -> dict[str, int]:
     found: dict[str, int] = {}
-    items = [*islice(cell.box.control, MAX_LISTED), *islice(cell.box.data, MAX_LISTED)]
+    items = [*islice(cell.mailbox.control, MAX_LISTED), *islice(cell.mailbox.data, MAX_LISTED)]
     for item in items:
         name = "(notice)" if isinstance(item, SystemEnvelope) else str(public(type(item[0]).__qualname__))
         found[name] = found.get(name, 0) + 1

@@ -56,7 +56,7 @@ class TrackedActor:
         """Take a sample."""
         elapsed, handled = now - self._at, self.cell.handled
         if elapsed > 0:
-            self.history.add((now, round((handled - self._handled) / elapsed, 1), self.cell.box.depth))
+            self.history.add((now, round((handled - self._handled) / elapsed, 1), self.cell.mailbox.depth))
             self._at, self._handled = now, handled
 
 

@@ -148,7 +148,7 @@ async def read_tree(system: System) -> FlatTree:
             finish_subtree()
         ancestors.append(position)
         tree.cells.append(cell)
-        tree.boxes.append(cell.box)
+        tree.boxes.append(cell.mailbox)
         tree.levels.append(level)
         tree.paths.append(printable_path(path))
         tree.texts.append(filter_text(cell, tree.paths[position]))

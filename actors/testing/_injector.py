@@ -149,7 +149,7 @@ class Injector:
     def _duplicate(self, cell: Cell, message: object) -> None:
         item = cell.current
         sender = cell.extras.sender_of(item) if item is not None else None
-        if cell.box.offer_quietly((message, sender, None)):
+        if cell.mailbox.offer_quietly((message, sender, None)):
             self._copies.setdefault(id(message), []).append(message)
 
 

@@ -118,7 +118,7 @@ class Activation:
         if call.may_run_inline and self._can_run_inline(call):
             call.run_inline = self._run_inline
         elif self.cell is not None:
-            self.cell.box.post(call)  # The call's source enforces the limit.
+            self.cell.mailbox.post(call)  # The call's source enforces the limit.
 
     def _can_run_inline(self, call: Call) -> bool:
         """Return whether the actor is idle and the turn needs no wait. Running it inline saves a task switch."""
@@ -126,7 +126,7 @@ class Activation:
             self._is_loaded
             and (call.request_id is None or self.replies[call.request_id].found_nothing)
             and self.cell is not None
-            and self.cell.box.waiter is not None
+            and self.cell.mailbox.waiter is not None
             and not self._type.messages[call.message_type].is_async
             and not self._table.committer.is_full
             and trio.current_time() < self._table.partitions.valid_until

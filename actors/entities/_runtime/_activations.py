@@ -138,7 +138,7 @@ class ActivationTable:
         child = Child[Any](self._actor_classes[kind], activation, name=name, restart="temporary")
         activation.cell = cell = self._variables.run(self._supervision.start_soon_, child)
         for call in activation.queued:
-            cell.box.post(call)
+            cell.mailbox.post(call)
         counters = self.context.type_counters[kind]
         counters.active += 1
         counters.activations += 1

@@ -81,7 +81,7 @@ class ProcessProxy(ProxyActor):
         """Cancel the wait for the remote actor's startup if the proxy is asked to stop."""
         with self._stop_watch_scope:
             while self.cell.ending in NEEDS_PROCESS:
-                await self.cell.box.park()
+                await self.cell.mailbox.park()
             self._start_scope.cancel()
 
     async def _monitor(self, process: ActorProcess, *, task_status: trio.TaskStatus[None]) -> None:  # noqa: ASYNC128
@@ -92,7 +92,7 @@ class ProcessProxy(ProxyActor):
             self.remote_stopped = True
             self._reaped.set()
             self._start_scope.cancel()
-            self.cell.box.wake()
+            self.cell.mailbox.wake()
 
     async def _fetch_report(self) -> None:
         assert self._controller is not None

@@ -142,7 +142,7 @@ class InFlightWindow:
             self._forget(forwarded)
             self.cell.handled += 1
             uncharge(forwarded.item)
-            self.cell.box.wake()
+            self.cell.mailbox.wake()
 
     def requeue_or_fail(self, cause: Exception | None, *, known: bool, killed: bool) -> None:
         """Resolve the messages in flight after the remote actor has exited.
@@ -165,7 +165,7 @@ class InFlightWindow:
                 forwarded.end(
                     ActorStopped(path, None) if cause is None else ActorCrashed(path, forwarded.message, cause)
                 )
-        self.cell.box.put_back(items)
+        self.cell.mailbox.put_back(items)
 
     def _abandon(self, forwarded: ForwardedMessage) -> None:
         self.cell.abandoned += 1

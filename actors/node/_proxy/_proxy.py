@@ -130,7 +130,7 @@ class ProxyActor(Actor[Any]):
 
     async def _serve(self, remote_actor: Ref[Any]) -> None:
         """Forward messages until the remote actor stops, without a task or a wait for each message."""
-        cell, box, in_flight = self.cell, self.cell.box, self.in_flight
+        cell, box, in_flight = self.cell, self.cell.mailbox, self.in_flight
         while not self.remote_stopped:
             mode = cell.ending or ("stop" if cell.leave else None)
             while self._requested_stop is None and mode in (None, "drain") and in_flight.room and box.depth:

@@ -60,8 +60,8 @@ class RemoteProxy(ProxyActor):
     async def _cancel_on_stop(self, connecting: trio.CancelScope, watching: trio.CancelScope) -> None:
         """Stop waiting for a node that may never return, unless a drain still has messages to deliver."""
         with watching:
-            while self.cell.ending is None or (self.cell.ending == "drain" and self.cell.box.depth):
-                await self.cell.box.park()
+            while self.cell.ending is None or (self.cell.ending == "drain" and self.cell.mailbox.depth):
+                await self.cell.mailbox.park()
             connecting.cancel()
 
     async def _watch(self, remote_actor: Ref[Any]) -> None:
@@ -70,7 +70,7 @@ class RemoteProxy(ProxyActor):
                 await remote_actor.box_.cell.wait_change()
             self.remote_stopped = True
             self._ended.set()
-            self.cell.box.wake()
+            self.cell.mailbox.wake()
 
     def request_stop(self, mode: StopMode) -> None:
         assert self._remote is not None

@@ -214,7 +214,7 @@ class FrameDispatcher:
         if asked:
             ask = RemoteAsk(message, sender, cell, self._session, frame.id, frame.deadline)
             self._session.inbound_asks[frame.id] = ask
-        box = cell.box
+        box = cell.mailbox
         if self._traces:
             self._offer(
                 traced_item(frame.trace, self._headers.take(frame.id), (message, sender, ask), cell),
@@ -274,7 +274,7 @@ class FrameDispatcher:
     def _handle(self, cell: Cell, item: MessageEnvelope) -> bool:
         """Run an idle actor's handler inline, as `Ref.ask` does. Return False if the message must be queued."""
         message, _, ask = item
-        box = cell.box
+        box = cell.mailbox
         handler = box.inline.get(type(message))
         if handler is None or not self._has_inline_budget(box.slice.clock):
             return False
@@ -308,9 +308,9 @@ class FrameDispatcher:
 
     def _offer(self, item: MessageEnvelope, cell: Cell, recipient: InboundTarget, cost: int) -> None:
         try:
-            if not cell.box.offer(item):
+            if not cell.mailbox.offer(item):
                 # Withholding the credit until the mailbox has space applies backpressure to the sender.
-                cell.box.add_blocked_send(item, lambda: recipient.taken(cost))
+                cell.mailbox.add_blocked_send(item, lambda: recipient.taken(cost))
                 return
         except ActorError as error:
             message, sender, ask = item

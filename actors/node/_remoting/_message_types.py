@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, final
 
 from actors._core._actor import Actor, is_actor
 from actors._core._body import inbox_protocol, original, takes_inbox
-from actors._core._handlers import message_kinds
+from actors._core._handlers import message_annotations
 from actors._core._message import Request
 from actors.node._errors import NotSerializable
 from lifecycle._util import _annotations
@@ -51,7 +51,7 @@ class MessageTypeRegistry:
         if self._custom_types != len(REGISTERED):  # A type that has been registered since may be what was missing.
             self._custom_types, skipped, self._unsupported = len(REGISTERED), self._unsupported, {}
             self.add(skipped)
-        kinds = message_kinds(*kinds)
+        kinds = message_annotations(*kinds)
         for kind in kinds:
             cls = runtime_class(kind) or kind
             # Type arguments that nothing depends on stay off the wire, as in earlier releases.

@@ -159,7 +159,7 @@ class RemoteCell(Cell):
     __slots__ = ("_path", "address", "is_observed", "refusal", "session")
 
     exit: Exit | None
-    box: RemoteQueue  # pyright: ignore[reportIncompatibleVariableOverride]  # set once
+    mailbox: RemoteQueue  # pyright: ignore[reportIncompatibleVariableOverride]  # set once
 
     def __init__(self, session: PeerSession, address: str, path: str, generation: int, system: System) -> None:
         name = path.rpartition("/")[2] or path
@@ -174,8 +174,8 @@ class RemoteCell(Cell):
         self.generation = generation
         self.state: State = "running"
         made = RemoteQueue if system.tracer is None else TracedRemoteQueue
-        self.box = made(self, system)  # pyright: ignore[reportIncompatibleVariableOverride]  # set once
-        self._ref: Ref[Any] | None = Ref(self.box)
+        self.mailbox = made(self, system)  # pyright: ignore[reportIncompatibleVariableOverride]  # set once
+        self._ref: Ref[Any] | None = Ref(self.mailbox)
 
     @property
     def path(self) -> str:
@@ -188,13 +188,13 @@ class RemoteCell(Cell):
     def load(self) -> int:
         if not self.is_observed:
             self.is_observed = True
-            self.box.load = -self.box.depth  # idle, until more is known
-            self.session.observe(self.box)
-        return max(0, self.box.depth + self.box.load) + (0 if self.session.is_open else UNAVAILABLE_LOAD)
+            self.mailbox.load = -self.mailbox.depth  # idle, until more is known
+            self.session.observe(self.mailbox)
+        return max(0, self.mailbox.depth + self.mailbox.load) + (0 if self.session.is_open else UNAVAILABLE_LOAD)
 
     def on_ask_abandoned(self, ask: Ask) -> None:
         if ask.parked:
-            self.box.on_sender_cancelled()
+            self.mailbox.on_sender_cancelled()
         else:
             self.session.cancel(ask)
 
@@ -220,8 +220,8 @@ class RemoteCell(Cell):
             self.exit = exit_
             self.state = "ended"
             self.session.control.ended(self)
-            self.box.outbound = None
-            self.box.close()
+            self.mailbox.outbound = None
+            self.mailbox.close()
             self.session.forget(self)
             if self.extras_if_any is not None:
                 self.extras_if_any.ended(exit_)

@@ -244,9 +244,9 @@ class PeerSession:
 
     def forget(self, cell: RemoteCell) -> None:
         """Release the link state of a stopped remote actor."""
-        self.buffering.discard(cell.box)
+        self.buffering.discard(cell.mailbox)
         if self._sender is not None:
-            self._sender.close(cell.box)
+            self._sender.close(cell.mailbox)
 
     def observe(self, box: RemoteQueue) -> None:
         """Subscribe to a remote actor's load reports."""

@@ -95,7 +95,7 @@ def _where(task: Task) -> str:
         return f"at {place}"
     if cell is None or cell.task is not task:
         return ""
-    item = next(iter((*cell.box.control, *cell.box.data)), None)
+    item = next(iter((*cell.mailbox.control, *cell.mailbox.data)), None)
     if item is None:
         return ""
     message, _, _ = item

@@ -186,7 +186,7 @@ async def test_an_idle_actor_is_parked(system: System) -> None:
     target = await system.spawn(Recorder, [])
     await target.ask(Ask(1))
     await wait_all_tasks_blocked()
-    assert cell_of(target).box.waiter is cell_of(target).task
+    assert cell_of(target).mailbox.waiter is cell_of(target).task
 
 
 async def test_a_second_reader_of_an_inbox_is_refused(system: System) -> None:

@@ -206,9 +206,9 @@ def check(plan: Plan, world: RunRecord, target: Ref[Any]) -> None:
             assert started == 1, facts
     check_order(plan, world)
     cell = cell_of(target)
-    assert cell.box.dropped == dropped
-    assert cell.box.depth == 0
-    assert not cell.box.waiting
+    assert cell.mailbox.dropped == dropped
+    assert cell.mailbox.depth == 0
+    assert not cell.mailbox.waiting
     assert cell.asks is None
     assert cell.exit is not None
     assert world.started.total() == len(set(world.started))

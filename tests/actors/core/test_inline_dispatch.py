@@ -249,7 +249,7 @@ async def test_an_interrupted_actor_is_run_inline_again(system: System) -> None:
     with trio.move_on_after(0.5):
         await target.ask(AskSlowly(1))
     await wait_all_tasks_blocked()
-    assert cell_of(target).box.inline is cell_of(target).sync_handlers
+    assert cell_of(target).mailbox.inline is cell_of(target).sync_handlers
 
 
 async def test_stopping_actor_is_not_run_inline(system: System) -> None:
@@ -258,7 +258,7 @@ async def test_stopping_actor_is_not_run_inline(system: System) -> None:
     async with trio.open_nursery() as nursery:
         nursery.start_soon(target.drain)
         await wait_all_tasks_blocked()
-        assert cell_of(target).box.inline == {}
+        assert cell_of(target).mailbox.inline == {}
         release.set()
 
 

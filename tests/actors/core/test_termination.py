@@ -260,7 +260,7 @@ async def test_stopping_is_called_when_mailbox_and_children_have_ended(actor_sys
     class Told(Doer):
         async def stopping(self, reason: Exit) -> None:
             cell = cell_of(self.context.ref)
-            seen.append((reason, cell.box.closed, cell.own.over))
+            seen.append((reason, cell.mailbox.closed, cell.child_group.over))
 
     ref = await actor_system.spawn(Told)
     await ref.ask(spawns(Doer))

@@ -68,7 +68,7 @@ async def test_trees_may_be_4096_levels_deep(end: str) -> None:
             async with small_system() as system:
                 refs = await dig(system, DEPTH)
                 if end == "fail":
-                    cell_of(refs[-1]).node.child_failed([Crash()])
+                    cell_of(refs[-1]).namespace.child_failed([Crash()])
                     await trio.sleep_forever()
                 elif end == "cancel":
                     await trio.sleep_forever()
@@ -164,7 +164,7 @@ async def test_a_child_may_end_before_its_parent(actor_system: System) -> None:
         child = await parent.ask(spawns(Doer, name="child"))
         await child.stop()
         await settled()
-    assert cell_of(parent).own.task_count == 0
+    assert cell_of(parent).child_group.task_count == 0
     assert parent.alive
 
 

@@ -128,7 +128,7 @@ async def test_unwatch_cancels_the_notification(system: System) -> None:
         context.unwatch(refs[1])
         for ref in refs:
             await ref.stop()
-        assert cell_of(watcher).box.depth == 2
+        assert cell_of(watcher).mailbox.depth == 2
         context.unwatch(refs[2])  # also removes a queued notice
         context.unwatch(refs[0])
 

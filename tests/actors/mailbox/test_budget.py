@@ -257,7 +257,7 @@ async def test_drop_newest_drops_messages_over_budget(system: System) -> None:
     release.set()
     await wait_all_tasks_blocked()
     assert log == [6, 4]
-    assert cell_of(target).box.dropped == 3
+    assert cell_of(target).mailbox.dropped == 3
     assert nothing_left(budget)
 
 

@@ -197,7 +197,7 @@ async def test_cancelled_senders_are_purged(system: System) -> None:
         for call in (target.ask, target.send):
             with trio.move_on_after(1):
                 await call(Ask(1))
-    assert len(cell_of(target).box.waiting or ()) <= 2
+    assert len(cell_of(target).mailbox.waiting or ()) <= 2
     release.set()
     await wait_all_tasks_blocked()
     assert cell_of(target).abandoned == 50

@@ -36,7 +36,7 @@ async def test_drop_newest_drops_the_new_message(system: System) -> None:
     release.set()
     await wait_all_tasks_blocked()
     assert log == [0, 1]
-    assert cell_of(target).box.dropped == 3
+    assert cell_of(target).mailbox.dropped == 3
 
 
 async def test_drop_oldest_drops_the_message_that_waits_longest(system: System) -> None:
@@ -48,7 +48,7 @@ async def test_drop_oldest_drops_the_message_that_waits_longest(system: System) 
     release.set()
     await wait_all_tasks_blocked()
     assert log == [3, 4]
-    assert cell_of(target).box.dropped == 3
+    assert cell_of(target).mailbox.dropped == 3
 
 
 @attrs.frozen

@@ -218,4 +218,4 @@ async def follow(policy: str, limit: int, early: list[int], steps: list[tuple[st
             assert log == expected_log
             letters = {letter.message.n for letter in system.dead_letters.recent}  # type: ignore[attr-defined]
             assert dropped | letters == model.dropped
-            assert cell_of(target).box.dropped == len(model.dropped)
+            assert cell_of(target).mailbox.dropped == len(model.dropped)
