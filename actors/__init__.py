@@ -10,7 +10,10 @@ TYPE_CHECKING = False  # importing typing would delay `tenure tubes`
 if TYPE_CHECKING:
     from ._core._actor import Actor as Actor
     from ._core._context import ActorContext as ActorContext
+    from ._core._dead_letters import DeadLetters as DeadLetters
     from ._core._handlers import handles as handles
+    from ._core._inbox import Inbox as Inbox
+    from ._core._logs import ActorLog as ActorLog, log_fields as log_fields
     from ._core._message import (
         Asked as Asked,
         DeadLetter as DeadLetter,
@@ -65,8 +68,6 @@ if TYPE_CHECKING:
         WrongSpecimen as WrongSpecimen,
         WrongThread as WrongThread,
     )
-    from ._mailbox._dead_letters import DeadLetters as DeadLetters
-    from ._mailbox._inbox import Inbox as Inbox
     from ._mailbox._settings import Mailbox as Mailbox, coalesce as coalesce, drop_stale as drop_stale
     from ._routing._group import Group as Group, Router as Router
     from ._routing._pool import Pool as Pool
@@ -82,7 +83,6 @@ if TYPE_CHECKING:
     )
     from ._supervision._supervisor import Supervisor as Supervisor
     from ._telemetry._dump import ActorDump as ActorDump, TreeDump as TreeDump
-    from ._telemetry._logs import ActorLog as ActorLog, log_fields as log_fields
     from ._telemetry._metrics import ActorMetrics as ActorMetrics
     from ._telemetry._tracing import TracedMessage as TracedMessage, Tracer as Tracer
 else:

@@ -10,9 +10,8 @@ from lifecycle._util._annotations import base_arguments
 from ._handlers import HandlerTable, check_complete, compile_handlers
 
 if TYPE_CHECKING:
-    from actors._mailbox._inbox import Inbox
-
     from ._context import ActorContext
+    from ._inbox import Inbox
     from ._message import Exit
 
 M_contra = TypeVar("M_contra", contravariant=True)

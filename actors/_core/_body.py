@@ -7,7 +7,6 @@ from types import FunctionType
 from typing import TYPE_CHECKING, Any, final, get_args, get_origin, get_type_hints
 
 from actors._errors import InvalidMailbox, NotABody
-from actors._mailbox._inbox import Inbox
 from actors._mailbox._settings import Mailbox
 from lifecycle._util._annotations import runtime_class, union_members
 from lifecycle._util._callables import (
@@ -24,6 +23,7 @@ from lifecycle._util._callables import (
 )
 
 from ._actor import Actor, is_actor
+from ._inbox import Inbox
 from ._loop import serve
 from ._message import is_shielded
 
@@ -138,7 +138,7 @@ def _start(body: Callable[..., Any], inbox: object, args: tuple[Any, ...]) -> Aw
 async def _call_traced(
     tracer: Tracer, cell: Cell, inbox: Inbox[Any], body: Callable[..., Awaitable[None]], args: tuple[Any, ...]
 ) -> None:
-    from actors._telemetry._trace_hooks import TracedInbox
+    from ._trace_hooks import TracedInbox
 
     with TracedInbox(tracer, cell, inbox) as traced:
         await _start(body, traced, args)

@@ -444,7 +444,7 @@ class Cell(TaskRecord):
         self.async_handlers = table.async_handlers
         tracer = self.system.tracer
         if tracer is not None:
-            from actors._telemetry._trace_hooks import traced_handlers
+            from ._trace_hooks import traced_handlers
 
             self.sync_handlers, self.async_handlers = traced_handlers(tracer, self, table)
         if self.mailbox.charged:

@@ -21,11 +21,11 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Generator
     from contextlib import AbstractContextManager
 
-    from actors._telemetry._logs import ActorLog
     from lifecycle import TaskHandle
 
     from ._actor import Actor
     from ._cell import Cell
+    from ._logs import ActorLog
     from ._message import Request, Terminated
     from ._namespace import ChildNamespace
     from ._ref import AnyRef, Ref
@@ -92,7 +92,7 @@ class ActorContext(Spawner, Generic[M_contra]):
 
         Each event includes the actor's path and generation and the current trace ID. See `lifecycle.EventLog`.
         """
-        from actors._telemetry._logs import ActorLog
+        from ._logs import ActorLog
 
         return ActorLog(self.cell_)
 

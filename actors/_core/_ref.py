@@ -191,7 +191,7 @@ class Ref(Generic[M_contra]):
                 asks.remove(ask)
 
     async def _ask_traced(self, tracer: Tracer, ask: Ask) -> Any:
-        from actors._telemetry._trace_hooks import ask_traced
+        from ._trace_hooks import ask_traced
 
         async def deliver() -> Any:
             self._enqueue(ask)

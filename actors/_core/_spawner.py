@@ -16,7 +16,6 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable
     from typing import Concatenate
 
-    from actors._mailbox._inbox import Inbox
     from actors._mailbox._settings import Mailbox
     from actors._routing._pool import Pool
     from actors._supervision._child import AnyChild
@@ -24,6 +23,7 @@ if TYPE_CHECKING:
     from actors._supervision._policy import RestartKind, Strategy
 
     from ._actor import Actor
+    from ._inbox import Inbox
     from ._namespace import ChildNamespace
     from ._ref import AnyRef, Ref
 

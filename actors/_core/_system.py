@@ -14,7 +14,6 @@ from weakref import WeakKeyDictionary
 import trio
 
 from actors._errors import RestartLimitExceeded, SystemStopped, WouldDeadlock, WrongThread
-from actors._mailbox._dead_letters import DeadLetters
 from lifecycle import leaves, scope_until
 from lifecycle._util._callables import check_synchronous
 from lifecycle._util._durations import to_optional_seconds, to_seconds
@@ -28,6 +27,7 @@ from ._body import accepted_types
 from ._cell_state import STOP_SEVERITY
 from ._context import ActorContext
 from ._current import current_cell
+from ._dead_letters import DeadLetters
 from ._deadline import can_read_deadlines
 from ._message import ControlTypes
 from ._namespace import ChildNamespace

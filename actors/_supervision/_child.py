@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from actors._core._actor import Actor
-    from actors._mailbox._inbox import Inbox
+    from actors._core._inbox import Inbox
     from actors._mailbox._settings import Mailbox
 
     from ._policy import RestartKind

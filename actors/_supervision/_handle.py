@@ -17,9 +17,9 @@ if TYPE_CHECKING:
     from typing import Concatenate
 
     from actors._core._cell import Cell
+    from actors._core._inbox import Inbox
     from actors._core._message import Exit
     from actors._core._ref import AnyRef, Ref
-    from actors._mailbox._inbox import Inbox
 
     from ._child import AnyChild, Child
 

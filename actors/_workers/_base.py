@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Generator
 
     from actors._core._context import ActorContext
-    from actors._mailbox._inbox import Inbox
+    from actors._core._inbox import Inbox
 
     from ._handler import JobHandler
     from ._process import Attempt, ProcessJobs

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, Never, final
 import msgspec
 import trio
 
-from actors._mailbox._inbox import Inbox
+from actors._core._inbox import Inbox
 from actors.mq import ChannelError, ChannelNotFound
 from actors.mq._channel._retry import StoreRetry
 from leases import NO_LEASE, LeasesError, Put

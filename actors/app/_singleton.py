@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Any, Final, Never, final
 
 import trio
 
+from actors._core._inbox import Inbox
 from actors._errors import ActorStopped, StartFailed, SystemStopped
-from actors._mailbox._inbox import Inbox
 from actors._supervision._backoff import Backoff
 from actors._supervision._policy import one_for_one
 from leases import LeasesError

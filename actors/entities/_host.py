@@ -26,9 +26,9 @@ from ._runtime._maintenance import maintain
 from ._runtime._partitions import PartitionTable
 
 if TYPE_CHECKING:
+    from actors._core._inbox import Inbox
     from actors._core._message import Exit
     from actors._core._ref import AnyRef
-    from actors._mailbox._inbox import Inbox
     from actors.node import Cluster
 
     from ._runtime._context import EntityContext

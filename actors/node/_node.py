@@ -30,9 +30,9 @@ if TYPE_CHECKING:
     from typing import Concatenate
 
     from actors._core._actor import Actor
+    from actors._core._inbox import Inbox
     from actors._core._ref import AnyRef, Ref
     from actors._core._system import System
-    from actors._mailbox._inbox import Inbox
     from actors._routing._group import Group
     from transport.link import Address
 

@@ -10,7 +10,7 @@ import trio
 
 from actors._core._actor import Actor
 from actors._core._handlers import handles
-from actors._telemetry._trace_hooks import trace_of
+from actors._core._trace_hooks import trace_of
 from actors.entities._errors import TooManyRequests, path_of
 from actors.entities._partition_map import partition_of
 from actors.entities._runtime._call import Call

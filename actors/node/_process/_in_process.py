@@ -17,7 +17,7 @@ from ._proxy import ProcessProxy
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from actors._mailbox._inbox import Inbox
+    from actors._core._inbox import Inbox
     from actors._mailbox._settings import Mailbox
 
 M = TypeVar("M")

@@ -6,9 +6,9 @@ from math import inf
 from typing import TYPE_CHECKING, final
 
 from actors._core._reply import Ask
+from actors._core._trace_hooks import trace_of
 from actors._errors import ActorCrashed, ActorStopped, MailboxFull, MessageDropped, MessageRefused, NoReply
 from actors._mailbox._queue import uncharge
-from actors._telemetry._trace_hooks import trace_of
 from actors.node._errors import DeliveryUnknown, NodeLost, NotDelivered, NotSerializable
 from lifecycle._util._logs import get_logger
 

@@ -17,9 +17,9 @@ from ._forwarding import ForwardedMessage, InFlightWindow
 
 if TYPE_CHECKING:
     from actors._core._cell import Cell
+    from actors._core._inbox import Inbox
     from actors._core._message import Exit
     from actors._core._ref import Ref
-    from actors._mailbox._inbox import Inbox
     from lifecycle import StopMode
 
 

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Final, final
 
 import msgspec
 
+from actors._core._trace_hooks import trace_of
 from actors._mailbox._queue import TracedEnvelope
-from actors._telemetry._trace_hooks import trace_of
 from actors._telemetry._tracing import TracedMessage
 from lifecycle._util._struct import Struct
 from transport.wire import Frame, Trace

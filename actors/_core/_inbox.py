@@ -7,18 +7,18 @@ from typing import TYPE_CHECKING, Generic, Self, TypeVar, final
 import trio
 from trio.lowlevel import checkpoint
 
-from actors._core._loop import serve
-from actors._core._reply import DeferredReply
 from actors._errors import AlreadyReplied, NoReply, NotCurrentMessage
+from actors._mailbox._queue import NO_ITEM, BudgetedEnvelope, uncharge
 
-from ._queue import NO_ITEM, BudgetedEnvelope, uncharge
+from ._loop import serve
+from ._reply import DeferredReply
 
 if TYPE_CHECKING:
-    from actors._core._actor import Actor
-    from actors._core._cell import Cell
-    from actors._core._context import ActorContext
-    from actors._core._message import Asked, Request
-    from actors._core._reply import Ask
+    from ._actor import Actor
+    from ._cell import Cell
+    from ._context import ActorContext
+    from ._message import Asked, Request
+    from ._reply import Ask
 
 M_co = TypeVar("M_co", covariant=True)
 R = TypeVar("R")

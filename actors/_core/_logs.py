@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, final
 
-from actors._core._current import current_cell
 from lifecycle import EventLog, current_trace_id
 
+from ._current import current_cell
+
 if TYPE_CHECKING:
-    from actors._core._cell import Cell
+    from ._cell import Cell
 
 
 @final

@@ -5,15 +5,16 @@ from __future__ import annotations
 from collections import Counter, deque
 from typing import TYPE_CHECKING, final
 
-from actors._core._message import DeadLetter
 from lifecycle._util._logs import get_logger
+
+from ._message import DeadLetter
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from actors._core._cell import Cell
-    from actors._core._message import DeadReason
-    from actors._core._ref import Ref
+    from ._cell import Cell
+    from ._message import DeadReason
+    from ._ref import Ref
 
 MAX_RECENT = 100
 

@@ -5,19 +5,19 @@ from __future__ import annotations
 from contextlib import ExitStack
 from typing import TYPE_CHECKING, Any, Self, final
 
-from ._tracing import TracedMessage
+from actors._telemetry._tracing import TracedMessage
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
     from types import TracebackType
 
-    from actors._core._cell import Cell
-    from actors._core._handlers import HandlerTable
-    from actors._core._reply import Ask
-    from actors._mailbox._inbox import Inbox
     from actors._mailbox._queue import MessageEnvelope
+    from actors._telemetry._tracing import Tracer
 
-    from ._tracing import Tracer
+    from ._cell import Cell
+    from ._handlers import HandlerTable
+    from ._inbox import Inbox
+    from ._reply import Ask
 
 
 async def ask_traced(tracer: Tracer, ask: Ask, answer: Coroutine[Any, Any, Any]) -> Any:
