@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import importlib.util
 import re
 from functools import cache
 from pathlib import Path
@@ -13,6 +14,7 @@ import pytest
 
 from tests._scale import sample
 from tests.examples.programs import python, tube_server
+from tests.project._snapshot import cli_flags
 from tests.project.tutorial_runner import BLOCK, DATABASE_URL, FILE, MARKER, PAGES, TASKS, TUTORIAL
 from tools.conformance import ROOT
 
@@ -102,3 +104,22 @@ def test_page_links_resolve(page: Path) -> None:
     prose = re.sub(r"^```.*?^```$", "", page.read_text(), flags=re.MULTILINE | re.DOTALL)
     links = {link for link in re.findall(r"\]\(([^)#]+)[^)]*\)", prose) if "://" not in link}
     assert {link for link in links if not (page.parent / link).exists()} == set()
+
+
+@pytest.fixture(scope="module")
+def flags():
+    return cli_flags()
+
+
+@pytest.mark.parametrize("page", [*PAGES, *ROOT.glob("*.md")], ids=name_of)
+def test_commands_in_prose_exist(page, flags) -> None:
+    prose = re.sub(r"^```.*?^```$", "", page.read_text(), flags=re.MULTILINE | re.DOTALL)
+    modules = re.findall(r"`python -m ((?:actors|benchmarks|examples|tests|tools)\.[a-z_.]+)[ `]", prose)
+    assert [module for module in modules if not importlib.util.find_spec(module)] == []
+    targets = re.search(r"^\.PHONY:(.*)", (ROOT / "Makefile").read_text(), re.MULTILINE)[1].split()
+    assert [target for target in re.findall(r"`make ([a-z-]+)", prose) if target not in targets] == []
+    for line in re.findall(r"`(tenure [a-z][^`]*)`", prose):
+        words = line.split()
+        known = [" ".join(words[:count]) for count in (2, 3) if " ".join(words[:count]) in flags]
+        assert known, line
+        assert set(re.findall(r" (--[a-z][\w-]*)", line)) <= {flag for name in known for flag in flags[name]}, line
