@@ -23,13 +23,12 @@ from lifecycle import ServiceContext
 from ._checkpoint import Checkpoint
 from ._display import Display, write_status
 from ._errors import DemoError, PathUnusable
-from ._faults import CrashPlan
 from ._files import DirectoryListing, list_files
 from ._messages import Count, Read
 from ._reader import Reader
 from ._settings import Settings
 from ._tally import Tally
-from ._worker import Worker
+from ._worker import CrashPlan, Worker
 
 READERS = 4
 

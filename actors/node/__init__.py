@@ -11,8 +11,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from ._cluster._cluster import Cluster as Cluster, ClusterMember as ClusterMember
-    from ._cluster._keeper import ClusterActor as ClusterActor, ClusterKeeper as ClusterKeeper, GetMembers as GetMembers
+    from ._cluster import (
+        Cluster as Cluster,
+        ClusterActor as ClusterActor,
+        ClusterKeeper as ClusterKeeper,
+        ClusterMember as ClusterMember,
+        GetMembers as GetMembers,
+    )
     from ._errors import (
         DeliveryUnknown as DeliveryUnknown,
         NameExported as NameExported,
@@ -28,12 +33,17 @@ if TYPE_CHECKING:
         ProcessOverran as ProcessOverran,
         RemoteFailure as RemoteFailure,
     )
-    from ._keeper import GetNode as GetNode, NodeActor as NodeActor, NodeKeeper as NodeKeeper
+    from ._keeper import (
+        GetNode as GetNode,
+        NodeActor as NodeActor,
+        NodeKeeper as NodeKeeper,
+        NodeSnapshot as NodeSnapshot,
+        PeerSnapshot as PeerSnapshot,
+    )
     from ._metrics import NodeMetrics as NodeMetrics
     from ._node import Node as Node
     from ._process._in_process import in_process as in_process
     from ._settings import NodeSettings as NodeSettings
-    from ._snapshot import NodeSnapshot as NodeSnapshot, PeerSnapshot as PeerSnapshot
 else:
     from lifecycle._util._lazy import export_lazily
 

@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from actors._routing._group import Group
     from transport.link import Address
 
-    from ._remoting._admission import AdmissionPolicy
+    from ._remoting._session_manager import AdmissionPolicy
 
 M = TypeVar("M")
 P = ParamSpec("P")

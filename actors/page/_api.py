@@ -1,17 +1,19 @@
-"""The dashboard's JSON API: `/tree.json`, `/actor.json` and the admin actions."""
+"""The dashboard's JSON API: `/tree.json`, `/actor.json` and the admin actions, which stop or restart an actor."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, final
+from typing import TYPE_CHECKING, Literal, TypeAlias, final
 from urllib.parse import parse_qs
 
 import msgspec
 import trio
 
+from actors._supervision._supervisor import RestartWanted
+from lifecycle._util._logs import get_logger
+from lifecycle._util._struct import Struct
 from lifecycle._util._text import printable
 from transport import HttpResponse
 
-from ._admin import ActionRejected, AdminRequest, apply_action
 from ._listing import BadQuery, TreeQuery, select
 from ._rows import detail_of
 from ._text import MAX_TEXT, public
@@ -22,13 +24,48 @@ if TYPE_CHECKING:
     from actors._core._system import System
     from transport import HttpRequest
 
-    from ._admin import AdminAction
     from ._presenter import Presenter
     from ._tree_index import TreeIndex
 
+AdminAction: TypeAlias = Literal["stop", "restart"]
+
+_log = get_logger("tenure.page")
+
 FORMAT = 1
 
+
+class AdminRequest(Struct, frozen=True, forbid_unknown_fields=True):
+    """The JSON body of an admin request."""
+
+    path: str
+
+
 _read_target = msgspec.json.Decoder(AdminRequest).decode
+
+
+class ActionRejected(Exception):
+    """An admin action that cannot be applied. `status` is the HTTP status to return."""
+
+    def __init__(self, status: int, why: str) -> None:
+        super().__init__(why)
+        self.status = status
+
+
+def apply_action(system: System, action: AdminAction, path: str) -> None:
+    """Request a stop or restart after the actor's current message, without waiting. Raises `ActionRejected`."""
+    cell = system.root.find(path)
+    if cell is None:
+        raise ActionRejected(404, f"No such actor: {path}")
+    if action == "stop":
+        cell.end("stop")
+    else:
+        supervisor = cell.supervisor
+        if supervisor is None:
+            raise ActionRejected(409, f"{path} has no supervisor to restart it")
+        if not supervisor.can_restart(cell):
+            raise ActionRejected(409, f"Cannot restart {path}: it is temporary or not running")
+        supervisor.context.cell_.mailbox.post(RestartWanted(cell))
+    _log.warning("%s: %s of %s requested through the dashboard", system.name, action, path, extra={"actor": path})
 
 
 @final

@@ -12,8 +12,7 @@ from typing import TYPE_CHECKING, Final, final
 import attrs
 import trio
 
-from ._actor_history import ActorHistory
-from ._history import SampleBuffer
+from ._history import ActorHistory, SampleBuffer
 from ._tree_index import FlatTree, TreeIndex, YieldTimer
 
 if TYPE_CHECKING:

@@ -1,4 +1,10 @@
-"""A supervised worker for the jobs of one tube."""
+"""A supervised worker for the jobs of one tube. `JobHistory` infers a job's deliveries from the server's statistics.
+
+The counters alone overstate crashes. A dying process is handed the jobs of its own closed connections, and a job that
+waits for isolation is reserved again and again. So before a worker runs a job that may have been in a crash, it records
+the start: it releases the job with a characteristic delay, and reserves it again by id. The statistics show that delay
+until the job is released again.
+"""
 
 from __future__ import annotations
 
@@ -26,12 +32,18 @@ from transport.beanstalk import is_tube_name
 
 from ._client import TubeClient, TubeJob, TubeNotFound, TubeRefused, TubeTimedOut
 from ._errors import TubesError, TubeSettingsInvalid
-from ._job_history import DEFERRAL, ISOLATED_MARK, JobHistory, unmarked
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Hashable, Mapping
 
     from actors._workers._base import WorkerRun
+
+SUSPECT_MARK: Final = 11
+ISOLATED_MARK: Final = 13
+DEFERRAL: Final = 1
+"""The delays, in seconds, that record a start after one crash, an isolated start, and a wait for isolation."""
+
+_MIN_CRASHES_TO_BURY: Final = 3
 
 T = TypeVar("T")
 
@@ -54,6 +66,45 @@ MAX_COUNTED: Final = 10_000
 _SERVER_ERRORS: Final = (OSError, TubesError, trio.TooSlowError, trio.ClosedResourceError, ValueError, KeyError)
 
 _log = get_logger("tenure.tubes")
+
+
+@attrs.frozen
+class JobHistory:
+    """The past of a job that has just been reserved. Sans-I/O.
+
+    `delivery` is the number of this one. `mark` is the delay to record before the handler runs, or 0. A job that
+    `is_poison` has reached its limit with a crash during an isolated delivery.
+    """
+
+    delivery: int
+    mark: int
+    is_poison: bool
+
+    @classmethod
+    def of(cls, stats: Mapping[str, int | str], limit: int, known_failures: int, *, has_marks: bool) -> JobHistory:
+        """Interpret `stats-job`. `limit` is `max_deliveries`, and this worker has seen `known_failures` itself."""
+        delay, reserves, releases, buries = (int(stats[key]) for key in ("delay", "reserves", "releases", "buries"))
+        crashes = reserves - 1 - releases - buries
+        is_isolated = crashes > 1 and (delay in (SUSPECT_MARK, ISOLATED_MARK, DEFERRAL) or not has_marks)
+        if is_isolated:  # most releases were deferrals
+            failed = crashes + known_failures
+        elif crashes > 0:  # up to half were marks
+            failed = 1 + max(known_failures, releases // 2)
+        else:
+            failed = releases
+        # The server never resets its counters, so discount one round of deliveries per burial.
+        is_poison = (
+            (delay == ISOLATED_MARK or not has_marks)
+            and crashes >= _MIN_CRASHES_TO_BURY
+            and failed >= (buries + 1) * max(limit, _MIN_CRASHES_TO_BURY)
+        )
+        mark = ISOLATED_MARK if is_isolated else SUSPECT_MARK if crashes > 0 else 0
+        return cls(max(1, failed + 1 - buries * (limit - 1)), mark, is_poison)
+
+
+def unmarked(delay: int) -> int:
+    """Return a retry delay that cannot be mistaken for a recorded start."""
+    return delay + (delay in (SUSPECT_MARK, ISOLATED_MARK))
 
 
 @attrs.define
@@ -279,7 +330,7 @@ def _set_bounded(table: dict[int, T], job_id: int, value: T) -> None:
 
 
 async def _record_start(shared: _Shared, client: TubeClient, job: TubeJob, priority: int, mark: int) -> bool:
-    """Leave a mark in the job's statistics; see `_job_history`. Return whether the job is still reserved."""
+    """Leave a mark in the job's statistics; see `JobHistory`. Return whether the job is still reserved."""
     with trio.fail_after(REPLY_TIMEOUT):
         await client.release(job.id, priority=priority, delay=mark)
         try:

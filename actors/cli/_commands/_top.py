@@ -52,8 +52,7 @@ def _execute(
     import trio
 
     from ._page_client import InvalidPageRequest, PageClient, PageFailed
-    from ._top_view import TopView
-    from ._top_watch import print_once, watch
+    from ._top_watch import TopView, print_once, watch
 
     async def main() -> None:
         view = TopView(PageClient(url, admin_token_file), sort, under=under, filter=filter)

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from actors.node._node import Node
     from lifecycle import StopMode
 
-    from ._forwarding import ForwardedMessage
+    from ._proxy import ForwardedMessage
 
 EXIT_TIMEOUT: Final = 1.0
 """Seconds to wait for a remote actor's exit after an error suggests that it is stopping."""

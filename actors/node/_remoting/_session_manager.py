@@ -1,8 +1,8 @@
-"""Assign links to sessions, and handle disconnects and reconnects."""
+"""Admit links, assign them to sessions, and handle disconnects and reconnects."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, final
+from typing import TYPE_CHECKING, Final, Protocol, final
 
 import attrs
 import msgspec
@@ -22,13 +22,24 @@ if TYPE_CHECKING:
     from actors.node._settings import NodeSettings
     from transport.link import Link, Peer
 
-    from ._admission import AdmissionPolicy
     from ._local_node import LocalNode
 
 _log = get_logger("tenure.actors.node")
 
 MAX_INVALID_FRAMES: Final = 100
 """The number of invalid frames at which a link is aborted."""
+
+
+class AdmissionPolicy(Protocol):
+    """A policy that decides which peers may connect."""
+
+    def admit(self, peer: Peer) -> None:
+        """Raise `HandshakeFailed` to reject `peer`."""
+        ...
+
+    def check(self) -> float:
+        """Return the Trio time until which input may be accepted. If that has passed, disconnect the peers first."""
+        ...
 
 
 class SessionOffer(Struct, frozen=True):

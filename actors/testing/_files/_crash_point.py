@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 import attrs
 
-from ._memory_changes import ROOT
+from ._memory_files import ROOT
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -10,8 +10,7 @@ import attrs
 
 from ._crash_point import CrashPoint
 from ._disk import Disk
-from ._memory_changes import Synced
-from ._memory_files import MemoryFiles
+from ._memory_files import MemoryFiles, Synced
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -20,7 +19,7 @@ if TYPE_CHECKING:
 
     from ._crash_point import DiskImage
     from ._disk import Entries
-    from ._memory_changes import Change
+    from ._memory_files import Change
 
 
 @attrs.frozen

@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING, TypeVar
 
 import attrs
 
-from ._memory_changes import ModeSet, NameChanged, Synced, Wrote
+from ._memory_files import ModeSet, NameChanged, Synced, Wrote
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
-    from ._memory_changes import Change
+    from ._memory_files import Change
 
 V = TypeVar("V")
 

@@ -1,4 +1,7 @@
-"""An in-memory `FileLayer` that reports every change. `PowerCut` uses it for recording and recovery."""
+"""An in-memory `FileLayer` that reports every change. `PowerCut` uses it for recording and recovery.
+
+In the change records, `node` is an inode number, which survives renames.
+"""
 
 from __future__ import annotations
 
@@ -7,13 +10,11 @@ import os
 import posixpath
 import threading
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING, Final, TypeAlias
 
 import attrs
 
 from lifecycle import FileStatus
-
-from ._memory_changes import ROOT, ModeSet, NameChanged, Synced, Wrote
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -21,9 +22,50 @@ if TYPE_CHECKING:
     from types import TracebackType
     from typing import Self
 
-    from lifecycle import FileData, OpenFile
+    from lifecycle import FileData, FileKind, OpenFile
 
-    from ._memory_changes import Change
+ROOT: Final = 0
+
+
+@attrs.frozen
+class Wrote:
+    """A write. If `data` is None, a truncation to the size `offset`."""
+
+    node: int
+    offset: int
+    data: bytes | None
+
+
+@attrs.frozen
+class ModeSet:
+    """A change of a file's permission bits."""
+
+    node: int
+    mode: int
+
+
+@attrs.frozen
+class NameChanged:
+    """A create (no `source`), rename or remove (no `target`). Each location is a directory inode and a name."""
+
+    node: int
+    source: tuple[int, str] | None
+    target: tuple[int, str] | None
+    made: FileKind | None = None
+    """The kind of a newly created inode."""
+    mode: int = 0
+    """The permission bits of a new file."""
+
+
+@attrs.frozen
+class Synced:
+    """An fsync of a file or directory."""
+
+    node: int
+    data_only: bool = False
+
+
+Change: TypeAlias = Wrote | ModeSet | NameChanged | Synced
 
 
 @attrs.define(eq=False)

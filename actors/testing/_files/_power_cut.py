@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     from lifecycle import FileLayer
 
-    from ._memory_changes import Change
+    from ._memory_files import Change
 
 T = TypeVar("T")
 

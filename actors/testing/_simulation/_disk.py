@@ -16,7 +16,7 @@ from ._process import Process
 if TYPE_CHECKING:
     from random import Random
 
-    from actors.testing._files._memory_changes import Change
+    from actors.testing._files._memory_files import Change
 
 BLOCK: Final = 512
 

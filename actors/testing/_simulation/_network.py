@@ -9,8 +9,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from random import Random
 
-    from ._clock import VirtualClock
     from ._io_points import IoPoints
+    from ._scheduler import VirtualClock
 
 STORE: Final = "store"
 """The name of all store servers in partitions."""

@@ -24,8 +24,7 @@ from ._stores import Stores
 if TYPE_CHECKING:
     from collections.abc import Collection, Generator
 
-    from ._clock import VirtualClock
-    from ._scheduler import Scheduler
+    from ._scheduler import Scheduler, VirtualClock
 
 MAX_EVENTS: Final = 1000
 

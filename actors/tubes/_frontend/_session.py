@@ -26,11 +26,10 @@ from transport.beanstalk import (
     Watch,
 )
 
-from ._owner_client import OutcomeUnknown, OwnerClient
+from ._owner_client import OutcomeUnknown, OwnerClient, list_tubes, server_stats
 from ._reserve import ReserveCoordinator, deadline_of
 from ._router import BLOCKING_RESERVES, JOB_COMMANDS, OWNER_COMMANDS, CommandRouter
 from ._session_task import CloseConnection
-from ._stats import list_tubes, server_stats
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -1,18 +1,24 @@
-"""Job state transitions, waiting clients and timeouts. This is the sans-I/O base of `TubeStore`."""
+"""The index of jobs, their state transitions, waiting clients and timeouts: the sans-I/O base of `TubeStore`."""
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from heapq import heapify, heappop, heappush
-from itertools import count, takewhile
+from itertools import chain, count, takewhile
 from math import inf
 from typing import TYPE_CHECKING, Final, final
 
-from ._job import ID_BITS, ID_MASK, URGENT, rank
-from ._job_table import JobTable
+from ._job import ID_BITS, ID_MASK, URGENT, Job, rank
 from ._tube import ClientState, Tube
 
 if TYPE_CHECKING:
-    from ._job import Job
+    from collections.abc import Iterator
+
+SHARDS: Final = 61
+"""A prime, so that the IDs of one shard still differ in their low bits, by which a dict hashes them."""
+
+RUN: Final = 1024
+"""Consecutive IDs that share a shard. Otherwise all shards would be resized within the same batch of puts."""
 
 SAFETY_MARGIN: Final = 1.0
 """Seconds before a reservation expires at which a waiting client gets `DEADLINE_SOON`."""
@@ -25,6 +31,40 @@ SLACK: Final = 64
 
 
 MIN_REBUILD_SIZE: Final = 64
+
+
+@final
+class JobTable(Mapping[int, Job]):
+    """Jobs by ID, in no particular order.
+
+    A dict is rebuilt in one step after enough insertions, even at a constant size. Sharding keeps that pause short.
+    """
+
+    __slots__ = ("_shards",)
+
+    def __init__(self) -> None:
+        self._shards: list[dict[int, Job]] = [{} for _ in range(SHARDS)]
+
+    def __getitem__(self, number: int) -> Job:
+        return self._shards[number // RUN % SHARDS][number]
+
+    def __iter__(self) -> Iterator[int]:
+        return chain.from_iterable(self._shards)
+
+    def __len__(self) -> int:
+        return sum(map(len, self._shards))
+
+    def get(self, number: int, default: None = None, /) -> Job | None:  # type: ignore[override]
+        """Return a job or None. The inherited method is slow for deleted jobs, which compaction mostly looks up."""
+        return self._shards[number // RUN % SHARDS].get(number)
+
+    def add(self, job: Job) -> None:
+        """Insert a job."""
+        self._shards[job.id // RUN % SHARDS][job.id] = job
+
+    def remove(self, number: int) -> None:
+        """Remove a job that is in the table."""
+        del self._shards[number // RUN % SHARDS][number]
 
 
 @final

@@ -1,12 +1,19 @@
-"""Ordered, length-prefixed frames over a Unix socket between two processes of a server."""
+"""Ordered, length-prefixed frames over a Unix socket between the frontend and owner processes of a server.
+
+Frames are encoded in MessagePack. Numbers take the place of sessions.
+"""
 
 from __future__ import annotations
 
 import socket
 from typing import TYPE_CHECKING, Final, final
 
+import msgspec
 import trio
 from trio.lowlevel import Abort, notify_closing, reschedule, wait_readable, wait_task_rescheduled, wait_writable
+
+from actors.tubes._owner._messages import Offered, OwnerReply, OwnerRequest, Served
+from lifecycle._util._struct import Struct
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -14,6 +21,20 @@ if TYPE_CHECKING:
 READ_SIZE: Final = 1 << 16
 SIZE: Final = 4
 """Bytes in the length prefix."""
+
+
+class RequestFrame(Struct, array_like=True):
+    """A `Batch` from a frontend."""
+
+    requests: list[tuple[int, int, OwnerRequest]]
+    """Each with its session number and generation."""
+    closed_sessions: list[int]
+
+
+pack: Final = msgspec.msgpack.Encoder().encode
+unpack_requests: Final = msgspec.msgpack.Decoder(RequestFrame).decode
+unpack_response: Final = msgspec.msgpack.Decoder(tuple[int, OwnerReply | Served | Offered]).decode
+"""Decodes a frame from an owner: a session number, and a reply or event."""
 
 
 @final

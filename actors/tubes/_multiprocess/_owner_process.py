@@ -29,8 +29,7 @@ from actors.tubes._wal._settings import LogSettings
 from lifecycle._util._released_name import released_as
 from transport.beanstalk import Put
 
-from ._ipc_codec import pack, unpack_requests
-from ._ipc_connection import IpcConnection
+from ._ipc_connection import IpcConnection, pack, unpack_requests
 from ._shared_memory import GENERATION, SharedCounters, SharedIdSequences
 from ._worker_config import WorkerConfig, owner_name
 

@@ -22,8 +22,7 @@ from actors.tubes._owner._messages import (
 )
 from transport.beanstalk import Ignore, Peek, PeekBuried, PeekDelayed, PeekReady, StatsJob, StatsTube, Use, Watch
 
-from ._ipc_codec import RequestFrame, pack, unpack_response
-from ._ipc_connection import IpcConnection
+from ._ipc_connection import IpcConnection, RequestFrame, pack, unpack_response
 from ._worker_config import owner_name
 
 if TYPE_CHECKING:

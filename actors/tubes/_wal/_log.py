@@ -14,9 +14,8 @@ from lifecycle import LifecycleError
 
 from ._blocking import run_to_completion
 from ._buffer import WalBuffer
-from ._compaction import Compactor
 from ._files import sync_file, write_chunks
-from ._segments import SegmentManager
+from ._segments import Compactor, SegmentManager
 from ._settings import MIN_FILE_SIZE
 
 if TYPE_CHECKING:

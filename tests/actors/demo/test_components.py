@@ -11,10 +11,10 @@ import trio
 from actors import Inbox, System, open_system
 from actors.demo._counts import MAX_TOKENS, TOKENS_PER_FILE, Counts, Sum, count_text
 from actors.demo._errors import FileChanged, NotAFile
-from actors.demo._faults import CrashPlan, InjectedCrash
 from actors.demo._files import BLOCK_SIZE, MAX_LINE_BYTES, list_files, open_file, read_block
 from actors.demo._messages import Count, Counted, Failed, Read
 from actors.demo._reader import MAX_ATTEMPTS, Reader
+from actors.demo._worker import CrashPlan, InjectedCrash
 
 
 def append(path: Path) -> None:

@@ -9,7 +9,7 @@ import trio
 
 from actors import System
 from actors.page import _tree_index
-from actors.page._actor_history import MAX_SNAPSHOTS, SNAPSHOT_INTERVAL, ActorHistory
+from actors.page._history import MAX_SNAPSHOTS, SNAPSHOT_INTERVAL, ActorHistory
 from actors.page._sampler import BATCH_SIZE, TreeSampler
 from actors.page._tree_index import TreeIndex
 from tests._scale import scaled

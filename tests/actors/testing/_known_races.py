@@ -14,8 +14,8 @@ import trio
 
 from actors import Actor, ActorStopped, AnyRef, Child, Ref, Request, System, Terminated, handles, one_for_one
 from actors.testing import open_test_system, run_virtual
+from actors.testing._explore._run_queue import strategy_for
 from actors.testing._explore._schedule_run import ScheduleRunner
-from actors.testing._explore._strategies import strategy_for
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable

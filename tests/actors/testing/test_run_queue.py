@@ -7,8 +7,7 @@ from random import Random
 import pytest
 from hypothesis import given, strategies as st
 
-from actors.testing._explore._run_queue import Planned, RunQueue
-from actors.testing._explore._strategies import RANKS, Priorities, Shuffled, strategy_for
+from actors.testing._explore._run_queue import RANKS, Planned, Priorities, RunQueue, Shuffled, strategy_for
 
 
 def opened(*moves: tuple[str, int, int], patience: int = 50) -> RunQueue:

@@ -15,10 +15,10 @@ from wsproto.events import BytesMessage, CloseConnection
 
 from actors import Child, InvalidSetting, one_for_one, open_system
 from actors.node import Node, NodeKeeper, NodeSettings, NotGranted
+from actors.node._keeper import take_snapshot
 from actors.node._remoting._control import Find, Found
 from actors.node._remoting._error_codec import pack, read_error
 from actors.node._remoting._session_manager import MAX_INVALID_FRAMES, SessionOffer
-from actors.node._snapshot import take_snapshot
 from actors.testing import eventually
 from tests.actors.node.cluster._actors import Echo, Speaker
 from tests.actors.node.cluster._tls import secured, tls

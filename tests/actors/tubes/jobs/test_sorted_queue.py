@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 
-from actors.tubes._jobs._sorted_queue import MAX_CHUNK, SortedQueue
+from actors.tubes._jobs._tube import MAX_CHUNK, SortedQueue
 
 
 @pytest.mark.parametrize("priorities", [1, 3, 2**32])

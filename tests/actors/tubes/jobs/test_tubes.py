@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from actors.tubes._jobs._job_table import RUN, SHARDS
+from actors.tubes._jobs._job_queues import RUN, SHARDS
 
 from ._harness import StoreHarness
 from .test_jobs import figure, put, reserved

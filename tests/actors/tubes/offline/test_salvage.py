@@ -15,10 +15,9 @@ from actors.tubes import DirectoryDamaged, DirectoryOfBeanstalkd, DirectoryRefus
 from actors.tubes._datadir._directory import open_directory
 from actors.tubes._errors import ImportRefused, ImportStopped
 from actors.tubes._jobs._saved_job import SavedJob
-from actors.tubes._offline._check import check_directory
+from actors.tubes._offline._check import check_directory, salvage
 from actors.tubes._offline._export import decode_export, encode_export
 from actors.tubes._offline._import import Source, import_jobs, read_source
-from actors.tubes._offline._salvage import salvage
 from actors.tubes._wal._records import DELETE, DELETE_SIZE, HEADER_SIZE, pack_delete
 from actors.tubes._wal._settings import LogSettings
 from lifecycle import LocalFiles

@@ -18,8 +18,13 @@ import trio
 from actors.testing import eventually
 from actors.tubes._datadir._topology import new_topology
 from actors.tubes._errors import JobIdsExhausted
-from actors.tubes._multiprocess._ipc_codec import RequestFrame, pack, unpack_requests, unpack_response
-from actors.tubes._multiprocess._ipc_connection import IpcConnection
+from actors.tubes._multiprocess._ipc_connection import (
+    IpcConnection,
+    RequestFrame,
+    pack,
+    unpack_requests,
+    unpack_response,
+)
 from actors.tubes._multiprocess._owner_proxy import OwnerProxy
 from actors.tubes._multiprocess._shared_memory import (
     END,

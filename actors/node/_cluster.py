@@ -1,34 +1,51 @@
-"""Join a cluster, rejoin after losing the lease, and admit only members."""
+"""Cluster membership and the links between members.
+
+Each member has a leased record in a coordination store. `Cluster` maintains that record, admits only members, and
+fences the node when the lease is lost. `ClusterPeers` keeps a full mesh of links to the other members. `ClusterActor`
+runs both as an actor.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from datetime import timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import TYPE_CHECKING, Any, ClassVar, Final, final
 
 import attrs
 import trio
 
+from actors._core._actor import Actor
+from actors._core._handlers import handles
+from actors._core._message import Request
+from actors._core._shutdown_order import wait_for_other_actors
 from actors._errors import InvalidSetting
 from actors._supervision._child import Child
 from leases import HoldingError, MemberInfo, StoreError
 from lifecycle._util._callables import synchronous
 from lifecycle._util._durations import to_whole_seconds
 from lifecycle._util._logs import get_logger
-from transport.link import NotAMember, Redial, TcpAddress
-
-from ._peers import NO_ADDRESS, RUN, ClusterPeers
+from lifecycle._util._released_name import released_as
+from transport.link import LinkError, NotAMember, Redial, TcpAddress
 
 if TYPE_CHECKING:
     from actors.node._node import Node
     from leases import Leases, Member, Members, Membership
-    from transport.link import Peer
+    from transport.link import Dialer, Peer
 
 _log = get_logger("tenure.actors.node")
 
 MAX_JOIN_DELAY: Final = 2.0
 """Maximum seconds between attempts to join."""
+
+RUN: Final = "tenure.run"
+"""The metadata key for the incarnation number that the member's node presents in link handshakes."""
+
+NO_ADDRESS: Final = "nowhere"
+"""The address of a node that does not listen."""
+
+DIAL_DELAY: Final = 0.3
+"""Seconds that a newer member waits for an older one to dial first."""
 
 
 @attrs.frozen
@@ -151,8 +168,6 @@ class Cluster:
         """
         from actors.keepalive import LeaseKeepalive, WatchFollower
         from actors.node._keeper import NodeActor
-
-        from ._keeper import ClusterActor
 
         return (
             Child[Any](LeaseKeepalive, self.leases.manager, True, name="leases"),
@@ -309,3 +324,146 @@ class Cluster:
 def _describe_member(member: Member, is_linked: bool) -> ClusterMember:
     metadata = {key: value for key, value in member.metadata.items() if key != RUN}
     return ClusterMember(member.name, member.address, member.capabilities, metadata, member.incarnation, is_linked)
+
+
+@attrs.define(eq=False)
+class _ClusterPeer:
+    """A member and its dialer."""
+
+    member: Member
+    dialer: Dialer | None = None
+
+    def stop_dialing(self) -> None:
+        if self.dialer is not None:
+            self.dialer.stop()
+            self.dialer = None
+
+
+@final
+class ClusterPeers:
+    """The other members and their dialers. The older of two members dials first, to avoid duplicate connections."""
+
+    def __init__(self, node: Node) -> None:
+        self._node = node
+        self._cluster = node.settings.cluster
+        self._members: dict[str, _ClusterPeer] = {}
+        self._me: Member | None = None
+
+    def __len__(self) -> int:
+        return len(self._members)
+
+    @property
+    def members(self) -> list[Member]:
+        return [other.member for other in self._members.values()]
+
+    def reconcile(self, seen: Members, me: Member | None) -> None:
+        """Disconnect from departed members and, once this node has joined, dial new ones."""
+        self._me = me
+        for name, other in list(self._members.items()):
+            member = seen.get(name)
+            if member is None or _incarnation_of(member) != _incarnation_of(other.member):
+                del self._members[name]
+                other.stop_dialing()
+                self._node.give_up(name, f"the peer left cluster {self._cluster!r}")
+        for name, member in seen.items():
+            if name == self._node.name:
+                continue
+            known = self._members.setdefault(name, _ClusterPeer(member))
+            if known.member.address != member.address:
+                known.stop_dialing()
+            known.member = member
+            self._dial(known)
+
+    def redial_all(self) -> None:
+        """Replace the dialers, which ended when the node restarted."""
+        for other in self._members.values():
+            other.stop_dialing()
+            self._dial(other)
+
+    def forget(self) -> list[str]:
+        """Stop all dialers, clear the members, and return their names."""
+        others, self._members, self._me = self._members, {}, None
+        for other in others.values():
+            other.stop_dialing()
+        return list(others)
+
+    def admit(self, peer: Peer) -> None:
+        """Raise `NotAMember` unless `peer` matches a member's name and incarnation."""
+        other = self._members.get(peer.node)
+        if other is None:
+            raise NotAMember(peer.address, f"node {peer.node!r} is not a known member of cluster {self._cluster!r}")
+        if _incarnation_of(other.member)[1] != str(peer.incarnation):
+            raise NotAMember(peer.address, f"another incarnation of {peer.node!r} joined cluster {self._cluster!r}")
+
+    def _dial(self, other: _ClusterPeer) -> None:
+        member, me = other.member, self._me
+        if (
+            me is None
+            or other.dialer
+            or not _incarnation_of(member)[1]
+            or member.address == NO_ADDRESS
+            or not self._node.is_running
+        ):
+            return
+        dials_first = member.incarnation > me.incarnation or me.address == NO_ADDRESS
+        try:
+            other.dialer = self._node.dial(member.address, member.name, yields=0.0 if dials_first else DIAL_DELAY)
+        except LinkError as error:
+            _log.error("Cannot connect to node %r: %s", member.name, error)
+
+
+def _incarnation_of(member: Member) -> tuple[int, str]:
+    """Return a key for the member's incarnation that stays unique if the store's counter is reset."""
+    return member.incarnation, member.metadata.get(RUN, "")
+
+
+@final
+class GetMembers(Request[tuple[ClusterMember, ...]]):
+    """A request for `Cluster.members`."""
+
+    shield: ClassVar[bool] = True
+
+
+@released_as("ClusterKeeper")
+class ClusterActor(Actor[GetMembers]):
+    """The actor that runs a cluster: `Child(ClusterActor, cluster, name="cluster")`.
+
+    It is ready once the node has joined, and needs the other actors in `Cluster.children`. At shutdown it remains a
+    member while other actors are stopping, then leaves. After a crash the node rejoins, and peers see it as restarted.
+    """
+
+    outlasts_: ClassVar[int] = 1
+
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster = cluster
+
+    async def started(self) -> None:
+        ready = trio.Event()
+        self.context.start_service(self._run, ready, name="membership")
+        await ready.wait()  # Canceled if joining fails permanently.
+
+    async def _run(self, ready: trio.Event) -> None:
+        stopping = self.context.service.stopping
+        async with trio.open_nursery() as nursery:
+
+            async def join() -> None:
+                await nursery.start(self.cluster.run)
+                ready.set()
+
+            nursery.start_soon(join)
+            await stopping.wait()
+            if self.context.stopping and self.cluster.has_joined:
+                system = self.context.system
+                await wait_for_other_actors(
+                    system, lambda: bool(self.cluster.node.others), lambda: system.deadline.work, rank=1
+                )
+                await self.cluster.leave()
+            nursery.cancel_scope.cancel()
+
+    @handles(GetMembers)
+    def get(self, msg: GetMembers) -> tuple[ClusterMember, ...]:
+        """Return the current members."""
+        return self.cluster.members
+
+
+ClusterKeeper = ClusterActor  # the released name
