@@ -103,7 +103,7 @@ class AdminApp:
             service.mark_ready()
         sources = attrs.evolve(sources, service=service)
         if "/metrics" not in pages:
-            pages = {**sources.metrics_pages_(system), **pages}
+            pages = {**sources.metrics_routes_(system), **pages}
         page = Child(MountedPage, attach, self._settings, sources, pages, name="admin-app")
         await system.supervise(one_for_one(), page)
         return service

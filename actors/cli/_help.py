@@ -1,4 +1,4 @@
-"""Format help pages and one-line errors. Keep imports cheap: every command loads this module."""
+"""Format help text and one-line errors. Keep imports cheap: every command loads this module."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from actors._command_errors import fail as fail
 
 MAX_WIDTH = 110
-"""Maximum width of a help page, in columns."""
+"""Maximum width of help text, in columns."""
 
 MAX_LABEL_WIDTH = 26
 """A label wider than this gets a line of its own."""
@@ -53,7 +53,7 @@ def section(title: str, rows: Iterable[tuple[str, str]]) -> str:
     return "\n".join(lines)
 
 
-def page(*parts: str) -> str:
+def join_sections(*parts: str) -> str:
     """Join the non-empty parts with blank lines."""
     return "\n\n".join(part for part in parts if part)
 

@@ -104,7 +104,7 @@ class Parser(argparse.ArgumentParser):
             _help.section("Environment", [(name, f"Default for {flag}.") for flag, name in self.environment.items()]),
             _help.prose(self.epilog or ""),
         )
-        return _help.page(*parts) + "\n"
+        return _help.join_sections(*parts) + "\n"
 
 
 def _positional_usage(action: argparse.Action) -> str:

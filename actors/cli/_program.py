@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from importlib import import_module
 
-from ._help import fail, page, prose, section, usage, usage_error
+from ._help import fail, join_sections, prose, section, usage, usage_error
 from ._registry import COMMANDS, DESCRIPTION, EPILOG
 
 TYPE_CHECKING = False  # importing typing would delay `tenure tubes`
@@ -40,7 +40,7 @@ def run(arguments: Sequence[str]) -> int:
 
 def main_help() -> str:
     """Return the text of `tenure --help`."""
-    return page(
+    return join_sections(
         usage("tenure COMMAND"),
         prose(DESCRIPTION),
         section("Commands", [(name, command.summary) for name, command in COMMANDS.items()]),

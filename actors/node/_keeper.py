@@ -123,7 +123,7 @@ class NodeActor(Actor[GetNode]):
             ready.set()
             await stopping.wait()
             system = self.context.system
-            if self.context.stopping:  # After a crash, keep the sessions for the restarted keeper.
+            if self.context.stopping:  # After a crash, keep the sessions for the restarted actor.
                 await wait_for_other_actors(system, lambda: bool(self.node.others), lambda: system.deadline.work)
                 await self.node.leave()
             nursery.cancel_scope.cancel()

@@ -49,7 +49,7 @@ class NodeMetrics(Collector):
     The first 200 peers get their own label, and the rest share `other`. Counters do not reset on reconnect.
 
     Create it in the node's thread. A scrape from another thread waits for the node's thread, and is empty once that has
-    finished. Serve `page`, or call `registry.register(metrics)`; the collector does not register itself.
+    finished. Serve the handler `page`, or call `registry.register(metrics)`; it does not register itself.
 
     Raises `MetricsUnavailable` if prometheus-client is not installed.
     """

@@ -53,7 +53,7 @@ class Node:
     """The network endpoint of an actor system.
 
     Create it once, and run it with a `NodeActor` in the system whose actors it exposes. Exports and remote refs
-    survive a restart of the keeper. Call its methods only from the system's thread.
+    survive a restart of that actor. Call its methods only from the system's thread.
     """
 
     def __init__(self, settings: NodeSettings, *, messages: Messages | None = None) -> None:

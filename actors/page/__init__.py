@@ -1,6 +1,6 @@
 """A web dashboard for a running actor system.
 
-To serve it, add `Child(LivePage, PageSettings(port=8080), name="page")` to a supervisor.
+To serve it, add `Child(LivePage, PageSettings(port=8080), name="dashboard")` to a supervisor.
 
 The dashboard adds nothing to the message path. `_tree_index` flattens the actor tree, and `_sampler` periodically reads
 the actors' counters, both in short time slices. Each browser has a `_viewer_session` on a WebSocket, which sends the

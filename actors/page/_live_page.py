@@ -53,8 +53,8 @@ class GetAddress(Request[tuple[str, int]]):
 class LivePage(Actor[GetAddress]):
     """An actor that serves the web dashboard for its system.
 
-    Use it as `Child(LivePage, PageSettings(port=8080), name="page")`. Startup completes once it listens, or fails with
-    `transport.HttpSettingsInvalid`, `ListenFailed` or `AdminTokenRefused`.
+    Use it as `Child(LivePage, PageSettings(port=8080), name="dashboard")`. Startup completes once it listens, or fails
+    with `transport.HttpSettingsInvalid`, `ListenFailed` or `AdminTokenRefused`.
 
     Without viewers it only samples the actors every five seconds. The cost per viewer is nearly independent of the
     number of actors.
@@ -81,7 +81,7 @@ class LivePage(Actor[GetAddress]):
     ) -> None:
         self._settings = PageSettings() if settings is None else settings
         self._sources = PageSources() if sources is None else sources
-        self._pages = pages
+        self._routes = pages
 
     async def started(self) -> None:
         settings = self._settings
@@ -109,7 +109,7 @@ class LivePage(Actor[GetAddress]):
         probes = None if service is None else ProbeServer.handlers_(service)
         surface = self._surface = HttpServer(
             HttpSettings(host=settings.host, port=settings.port, request_bytes=MAX_REQUEST_BYTES),
-            pages={**(self._pages or {}), **({} if probes is None else probes.pages)},
+            pages={**(self._routes or {}), **({} if probes is None else probes.pages)},
             actions=None if probes is None else probes.actions,
             site=site,
             admin_token_file=settings.admin_token_file,

@@ -26,7 +26,7 @@ SAMPLE_INTERVAL = 5.0
 
 
 def start_metrics(system: System, service: ServiceLifecycle | None) -> HttpPage:
-    """Return a metrics page for the system and for all components that start from now on.
+    """Return a metrics handler for the system and for all components that start from now on.
 
     Raises `MetricsUnavailable` if prometheus-client is not installed.
     """

@@ -69,7 +69,7 @@ class PageSources:
     service: ServiceLifecycle | None = None
     """A service whose health probes are served on the dashboard's port, as by `transport.ProbeServer`."""
 
-    def metrics_pages_(self, system: System) -> dict[str, HttpPage]:
+    def metrics_routes_(self, system: System) -> dict[str, HttpPage]:
         """Return the `/metrics` route for the components that start from now on, or none without prometheus-client."""
         try:
             return {"/metrics": start_metrics(system, self.service)}

@@ -29,7 +29,7 @@ _FRAMEWORK_MODULES = ("actors._", "lifecycle._")
 
 @final
 class Watchdog(trio.abc.Instrument):
-    """An instrument that cancels `scope` on deadlock or after `longest` turns, and stores the error in `found`."""
+    """An instrument that cancels `scope` on deadlock or after `longest` steps, and stores the error in `found`."""
 
     def __init__(self, longest: float = inf, check_every: int = CHECK_EVERY, grace: float | None = None) -> None:
         self.scope = trio.CancelScope()
@@ -37,17 +37,17 @@ class Watchdog(trio.abc.Instrument):
         self._longest = longest
         self._check_every = check_every
         self._grace = GRACE if grace is None else grace
-        self._turns = 0
+        self._steps = 0
         self._quiet_since: float | None = None
 
     def before_io_wait(self, timeout: float) -> None:
-        """Count a turn and run the checks. Trio calls this in every loop iteration."""
-        self._turns += 1
+        """Count a step and run the checks. Trio calls this in every loop iteration."""
+        self._steps += 1
         if self.found is not None:
             return
-        if self._turns > self._longest:
-            self._end(Endless(self._turns - 1, trio.current_time(), tuple(_task_locations())))
-        elif self._turns % self._check_every == 0:
+        if self._steps > self._longest:
+            self._end(Endless(self._steps - 1, trio.current_time(), tuple(_task_locations())))
+        elif self._steps % self._check_every == 0:
             self._check_deadlock()
 
     def _check_deadlock(self) -> None:

@@ -75,7 +75,7 @@ class TubeMetrics(Collector):
     `tenure_tubes_up`, which is 0. Counters never decrease, even if the server restarts.
 
     Create the collector in the thread that calls `run`; any thread may scrape it. It is not registered automatically:
-    serve its `page`, or call `registry.register(metrics)`.
+    serve its HTTP handler `page`, or call `registry.register(metrics)`.
 
     Raises:
         MetricsUnavailable: prometheus-client is not installed.

@@ -9,8 +9,8 @@ import pytest
 import trio
 
 from actors import Backoff, TimerInvalid, one_for_one, open_system
+from actors.cli._commands._dashboard_client import DashboardClient
 from actors.cli._commands._log_level import read_level
-from actors.cli._commands._page_client import PageClient
 from actors.mq import SettingRefused, open_kv_client
 from actors.tubes import TubeClient, TubeSettings
 from actors.tubes._offline._export import decode_export
@@ -159,7 +159,7 @@ async def test_urls_are_trimmed(form, tmp_path):
         assert EtcdUrl.parse(form.format(url)) == EtcdUrl.parse(url)
     assert RedisUrl.parse(form.format("REDIS://h/3")).db == 3
     assert address_of(form.format("TCP://h:1")) == TcpAddress("h", 1)
-    assert PageClient(form.format(":9100")).url == "http://127.0.0.1:9100"
+    assert DashboardClient(form.format(":9100")).url == "http://127.0.0.1:9100"
     async with open_store(form.format(f"SQLite:{tmp_path}/A.db")), open_payloads(form.format("embedded:")):
         assert (tmp_path / "A.db").is_file()
 

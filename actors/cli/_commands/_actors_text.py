@@ -15,7 +15,7 @@ from lifecycle._util._text import printable
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
-    from ._page_client import ActorDetails, ActorRow, ActorTree
+    from ._dashboard_client import ActorDetails, ActorRow, ActorTree
 
 MAX_DEPTH = 12
 """Maximum indentation level. Deeper actors are drawn at this level."""
@@ -105,14 +105,14 @@ def _waiting(row: ActorRow) -> Text:
 def _tree_labels(rows: Sequence[ActorRow]) -> list[str]:
     """Return actor names prefixed with tree branches. `rows` must be in tree order."""
     is_unicode = (sys.stdout.encoding or "").lower().startswith("utf")
-    through, turn, end = ("│  ", "├─ ", "└─ ") if is_unicode else ("|  ", "|- ", "`- ")
+    through, branch, end = ("│  ", "├─ ", "└─ ") if is_unicode else ("|  ", "|- ", "`- ")
     names: list[str] = []
     top = min((row.level for row in rows), default=1)
     below: set[int] = set()  # levels that have a later sibling
     for row in reversed(rows):
         level = min(row.level, top + MAX_DEPTH)
         lines = "".join(through if each in below else "   " for each in range(top + 1, level))
-        corner = "" if level == top else turn if level in below else end
+        corner = "" if level == top else branch if level in below else end
         name = printable(row.path if level == top else row.path.rpartition("/")[2])
         names.append(f"{lines}{corner}{name}")
         below = {each for each in below if each < level} | {level}

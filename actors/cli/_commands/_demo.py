@@ -14,8 +14,9 @@ By default, readers send files to a pool of workers, which count words, lines an
 workers, and a supervisor restarts them. Totals are checkpointed every second. Ctrl-C finishes the files in flight; a
 second Ctrl-C stops immediately. The next run resumes from the checkpoint.
 
-With --full, worker processes checksum the files, using a tube, a channel and leases on a temporary SQLite store, a
-metadata writer and a scheduled task. The demo serves the dashboard, kills one worker, and verifies every file."""
+With --full, worker processes take the files from a work queue (a tube) and checksum them. The results pass through a
+channel on a temporary SQLite store into a manifest on disk. The demo serves the dashboard, kills one worker, and
+verifies every file."""
 
 EPILOG = """\
 Exit status: 0 success; 1 a file failed or the shutdown report is unhealthy; 2 invalid arguments, directory or
@@ -80,7 +81,8 @@ def parser() -> Parser:
     add = parser.add_argument
     add("path", nargs="?", type=Path, metavar="PATH",
         help="Input directory (default: the sources of Python's standard library).")  # fmt: skip
-    add("--full", action="store_true", help="Run all six components, with worker processes and the dashboard.")
+    add("--full", action="store_true",
+        help="Checksum the files in worker processes, with a work queue, a channel and the dashboard.")  # fmt: skip
     add("--workers", type=integer(1, 1000), default=4, metavar="N", help="Number of workers (default: %(default)s).")
     add("--checkpoint", type=Path, metavar="FILE",
         help="Checkpoint file (default: a file in the user's cache).")  # fmt: skip

@@ -11,7 +11,7 @@ import attrs
 
 from actors.app._status import FailedJob, JobMonitor, JobStatus
 from actors.cli._format import columns, duration, plain, printable, shortened, timestamp
-from actors.cli._help import UsageError, fail, page, redact
+from actors.cli._help import UsageError, fail, join_sections, redact
 from actors.mq import ConsumerPresent, open_channels
 
 from ._channels_dead_letters import DEFAULT_LIMIT
@@ -56,7 +56,7 @@ class JobsCommand:
             elif self.as_json:
                 print(json.dumps([*map(_status_json, jobs)], indent=2))
             else:
-                print(page(*map("\n".join, self._overview(jobs))) if jobs else f"{self.target} has no jobs.")
+                print(join_sections(*map("\n".join, self._overview(jobs))) if jobs else f"{self.target} has no jobs.")
         return 0
 
     def _command(self, *options: str) -> str:

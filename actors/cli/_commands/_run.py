@@ -122,13 +122,13 @@ def _execute(
         if report is not None:
             report.open("a").close()
         if page is not None:
-            from ._run_page import page_settings
+            from ._run_dashboard import dashboard_settings
 
             if found.takes_context:
                 raise UsageError(
                     f"{topology}: --page requires a function that takes a `System`, not a `ServiceContext`"
                 )
-            dashboard = page_settings(page, admin_token_file)
+            dashboard = dashboard_settings(page, admin_token_file)
     except UsageError as error:
         return fail("run", str(error), 2)
     except OSError as error:
@@ -136,7 +136,7 @@ def _execute(
     return _run(found, config, log_level_file, dashboard)
 
 
-def _run(topology: EntryPoint, config: RuntimeConfig, level: Path | None, page: PageSettings | None) -> int:
+def _run(topology: EntryPoint, config: RuntimeConfig, level: Path | None, dashboard: PageSettings | None) -> int:
     from actors import open_system
     from lifecycle import Runtime
 
@@ -150,13 +150,13 @@ def _run(topology: EntryPoint, config: RuntimeConfig, level: Path | None, page: 
             await topology.function(context)
             return
         async with open_system(context, name=topology.name, shutdown_within=config.shutdown_within) as system:
-            if page is None:
+            if dashboard is None:
                 await topology.function(system)
             else:
-                from ._run_page import open_page
+                from ._run_dashboard import start_dashboard
                 from ._run_readiness import run_topology
 
-                await run_topology(topology.function, system, await open_page(system, page))
+                await run_topology(topology.function, system, await start_dashboard(system, dashboard))
 
     try:
         report = Runtime.plan(config).build().run(main)

@@ -51,11 +51,11 @@ def _execute(
 ) -> int:
     import trio
 
-    from ._page_client import InvalidPageRequest, PageClient, PageFailed
+    from ._dashboard_client import DashboardClient, DashboardError, InvalidDashboardRequest
     from ._top_watch import TopView, print_once, watch
 
     async def main() -> None:
-        view = TopView(PageClient(url, admin_token_file), sort, under=under, filter=filter)
+        view = TopView(DashboardClient(url, admin_token_file), sort, under=under, filter=filter)
         if sys.stdout.isatty() and not as_json:
             await watch(view, every)
         else:
@@ -63,6 +63,6 @@ def _execute(
 
     try:
         trio.run(main)
-    except PageFailed as error:
-        return fail("top", str(error), 2 if isinstance(error, InvalidPageRequest) else 1)
+    except DashboardError as error:
+        return fail("top", str(error), 2 if isinstance(error, InvalidDashboardRequest) else 1)
     return 0

@@ -17,7 +17,7 @@ from rich.live import Live
 from rich.text import Text
 
 from ._actors_text import console, headline, show, table
-from ._page_client import REDACTED_NOTE, InvalidPageRequest, PageFailed
+from ._dashboard_client import REDACTED_NOTE, DashboardError, InvalidDashboardRequest
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from rich.console import Console
     from rich.table import Table
 
-    from ._page_client import ActorRow, ActorTree, PageClient
+    from ._dashboard_client import ActorRow, ActorTree, DashboardClient
 
 API_SORT_KEYS: Final = {
     "path": "path",
@@ -48,10 +48,10 @@ HELP: Final = "sort by: p path  w waiting  h handled  s rate  r restarts  i busy
 class TopView:
     """The table of `tenure top`."""
 
-    def __init__(self, page: PageClient, sort: str, *, under: str, filter: str) -> None:
+    def __init__(self, client: DashboardClient, sort: str, *, under: str, filter: str) -> None:
         self.sort = sort
         self.tree: ActorTree | None = None
-        self._page = page
+        self._client = client
         self._under = under
         self._filter = filter
         self._handled: dict[str, int] = {}
@@ -59,8 +59,8 @@ class TopView:
         self._rates: dict[str, float] = {}
 
     async def poll(self) -> None:
-        """Poll the dashboard. Raises the errors of `PageClient.tree`, keeping the previous data."""
-        tree = await self._page.tree(sort=API_SORT_KEYS[self.sort], under=self._under, filter=self._filter)
+        """Poll the dashboard. Raises the errors of `DashboardClient.tree`, keeping the previous data."""
+        tree = await self._client.tree(sort=API_SORT_KEYS[self.sort], under=self._under, filter=self._filter)
         self.tree = tree
         now = trio.current_time()
         passed = now - self._sampled_at
@@ -77,7 +77,7 @@ class TopView:
     @property
     def redacted(self) -> bool:
         """Whether the dashboard redacts application data."""
-        return self._page.redacted
+        return self._client.redacted
 
     @property
     def headline(self) -> str:
@@ -133,9 +133,9 @@ async def watch(view: TopView, every: float) -> None:
             try:
                 await view.poll()
                 problem = ""
-            except InvalidPageRequest:
+            except InvalidDashboardRequest:
                 raise
-            except PageFailed as error:
+            except DashboardError as error:
                 problem = str(error)
 
 

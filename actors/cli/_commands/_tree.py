@@ -10,7 +10,7 @@ from actors.cli._help import fail
 from actors.cli._parser import Parser, number
 
 if TYPE_CHECKING:
-    from ._page_client import ActorTree
+    from ._dashboard_client import ActorTree
 
 
 DESCRIPTION = """\
@@ -46,17 +46,19 @@ def _execute(
     import trio
 
     from ._actors_text import details, headline, show, table
-    from ._page_client import REDACTED_NOTE, ActorDetails, InvalidPageRequest, PageClient, PageFailed
+    from ._dashboard_client import REDACTED_NOTE, ActorDetails, DashboardClient, DashboardError, InvalidDashboardRequest
 
     async def poll() -> ActorTree | ActorDetails:
-        return await (page.tree(under=under, filter=filter, limit=round(limit)) if actor is None else page.actor(actor))
+        return await (
+            client.tree(under=under, filter=filter, limit=round(limit)) if actor is None else client.actor(actor)
+        )
 
     try:
-        page = PageClient(url, admin_token_file)
+        client = DashboardClient(url, admin_token_file)
         found = trio.run(poll)
-    except PageFailed as error:
-        return fail("tree", str(error), 2 if isinstance(error, InvalidPageRequest) else 1)
-    if page.redacted:
+    except DashboardError as error:
+        return fail("tree", str(error), 2 if isinstance(error, InvalidDashboardRequest) else 1)
+    if client.redacted:
         print(f"tenure tree: {REDACTED_NOTE}", file=sys.stderr)
     if as_json:
         print(msgspec.json.encode(found).decode())

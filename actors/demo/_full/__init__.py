@@ -1,4 +1,4 @@
-"""`tenure demo --full`: checksum a directory through all six components, and survive the loss of a process.
+"""`tenure demo --full`: checksum a directory in worker processes, and survive the loss of a process.
 
     paths -> tube -> worker processes -> channel on SQLite -> consumer -> manifest on disk
 

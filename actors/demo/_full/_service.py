@@ -158,8 +158,8 @@ class _Service:
     async def _start(self, system: System, client: ChannelClient, monitor: Monitor) -> str:
         """Start the actors and return the tube server's address. The client has started its own lease keepalive."""
         settings, manifest = self._settings, monitor.manifest
-        page = await system.spawn(LivePage, PageSettings(port=0), PageSources(channels=client), name="dashboard")
-        host, port = await page.ask(GetAddress())
+        dashboard = await system.spawn(LivePage, PageSettings(port=0), PageSources(channels=client), name="dashboard")
+        host, port = await dashboard.ask(GetAddress())
         announce(settings.terminal, f"Dashboard: http://{host}:{port}\n")
         tubes = await system.spawn(_LoopbackTubes, self._folder / "tubes", name="tubes")
         (address,) = await tubes.ask(GetAddresses())

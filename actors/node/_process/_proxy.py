@@ -233,7 +233,7 @@ class ProcessProxy(ProxyActor):
         """Wait until the message is no longer being handled, and return whether the remote actor is stopping."""
         assert self._controller is not None
         assert self._remote is not None
-        # Share the bulk lane position, so that this query cannot overtake the request.
+        # Share the position in the bulk queue, so that this query cannot overtake the request.
         cast("RemoteQueue", self._controller.box_).bulk = cast("RemoteQueue", self._remote.box_).bulk
         try:
             return await self._controller.ask(AwaitCancellation(forwarded.serial))

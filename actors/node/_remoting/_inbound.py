@@ -30,8 +30,8 @@ if TYPE_CHECKING:
     from ._remote_cell import RemoteCell
     from ._session import PeerSession
 
-TURN_MESSAGES: Final = 1024
-TURN_SECONDS: Final = 1e-3
+MAX_INLINE_MESSAGES: Final = 1024
+MAX_INLINE_SECONDS: Final = 1e-3
 """Limits on inline dispatch for one WebSocket message, so that the link cannot starve other tasks."""
 
 _ASK: Final = int(Operation.ASK)
@@ -131,6 +131,7 @@ class FrameDispatcher:
     """The synchronous handler of one link's frames. It fills mailboxes and wakes waiting callers, in frame order."""
 
     __slots__ = (
+        "_batch",
         "_headers",
         "_known",
         "_left",
@@ -140,7 +141,6 @@ class FrameDispatcher:
         "_senders",
         "_session",
         "_traces",
-        "_turn",
         "_until",
         "link",
     )  # fmt: skip
@@ -154,7 +154,7 @@ class FrameDispatcher:
         self._senders: dict[str, RemoteCell] = {}
         self._traces = session.local.system.tracer is not None
         self._headers = ReceivedHeaders()
-        self._turn = 0
+        self._batch = 0
         self._left = 0
         self._until = 0.0
         self._operations: dict[int, Callable[[Frame], None]] = {
@@ -299,10 +299,10 @@ class FrameDispatcher:
 
     def _has_inline_budget(self, clock: Callable[[], float]) -> bool:
         """Charge one message to the inline dispatch budget, and return whether it fits."""
-        if self._turn != self.link.messages:
-            self._turn = self.link.messages
-            self._left = TURN_MESSAGES
-            self._until = clock() + TURN_SECONDS
+        if self._batch != self.link.messages:
+            self._batch = self.link.messages
+            self._left = MAX_INLINE_MESSAGES
+            self._until = clock() + MAX_INLINE_SECONDS
         self._left -= 1
         return self._left >= 0 and clock() < self._until
 

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from ._session import PeerSession
 
 MAX_CONTROL_BYTES: Final = 16384
-"""The largest message sent in the control lane, in bytes."""
+"""The largest message sent in the control queue, in bytes."""
 
 _HEADER_BYTES: Final = len(Frame(Operation.TELL).write(0.0))
 
@@ -69,10 +69,10 @@ class FrameSender:
             target = names.number(box.cell.address)
             origin = 0 if sender is None else self._senders.get(sender) or self._number_of(sender)
             size = len(meta) + len(body)
-            lane = _CONTROL
-            # To preserve order, a small message follows an unfinished large one through the bulk lane.
+            priority = _CONTROL
+            # To preserve order, a small message follows an unfinished large one through the bulk queue.
             if size > MAX_CONTROL_BYTES or (box.bulk and not link.is_through(box.bulk)):
-                lane = _BULK
+                priority = _BULK
             trace, headers = (trace_sent(item), encode_headers(item)) if self._traces else (None, b"")
             if ask is None:
                 frame = Frame(
@@ -82,10 +82,10 @@ class FrameSender:
                 ask.serial = serial = self._session.next_serial()
                 frame = Frame(_ASK, serial, target, origin, ask_deadline(ask), meta, body, trace)
             if headers:
-                context = Frame(Operation.CONTEXT, frame.id, int(lane is _BULK), meta=headers)
-                number = link.post_with_preamble_(context, frame, lane)
+                context = Frame(Operation.CONTEXT, frame.id, int(priority is _BULK), meta=headers)
+                number = link.post_with_preamble_(context, frame, priority)
             else:
-                number = link.post(frame, lane)
+                number = link.post(frame, priority)
         except (OutboxFull, LinkLost):
             return False
         except (WireError, FrameTooLarge) as error:
@@ -93,10 +93,10 @@ class FrameSender:
         if target not in self.boxes:
             self.boxes[target] = box
         box.credit -= cost_of(size)
-        if lane is _BULK:
+        if priority is _BULK:
             box.bulk = number
         if ask is not None:
-            self._session.asks[ask.serial] = (ask, box, link, lane, number)
+            self._session.asks[ask.serial] = (ask, box, link, priority, number)
         return True
 
     def check_portable(self, path: str, message: object) -> None:
@@ -175,17 +175,17 @@ class FrameSender:
         """Remove a stopped local actor from the sender cache."""
         self._senders.pop(cell, None)
 
-    def cancel(self, serial: int, lane: Lane, number: int) -> None:
-        """Cancel a request, in a lane where the cancellation cannot overtake it."""
-        late = lane is _BULK and not self._link.is_through(number)
+    def cancel(self, serial: int, priority: Lane, number: int) -> None:
+        """Cancel a request, with a priority at which the cancellation cannot overtake it."""
+        late = priority is _BULK and not self._link.is_through(number)
         self._link.press(Frame(Operation.CANCEL, serial), _BULK if late else _CONTROL)
 
     def answer(self, ask: RemoteAsk, value: object) -> None:
         """Send a reply, or an error if `value` cannot be serialized."""
         try:
             meta, body = self._messages.write_answer(type(ask.message), value)
-            lane = _CONTROL if len(meta) + len(body) <= MAX_CONTROL_BYTES else _BULK
-            self.send_reply(Frame(_REPLY, ask.serial, 0, 0, inf, meta, body), lane)
+            priority = _CONTROL if len(meta) + len(body) <= MAX_CONTROL_BYTES else _BULK
+            self.send_reply(Frame(_REPLY, ask.serial, 0, 0, inf, meta, body), priority)
         except (WireError, FrameTooLarge) as error:
             if value is not None and not isinstance(ask.message, Request):
                 self.answer(ask, None)  # A proxy forwards a tell as a request, and ignores the handler's result.
@@ -197,17 +197,17 @@ class FrameSender:
         """Send an error as the reply to request `serial`."""
         self.send_reply(Frame(Operation.ERROR, serial, meta=pack(encode_error(error))), _CONTROL)
 
-    def send_reply(self, frame: Frame, lane: Lane) -> None:
+    def send_reply(self, frame: Frame, priority: Lane) -> None:
         """Send a reply, or keep it for the next link if this one is closing."""
         if self._link.lost is None:
-            self._link.press(frame, lane)
+            self._link.press(frame, priority)
         else:
-            self._session.unsent_replies.append((frame, lane))
+            self._session.unsent_replies.append((frame, priority))
 
     def send_control(
         self, operation: Operation, content: object = None, *, id: int = 0, about: str = "", deadline: float = inf
     ) -> None:
         """Send a control frame that does not overtake any earlier frame. `about` is an actor address."""
         meta = b"" if content is None else pack(content)
-        lane = _CONTROL if self._link.is_quiet and len(meta) <= MAX_CONTROL_BYTES else _BULK
-        self._link.press(Frame(operation, id, about or 0, 0, deadline, meta), lane)
+        priority = _CONTROL if self._link.is_quiet and len(meta) <= MAX_CONTROL_BYTES else _BULK
+        self._link.press(Frame(operation, id, about or 0, 0, deadline, meta), priority)

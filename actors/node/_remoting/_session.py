@@ -59,7 +59,7 @@ class PeerSession:
         self.node = node
         self.local = local
         self.asks: dict[int, tuple[Ask, RemoteQueue, Link, Lane, int]] = {}
-        """Outgoing requests by serial number, with the link, lane and frame number of each."""
+        """Outgoing requests by serial number, with the link, priority and frame number of each."""
         self.inbound_asks: dict[int, RemoteAsk] = {}
         """Incoming requests that have no reply yet."""
         self.unsent_replies: list[tuple[Frame, Lane]] = []
@@ -145,9 +145,9 @@ class PeerSession:
     def _resume_requests(self, sender: FrameSender) -> None:
         """Continue the requests in both directions after a handover."""
         replies, self.unsent_replies = self.unsent_replies, []
-        for frame, lane in replies:
+        for frame, priority in replies:
             try:
-                sender.send_reply(frame, lane)
+                sender.send_reply(frame, priority)
             except (WireError, FrameTooLarge) as error:
                 sender.refuse(frame.id, error)
         for serial in list(self.asks):  # The peer has dropped them if the old link did not close cleanly on its side.
@@ -169,8 +169,8 @@ class PeerSession:
             if outbound is not None:
                 outbound.settle_unsent(resend=clean)
         why = close_reason(link)
-        for serial, (_, _, by, lane, number) in list(self.asks.items()):
-            if not (clean and by.has_left(number, lane)):
+        for serial, (_, _, by, priority, number) in list(self.asks.items()):
+            if not (clean and by.has_left(number, priority)):
                 self.fail_ask(serial, why)
         self.control.interrupt(why)
         if not clean:
@@ -201,8 +201,8 @@ class PeerSession:
         """Fail an outgoing request with `DeliveryUnknown` if it was sent, and `NotDelivered` otherwise."""
         entry = self.asks.pop(serial, None)
         if entry is not None:  # Failing another request may have removed this one.
-            ask, _, link, lane, number = entry
-            kind = DeliveryUnknown if link.has_left(number, lane) else NotDelivered
+            ask, _, link, priority, number = entry
+            kind = DeliveryUnknown if link.has_left(number, priority) else NotDelivered
             ask.fail(kind(ask.cell.path, why))
 
     def _abandon(self) -> None:
@@ -292,8 +292,8 @@ class PeerSession:
         """Cancel an outgoing request."""
         entry = self.asks.pop(ask.serial, None)
         if entry is not None and self._sender is not None:
-            _, _, link, lane, number = entry
-            self._sender.cancel(ask.serial, lane if link is self._sender.link else Lane.CONTROL, number)
+            _, _, link, priority, number = entry
+            self._sender.cancel(ask.serial, priority if link is self._sender.link else Lane.CONTROL, number)
 
     def stop(self, cell: RemoteCell, mode: StopMode) -> None:
         """Ask a remote actor to stop. A rejection is stored in `cell.refusal`."""

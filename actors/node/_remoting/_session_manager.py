@@ -141,7 +141,7 @@ class SessionManager:
             if not session.is_up and session.disconnects == disconnects:
                 self.lose(session, why)
 
-        # A system timer, not a task of the node: it must fire even if the keeper crashes or is killed meanwhile.
+        # A system timer, not a task of the node: it must fire even if `NodeActor` crashes or is killed meanwhile.
         self._local.system.timers.call_after(self._patience, expire)
 
     # -- link callbacks
@@ -169,7 +169,7 @@ class SessionManager:
         """Fail one message of an older peer, which ignores this node's limit and would lose its refs with the link."""
         self._receive(link, start, Lane.BULK, size)
 
-    def _receive(self, link: Link, data: bytes, lane: Lane, oversize: int = 0) -> None:
+    def _receive(self, link: Link, data: bytes, priority: Lane, oversize: int = 0) -> None:
         try:
             came = link.sent_at
             if came > self._until and self.gate is not None:

@@ -30,18 +30,18 @@ _decode_headers: Final = msgspec.msgpack.Decoder(TraceHeaders).decode
 
 @final
 class ReceivedHeaders:
-    """The latest `CONTEXT` frame of each lane. The id ties it to its message, which may have expired unsent."""
+    """The latest `CONTEXT` frame of each priority. The id ties it to its message, which may have expired unsent."""
 
     def __init__(self) -> None:
-        self._by_lane: dict[bool, tuple[int, TraceHeaders]] = {}
+        self._by_priority: dict[bool, tuple[int, TraceHeaders]] = {}
 
     def add(self, frame: Frame) -> None:
-        """Store a `CONTEXT` frame. Its target is 1 in the bulk lane and 0 in the control lane."""
-        self._by_lane[bool(frame.target)] = frame.id, _decode_headers(frame.meta)
+        """Store a `CONTEXT` frame. Its target is 1 in the bulk queue and 0 in the control queue."""
+        self._by_priority[bool(frame.target)] = frame.id, _decode_headers(frame.meta)
 
     def take(self, serial: int) -> TraceHeaders:
         """Return the headers of the message with this frame id."""
-        return next((headers for id, headers in self._by_lane.values() if id == serial), _NO_HEADERS)
+        return next((headers for id, headers in self._by_priority.values() if id == serial), _NO_HEADERS)
 
 
 def encode_headers(item: MessageEnvelope) -> bytes:

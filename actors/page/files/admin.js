@@ -22,7 +22,7 @@ async function send(url, body) {
   if (answer.ok) return null;
   if (answer.status === 401 && token.value) return INVALID_TOKEN;
   if (answer.headers.get("Content-Type")?.startsWith("text/plain")) return (await answer.text()).trim();
-  return [0, 401, 403].includes(answer.status) ? "Not authorized. Reload the page and log in again." : `The server returned HTTP ${answer.status}.`;
+  return [0, 401, 403].includes(answer.status) ? "Not authorized. Reload the dashboard and log in again." : `The server returned HTTP ${answer.status}.`;
 }
 
 async function checkToken(url) {

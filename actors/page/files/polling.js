@@ -4,7 +4,7 @@ import { token } from "./token.js";
 
 const INTERVAL_MS = 1000;
 const MIN_INTERVAL_MS = 50; // however often the view request changes
-const MAX_MISSES = 20; // consecutive responses from other worker processes before the page switches to one of them
+const MAX_MISSES = 20; // consecutive responses from other worker processes before the dashboard switches to one of them
 const MAX_HEADER_LENGTH = 6000; // nginx accepts 8 KB per header
 
 const viewer = crypto.getRandomValues(new Uint32Array(4)).join("-");

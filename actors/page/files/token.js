@@ -1,6 +1,6 @@
 // The admin token. It is kept in memory and sent only in a header.
 
-/** Whether an application serves the dashboard. The page then polls instead of opening a WebSocket. */
+/** Whether an application serves the dashboard. It then polls instead of opening a WebSocket. */
 export const isMounted = "polling" in document.body.dataset;
 
 export const token = {

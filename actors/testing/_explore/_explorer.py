@@ -29,14 +29,14 @@ P = ParamSpec("P")
 
 SCHEDULES = 200
 PATIENCE = 50
-MAX_TURNS = 20_000
+MAX_STEPS = 20_000
 MAX_NAMES = 4
 SHRINK_PATIENCE = (1, 2, 5)
 """Values of `patience` to try after shrinking. A failure that needs less is more likely in production."""
 
 NONDETERMINISM_HINT = "Check for threads, unseeded `random` and set iteration order."
 
-MAX_STEPS = 100_000
+SHRINK_BUDGET = 100_000
 """The total step budget for shrinking one failure."""
 
 
@@ -48,7 +48,7 @@ def explore(
     inline: bool | Literal["both"] = "both",
     replay: Sequence[Move] | None = None,
     patience: int = PATIENCE,
-    longest: int = MAX_TURNS,
+    longest: int = MAX_STEPS,
     shutdown_within: float | timedelta = SHUTDOWN_WITHIN,
     unread_failures: bool = False,
     unhealthy: bool = False,
@@ -60,20 +60,20 @@ def explore(
     picks the next task at every checkpoint, message and ask. It may delay a runnable task; no virtual time passes until
     that task has run.
 
-    The first schedules are FIFO. Of the rest, half give every turn a random priority. The other half give every task a
+    The first schedules are FIFO. Of the rest, half give every step a random priority. The other half give every task a
     random priority, with up to three changes.
 
     - `schedules`: the number of runs. Schedule `n`, counted from 0, uses the seed `seed + n`.
     - `inline`: whether to use inline dispatch. `"both"` alternates.
     - `replay`: run only this schedule, copied from a failure report.
-    - `patience`: the maximum number of turns that a task gets while another is runnable. 2 approximates Trio.
-    - `longest`: the total number of turns after which a schedule fails with `Endless`.
+    - `patience`: the maximum number of steps that a task gets while another is runnable. 2 approximates Trio.
+    - `longest`: the total number of steps after which a schedule fails with `Endless`.
 
     See `open_test_system` for the other arguments.
 
     On the first failure, the test is rerun dozens of times to shrink the schedule. Its exception is then raised with
-    notes that give the relevant turns and the `replay`, or the point where a nondeterministic test diverged. Also
-    raises `Deadlocked`, and `NotReplayed` if the test passes without reaching every turn in `replay`.
+    notes that give the relevant steps and the `replay`, or the point where a nondeterministic test diverged. Also
+    raises `Deadlocked`, and `NotReplayed` if the test passes without reaching every step in `replay`.
     """
     shutdown_within = to_seconds(shutdown_within)
     if schedules < 1 or patience < 1 or longest < 1:
@@ -92,15 +92,15 @@ def explore(
             raise run.failure
         return 1
     found: set[object] = set()
-    turns: dict[bool, dict[str, int]] = {}
+    step_counts: dict[bool, dict[str, int]] = {}
     for number in range(schedules):
         way = ways[number % len(ways)]
-        run = runner.run(strategy_for(number // len(ways), seed + number, turns.get(way, {})), seed + number, way)
+        run = runner.run(strategy_for(number // len(ways), seed + number, step_counts.get(way, {})), seed + number, way)
         if run.failure is not None:
             raise _shrink_failure(
                 runner, run, seed + number, way, f"in schedule {number} of {name_of(test, qualified=True)}"
             )
-        turns.setdefault(way, run.turns)
+        step_counts.setdefault(way, run.step_counts)
         found.add(hash((way, run.steps)))
     return len(found)
 
@@ -112,7 +112,7 @@ def explored(
     inline: bool | Literal["both"] = "both",
     replay: Sequence[Move] | None = None,
     patience: int = PATIENCE,
-    longest: int = MAX_TURNS,
+    longest: int = MAX_STEPS,
     shutdown_within: float | timedelta = SHUTDOWN_WITHIN,
     unread_failures: bool = False,
     unhealthy: bool = False,
@@ -157,10 +157,10 @@ def _shrink_failure(runner: ScheduleRunner, run: ScheduleRun, seed: int, inline:
     with without_logs():
         best = Shrinker(runner, again, seed, inline).shrink()
         runner = _minimize_patience(runner, best, seed, inline)
-    best = runner.run(Planned(best.moves), seed, inline, [(task, turn) for task, turn, _ in best.moves])
+    best = runner.run(Planned(best.moves), seed, inline, [(task, step) for task, step, _ in best.moves])
     options = [f"seed={seed}", f"inline={inline}"]
     options += [f"patience={runner.patience}"] if runner.patience != PATIENCE else []
-    options += [f"longest={runner.longest}"] if runner.longest != MAX_TURNS else []
+    options += [f"longest={runner.longest}"] if runner.longest != MAX_STEPS else []
     options += [f"replay={list(best.moves)!r}"]
     return _with_notes(best, f"{where}; to reproduce: @explored({', '.join(options)})", _describe_schedule(best))
 
@@ -191,17 +191,17 @@ def _describe_schedule(run: ScheduleRun) -> str:
 
 
 def _describe_move(run: ScheduleRun, move: Move) -> str:
-    task, turn, _ = move
-    place = next(place for place, step in enumerate(run.steps) if step.task == task and step.turn == turn)
+    task, number, _ = move
+    place = next(place for place, step in enumerate(run.steps) if step.task == task and step.number == number)
     step = run.steps[place]
-    where = run.places.get((task, turn), "")
+    where = run.places.get((task, number), "")
     waited = Counter(other.task for other in run.steps[step.ready : place])
     others = f" until {_names(waited)} ran" if waited else ""
-    return f"{task} is delayed from turn {turn}{where and f', {where},'}{others}"
+    return f"{task} is delayed from step {number}{where and f', {where},'}{others}"
 
 
 def _names(tasks: Counter[str]) -> str:
-    names = [name if times == 1 else f"{name} ({times} turns)" for name, times in tasks.most_common(MAX_NAMES)]
+    names = [name if times == 1 else f"{name} ({times} steps)" for name, times in tasks.most_common(MAX_NAMES)]
     if len(tasks) > MAX_NAMES:
         names.append(f"{len(tasks) - MAX_NAMES} more")
     return " and ".join(filter(None, [", ".join(names[:-1]), names[-1]]))
@@ -231,7 +231,7 @@ class Shrinker:
         self._runner = runner
         self._seed = seed
         self._inline = inline
-        self._left = MAX_STEPS
+        self._left = SHRINK_BUDGET
 
     def shrink(self) -> ScheduleRun:
         """Return the smallest failing run found."""
@@ -247,10 +247,10 @@ class Shrinker:
         return self.best
 
     def _hold_one(self) -> None:
-        """Try delaying a single task once, latest turn first. That reproduces most failures."""
+        """Try delaying a single task once, latest step first. That reproduces most failures."""
         plain = self._runner.run(Planned(()), self._seed, self._inline)
         for step in _contested(plain.steps):
-            if self._left < MAX_STEPS // 2 or self._try(((step.task, step.turn, -1),)):
+            if self._left < SHRINK_BUDGET // 2 or self._try(((step.task, step.number, -1),)):
                 return
 
     def _remove_moves(self, size: int) -> bool:
@@ -264,11 +264,11 @@ class Shrinker:
         return len(self.best.moves) < before
 
     def _delay(self, number: int) -> None:
-        """Shift a move to the latest turn that still fails, so that it points at the race."""
+        """Shift a move to the latest step that still fails, so that it points at the race."""
         while number < len(self.best.moves):
             moves = self.best.moves
-            task, turn, rank = moves[number]
-            if not self._try((*moves[:number], (task, turn + 1, rank), *moves[number + 1 :])):
+            task, step, rank = moves[number]
+            if not self._try((*moves[:number], (task, step + 1, rank), *moves[number + 1 :])):
                 return
 
     def _try(self, moves: tuple[Move, ...]) -> bool:
@@ -297,4 +297,4 @@ def _normalize_ranks(moves: tuple[Move, ...]) -> tuple[Move, ...]:
     """Replace the ranks with small integers in the same order."""
     ranks = sorted({0, *(rank for _, _, rank in moves)})
     zero = ranks.index(0)
-    return tuple((task, turn, ranks.index(rank) - zero) for task, turn, rank in moves)
+    return tuple((task, step, ranks.index(rank) - zero) for task, step, rank in moves)

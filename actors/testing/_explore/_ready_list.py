@@ -31,7 +31,7 @@ MAIN = "test"
 
 @final
 class ReadyList(random.Random):
-    """A replacement for Trio's random generator. It also records each task's location at the `wanted` turns."""
+    """A replacement for Trio's random generator. It also records each task's location at the `wanted` steps."""
 
     def __init__(self, order: RunQueue, wanted: Collection[tuple[str, int]] = ()) -> None:
         super().__init__(0)
@@ -59,9 +59,9 @@ class ReadyList(random.Random):
             name = self._names.get(task._counter) or self._name(task)
             if name not in self._ready:
                 self._ready[name] = task
-                turn = self._order.wake(name, self._last)
-                if self._wanted and (name, turn) in self._wanted:
-                    self.places[name, turn] = _where(task)
+                step = self._order.wake(name, self._last)
+                if self._wanted and (name, step) in self._wanted:
+                    self.places[name, step] = _where(task)
         self._last = self._order.next()
         chosen = self._ready.pop(self._last)
         if len(x) > 1:

@@ -1,8 +1,8 @@
 """A sans-I/O priority scheduler for explored runs, and the strategies that set its priorities.
 
-A task gets a *turn*, counted from 1, each time it becomes runnable. The runnable task with the highest *rank* runs
-next, in FIFO order among equals. All ranks start at 0. A schedule is a list of *moves*, each of which changes a task's
-rank from a given turn onward. The empty schedule is FIFO.
+A *step* of a task lasts from waking up to waiting again. Each task's steps are numbered from 1. The runnable task with
+the highest *rank* runs next, in FIFO order among equals. All ranks start at 0. A schedule is a list of *moves*, each of
+which changes a task's rank from a given step onward. The empty schedule is FIFO.
 
 The explorer alternates between the random strategies, because they find different bugs.
 """
@@ -17,16 +17,16 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
 Move: TypeAlias = tuple[str, int, int]
-"""A tuple of task name, turn number and new rank."""
+"""A tuple of task name, step number and new rank."""
 
 RANKS = 1 << 20
 MAX_CHANGES = 3
 
 
 class ScheduleStrategy(Protocol):
-    """A source of ranks, consulted at every turn of every task."""
+    """A source of ranks, consulted at every step of every task."""
 
-    def rank(self, task: str, turn: int) -> int | None:
+    def rank(self, task: str, step: int) -> int | None:
         """Return the task's new rank, or None to keep the current one."""
         ...
 
@@ -36,23 +36,24 @@ class Planned:
     """A strategy that replays a list of moves."""
 
     def __init__(self, moves: Iterable[Move]) -> None:
-        self._ranks = {(task, turn): rank for task, turn, rank in moves}
+        self._ranks = {(task, step): rank for task, step, rank in moves}
 
-    def rank(self, task: str, turn: int) -> int | None:
+    def rank(self, task: str, step: int) -> int | None:
         """See `ScheduleStrategy`."""
-        return self._ranks.pop((task, turn), None)
+        return self._ranks.pop((task, step), None)
 
     @property
     def missed(self) -> tuple[tuple[str, int], ...]:
-        """The planned `(task, turn)` pairs that have not been reached."""
+        """The planned `(task, step)` pairs that have not been reached."""
         return tuple(self._ranks)
 
 
 class Step(NamedTuple):
-    """One executed turn of a task."""
+    """One executed step of a task."""
 
     task: str
-    turn: int
+    number: int
+    """The position among the steps of this task, counted from 1."""
     ready: int
     """The number of steps executed before the task became runnable."""
     by: str | None
@@ -64,7 +65,7 @@ class _Ready(NamedTuple):
 
     below: int
     """The rank, negated."""
-    number: int
+    order: int
     """The wakeup sequence number, which breaks ties."""
     step: Step
 
@@ -73,12 +74,12 @@ class _Ready(NamedTuple):
 class RunQueue:
     """The queue of runnable tasks for one run.
 
-    To prevent starvation, no task gets more than `patience` turns while another is waiting, regardless of rank.
+    To prevent starvation, no task gets more than `patience` steps while another is waiting, regardless of rank.
     """
 
     def __init__(self, strategy: ScheduleStrategy, patience: int) -> None:
         self.steps: list[Step] = []
-        """The executed turns, in order."""
+        """The executed steps, in order."""
         self.moves: list[Move] = []
         """The rank changes that the strategy made."""
         self.is_open: bool = False
@@ -87,22 +88,22 @@ class RunQueue:
         self._patience = patience
         self._ready: dict[str, _Ready] = {}
         self._ranks: dict[str, int] = {}
-        self._turns: dict[str, int] = {}
+        self._step_counts: dict[str, int] = {}
         self._runs: dict[str, deque[int]] = {}
         self._woken = 0
 
     def wake(self, task: str, by: str | None) -> int:
-        """Record that `by` made `task` runnable, and return the task's turn number."""
-        turn = self._turns[task] = self._turns.get(task, 0) + 1
+        """Record that `by` made `task` runnable, and return the task's step number."""
+        step = self._step_counts[task] = self._step_counts.get(task, 0) + 1
         rank = known = self._ranks.get(task, 0)
         if self.is_open:
-            wanted = self._strategy.rank(task, turn)
+            wanted = self._strategy.rank(task, step)
             if wanted is not None and wanted != known:
                 self._ranks[task] = rank = wanted
-                self.moves.append((task, turn, rank))
+                self.moves.append((task, step, rank))
         self._woken += 1
-        self._ready[task] = _Ready(-rank, self._woken, Step(task, turn, len(self.steps), by))
-        return turn
+        self._ready[task] = _Ready(-rank, self._woken, Step(task, step, len(self.steps), by))
+        return step
 
     def next(self) -> str:
         """Remove and return the next task to run. The queue must not be empty."""
@@ -117,7 +118,7 @@ class RunQueue:
         return task
 
     def _exceeds_patience(self, entry: _Ready) -> bool:
-        """Return whether the task has had `patience` turns while another waited. Never true for the oldest waiter."""
+        """Return whether the task has had `patience` steps while another waited. Never true for the oldest waiter."""
         runs = self._runs.get(entry.step.task)
         if runs is None or len(runs) < self._patience:
             return False
@@ -126,52 +127,52 @@ class RunQueue:
 
 @final
 class Shuffled:
-    """A strategy that gives every turn a random rank.
+    """A strategy that gives every step a random rank.
 
-    This is partial order sampling (Yuan et al. 2018) without the second draw for racing turns. It finds races between
+    This is partial order sampling (Yuan et al. 2018) without the second draw for racing steps. It finds races between
     two mostly idle tasks among many busy ones.
     """
 
     def __init__(self, seed: Random) -> None:
         self._random = seed
 
-    def rank(self, task: str, turn: int) -> int | None:
+    def rank(self, task: str, step: int) -> int | None:
         """See `ScheduleStrategy`."""
         return -self._random.randrange(1, RANKS)
 
 
 @final
 class Priorities:
-    """A strategy that gives every task a random rank, and demotes a task below all others at a few random turns.
+    """A strategy that gives every task a random rank, and demotes a task below all others at a few random steps.
 
     This is probabilistic concurrency testing (Burckhardt et al. 2010). It finds bugs that need one task to stall for a
-    long time. `turns` has each task's turn count from an earlier run. Change points are drawn by task first and then by
-    turn, so that a busy task does not get all of them.
+    long time. `step_counts` comes from an earlier run. Change points are drawn by task first and then by step,
+    so that a busy task does not get all of them.
     """
 
-    def __init__(self, seed: Random, changes: int, turns: Mapping[str, int]) -> None:
+    def __init__(self, seed: Random, changes: int, step_counts: Mapping[str, int]) -> None:
         self._random = seed
-        tasks = list(turns)
+        tasks = list(step_counts)
         drawn = [seed.choice(tasks) for _ in range(changes)] if tasks else []
-        self._changes = {(task, seed.randrange(turns[task])) for task in drawn}
-        self._turns: dict[str, int] = {}
+        self._changes = {(task, seed.randrange(step_counts[task])) for task in drawn}
+        self._step_counts: dict[str, int] = {}
         self._lowest = -RANKS
 
-    def rank(self, task: str, turn: int) -> int | None:
+    def rank(self, task: str, step: int) -> int | None:
         """See `ScheduleStrategy`."""
-        number = self._turns.get(task, 0)
-        self._turns[task] = number + 1
+        number = self._step_counts.get(task, 0)
+        self._step_counts[task] = number + 1
         if (task, number) in self._changes:
             self._lowest -= 1
             return self._lowest
         return -self._random.randrange(1, RANKS) if number == 0 else None
 
 
-def strategy_for(number: int, seed: int, turns: Mapping[str, int]) -> ScheduleStrategy:
+def strategy_for(number: int, seed: int, step_counts: Mapping[str, int]) -> ScheduleStrategy:
     """Return the strategy for schedule `number`. Schedule 0 is FIFO."""
     random = Random(f"schedule {seed}")
     if number == 0:
         return Planned(())
     if number % 2:
         return Shuffled(random)
-    return Priorities(random, number // 2 % (MAX_CHANGES + 1), turns)
+    return Priorities(random, number // 2 % (MAX_CHANGES + 1), step_counts)

@@ -32,7 +32,7 @@ FailureSite: TypeAlias = tuple[str, str, int]
 """An exception's class name, and the file and line that raised it."""
 
 CHECK_EVERY = 64
-"""Turns between deadlock checks. No grace period is needed, because explored tests use no threads."""
+"""Steps between deadlock checks. No grace period is needed, because explored tests use no threads."""
 
 
 @attrs.frozen(eq=False)
@@ -42,10 +42,10 @@ class ScheduleRun:
     steps: tuple[Step, ...]
     moves: tuple[Move, ...]
     failure: BaseException | None
-    turns: dict[str, int]
-    """The number of turns per task, excluding setup and teardown."""
+    step_counts: dict[str, int]
+    """The number of steps per task, excluding setup and teardown."""
     places: dict[tuple[str, int], str]
-    """Task locations at the requested turns."""
+    """Task locations at the requested steps."""
 
     @property
     def failed_at(self) -> frozenset[FailureSite]:
@@ -99,8 +99,8 @@ class ScheduleRunner:
                 raise
             except BaseException as exc:  # noqa: ASYNC103 (outside of Trio; the explorer raises it)
                 failure = exc
-        turns = Counter(step.task for step in order.steps[began:ended])
-        return ScheduleRun(tuple(order.steps), tuple(order.moves), failure, dict(turns), tasks.places)
+        step_counts = Counter(step.task for step in order.steps[began:ended])
+        return ScheduleRun(tuple(order.steps), tuple(order.moves), failure, dict(step_counts), tasks.places)
 
     def replay(self, moves: Iterable[Move], seed: int, inline: bool) -> ScheduleRun:
         """Run the schedule `moves`. Passing without reaching all of them counts as a `NotReplayed` failure."""

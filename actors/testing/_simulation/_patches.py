@@ -244,7 +244,7 @@ def _wrap_real_thread(real: Callable[[Any], None]) -> Callable[[Any], None]:
 
 def _wrap_open_process(real: Callable[..., Any]) -> Callable[..., Any]:
     async def refuse(process: Process) -> NoReturn:
-        process.refuse("a subprocess (trio.run_process, a process lane or an actor process)")
+        process.refuse("a subprocess (trio.run_process, a process pool or an actor process)")
 
     def open_process(*arguments: Any, **options: Any) -> Any:
         return real(*arguments, **options) if (process := _calling_process()) is None else refuse(process)

@@ -1,4 +1,4 @@
-"""Run lane calls and the functions of `trio.to_thread` in virtual time.
+"""Run thread pool calls and the functions of `trio.to_thread` in virtual time.
 
 Each runs in a real thread, but never beside the event loop or another one: its driver task blocks the whole simulation
 until the function returns, sleeps, waits for a `threading.Event` or calls into Trio. The driver then waits in its
@@ -108,7 +108,7 @@ class SimulatedThread:
         error = result.error if isinstance(result, outcome.Error) else None
         unwound = None if error is None else error.__traceback__
         deliver(result)
-        if error is not None and getattr(self._work, "__module__", "") == "trio._threads":  # Lanes report their own.
+        if error is not None and getattr(self._work, "__module__", "") == "trio._threads":  # Pools report their own.
             await world.clock.sleep(THREAD_DELAY[0])
             await trio.lowlevel.checkpoint()
             if not _reached_caller(error, unwound):

@@ -1,4 +1,4 @@
-"""Open, initialize and validate a data directory. All functions block, so run them in a lane.
+"""Open, initialize and validate a data directory. All functions block, so run them in a thread pool.
 
 topology.json      the mapping of tubes to slots; written first, and only once
 slots/0/, ...      one directory per slot, with its log and a `label` file that identifies it

@@ -135,7 +135,7 @@ class Frontend(Actor[Connect]):
         """Wait for a client and a connection permit, then accept as many clients as are waiting and permitted."""
         connection_permits = self._server.connection_permits
         await wait_readable(listener)
-        # Frontend processes take turns, so that a burst of clients is spread over them.
+        # Frontend processes alternate, so that a burst of clients is spread over them.
         limit = 1 if self._server.is_multiprocess else MAX_ACCEPTS
         if connection_permits.value:
             connection_permits.acquire_nowait()

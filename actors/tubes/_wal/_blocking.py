@@ -48,15 +48,15 @@ class _TrackedCall(Generic[T]):
 
 
 async def run_to_completion(run_blocking: RunBlocking, fn: Callable[[], T]) -> T:
-    """Run `fn` in a lane and return its result or raise its error.
+    """Run `fn` in a thread pool and return its result or raise its error.
 
-    Waits through cancellation, lane timeouts and a full lane. Raises `LifecycleError` if the lane rejects the call for
+    Waits through cancellation, pool timeouts and a full pool. Raises `LifecycleError` if the pool rejects the call for
     another reason.
     """
     work = _TrackedCall(fn)
     with trio.CancelScope(shield=True):
         while not work.is_over:
-            if work.is_begun:  # the lane timed out, but the thread is still running
+            if work.is_begun:  # the pool timed out, but the thread is still running
                 await trio.sleep(POLL_INTERVAL)
                 continue
             try:

@@ -1,4 +1,4 @@
-"""Creation, writing and deletion of log segments. These calls block, so run them in a lane."""
+"""Creation, writing and deletion of log segments. These calls block, so run them in a thread pool."""
 
 from __future__ import annotations
 

@@ -154,7 +154,7 @@ def test_invalid_response_error(
 def test_oversized_response_is_rejected(
     page: FakeDashboard, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("actors.cli._commands._page_client.MAX_RESPONSE_BYTES", 100)
+    monkeypatch.setattr("actors.cli._commands._dashboard_client.MAX_RESPONSE_BYTES", 100)
     assert main(["tree", page.url]) == 1
     assert "ask for fewer actors" in capsys.readouterr().err
 

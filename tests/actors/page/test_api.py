@@ -177,7 +177,7 @@ async def test_port_is_released_after_stop() -> None:
             assert other.address[1] == port
 
 
-async def test_a_page_without_a_usable_token_does_not_start(tmp_path: Path) -> None:
+async def test_a_dashboard_without_a_usable_token_does_not_start(tmp_path: Path) -> None:
     with pytest.raises(StartFailed) as raised:
         async with served(PageSettings(admin_token_file=tmp_path / "missing")):
             pass

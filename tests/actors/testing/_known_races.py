@@ -355,9 +355,9 @@ PLANTED: dict[str, Program] = {
 
 def found_by_explorer(program: Program, schedules: int) -> int:
     runner = ScheduleRunner(program, 50, 20_000, {"unhealthy": True})
-    turns = {way: runner.run(strategy_for(0, 0, {}), 0, way).turns for way in (True, False)}
+    step_counts = {way: runner.run(strategy_for(0, 0, {}), 0, way).step_counts for way in (True, False)}
     return sum(
-        runner.run(strategy_for(number // 2, number, turns[number % 2 == 0]), number, number % 2 == 0).failure
+        runner.run(strategy_for(number // 2, number, step_counts[number % 2 == 0]), number, number % 2 == 0).failure
         is not None
         for number in range(schedules)
     )

@@ -42,7 +42,7 @@ def test_planted_bug_is_found_shrunk_and_replayed(name: str) -> None:
     program = PLANTED[name]
     error, again, explanation = failure_of(lambda: explore(program, schedules=1000, unhealthy=True))
     assert 1 <= len(again["replay"]) <= 3, explanation
-    assert all(f"{task} is delayed from turn {turn}" in explanation for task, turn, _ in again["replay"])
+    assert all(f"{task} is delayed from step {step}" in explanation for task, step, _ in again["replay"])
     with pytest.raises(type(error)) as caught:
         explore(program, unhealthy=True, **again)
     assert [repr(leaf) for leaf in leaves(caught.value)] == [repr(leaf) for leaf in leaves(error)]

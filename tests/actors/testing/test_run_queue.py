@@ -88,16 +88,16 @@ def test_recorded_moves_reproduce_any_schedule(seed: int, number: int, patience:
 
 def test_priorities_make_the_requested_number_of_changes() -> None:
     strategy = Priorities(Random(1), 2, {"a": 5, "b": 5})
-    ranks = [strategy.rank(task, turn) or 0 for turn in range(1, 6) for task in "ab"]
+    ranks = [strategy.rank(task, step) or 0 for step in range(1, 6) for task in "ab"]
     assert len([rank for rank in ranks if rank < -RANKS]) == 2
     assert len([rank for rank in ranks if rank]) in (2, 3, 4)  # the first rank of a task may be a change already
 
 
-@pytest.mark.parametrize("turns", [{}, {"a": 3}])
-def test_priorities_work_with_incomplete_turn_counts(turns: dict[str, int]) -> None:
-    assert Priorities(Random(1), 3, turns).rank("new", 1) is not None
+@pytest.mark.parametrize("step_counts", [{}, {"a": 3}])
+def test_priorities_work_with_incomplete_step_counts(step_counts: dict[str, int]) -> None:
+    assert Priorities(Random(1), 3, step_counts).rank("new", 1) is not None
 
 
-def test_shuffled_ranks_every_turn() -> None:
+def test_shuffled_ranks_every_step() -> None:
     strategy = Shuffled(Random(1))
-    assert len({strategy.rank("a", turn) for turn in range(100)}) > 90
+    assert len({strategy.rank("a", step) for step in range(100)}) > 90

@@ -25,7 +25,7 @@ class DashboardUnavailable(UsageError):
     """The dashboard address is invalid, or the dashboard failed to start."""
 
 
-def page_settings(address: str, admin_token_file: Path | None) -> PageSettings:
+def dashboard_settings(address: str, admin_token_file: Path | None) -> PageSettings:
     """Build settings from PORT, localhost:PORT or IP:PORT. Raises `DashboardUnavailable`."""
     parts = split_host_port(address.strip() if ":" in address else f":{address}")
     if parts is None or not is_ip_address(host := resolve_localhost(parts[0]) or "127.0.0.1"):
@@ -33,7 +33,7 @@ def page_settings(address: str, admin_token_file: Path | None) -> PageSettings:
     return PageSettings(host=host, port=parts[1], admin_token_file=admin_token_file)
 
 
-async def open_page(system: System, settings: PageSettings) -> ServiceLifecycle:
+async def start_dashboard(system: System, settings: PageSettings) -> ServiceLifecycle:
     """Serve the dashboard until the system stops, and print its URL. Raises `DashboardUnavailable`.
 
     Returns the service behind the probes, which is not ready yet.
@@ -41,9 +41,9 @@ async def open_page(system: System, settings: PageSettings) -> ServiceLifecycle:
     service = ServiceLifecycle()
     await service.start(system.service)
     sources = PageSources(service=service)
-    page = Child(LivePage, settings, sources, sources.metrics_pages_(system), name=NAME)
+    dashboard = Child(LivePage, settings, sources, sources.metrics_routes_(system), name=NAME)
     try:
-        await system.supervise(one_for_one(), page)
+        await system.supervise(one_for_one(), dashboard)
     except StartFailed as error:
         raise DashboardUnavailable(str(error.cause)) from error
     host, port = await system.find(f"/{NAME}", LivePage).ask(GetAddress())

@@ -33,7 +33,7 @@ MAX_RESPONSE_BYTES: Final = 16 * 2**20
 REDACTED_NOTE: Final = "Entity keys, errors and stacks are redacted. Pass a valid --admin-token-file."
 
 
-class PageFailed(Exception):
+class DashboardError(Exception):
     """A dashboard request failed."""
 
     def __init__(self, url: str, problem: str) -> None:
@@ -42,7 +42,7 @@ class PageFailed(Exception):
         self.problem = problem
 
 
-class InvalidPageRequest(PageFailed):
+class InvalidDashboardRequest(DashboardError):
     """The dashboard URL or the query is invalid."""
 
 
@@ -95,10 +95,10 @@ class _FormatHeader(msgspec.Struct):
 T = TypeVar("T")
 
 
-class PageClient:
+class DashboardClient:
     """A client for the dashboard at `url`: PORT (on loopback), HOST:PORT or a full URL.
 
-    Raises `InvalidPageRequest` for an invalid URL or token file.
+    Raises `InvalidDashboardRequest` for an invalid URL or token file.
     """
 
     def __init__(self, url: str, token_file: Path | None = None) -> None:
@@ -111,9 +111,9 @@ class PageClient:
             parts = urlsplit(self.url)
             port = parts.port
         except ValueError as error:
-            raise InvalidPageRequest(redacted, f"is not a valid URL: {error}") from error
+            raise InvalidDashboardRequest(redacted, f"is not a valid URL: {error}") from error
         if parts.scheme not in ("http", "https") or not parts.hostname or parts.username is not None:
-            raise InvalidPageRequest(redacted, "is not a valid dashboard URL. Use PORT or http://HOST:PORT")
+            raise InvalidDashboardRequest(redacted, "is not a valid dashboard URL. Use PORT or http://HOST:PORT")
         self._tls = parts.scheme == "https"
         self._host = parts.hostname
         self._port = port or (443 if self._tls else 80)
@@ -125,7 +125,7 @@ class PageClient:
         """Whether the last response had application data redacted."""
 
     async def tree(self, *, sort: str = "path", limit: int = 1000, under: str = "", filter: str = "") -> ActorTree:
-        """List actors. Raises `PageFailed`, or its subclass `InvalidPageRequest` if the query is rejected."""
+        """List actors. Raises `DashboardError`, or its subclass `InvalidDashboardRequest` if the query is rejected."""
         wanted = {"sort": sort, "limit": str(limit), "under": under, "filter": filter}
         return await self._get("/tree.json", {key: value for key, value in wanted.items() if value}, ActorTree)
 
@@ -139,28 +139,32 @@ class PageClient:
                 target = f"{self._path}{path}?{urlencode(query, errors='backslashreplace')}"
                 status, body, self.redacted = await self._request(target)
         except (trio.TooSlowError, TimeoutError) as error:
-            raise PageFailed(self.url, f"timed out after {TIMEOUT:.0f} s") from error
+            raise DashboardError(self.url, f"timed out after {TIMEOUT:.0f} s") from error
         except (OSError, UnicodeError) as error:
-            raise PageFailed(self.url, f"cannot be reached: {error}. Is the dashboard enabled (--page)?") from error
+            raise DashboardError(self.url, f"cannot be reached: {error}. Is the dashboard enabled (--page)?") from error
         except HTTPException as error:
-            raise PageFailed(self.url, f"did not return a valid HTTP response: {error!r}") from error
+            raise DashboardError(self.url, f"did not return a valid HTTP response: {error!r}") from error
         if status == 400 or (status == 404 and "path" in query):
-            raise InvalidPageRequest(self.url, f"rejected the request: {body[:200].decode(errors='replace').strip()}")
+            raise InvalidDashboardRequest(
+                self.url, f"rejected the request: {body[:200].decode(errors='replace').strip()}"
+            )
         if status in (302, 303, 307, 401, 403):
             advice = "A proxy or middleware requires a login. Use an address that bypasses it, or a browser."
-            raise PageFailed(self.url, f"returned HTTP {status} for {path}. {advice}")
+            raise DashboardError(self.url, f"returned HTTP {status} for {path}. {advice}")
         if status != 200:
-            raise PageFailed(self.url, f"returned HTTP {status} for {path}. Is it a Tenure dashboard?")
+            raise DashboardError(self.url, f"returned HTTP {status} for {path}. Is it a Tenure dashboard?")
         return self._decode(body, kind)
 
     def _decode(self, body: bytes, kind: type[T]) -> T:
         try:
             found = msgspec.json.decode(body, type=_FormatHeader).format
             if found > FORMAT:
-                raise PageFailed(self.url, f"uses format {found}, but this client supports {FORMAT}. Upgrade Tenure.")
+                raise DashboardError(
+                    self.url, f"uses format {found}, but this client supports {FORMAT}. Upgrade Tenure."
+                )
             return msgspec.json.decode(body, type=kind)
         except (msgspec.DecodeError, UnicodeError) as error:
-            raise PageFailed(self.url, f"is not a Tenure dashboard: {error}") from error
+            raise DashboardError(self.url, f"is not a Tenure dashboard: {error}") from error
 
     async def _request(self, target: str) -> tuple[int, bytes, bool]:
         """Send a GET request on a new connection, and return the status, the body and whether it is redacted."""
@@ -175,7 +179,7 @@ class PageClient:
                         trio.from_thread.check_cancelled()  # a slow response must not keep an abandoned thread alive
                         body += chunk
                         if len(body) > MAX_RESPONSE_BYTES:
-                            raise PageFailed(
+                            raise DashboardError(
                                 self.url, f"sent more than {MAX_RESPONSE_BYTES // 2**20} MiB; ask for fewer actors"
                             )
                     return response.status, bytes(body), "Tenure-Redacted" in response.headers
@@ -188,7 +192,7 @@ def _read_token(path: Path) -> str:
         with path.open("rb") as file:
             token = without_bom(file.read(16384)).strip()
     except OSError as error:
-        raise InvalidPageRequest(f"--admin-token-file {path}", f"cannot be read: {error.strerror}") from error
+        raise InvalidDashboardRequest(f"--admin-token-file {path}", f"cannot be read: {error.strerror}") from error
     if not re.fullmatch(rb"[!-~]{16,4096}", token):
-        raise InvalidPageRequest(f"--admin-token-file {path}", "must contain 16 to 4096 visible ASCII characters")
+        raise InvalidDashboardRequest(f"--admin-token-file {path}", "must contain 16 to 4096 visible ASCII characters")
     return token.decode()
