@@ -82,7 +82,7 @@ def _serve(options: argparse.Namespace, listeners: list[socket.socket], arrivals
 def _is_empty_directory(path: str) -> bool:
     """Return whether there is nothing to validate. The imports of `_check_directory` triple the time to listen."""
     try:
-        return not os.listdir(path) and not os.path.islink(os.path.normpath(path))
+        return not os.listdir(path)
     except OSError:
         return False
 

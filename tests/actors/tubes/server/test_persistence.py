@@ -220,6 +220,22 @@ async def test_unusable_directory_gives_a_one_line_error(tmp_path: Path) -> None
     assert contents(tmp_path) == before
 
 
+@pytest.mark.system
+async def test_data_directory_can_be_a_symlink(tmp_path: Path) -> None:
+    """The first start finds the target empty and skips validation. The second validates it."""
+    target, link = tmp_path / "jobs", tmp_path / "link"
+    target.mkdir()
+    link.symlink_to(target)
+    async with running("-b", link) as program, await program.connect() as client:
+        number = await client.put(b"kept")
+        assert await program.end() == (0, "")
+    assert link.is_symlink()
+    assert (target / "topology.json").is_file()
+    async with running("-b", link) as program, await program.connect() as client:
+        assert await client.reserve(0) == TubeJob(number, b"kept")
+        assert await program.end() == (0, "")
+
+
 async def test_second_server_on_a_directory_exits(tmp_path: Path) -> None:
     async with running("-b", tmp_path) as program, await program.connect() as client:
         await client.put(b"")

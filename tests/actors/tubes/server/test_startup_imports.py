@@ -1,4 +1,7 @@
-"""What `tenure tubes` loads before it opens its socket. Test suites of clients wait only 0.1 s for the server."""
+"""`tenure tubes` imports no slow module before it opens its socket.
+
+The test suites of beanstalkd client libraries start the server and connect after only 0.1 s.
+"""
 
 from __future__ import annotations
 
