@@ -1,4 +1,29 @@
-"""The state shared with one peer, from the first link until either side declares the other lost."""
+"""The state shared with one peer, from the first link until either side declares the other lost.
+
+A session is up while it has a link, interrupted while it waits for the next one, and finally lost. `SessionManager`
+decides on these transitions, and `PeerSession` applies them to the refs and requests.
+
+Invariants:
+    - Delivery is at most once. A message is sent on a later link only if it never left the earlier one.
+    - When a link breaks, each request on it fails: with `NotDelivered` if its frame was still queued, and with
+      `DeliveryUnknown` otherwise. Tells that were still queued become dead letters.
+    - A remote actor has one `RemoteCell` for as long as it is referenced, so its watchers are notified once.
+    - A lost session stays lost. Its refs have exited, and the actors that the peer spawned here are told to stop.
+
+Design: Refs belong to the session and not to the link, so a brief disconnect does not terminate them. Interned names
+and credits belong to the link and start afresh with each one, so the two sides never have to reconcile them. `begin`
+announces watches and groups again, and the peer answers a watch with any exit that this side has missed.
+
+Two nodes that dial each other get two links, and one replaces the other. That is not a failure, so this *handover*
+loses nothing: unsent frames move to the new link, and requests in flight stay pending. One side may see a clean close
+where the other saw a broken link and dropped the requests. So `_resume_requests` asks the peer about each of them.
+
+Rejected:
+    - Acknowledging and retransmitting messages. The sender would have to retain each message and the receiver to
+      detect duplicates, and a crash of either process would still lose them. Channels provide durable delivery.
+    - Ending the session with its link. Every network interruption would terminate all refs and remotely spawned actors.
+    - Waiting indefinitely for a reconnect. Watchers would never learn that the peer has died.
+"""
 
 from __future__ import annotations
 
@@ -131,6 +156,7 @@ class PeerSession:
         self._sender = self._replier = self._latest = FrameSender(link, self)
         self.inbound = FrameDispatcher(link, self)
         self._resume_requests(self._sender)
+        # An actor may have exited while there was no link. The peer then answers the watch with that exit.
         for address, ref in list(self._refs.items()):
             box: Any = ref.box_
             if box.cell.exit is None:
@@ -169,6 +195,7 @@ class PeerSession:
             if outbound is not None:
                 outbound.settle_unsent(resend=clean)
         why = close_reason(link)
+        # After a clean close, the peer has read every request that was sent, and replies on the next link.
         for serial, (_, _, by, priority, number) in list(self.asks.items()):
             if not (clean and by.has_left(number, priority)):
                 self.fail_ask(serial, why)
@@ -194,7 +221,7 @@ class PeerSession:
             cell.has_ended(exit_)
         if outbound is not None and outbound.link.lost is not None:
             outbound.settle_unsent()
-            self.unsent_replies.clear()
+            self.unsent_replies.clear()  # `settle_unsent` keeps replies for a next link, and there is none.
         self._latest = None
 
     def fail_ask(self, serial: int, why: str) -> None:

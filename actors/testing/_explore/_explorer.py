@@ -1,4 +1,30 @@
-"""Run a test under many task interleavings, then shrink and report the first failure."""
+"""Run a test under many task interleavings, then shrink and report the first failure.
+
+`_run_queue` defines the terms: a schedule is a list of moves, each of which changes a task's rank from one of its steps
+onward. A random strategy produces the moves, and `Planned` replays them.
+
+Invariants:
+    - For a deterministic test, the moves, the seed, `inline` and `patience` determine the run. Each run has a new
+      `trio.run`, clock and system.
+    - A failure is shrunk only if its moves reproduce the same steps and the same failure. Otherwise the report says
+      that the test is nondeterministic, and gives no `replay`.
+    - Shrinking accepts a run only if it raises the same exception classes at the same lines, with no more moves. It
+      therefore does not drift to another failure.
+    - Shrinking has a budget, `SHRINK_BUDGET`, which counts steps instead of seconds, so the report does not depend on
+      the speed of the machine.
+
+Design: Schedules are sampled. The first are FIFO, so a test that fails without a race is reported as such. The rest
+alternate between strategies that find different bugs: short races, and those that need one task to be delayed for
+long. A random schedule can have a move at almost every step, which explains nothing. `Shrinker` reduces it to the few
+departures from FIFO that matter, and the report names the place where each of those tasks was delayed.
+
+Rejected:
+    - Enumerating all interleavings. Their number grows exponentially, and pruning equivalent ones requires knowing
+      which steps touch the same state, which arbitrary Python code does not declare.
+    - Only seeding Trio's own shuffle. Trio runs every runnable task once per batch, so no task falls far behind.
+    - Reporting only a seed. It cannot be shrunk, and any edit to the test changes the schedule that it produces. A move
+      names a task and counts only that task's steps, so it survives changes elsewhere.
+"""
 
 from __future__ import annotations
 
@@ -100,6 +126,7 @@ def explore(
             raise _shrink_failure(
                 runner, run, seed + number, way, f"in schedule {number} of {name_of(test, qualified=True)}"
             )
+        # The FIFO run shows how many steps each task takes, which `Priorities` needs to place its changes.
         step_counts.setdefault(way, run.step_counts)
         found.add(hash((way, run.steps)))
     return len(found)
@@ -157,6 +184,7 @@ def _shrink_failure(runner: ScheduleRunner, run: ScheduleRun, seed: int, inline:
     with without_logs():
         best = Shrinker(runner, again, seed, inline).shrink()
         runner = _minimize_patience(runner, best, seed, inline)
+    # The last run has logging on and records the task locations, so the logs and the notes describe the same run.
     best = runner.run(Planned(best.moves), seed, inline, [(task, step) for task, step, _ in best.moves])
     options = [f"seed={seed}", f"inline={inline}"]
     options += [f"patience={runner.patience}"] if runner.patience != PATIENCE else []
@@ -250,6 +278,7 @@ class Shrinker:
         """Try delaying a single task once, latest step first. That reproduces most failures."""
         plain = self._runner.run(Planned(()), self._seed, self._inline)
         for step in _contested(plain.steps):
+            # Leave half of the budget for removing moves, in case no single delay is enough.
             if self._left < SHRINK_BUDGET // 2 or self._try(((step.task, step.number, -1),)):
                 return
 

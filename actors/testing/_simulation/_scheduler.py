@@ -1,4 +1,30 @@
-"""A seeded scheduler that advances virtual time and skips the tasks of crashed, paused and blocked processes."""
+"""The virtual clock and the seeded scheduler of a simulation.
+
+All hosts run in one `trio.run`. In each iteration of its loop, Trio passes the batch of runnable tasks to a private
+random generator to be shuffled. `Scheduler` takes the place of that generator and edits the batch in place.
+
+Invariants:
+    - A batch is sorted by task creation and then shuffled from the seed, so its order is reproducible. `digest` covers
+      every step, so two runs of one seed reveal a nondeterministic test.
+    - No task of a suspended process runs, even if it is already in the current batch.
+    - A process runs again only when it is neither down, paused nor blocked, or when `close` begins the teardown.
+    - The clock jumps only when no task is runnable. Otherwise it gains a microsecond every 100 batches.
+
+Design: A crash, a pause and a blocking call are one mechanism: the scheduler sets the tasks of the process aside as
+they become runnable. Trio still expires their deadlines, so a process that resumes finds its timeouts overdue, as
+after SIGSTOP. The tasks of a crashed process unwind only at teardown, because Trio cannot exit while they exist.
+
+An empty batch means that all tasks wait. The scheduler then advances the clock to the next timer or deadline and runs
+the woken tasks in the same iteration. The clock has its own timer heap, which is cheaper than a cancel scope for each
+of the many packets of a run. The price of this design is a dependency on Trio's private run state.
+
+Rejected:
+    - Crashing a process by cancellation. Its `finally` blocks would release leases and flush files, which hides the
+      bugs that a real crash exposes.
+    - One thread or OS process per host. The operating system would choose the interleaving, so no seed could replay it.
+    - Trio's `MockClock`. It has one time for all tasks, but a process that makes a blocking call must be ahead of the
+      others until they catch up.
+"""
 
 from __future__ import annotations
 
@@ -112,7 +138,7 @@ class Scheduler(random.Random):
                 self._busy_batches = 0
             x.extend(sorted(clock.runner.runq, key=_creation_order))
             clock.runner.runq.clear()
-        self._batch = x
+        self._batch = x  # Trio pops tasks from this list, so `suspend` can still remove those that have not run.
         if self._suspended:
             self._hold_suspended()
         if not x:
@@ -120,6 +146,7 @@ class Scheduler(random.Random):
         if len(x) > 1:
             super().shuffle(x)
         for task in x:
+            # Trio's task counter continues across runs, so only the offset is reproducible.
             self.digest.update(_STEP.pack(clock.now, task._counter - self._first_task))
         self._busy_batches += 1
         if self._busy_batches % 100 == 0:

@@ -1,4 +1,27 @@
-"""The log writer: group commit, the fsync policy and shutdown."""
+"""The log writer of one slot: group commit, the fsync policy and shutdown.
+
+The owner records changes synchronously, which advances `position`. One task writes them and advances `durable`. The
+owner holds each reply until `durable` has reached the position that the log had when the command ran.
+
+Invariants:
+    - One commit group is written at a time, in order, so the committed changes are a prefix of the recorded ones.
+    - `durable` advances only after the write has returned. Under the policy "always", that includes the fsync.
+    - An I/O error ends `run`, and nothing more is committed. The log must be reopened, which runs recovery.
+    - A blocking call is never abandoned, and a file is not closed while a thread may still use it.
+    - A compacted segment is deleted only after the group with its `FLOOR` record is fsynced, under every policy.
+
+Design: A group is whatever was recorded while the previous one was being written. A single client therefore waits for
+one write, and groups grow with the load, so many clients share one fsync. With an fsync interval, a second task fsyncs
+while the writer continues, and a slow fsync does not hold up the replies. Compaction runs in the writer's loop in
+bounded steps. It reads the store's live jobs in the owner's thread, so it needs neither a lock nor a snapshot.
+
+Rejected:
+    - One fsync per command. It limits a slot to the disk's fsync rate, however many clients there are.
+    - A timer that collects a group. It delays every command of a single client, and needs tuning for each disk.
+    - Retrying a failed fsync. The kernel may have dropped the dirty data, and a second fsync then reports success for
+      records that are not on disk. Recovery rewrites them instead; see `_open`.
+    - Abandoning a write on cancellation. The thread could then write into a file that a restarted owner has reopened.
+"""
 
 from __future__ import annotations
 
@@ -178,6 +201,7 @@ class SlotLog(WalBuffer):
                 await self._make_durable(self._groups)
                 mark = self.final_mark()
                 if mark is not None and self._groups:
+                    # Without this mark, recovery would take damage in the last group for a torn write.
                     await self._call(write_chunks, [mark], True)
         finally:
             self._close_files()
@@ -219,6 +243,7 @@ class SlotLog(WalBuffer):
             if segments.compactor.is_wanted(segments.is_full):
                 free = segments.compactor.step()
                 if free is not None:
+                    # The records that make this segment obsolete are pending, so they are in the next group.
                     segments.obsolete.append((self._groups + 1, free))
             if self.has_pending:
                 await self._write(sync=self._sync == "always")
@@ -235,6 +260,7 @@ class SlotLog(WalBuffer):
                 await self._writer_wakeup.park()
 
     async def _write(self, *, sync: bool) -> None:
+        # Capture the group's bounds before the write, because the owner records more changes while it runs.
         position = self.position
         chunks = self.take()
         self._groups = group = self._groups + 1
@@ -250,6 +276,7 @@ class SlotLog(WalBuffer):
             last.synced = end
             self._synced = group
         elif self._unsynced == inf:
+            # The interval counts from the start of the oldest such write, so a slow write does not extend it.
             self._unsynced = began
             self._sync_wakeup.unpark_all()
         self.durable = position
@@ -268,11 +295,12 @@ class SlotLog(WalBuffer):
             while self._unsynced == inf:
                 await self._sync_wakeup.park()
             await trio.sleep_until(self._unsynced + seconds)
-            self._unsynced = inf
+            self._unsynced = inf  # before the fsync, so that a write during it starts a new interval
             await self._make_durable(self._groups)
 
     async def _make_durable(self, wanted: int) -> bool:
         """Fsync through group `wanted`. If it is not written yet, fsync the earlier groups and return False."""
+        # The periodic task and `SegmentManager` both call this, and `_syncing` tracks only one file.
         async with self._sync_lock:
             if self._written is not None and min(wanted, self._written[0]) > self._synced:
                 group, log, end = self._written

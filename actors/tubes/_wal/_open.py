@@ -1,4 +1,29 @@
-"""Log recovery: replay the segments and prepare them for appending."""
+"""Log recovery: replay the segments and prepare them for appending.
+
+Recovery has two phases. `read_log` validates and replays every segment without writing. Only if that succeeds does
+`_prepare_for_append` change the files.
+
+Invariants:
+    - A log that fails validation is refused unchanged, so the offline tools can still inspect and salvage it.
+    - Every job that is returned is on stable storage, whatever the fsync policy. Otherwise a client could be given a
+      job that a later power loss takes back.
+    - Only zeros follow the last valid record, so new records never join the remains of a torn write.
+    - Recovery can be interrupted at any point and run again.
+
+Design: An invalid record is either a torn write, which is normal after a power loss, or corruption of committed data.
+Its bytes do not tell which. So the writer adds `MARK` records that state how far the file had been fsynced, and
+`SegmentReader` searches for one behind the invalid record. If a mark covers that record, the log is corrupt. If none
+does, the tail is discarded with a warning.
+
+On shared storage, the previous holder of the claim may be paused inside a write. No check in that process can stop
+the write, so recovery replaces each writable segment with a copy, and the late write goes to an unlinked file.
+
+Rejected:
+    - Truncating at the first invalid record. One flipped bit would silently discard all committed jobs behind it.
+    - Skipping invalid records. A lost deletion would bring back a finished job. Only the offline tools do this.
+    - An fsync without rewriting the tail. After a failed fsync, the page cache can hold records that the kernel no
+      longer considers dirty. Replay reads them, but a second fsync does not write them.
+"""
 
 from __future__ import annotations
 
@@ -67,7 +92,7 @@ def open_log(
         raise LogFailed(directory) from error
     jobs = replay.jobs
     by_number = {one.number: one for one in found.used}
-    for job in jobs.values():
+    for job in jobs.values():  # Compaction finds the live jobs of a segment through `ids`.
         by_number[job.file].ids.append(job.id)
     return SlotLog(log_dir, settings, found, wall - now), in_order(jobs.values())
 
@@ -83,7 +108,7 @@ def _prepare_for_append(log_dir: LogDirectory, found: RecoveredLog) -> None:
     if torn is not None:
         cut = _clear(torn.file, torn.used)
         _log.warning("Discarded a torn write at the end of %s: %d bytes at offset %d.", torn.file.path, cut, torn.used)
-    for log in _each_open(found.ahead):
+    for log in _each_open(found.ahead):  # The header of an unused segment may also be only in the page cache.
         log.file.write(LogHeader(log_dir.label, log.number, log.seed).pack(), 0)
         log.file.sync()
     if found.used:
@@ -94,6 +119,7 @@ def _prepare_for_append(log_dir: LogDirectory, found: RecoveredLog) -> None:
         else:
             _rewrite_tail(last.file, last)
     log_dir.files.sync_directory(log_dir.path)
+    # Only now is the `FLOOR` record certain to be durable, and with it the jobs that were moved out of these segments.
     while found.used and found.used[0].number < found.replay.floor:
         log_dir.remove(found.used.pop(0).number)
     if isinstance(log_dir.files, FencedFiles):
