@@ -68,6 +68,15 @@ class Cluster:
 
     The node connects only to members, and only while it is a member itself. Run it with a `ClusterActor`.
 
+    Example::
+
+        from leases import Leases, MemoryStore
+
+        node = Node(NodeSettings("shop", listen=["tcp://127.0.0.1:0"], token=b"at least 16 bytes"))
+        cluster = Cluster(node, Leases(MemoryStore()))  # Several processes need a shared store.
+        await system.supervise(one_for_one(), *cluster.children())
+        assert [member.name for member in cluster.members] == ["shop"]
+
     Args:
         node: The local node. Its `NodeSettings.cluster` names the cluster.
         leases: The coordination store that all members share, as `Leases(store)` or from `open_leases`. Enter

@@ -91,6 +91,13 @@ class NodeActor(Actor[GetNode]):
     It is ready once the node is listening. After a crash it reconnects; if that happens within `NodeSettings.patience`,
     only messages in flight are affected. At shutdown it keeps the links open while other actors are stopping, then
     disconnects gracefully.
+
+    Example::
+
+        node = Node(NodeSettings("shop", listen=["tcp://127.0.0.1:0"], token=b"at least 16 bytes"))
+        await system.supervise(one_for_one(), Child(NodeActor, node, name="node"))
+        snapshot = await system.find("/node", NodeActor).ask(GetNode())
+        assert (snapshot.name, snapshot.peers) == ("shop", ())
     """
 
     outlasts_: ClassVar[int] = 2

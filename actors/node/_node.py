@@ -54,6 +54,21 @@ class Node:
 
     Create it once, and run it with a `NodeActor` in the system whose actors it exposes. Exports and remote refs
     survive a restart of that actor. Call its methods only from the system's thread.
+
+    Example::
+
+        async def printer(inbox: Inbox[str]) -> None:
+            async for text in inbox:
+                print(text)
+
+        office = Node(NodeSettings("office", listen=["tcp://127.0.0.1:0"], token=b"at least 16 bytes"))
+        office.export(await system.spawn(printer, name="printer"), "printer")
+        await system.spawn(NodeActor, office)
+        async with open_system() as other:  # normally in another process
+            laptop = Node(NodeSettings("laptop", seeds=office.addresses, token=b"at least 16 bytes"))
+            await other.spawn(NodeActor, laptop)
+            ref = await laptop.find("printer", printer, at="office")
+            assert ref.path == "//office/printer"
     """
 
     def __init__(self, settings: NodeSettings, *, messages: Messages | None = None) -> None:

@@ -44,6 +44,13 @@ class NodeSettings:
 
     Addresses are `tcp://host:port` or `unix:/path` strings, or address objects from `transport.link`. Raises
     `LinkSettingsInvalid` for an invalid address, and `InvalidSetting` for other invalid values.
+
+    Example::
+
+        settings = NodeSettings("shop", listen=["tcp://127.0.0.1:0"], token="at least 16 bytes")
+        node = Node(settings)
+        await system.spawn(NodeActor, node)
+        assert node.addresses[0].port != 0  # Port 0 selected a free port.
     """
 
     name: str = attrs.field(kw_only=False)

@@ -32,6 +32,14 @@ async def eventually(
 
     An `AssertionError` from the condition counts as false. After `within` seconds on Trio's clock, cancels a running
     call and raises `AssertionError` with the condition's name and last outcome. This is a checkpoint.
+
+    Example::
+
+        import threading
+
+        results = []
+        threading.Timer(0.02, results.append, ["done"]).start()
+        assert await eventually(lambda: results, within=5) == ["done"]
     """
     within = to_seconds(within)
     poll = to_seconds(poll)

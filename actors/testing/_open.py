@@ -53,6 +53,20 @@ async def open_test_system(
     fails the test instead of hanging it.
 
     This uses the caller's clock. For virtual time, see the `actor_system` fixture, `simulated` and `run_virtual`.
+
+    Example::
+
+        received = []
+
+        async def collector(inbox: Inbox[str]) -> None:
+            async for text in inbox:
+                received.append(text)
+
+        async with open_test_system() as system:
+            ref = await system.spawn(collector)
+            await ref.send("hello")
+            await eventually(lambda: received)
+        assert received == ["hello"]
     """
     shutdown_within = to_seconds(shutdown_within)
     caught: BaseException | None = None

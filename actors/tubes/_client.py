@@ -126,6 +126,16 @@ class TubeClient:
 
     Cancellation or an I/O failure closes the connection, because a late reply would be mistaken for the next one. The
     server then releases the client's reserved jobs.
+
+    Example::
+
+        server = await system.spawn(lambda: TubeServer(listen=[("127.0.0.1", 0)]))
+        (address,) = await server.ask(GetAddresses())
+        async with await TubeClient.connect(address) as client:
+            await client.put(b"resize photo 7")
+            job = await client.reserve()
+            assert job.body == b"resize photo 7"
+            await client.delete(job.id)
     """
 
     def __init__(self, stream: trio.abc.Stream, *, largest: int = JOB_SIZE_LIMIT) -> None:

@@ -133,6 +133,20 @@ class TubeWorker(QueueWorkerBase[TubeJob]):
     drained, it takes no new jobs and waits for running handlers. At the shutdown deadline they are cancelled, or
     abandoned if they run in threads, and their jobs become ready again.
 
+    Example::
+
+        server = await system.spawn(lambda: TubeServer(listen=[("127.0.0.1", 0)]))
+        (address,) = await server.ask(GetAddresses())
+        send, received = trio.open_memory_channel(1)
+
+        async def handle(job: TubeJob) -> None:
+            await send.send(job.body)
+
+        await system.supervise(one_for_one(), Child(TubeWorker(address, "default", handle)))
+        async with await TubeClient.connect(address) as client:
+            await client.put(b"resize photo 7")
+        assert await received.receive() == b"resize photo 7"
+
     Args:
         address: `HOST:PORT` or `unix:PATH` of `tenure tubes` or beanstalkd.
         tube: The tube to take jobs from.

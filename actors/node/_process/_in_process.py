@@ -41,6 +41,33 @@ def in_process(
     ref, mailbox, supervision and watches stay in the parent and survive the child. Arguments, messages and replies are
     copied, so they must be serializable.
 
+    Example::
+
+        import os
+
+        import attrs
+        import trio
+
+        from actors import Actor, Request, handles, open_system
+        from actors.node import in_process
+
+        @attrs.frozen
+        class GetPid(Request[int]):
+            pass
+
+        class Worker(Actor[GetPid]):
+            @handles(GetPid)
+            def get_pid(self, msg: GetPid) -> int:
+                return os.getpid()
+
+        async def main() -> None:
+            async with open_system() as system:
+                worker = await system.spawn(in_process(Worker))
+                assert await worker.ask(GetPid()) != os.getpid()
+
+        if __name__ == "__main__":  # The child process imports this script.
+            trio.run(main)
+
     Args:
         body: An actor class or function that the child can import.
         ahead: The maximum number of messages in flight, including the one being handled. With 1, queued messages
