@@ -10,10 +10,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from ._claims._claim import Claim as Claim, ClaimHolder as ClaimHolder
+    from ._claims._claim import Claim as Claim, ClaimHolder as ClaimHolder, Mutex as Mutex
     from ._claims._election import Election as Election, Leader as Leader, Leaders as Leaders, Leadership as Leadership
     from ._claims._held import HeldClaim as HeldClaim
-    from ._claims._mutex import Mutex as Mutex
     from ._errors import (
         ArgumentRefused as ArgumentRefused,
         CertificateRefused as CertificateRefused,
@@ -87,9 +86,15 @@ if TYPE_CHECKING:
     from ._keepalive._suspend_clock import SuspendMeter as SuspendMeter
     from ._leases import Leases as Leases, open_leases as open_leases
     from ._membership._member import Member as Member, MemberInfo as MemberInfo
-    from ._membership._members import Members as Members, members as members
+    from ._membership._members import (
+        Joined as Joined,
+        Left as Left,
+        MemberEvent as MemberEvent,
+        Members as Members,
+        Updated as Updated,
+        members as members,
+    )
     from ._membership._membership import Membership as Membership, join as join
-    from ._membership._roster import Joined as Joined, Left as Left, MemberEvent as MemberEvent, Updated as Updated
     from ._open import open_store as open_store
     from ._store._keys import LEASE_KEYS as LEASE_KEYS, KeyRule as KeyRule, KeyTable as KeyTable
     from ._store._protocol import (
@@ -128,8 +133,7 @@ if TYPE_CHECKING:
     from ._watch._hub import WatchHub as WatchHub
     from ._watch._settings import HubSettings as HubSettings
     from ._watch._snapshot import HubCounts as HubCounts, HubSnapshot as HubSnapshot, PrefixSnapshot as PrefixSnapshot
-    from ._watch._view import PrefixView as PrefixView
-    from ._watch._view_queue import Resynced as Resynced
+    from ._watch._view import PrefixView as PrefixView, Resynced as Resynced
     from .etcd import EtcdStore as EtcdStore, EtcdUrl as EtcdUrl
     from .memory import (
         MemoryClient as MemoryClient,

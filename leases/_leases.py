@@ -9,9 +9,8 @@ from typing import TYPE_CHECKING
 from lifecycle._util._background import running
 from lifecycle._util._event_loop import require_trio
 
-from ._claims._claim import Claim
+from ._claims._claim import Claim, Mutex
 from ._claims._election import Election
-from ._claims._mutex import Mutex
 from ._ids._allocator import IdAllocator
 from ._keepalive._manager import LeaseManager
 from ._membership._members import members

@@ -162,10 +162,12 @@ if TYPE_CHECKING:
     from ._lanes._process import ProcessLane as ProcessLane
     from ._lanes._snapshot import LaneSnapshot as LaneSnapshot, LanesSnapshot as LanesSnapshot, LaneTask as LaneTask
     from ._lanes._thread import DedicatedThread as DedicatedThread, ThreadStop as ThreadStop
+    from ._machine._detection import (
+        available_parallelism as available_parallelism,
+        detect_memory_limit as detect_memory_limit,
+    )
     from ._machine._machine import LocalMachine as LocalMachine, MachineView as MachineView
     from ._machine._memory import MemoryLimit as MemoryLimit, MemoryPolicy as MemoryPolicy, MemorySource as MemorySource
-    from ._machine._memory_detection import detect_memory_limit as detect_memory_limit
-    from ._machine._parallelism import available_parallelism as available_parallelism
     from ._metadata._errors import (
         FenceReason as FenceReason,
         FenceStands as FenceStands,
@@ -208,8 +210,8 @@ if TYPE_CHECKING:
         Unobserved as Unobserved,
     )
     from ._metadata._writer import MetadataWriter as MetadataWriter, RunBlocking as RunBlocking
+    from ._metrics._collector import metrics_page as metrics_page
     from ._metrics._histogram import Histogram as Histogram
-    from ._metrics._page import metrics_page as metrics_page
     from ._queues._item import (
         BudgetedItem as BudgetedItem,
         Pushed as Pushed,
@@ -264,8 +266,7 @@ if TYPE_CHECKING:
     from ._service._settings import ServiceSettings as ServiceSettings
     from ._service._state import ServiceState as ServiceState, ServiceTransition as ServiceTransition
     from ._service._tasks import ServiceServer as ServiceServer
-    from ._tasks._deadline import ShutdownDeadline as ShutdownDeadline
-    from ._tasks._deadline_scope import scope_until as scope_until
+    from ._tasks._deadline import ShutdownDeadline as ShutdownDeadline, scope_until as scope_until
     from ._tasks._group import TaskGroup as TaskGroup
     from ._tasks._operation import (
         Operation as Operation,

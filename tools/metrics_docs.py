@@ -12,7 +12,7 @@ from actors.mq._stats._metrics import METRICS as CHANNELS
 from actors.node._metrics import METRICS as NODES
 from actors.tubes._metrics import METRICS as TUBES
 from leases._keepalive._metrics import METRICS as LEASES
-from lifecycle._diagnostics._metric_definitions import METRICS as RUNTIME
+from lifecycle._diagnostics._metrics import METRICS as RUNTIME
 from lifecycle._metrics._metric import Metric
 from tools.conformance import ROOT
 from tools.grafana_dashboard import dashboard

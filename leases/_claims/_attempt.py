@@ -26,9 +26,9 @@ from leases._store._transaction import Compare, Delete, Get, List, Put
 from leases._store._values import KeyValue
 from lifecycle._util._backoff import backoff_delay
 
-from ._record import ClaimRecord
 from ._wait_queue import (
     AtHead,
+    ClaimRecord,
     Evicted,
     NotYetVisible,
     PositionTracker,

@@ -11,8 +11,7 @@ import attrs
 from lifecycle._util._durations import to_optional_whole_seconds
 
 from ._claim import Claim
-from ._record import ClaimRecord
-from ._wait_queue import contenders, prefix_of
+from ._wait_queue import ClaimRecord, contenders, prefix_of
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator

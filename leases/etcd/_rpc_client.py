@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import random
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, nullcontext
+from functools import partial
 from typing import TYPE_CHECKING
 
 import attrs
+import msgspec
 import trio
 
 from lifecycle._util._backoff import backoff_delay
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._rate_limited_log import RateLimitedLog
+from lifecycle._util._thread_limit import on_thread_limit
 
 from .._errors import (
     CertificateRefused,
@@ -24,15 +27,15 @@ from .._errors import (
 )
 from .._net._credentials import Credentials
 from .._net._limiter import CallLimiter
-from ._auth import Authenticator
 from ._error_mapping import error_of
-from ._failover import EndpointSelector
 from ._protocol import HttpStatusError, ResponseTooLarge, SentUnanswered
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Mapping, Sequence
+    import random
+    from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 
     from .._errors import LeasesError, StoreError
+    from .._net._credentials import Credentials
     from .._net._endpoint import Endpoint
     from ._protocol import CallKind, ResponseStream, Transport
 
@@ -47,6 +50,17 @@ _RETRYABLE = (NotSent, SentUnanswered, StoreUnavailable, NotAStore)
 
 ENDPOINT_FAILED = (StoreUnavailable, NotAStore, CertificateRefused)
 """Errors from single-endpoint requests after which the caller should fail over."""
+
+INITIAL_BACKOFF = 0.2
+"""Initial backoff for a failed endpoint, in seconds. It doubles with each failure."""
+
+MAX_BACKOFF = 5.0
+"""Maximum backoff in seconds."""
+
+REJECTION_CACHE_TTL = 5.0
+"""Seconds to cache a failed login. Each password check costs etcd about 0.2 s."""
+
+_NOT_ENABLED = 9  # FAILED_PRECONDITION: authentication is disabled.
 
 
 @attrs.frozen
@@ -346,3 +360,126 @@ def _permanent_error(failure: _Retryable) -> StoreError | None:
     if isinstance(failure, NotSent | SentUnanswered):
         return failure.error
     return failure if isinstance(failure, NotAStore) else None
+
+
+@attrs.define
+class _EndpointHealth:
+    failures: int = 0
+    until: float = 0.0
+
+
+class EndpointSelector:
+    """A sticky failover policy: requests use one endpoint until it fails.
+
+    Failed endpoints are tried last, in the order in which their backoff ends.
+    """
+
+    def __init__(self, endpoints: Sequence[Endpoint], rng: random.Random) -> None:
+        self.endpoints: tuple[Endpoint, ...] = tuple(dict.fromkeys(endpoints))
+        if not self.endpoints:
+            raise ValueError("At least one endpoint is required")
+        self._rng: random.Random = rng
+        self._states: dict[Endpoint, _EndpointHealth] = {endpoint: _EndpointHealth() for endpoint in self.endpoints}
+        self._preferred: int = 0
+
+    def order(self, now: float) -> list[Endpoint]:
+        """Return all endpoints in the order in which to try them."""
+        turned = self.endpoints[self._preferred :] + self.endpoints[: self._preferred]
+        return sorted(turned, key=lambda endpoint: max(self._states[endpoint].until - now, 0.0))
+
+    def down(self, now: float) -> tuple[Endpoint, ...]:
+        """Return the endpoints that are in backoff."""
+        return tuple(endpoint for endpoint in self.endpoints if self._states[endpoint].until > now)
+
+    def failed(self, endpoint: Endpoint, now: float) -> None:
+        """Record an endpoint's failure and start its backoff."""
+        state = self._states[endpoint]
+        if now >= state.until:  # Concurrent requests count as one failure.
+            state.failures += 1
+            delay = backoff_delay(state.failures, INITIAL_BACKOFF, MAX_BACKOFF)
+            state.until = now + delay * self._rng.uniform(0.5, 1.0)
+        if endpoint == self.endpoints[self._preferred]:
+            self._preferred = self.endpoints.index(self.order(now)[0])
+
+    def succeeded(self, endpoint: Endpoint) -> None:
+        """Clear an endpoint's backoff after any valid response, including an error."""
+        state = self._states[endpoint]
+        state.failures, state.until = 0, 0.0
+
+
+class _AuthResponse(msgspec.Struct):
+    token: str = ""
+
+
+@attrs.define
+class Authenticator:
+    """A store's authentication token. `ask` sends the login request and raises store errors.
+
+    Concurrent callers share one login. A rejection is cached briefly so that a wrong password is not retried in a loop.
+    """
+
+    store: str
+    credentials: Credentials
+    _send_login: Callable[[bytes], Awaitable[bytes]] = attrs.field(alias="ask", repr=False)
+    logins: int = attrs.field(default=0, init=False)  # Successful logins.
+    _token: str | None = attrs.field(default=None, init=False, repr=False)
+    _valid: bool = attrs.field(default=False, init=False)
+    _refusal: tuple[float, str] | None = attrs.field(default=None, init=False)
+    _lock: trio.Lock = attrs.field(factory=trio.Lock, init=False)
+
+    async def token(self) -> str | None:
+        """Return the token, or None if authentication is disabled.
+
+        Raises LoginRefused or another store error. It is a checkpoint only if a login is needed; if canceled, the next
+        caller logs in.
+        """
+        if self._valid:
+            return self._token
+        async with self._lock:
+            if not self._valid:
+                self._raise_refusal()
+                self._token = await self._log_in()
+                self._valid = True
+                self.logins += 1
+            return self._token
+
+    def expired(self, token: str | None) -> None:
+        """Invalidate `token` unless it has already been replaced."""
+        if token == self._token:
+            self._valid = False
+
+    def forget(self) -> None:
+        """Force a new login before the next call."""
+        self._valid = False
+
+    async def _log_in(self) -> str | None:
+        try:
+            with on_thread_limit(partial(StoreUnavailable, self.store, "login")):
+                password = await self.credentials.read()
+        except (OSError, ValueError) as error:
+            raise self._refused(f"cannot read the password from {self.credentials.source}") from error
+        body = msgspec.json.encode({"name": self.credentials.user, "password": password})
+        try:
+            answer = await self._send_login(body)
+        except LoginRefused as error:
+            raise self._refused(error.problem) from error
+        except ServerError as error:
+            if error.code == _NOT_ENABLED:
+                return None
+            raise
+        try:
+            token = msgspec.json.decode(answer, type=_AuthResponse).token
+        except msgspec.MsgspecError:
+            token = ""  # Drop the exception, which could contain the token.
+        if not token or not token.isascii() or not token.isprintable():
+            raise self._refused("the login response contained no valid token")
+        return token
+
+    def _refused(self, problem: str) -> LoginRefused:
+        self._refusal = (trio.current_time() + REJECTION_CACHE_TTL, problem)
+        return LoginRefused(self.store, self.credentials.user, problem)
+
+    def _raise_refusal(self) -> None:
+        if self._refusal is not None and trio.current_time() < self._refusal[0]:
+            raise LoginRefused(self.store, self.credentials.user, self._refusal[1])
+        self._refusal = None

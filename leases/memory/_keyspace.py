@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right, insort
+from collections import deque
+from itertools import islice
 from typing import TYPE_CHECKING
 
 import attrs
@@ -11,11 +13,134 @@ from leases._store._values import Changed, KeyValue, Page, Removed
 from lifecycle._util._struct import replace
 
 from .._errors import ArgumentRefused, Compacted, RevisionNotReached
-from ._history import VersionHistory
-from ._key_index import KeyIndex, bounds
 
 if TYPE_CHECKING:
-    from leases._store._values import Change
+    from leases._store._values import Change, KeyValue
+
+_Version = tuple[int, "KeyValue"]
+"""The revision that overwrote or deleted a version, and the version itself."""
+
+_MAX_INCREMENTAL = 64  # Above this many changes, sorting again beats individual inserts.
+
+
+class KeyIndex:
+    """A set of keys that is sorted on demand, because writes are far more frequent than listings."""
+
+    def __init__(self) -> None:
+        self._sorted: list[str] = []
+        self._new: dict[str, None] = {}  # not in _sorted yet
+        self._gone: set[str] = set()  # Removed but still in _sorted. A key added again is also in _new.
+
+    def __len__(self) -> int:
+        return len(self._sorted) + len(self._new) - len(self._gone)
+
+    def add(self, name: str) -> None:
+        """Add a key, which must be absent."""
+        self._new[name] = None
+
+    def remove(self, name: str) -> None:
+        """Remove a key, which must be present."""
+        if name in self._new:
+            del self._new[name]
+        else:
+            self._gone.add(name)
+
+    def sorted(self) -> list[str]:
+        """Return the internal sorted list. Do not modify it or keep it across changes."""
+        if len(self._new) + len(self._gone) > _MAX_INCREMENTAL:
+            self._sorted = [name for name in self._sorted if name not in self._gone]
+            self._sorted += self._new
+            self._sorted.sort()  # Fast on mostly sorted input.
+        else:
+            for name in self._gone:
+                del self._sorted[bisect_left(self._sorted, name)]
+            for name in self._new:
+                insort(self._sorted, name)
+        self._new.clear()
+        self._gone.clear()
+        return self._sorted
+
+    def under(self, prefix: str) -> list[str]:
+        """Return the sorted keys under `prefix`."""
+        names = self.sorted()
+        return names[slice(*bounds(names, prefix))]
+
+
+def bounds(names: list[str], prefix: str) -> tuple[int, int]:
+    """Return the slice bounds of the names under `prefix` in a sorted list."""
+    start = bisect_left(names, prefix)
+    head = prefix.rstrip("\U0010ffff")
+    if not head:
+        return start, len(names)
+    return start, bisect_left(names, head[:-1] + chr(ord(head[-1]) + 1), start)
+
+
+class VersionHistory:
+    """Superseded key versions, totaling `size` bytes.
+
+    They are stored in the order they were superseded. The index by key is built lazily, since historical reads are
+    rare.
+    """
+
+    def __init__(self) -> None:
+        self.size: int = 0
+        self._versions: deque[_Version] = deque()
+        self._indexed: int = 0  # The number of oldest versions that are in _by_key.
+        self._by_key: dict[str, list[_Version]] = {}
+        self._names = KeyIndex()
+
+    def __len__(self) -> int:
+        return len(self._versions)
+
+    def add(self, item: KeyValue, until: int) -> None:
+        """Record a version that was superseded at revision `until`."""
+        self.size += len(item.key) + len(item.value)
+        self._versions.append((until, item))
+
+    def get(self, key: str, revision: int) -> KeyValue | None:
+        """Return the superseded version that was current at `revision`, if any."""
+        self._update_index()
+        versions = self._by_key.get(key, ())
+        place = bisect_right(versions, revision, key=_end)
+        if place == len(versions) or versions[place][1].mod_revision > revision:
+            return None
+        return versions[place][1]
+
+    def names(self, prefix: str) -> list[str]:
+        """Return the sorted keys under `prefix` that have old versions."""
+        self._update_index()
+        return self._names.under(prefix)
+
+    def forget(self, revision: int) -> int:
+        """Drop versions superseded at or before `revision`, and return the bytes freed."""
+        before = self.size
+        while self._versions and self._versions[0][0] <= revision:
+            _, item = self._versions.popleft()
+            self.size -= len(item.key) + len(item.value)
+            if self._indexed:
+                self._indexed -= 1
+                self._unindex(item.key)
+        return before - self.size
+
+    def _update_index(self) -> None:
+        for version in islice(self._versions, self._indexed, None):
+            key = version[1].key
+            if key not in self._by_key:
+                self._by_key[key] = []
+                self._names.add(key)
+            self._by_key[key].append(version)
+        self._indexed = len(self._versions)
+
+    def _unindex(self, key: str) -> None:
+        versions = self._by_key[key]
+        del versions[0]
+        if not versions:
+            del self._by_key[key]
+            self._names.remove(key)
+
+
+def _end(version: _Version) -> int:
+    return version[0]
 
 
 @attrs.frozen

@@ -12,8 +12,7 @@ import trio
 from leases._errors import OutcomeUnknown, StoreClosed, StoreUnavailable
 
 from ._fork import fork_error
-from ._requests import RequestQueue
-from ._wakeup import WakeupPipe
+from ._requests import RequestQueue, WakeupPipe
 from ._worker import SqliteWorker
 
 if TYPE_CHECKING:

@@ -2,21 +2,20 @@
 
 from __future__ import annotations
 
+import os
 import threading
+import weakref
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, Generic, Literal, TypeVar, cast
 
 import attrs
 import trio
 
-from ._prefix_index import PrefixIndex
-
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
     from ._commit_signal import CommitListener
     from ._transaction import Transaction
-    from ._wakeup import WakeupPipe
 
 T = TypeVar("T")
 Kind = Literal["read", "write", "watch"]
@@ -207,3 +206,66 @@ class RequestQueue:
 def _set_all(events: Sequence[trio.Event]) -> None:
     for event in events:
         event.set()
+
+
+class PrefixIndex(Generic[T]):
+    """Items by key prefix. A lookup costs one step for each distinct prefix length."""
+
+    def __init__(self) -> None:
+        self._prefixes: dict[T, str] = {}
+        self._by_length: dict[int, dict[str, list[T]]] = {}
+
+    def __len__(self) -> int:
+        return len(self._prefixes)
+
+    def add(self, prefix: str, item: T) -> None:
+        """Add an item that is not in the index."""
+        self._prefixes[item] = prefix
+        self._by_length.setdefault(len(prefix), {}).setdefault(prefix, []).append(item)
+
+    def discard(self, item: T) -> bool:
+        """Remove an item. Return whether it was present."""
+        prefix = self._prefixes.pop(item, None)
+        if prefix is None:
+            return False
+        table = self._by_length[len(prefix)]
+        table[prefix].remove(item)
+        if not table[prefix]:
+            del table[prefix]
+        if not table:
+            del self._by_length[len(prefix)]
+        return True
+
+    def take(self, keys: Iterable[str] | None) -> list[T]:
+        """Remove and return the items whose prefix matches one of the keys, or all items if `keys` is None."""
+        if keys is None:
+            items = list(self._prefixes)
+        else:
+            tables = self._by_length.items()
+            items = list({item: None for key in keys for size, table in tables for item in table.get(key[:size], ())})
+        for item in items:
+            self.discard(item)
+        return items
+
+
+class WakeupPipe:
+    """A pipe for one waiter at a time. A wakeup for a cancelled waiter reaches the next one, which must wait again."""
+
+    def __init__(self) -> None:
+        self._reader, self._writer = os.pipe()
+        for descriptor in self._reader, self._writer:
+            os.set_blocking(descriptor, False)
+            # A hung worker can outlive its store, and must not then write to a reused descriptor.
+            weakref.finalize(self, os.close, descriptor).atexit = False
+
+    def wake(self) -> None:
+        """Wake the waiter. Thread-safe."""
+        try:
+            os.write(self._writer, b"\0")
+        except BlockingIOError:  # A full pipe is already readable.
+            pass
+
+    async def wait(self) -> None:
+        """Wait for a call of `wake`."""
+        await trio.lowlevel.wait_readable(self._reader)
+        os.read(self._reader, 256)

@@ -2,25 +2,30 @@
 
 from __future__ import annotations
 
+import heapq
 import json
 from collections.abc import Iterator
-from pathlib import PurePath
+from math import inf
+from pathlib import Path, PurePath
 from typing import TYPE_CHECKING, Any
 
 import attrs
 import trio
 
 from lifecycle._errors import DiagnosticsInvalid
+from lifecycle._metrics._histogram import BOUNDS, Histogram
+from lifecycle._report._outcomes import OutcomeCounts
+from lifecycle._tasks._task import TASK_KINDS
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._text import encodable_json
 from lifecycle._util._validation import is_integer, is_number
 
-from ._job_sections import metadata_section, schedules_section
 from ._resource_sections import budgets_section, lanes_section, memory_section, service_section, shutdown_section
 from ._sections import (
     BudgetsSection,
     ComponentSection,
     DetailsSection,
+    KindCounts,
     LanesSection,
     MemorySection,
     MetadataSection,
@@ -28,15 +33,26 @@ from ._sections import (
     ServiceSection,
     ShutdownSection,
     TargetsSection,
+    TaskDetail,
     TasksSection,
 )
 from ._sources import DiagnosticsSources
-from ._tasks import count_tasks, task_details
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
     from lifecycle._runtime._context import ServiceContext
+    from lifecycle._tasks._group import TaskGroup
+    from lifecycle._tasks._task import TaskKind, TaskRecord
+
+    from ._sections import Scope
+    from ._sources import MetadataSource, SchedulesSource
 
 JSON_FORMAT = 1
+
+_KINDS = frozenset(TASK_KINDS)
+
+NO_PATH = Path()
 
 
 @attrs.frozen(kw_only=True)
@@ -166,3 +182,189 @@ def _snapshot_to_json(snapshot: DiagnosticsSnapshot) -> str:
 
 def _json_value(_owner: object, _attribute: object, value: Any) -> Any:
     return str(value) if isinstance(value, PurePath) else value
+
+
+def kind_of(record: TaskRecord) -> TaskKind:
+    """Return the task's kind. Custom kinds become `other`, because they could contain names."""
+    kind = record.kind
+    return kind if kind in _KINDS else "other"
+
+
+def count_tasks(group: TaskGroup, now: float, long_running: float) -> TasksSection:
+    """Count the active and finished tasks of `group` and its descendants."""
+    active = dict.fromkeys(TASK_KINDS, 0)
+    overdue = dict.fromkeys(TASK_KINDS, 0)
+    oldest = dict.fromkeys(TASK_KINDS, inf)
+    ended = OutcomeCounts()
+    groups = local = 0
+    limit = now - long_running
+    for each in group.walk():
+        groups += 1
+        ended.merge(each.outcomes)
+        for record in each.scan_tasks():
+            kind = kind_of(record)
+            active[kind] += 1
+            started = record.started_at
+            if started is not None:
+                if started <= limit:
+                    overdue[kind] += 1
+                if started < oldest[kind]:
+                    oldest[kind] = started
+        if each is group:
+            local = sum(active.values())
+    return TasksSection(
+        scope="subtree",
+        total=sum(active.values()),
+        local=local,
+        groups=groups,
+        kinds={
+            kind: KindCounts(active[kind], overdue[kind], None if oldest[kind] == inf else now - oldest[kind])
+            for kind in TASK_KINDS
+        },
+        ended=ended.snapshot(),
+    )
+
+
+def task_details(group: TaskGroup, now: float, options: DiagnosticsOptions) -> DetailsSection:
+    """Scan up to `scan_budget` tasks and groups, and list the longest-running tasks."""
+    scan = _TaskScan(group, options.scan_budget)
+    tasks = list(scan)
+    kept = heapq.nsmallest(options.max_details, tasks, key=lambda record: _since(record, now))
+    return DetailsSection(
+        scope="subtree",
+        entries=tuple(_detail(record, group, now, options.names) for record in kept),
+        details_scanned=len(tasks),
+        group_entries_scanned=scan.groups,
+        truncated=scan.stopped or len(kept) < len(tasks),
+    )
+
+
+def _since(record: TaskRecord, now: float) -> float:
+    return now if record.started_at is None else record.started_at
+
+
+def _detail(record: TaskRecord, group: TaskGroup, now: float, names: bool) -> TaskDetail:
+    return TaskDetail(
+        kind=kind_of(record),
+        scope="local" if record.group is group else "subtree",
+        elapsed=None if record.started_at is None else max(0.0, now - record.started_at),
+        path=record.path if names else None,
+    )
+
+
+class _TaskScan:
+    """A preorder iterator over a subtree's tasks that stops when the scan budget is used up."""
+
+    def __init__(self, group: TaskGroup, budget: int) -> None:
+        self.left = budget
+        self.groups = 0
+        self.stopped = budget == 0  # nothing is scanned, so report truncation
+        self._group = group
+
+    def __iter__(self) -> Iterator[TaskRecord]:
+        if self.stopped:
+            return
+        yield from self._charged(self._group.scan_tasks())
+        levels = [self._group.scan_components()]
+        while levels and not self.stopped:
+            child = next(levels[-1], None)
+            if child is None:
+                levels.pop()
+            elif self._charge():
+                self.groups += 1
+                yield from self._charged(child.scan_tasks())
+                levels.append(child.scan_components())
+
+    def _charged(self, records: Iterator[TaskRecord]) -> Iterator[TaskRecord]:
+        for record in records:
+            if not self._charge():
+                return
+            yield record
+
+    def _charge(self) -> bool:
+        if self.left == 0:
+            self.stopped = True
+            return False
+        self.left -= 1
+        return True
+
+
+def schedules_section(
+    sources: tuple[SchedulesSource, ...], group: TaskGroup, options: DiagnosticsOptions
+) -> SchedulesSection:
+    """Summarize the schedules in `sources`, with a scope relative to `group`."""
+    found = [snapshot for source in sources for snapshot in source.snapshot()]
+    shown = found[: options.max_schedules]
+    if not options.names:
+        shown = [attrs.evolve(each, name=f"schedule-{number}") for number, each in enumerate(shown, 1)]
+    return SchedulesSection(
+        scope=_scope(sources, group),
+        schedules=len(found),
+        running=sum(each.state == "running" for each in found),
+        paused=sum(each.state == "paused" for each in found),
+        active=sum(each.active for each in found),
+        pending=sum(each.pending for each in found),
+        runs=sum(each.runs for each in found),
+        failed=sum(each.failed for each in found),
+        timed_out=sum(each.timed_out for each in found),
+        cancelled=sum(each.cancelled for each in found),
+        rejected=sum(each.rejected for each in found),
+        skips=sum(each.skips for each in found),
+        passed_over=sum(each.passed_over for each in found),
+        overlaps=sum(each.overlaps for each in found),
+        start_delays=_merged(each.start_delays for each in found),
+        run_times=_merged(each.run_times for each in found),
+        entries=tuple(shown),
+        truncated=len(shown) < len(found),
+    )
+
+
+def _scope(sources: tuple[SchedulesSource, ...], group: TaskGroup) -> Scope:
+    """Return the smallest scope that contains all registries. Observers have no group and count as `process`."""
+    groups: list[TaskGroup | None] = [getattr(source, "group", None) for source in sources]
+    if all(each is group for each in groups):
+        return "local"
+    return "subtree" if all(each is not None and _is_below(each, group) for each in groups) else "process"
+
+
+def _is_below(group: TaskGroup, above: TaskGroup) -> bool:
+    each: TaskGroup | None = group
+    while each is not None and each is not above:
+        each = each.parent
+    return each is above
+
+
+def _merged(histograms: Iterable[Histogram]) -> Histogram:
+    counts = [0] * (len(BOUNDS) + 1)
+    total = 0.0
+    for histogram in histograms:
+        counts = [one + other for one, other in zip(counts, histogram.counts, strict=True)]
+        total += histogram.total
+    return Histogram(BOUNDS, tuple(counts), total)
+
+
+def metadata_section(sources: tuple[MetadataSource, ...], options: DiagnosticsOptions) -> MetadataSection:
+    """Summarize the writers in `sources` and list up to `max_resources` resources."""
+    found = [source.snapshot() for source in sources]
+    resources = [resource for each in found for resource in each.resources]
+    shown = resources[: options.max_resources]
+    if not options.names:
+        shown = [
+            attrs.evolve(each, resource=f"resource-{number}", target=NO_PATH) for number, each in enumerate(shown, 1)
+        ]
+    return MetadataSection(
+        scope="process",
+        writers=len(found),
+        accepting=sum(each.accepting for each in found),
+        pending_operations=sum(each.pending_operations for each in found),
+        pending_bytes=sum(each.pending_bytes for each in found),
+        waiters=sum(each.waiters for each in found),
+        submitted=sum(each.submitted for each in found),
+        coalesced=sum(each.coalesced for each in found),
+        written=sum(each.written for each in found),
+        failed=sum(each.failed for each in found),
+        resources=len(resources),
+        fenced=sum(each.fenced is not None for each in resources),
+        entries=tuple(shown),
+        truncated=len(shown) < len(resources),
+    )

@@ -2,23 +2,32 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Protocol, final
+from collections.abc import Callable
+from threading import Lock
+from typing import TYPE_CHECKING, Final, Literal, Protocol, final
 
 from lifecycle._files._envelope import read_envelope, seal_envelope
-from lifecycle._files._errors import EnvelopeMissing
+from lifecycle._files._errors import EnvelopeMissing, PersistFailed
 from lifecycle._files._layer import LocalFiles
 from lifecycle._files._persist import persist
 from lifecycle._files._sweep import sweep_temporaries
+from lifecycle._util._exceptions import clear_locals
 
-from ._types import LoadedMetadata
+from ._resource import digest_of
+from ._types import CommitOutcomeUnknown, Durable, FailedBeforeCommit, LoadedMetadata
 
 if TYPE_CHECKING:
     from pathlib import Path
 
     from lifecycle._files._layer import FileLayer
 
+    from ._queue import Work
+    from ._types import MetadataOutcome
+
 MAX_SWEPT_DIRECTORIES: Final = 4096
 """The size of the cache of swept directories. Eviction costs only another sweep."""
+
+State = Literal["waiting", "running", "done", "withdrawn"]
 
 
 class MetadataStore(Protocol):
@@ -78,3 +87,64 @@ class FileStore:
             if len(self._swept) >= MAX_SWEPT_DIRECTORIES:
                 self._swept.clear()
             self._swept.add(directory)
+
+
+@final
+class BlockingWrite:
+    """A write that is called once, in a worker thread."""
+
+    __slots__ = ("_data", "_error", "_generation", "_lock", "_notify", "_path", "_state", "_store", "digest", "work")
+
+    def __init__(self, work: Work, store: MetadataStore) -> None:
+        self.work = work
+        self.digest = b""
+        self._path = work.entry.path
+        self._generation = work.write.generation
+        self._data = work.write.data
+        self._store = store
+        self._lock = Lock()
+        self._state: State = "waiting"
+        self._error: BaseException | None = None
+        self._notify: Callable[[], object] | None = None
+
+    def __call__(self) -> None:
+        """Perform the write, storing any exception instead of raising it."""
+        with self._lock:
+            if self._state != "waiting":
+                return
+            self._state = "running"
+        try:
+            self.digest = digest_of(self._data)
+            self._store.write(self._path, self._generation, self._data)
+        except BaseException as exc:  # noqa: ASYNC103 (a thread has nobody else to tell)
+            self._error = exc
+        with self._lock:
+            self._state = "done"
+            on_done = self._notify
+        if on_done is not None:
+            on_done()
+
+    def leave(self, on_done: Callable[[], object]) -> Literal["done", "withdrawn", "late"]:
+        """Stop waiting and return the write's state. A late write calls `on_done` from its thread when it finishes."""
+        with self._lock:
+            if self._state == "running":
+                self._notify = on_done
+                return "late"
+            if self._state == "waiting":
+                self._state = "withdrawn"
+                return "withdrawn"
+            return "done"
+
+    def outcome(self) -> MetadataOutcome:
+        """Classify the result of a finished write."""
+        error, self._error = self._error, None
+        self._data = b""
+        if error is None:
+            return Durable(self._generation)
+        clear_locals(error)
+        if isinstance(error, PersistFailed):
+            if error.committed == "no":
+                return FailedBeforeCommit(self._generation, error.step, error)
+            return CommitOutcomeUnknown(self._generation, error.step, error)
+        # After an unexpected exception, the write may have stopped at any step.
+        return CommitOutcomeUnknown(self._generation, "unexpected error", error)

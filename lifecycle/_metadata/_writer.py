@@ -18,7 +18,6 @@ from lifecycle._tasks._task import WatchedTask
 from lifecycle._util._logs import get_logger
 from lifecycle._util._thread_limit import on_thread_limit
 
-from ._blocking_write import BlockingWrite
 from ._errors import (
     FenceReason,
     FenceStands,
@@ -27,9 +26,8 @@ from ._errors import (
     MetadataUnreadable,
 )
 from ._queue import NEVER_BEGUN, MetadataQueue
-from ._recovery import begin_clearing, begin_load, clear, end_read, loaded
-from ._resource import ResourceState, digest_of
-from ._store import FileStore
+from ._resource import ResourceState, begin_clearing, begin_load, clear, digest_of, end_read, loaded
+from ._store import BlockingWrite, FileStore
 from ._types import Durable, FailedBeforeCommit, MetadataResource, MetadataSettings, MetadataShutdown, MetadataSnapshot
 
 if TYPE_CHECKING:

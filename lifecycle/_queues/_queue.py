@@ -27,8 +27,7 @@ from lifecycle._budgets._node import closed_node, find_permanent_obstacle, free
 from lifecycle._util._callables import synchronous
 
 from ._item import ENQUEUED, BudgetedItem, Pushed, QueueSnapshot, Rejected
-from ._state import QueueState
-from ._waiters import PushWaiter
+from ._state import PushWaiter, QueueState
 
 if TYPE_CHECKING:
     from collections.abc import Callable

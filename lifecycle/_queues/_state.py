@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from math import inf
-from typing import TYPE_CHECKING, Generic, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Generic, TypeAlias, TypeVar, final
 
 from outcome import Value
 from trio.lowlevel import reschedule
@@ -12,6 +12,7 @@ from trio.lowlevel import reschedule
 from lifecycle._budgets._errors import AmountInvalid, QueueClosed, QueueInvalid
 from lifecycle._budgets._node import commit, count_rejection, find_obstacle, free, recharge, rejection_error, uncharge
 from lifecycle._budgets._permit import Permit, added_nodes
+from lifecycle._budgets._waiters import TaskWaiter
 
 from ._item import ENQUEUED, BudgetedItem, Pushed, QueueSnapshot, Rejected
 from ._policies import CloseSlowConsumer, Coalesce, CoalesceLatest, DropStale, Wait, effective_age, policy_name
@@ -27,12 +28,30 @@ if TYPE_CHECKING:
     from lifecycle._budgets._tree import BudgetTree
 
     from ._policies import QueuePolicy
-    from ._waiters import PushWaiter
 
 T = TypeVar("T")
 
 Entry: TypeAlias = "tuple[T, int, int, bool, float]"
 """An item, its bytes, its count, whether it is control work, and when it was pushed."""
+
+
+@final
+class PushWaiter(TaskWaiter, Generic[T]):
+    """A blocked push. Its item is queued within the call that frees the capacity."""
+
+    __slots__ = ("_item", "_queue")
+
+    def __init__(
+        self, queue: QueueState[T], chain: Chain, item: T, nbytes: int, control: bool, deadline: float
+    ) -> None:
+        super().__init__(chain, 1, nbytes, control, deadline)
+        self._queue: QueueState[T] = queue
+        self._item: T = item
+
+    def granted(self) -> None:
+        now = self.chain[0].tree.clock()
+        self._queue.accept_((self._item, self.bytes, 1, self.control, now))
+        self.wake()
 
 
 class QueueState(Generic[T]):

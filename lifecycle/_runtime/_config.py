@@ -9,8 +9,8 @@ import attrs
 
 from lifecycle._errors import ConfigInvalid
 from lifecycle._lanes._policy import LaneSettings
+from lifecycle._machine._detection import detect_memory_limit
 from lifecycle._machine._memory import MemoryLimit, MemoryPolicy
-from lifecycle._machine._memory_detection import detect_memory_limit
 from lifecycle._report._report import ShutdownReport
 from lifecycle._tasks._deadline import cleanup_reserve
 from lifecycle._util._callables import is_async

@@ -21,8 +21,7 @@ import trio
 from lifecycle._report._outcomes import Outcomes
 from lifecycle._report._publish import end_process, log_overrun, publish
 from lifecycle._report._report import RemainingTask, ShutdownReport
-from lifecycle._tasks._deadline import cleanup_reserve
-from lifecycle._tasks._deadline_scope import scope_until
+from lifecycle._tasks._deadline import cleanup_reserve, scope_until
 from lifecycle._tasks._group import TaskGroup, yield_until
 from lifecycle._tasks._shared_state import TaskTreeState
 from lifecycle._tasks._stack import task_stack

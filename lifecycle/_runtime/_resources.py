@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, final
 import trio
 
 from lifecycle._lanes._policy import LaneSettings
+from lifecycle._machine._detection import available_parallelism
 from lifecycle._machine._memory import MemoryLimit
-from lifecycle._machine._parallelism import available_parallelism
 
 if TYPE_CHECKING:
     from lifecycle._budgets._budget import Budget

@@ -3,12 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import contextmanager
 from math import inf, isnan
+from typing import TYPE_CHECKING
+
+import trio
 
 from lifecycle._errors import ContractViolation
 from lifecycle._util._callables import synchronous
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._logs import get_logger
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Generator
 
 MAX_CLEANUP_SECONDS = 1.0
 """Maximum seconds reserved for cleanup after the work deadline."""
@@ -148,3 +155,18 @@ class ShutdownDeadline:
 def _refuse_nan(*times: float) -> None:
     if any(isnan(time) for time in times):
         raise ContractViolation("Invalid shutdown deadline: not a number (nan)")
+
+
+@contextmanager
+def scope_until(deadline: ShutdownDeadline, limit: Callable[[], float]) -> Generator[trio.CancelScope, None, None]:
+    """Open a cancel scope whose deadline is `limit()`, reevaluated whenever `deadline` moves."""
+    with trio.CancelScope(deadline=limit()) as scope:
+
+        def move() -> None:
+            scope.deadline = limit()
+
+        release = deadline.subscribe(move)
+        try:
+            yield scope
+        finally:
+            release()

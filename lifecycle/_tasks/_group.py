@@ -22,10 +22,8 @@ from lifecycle._util._durations import to_seconds
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._logs import get_logger, place
 
-from ._deadline import ShutdownDeadline
-from ._deadline_scope import scope_until
-from ._group_report import build_report
-from ._history import CompletionHistory
+from ._deadline import ShutdownDeadline, scope_until
+from ._history import CompletionHistory, build_report
 from ._shared_nursery import SharedNursery
 from ._task import CancellableTask, GroupTask, StopMode, TaskHandle, TaskKind, TaskRecord, enclosing_tasks
 

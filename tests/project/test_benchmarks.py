@@ -383,7 +383,7 @@ def test_without_an_etcd_its_figures_are_left_out_with_a_reason(
 
 def test_a_loss_that_is_announced_too_late_is_measured(monkeypatch: pytest.MonkeyPatch) -> None:
     assert _loss.embedded(20).late == 0
-    monkeypatch.setattr("leases._keepalive._timing.RenewalTiming.margin", lambda pace, ttl: 0.75)
+    monkeypatch.setattr("leases._keepalive._settings.RenewalTiming.margin", lambda pace, ttl: 0.75)
     assert _loss.embedded(20).late == 250
 
 

@@ -9,7 +9,7 @@ import pytest
 from leases import Compare, HeldClaim
 from leases._claims._attempt import Attempt
 from leases._keepalive._registry import Registry
-from leases._keepalive._timing import RenewalTiming
+from leases._keepalive._settings import RenewalTiming
 from tests.soak._run import soak
 
 

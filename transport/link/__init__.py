@@ -9,8 +9,7 @@ from __future__ import annotations
 
 from ._acceptor import Acceptor
 from ._address import Address, TcpAddress, UnixAddress, address_of
-from ._backoff import Redial
-from ._dialer import Dialer
+from ._dialer import Dialer, Redial
 from ._errors import (
     AlreadyLinked,
     ConnectFailed,

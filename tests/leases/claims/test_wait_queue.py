@@ -6,9 +6,10 @@ import pytest
 from hypothesis import given, strategies as st
 
 from leases import KeyValue, NewerFormat
-from leases._claims._record import FORMAT, ClaimRecord
 from leases._claims._wait_queue import (
+    FORMAT,
     AtHead,
+    ClaimRecord,
     Contender,
     Evicted,
     NotYetVisible,

@@ -15,10 +15,9 @@ from leases import _errors
 from leases._errors import NotSent
 from leases._net._credentials import Credentials
 from leases._net._endpoint import Endpoint
-from leases.etcd._auth import REJECTION_CACHE_TTL
 from leases.etcd._gateway import Gateway
 from leases.etcd._protocol import HttpStatusError, SentUnanswered
-from leases.etcd._rpc_client import RpcClient
+from leases.etcd._rpc_client import REJECTION_CACHE_TTL, RpcClient
 from leases.etcd._watch import ClusterIdTracker, WatchRange, open_watch
 from tests.leases._etcd import EtcdServer
 from tests.leases._etcd_queries import EtcdFailed

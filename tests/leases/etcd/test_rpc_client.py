@@ -19,10 +19,9 @@ from leases import _errors
 from leases._errors import NotSent
 from leases._net._endpoint import Endpoint
 from leases.etcd import CallSettings
-from leases.etcd._failover import MAX_BACKOFF, EndpointSelector
 from leases.etcd._gateway import Gateway
 from leases.etcd._protocol import HttpStatusError, ResponseTooLarge, SentUnanswered
-from leases.etcd._rpc_client import RpcClient
+from leases.etcd._rpc_client import MAX_BACKOFF, EndpointSelector, RpcClient
 from tests.leases._etcd import EtcdCluster, EtcdServer
 
 from ._fake_server import b64, refusal

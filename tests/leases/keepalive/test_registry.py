@@ -17,8 +17,7 @@ from leases import (
     TtlMismatch,
 )
 from leases._keepalive._registry import Registry
-from leases._keepalive._registry_entry import HandleState, LeaseEntry
-from leases._keepalive._registry_heaps import REBUILD_SLACK
+from leases._keepalive._registry_entry import REBUILD_SLACK, HandleState, LeaseEntry
 
 TTL = 90
 STEADY = KeepaliveSettings(jitter=0.0, retry_jitter=0.0)

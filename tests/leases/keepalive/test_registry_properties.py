@@ -15,7 +15,7 @@ from hypothesis import given, strategies as st
 
 from leases import KeepaliveSettings, StoreLimits, StoreUnavailable
 from leases._keepalive._registry import Registry
-from leases._keepalive._registry_heaps import REBUILD_SLACK
+from leases._keepalive._registry_entry import REBUILD_SLACK
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection

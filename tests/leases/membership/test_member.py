@@ -32,7 +32,7 @@ from leases._membership._member import (
     pack_member,
     unpack_member,
 )
-from leases._membership._roster import Roster
+from leases._membership._members import Roster
 from tools.conformance import ROOT
 
 FORMATS = ROOT / "tests" / "formats" / "member-1"

@@ -29,7 +29,7 @@ from leases import (
 from leases._store._lease_table import LeaseTable
 from leases.memory import Retention
 from leases.memory._engine import Engine
-from leases.memory._key_index import KeyIndex
+from leases.memory._keyspace import KeyIndex
 from tests._scale import scaled
 
 if TYPE_CHECKING:

@@ -36,7 +36,7 @@ from lifecycle import (
     diagnose,
     open_runtime,
 )
-from lifecycle._diagnostics._metric_definitions import MAX_SERIES, METRICS
+from lifecycle._diagnostics._metrics import MAX_SERIES, METRICS
 from lifecycle._tasks._task import TASK_KINDS
 from tests._scale import scaled
 from tests.lifecycle._metadata import Store

@@ -33,7 +33,7 @@ from lifecycle import (
     diagnose,
     open_runtime,
 )
-from lifecycle._diagnostics._metric_definitions import MAX_SERIES, METRICS
+from lifecycle._diagnostics._metrics import MAX_SERIES, METRICS
 from tests._scale import scaled
 from tests.lifecycle._metadata import Store
 

@@ -12,8 +12,8 @@ from transport._framing._bundle import LAST, PIECE
 from transport.link import AlreadyLinked, Identity, LinkSettings, LinkSettingsInvalid, Peer, Redial, StaleIncarnation
 from transport.link._heartbeat import FailureDetector, RoundTrip
 from transport.link._inbound import ReceiveWindow
+from transport.link._links import PeerTable
 from transport.link._outbox import FRAME_OVERHEAD, Outbox, item_of
-from transport.link._peer_table import PeerTable
 from transport.wire import BundleRefused, Frame, FrameUnfit, Operation, read_bundle, read_frame
 
 # -- silence
