@@ -1,4 +1,7 @@
-"""A fair distributed lock that is bound to a lease and provides a fencing token."""
+"""Fair distributed locks that are bound to a lease and provide a fencing token.
+
+A `Claim` ties one attempt to an `async with` block. A `Mutex` is reusable, because it creates a claim for each use.
+"""
 
 from __future__ import annotations
 

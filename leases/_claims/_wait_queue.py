@@ -1,7 +1,8 @@
-"""Sans-I/O ordering of a claim's wait queue.
+"""The keys of a claim's wait queue: their stored format and their order. Sans-I/O.
 
-Each contender writes `claims/{name}/{lease}`. The key's creation revision is both its position and its fencing token,
-and the lowest holds the claim. Revisions only increase, so the first contender stays first until its key is deleted.
+Each contender writes `claims/{name}/{lease}`, whose value is a header line with a nonce, followed by the published
+value. The key's creation revision is both its position and its fencing token, and the lowest holds the claim. Revisions
+only increase, so the first contender stays first until its key is deleted.
 """
 
 from __future__ import annotations

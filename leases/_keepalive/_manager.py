@@ -1,4 +1,7 @@
-"""The lease manager, which renews leases while this process holds handles to them."""
+"""The lease manager, which renews leases while this process holds handles to them.
+
+Registration verifies a lease with an initial renewal, the probe.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The registry's records for leases, handles, backends and renewal requests."""
+"""The registry's records for leases, handles, backends and renewal requests, and the heaps that order the leases.
+
+The heaps are by renewal time and by deadline. Deletion is lazy, so a heap may hold items that are out of date.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Timing and limits for lease renewal."""
+"""The settings for lease renewal, and the timing policy that is computed from them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""A live view of a cluster's members."""
+"""A live view of a cluster's members.
+
+The sans-I/O `Roster` translates key changes into membership events, and `Members` delivers them.
+"""
 
 from __future__ import annotations
 

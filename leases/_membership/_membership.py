@@ -1,4 +1,7 @@
-"""Joining a cluster and maintaining this process's member record."""
+"""Joining a cluster and maintaining this process's member record.
+
+Creating the record is safe to retry after a lost reply.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""A live view of the keys under a prefix."""
+"""A live view of the keys under a prefix, and its queue of changes.
+
+The queue is bounded. On overflow it collapses to one `Resynced` event, so a slow reader never blocks the hub.
+"""
 
 from __future__ import annotations
 

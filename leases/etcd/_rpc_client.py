@@ -1,4 +1,7 @@
-"""Timeouts, retries, failover and authentication for etcd requests."""
+"""Timeouts, retries, failover and authentication for etcd requests.
+
+Endpoint selection is sans-I/O. All requests share one authentication token, which is refreshed when etcd rejects it.
+"""
 
 from __future__ import annotations
 

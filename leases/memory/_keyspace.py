@@ -1,4 +1,7 @@
-"""Multi-version key storage and the change log."""
+"""Multi-version key storage and the change log.
+
+Old versions of keys are kept for reads at past revisions, until compaction. Keys are sorted lazily.
+"""
 
 from __future__ import annotations
 

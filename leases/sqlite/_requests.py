@@ -1,4 +1,8 @@
-"""Requests, and the queue that passes them from Trio tasks to the worker thread."""
+"""Requests, and the queue that passes them from Trio tasks to the worker thread and back.
+
+An index of prefixes finds the watches that a changed key belongs to without visiting the others. A pipe wakes Trio from
+the worker thread, in one event loop pass less than `run_sync_soon` takes.
+"""
 
 from __future__ import annotations
 

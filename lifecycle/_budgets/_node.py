@@ -1,4 +1,4 @@
-"""Per-budget counters and the functions that charge and release them.
+"""Per-budget counters and token buckets, and the functions that charge and release them.
 
 A chain is the path from the root to a node. Operations are synchronous and check the whole chain before charging it, so
 a rejection needs no rollback.

@@ -1,4 +1,7 @@
-"""Build a diagnostics snapshot of a component and its descendants."""
+"""Build a diagnostics snapshot of a component and its descendants, with its task, schedule and metadata sections.
+
+Traversal is iterative because trees can be deep.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The Prometheus collector for the runtime. Requires the `metrics` extra."""
+"""The runtime's metrics, their samples and their Prometheus collector, which requires the `metrics` extra.
+
+Samples are derived from a diagnostics snapshot. All label values are fixed here, which bounds cardinality.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""A process pool for work that must be killed on timeout."""
+"""A process pool for work that must be killed on timeout, and the parent's side of each worker.
+
+The child's side is `_worker_main`, which runs as a program and therefore stays separate.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""Detect the number of CPUs available to the process."""
+"""Detect the memory limit of the process and the number of CPUs available to it.
+
+Both depend on the process's cgroup directories. `/proc/self/cgroup` gives its group in each hierarchy.
+`/proc/self/mountinfo` gives each hierarchy's mount point and mounted root. Both paths are relative to the process's
+cgroup namespace, so they can be joined.
+"""
 
 from __future__ import annotations
 

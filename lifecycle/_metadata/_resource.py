@@ -1,4 +1,7 @@
-"""The state of one metadata resource."""
+"""The state of one metadata resource, and its recovery.
+
+After its file is read, a resource adopts the stored generation or clears its fence.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Storage for the metadata writer: files with a generation and a checksum."""
+"""The blocking side of the metadata writer: files with a generation and a checksum, and one write in a thread.
+
+A timeout or cancellation ends the caller's wait but not the thread. At that point the write is *withdrawn* (it has not
+started and never will), *done*, or *late* (still running, and the thread reports its completion).
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The base class of metric collectors, which converts samples to prometheus-client metric families."""
+"""The base class of metric collectors, and the HTTP handler that serves one or more of them.
+
+A collector converts its samples to prometheus-client metric families.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Queue accounting and overflow policies."""
+"""Queue accounting, overflow policies, and the pushes that backpressure blocks."""
 
 from __future__ import annotations
 

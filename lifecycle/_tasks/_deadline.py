@@ -1,4 +1,4 @@
-"""The shutdown deadline, which can only move earlier."""
+"""The shutdown deadline, which can only move earlier, and a cancel scope that follows it."""
 
 from __future__ import annotations
 

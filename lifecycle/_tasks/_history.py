@@ -1,4 +1,7 @@
-"""Outcome totals and bounded report entries for finished tasks and groups."""
+"""The history of a task group, and the shutdown report that is built from it.
+
+Outcome totals are exact, and report entries are bounded. Nothing recurses, because trees can be deep.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Connect to one address, and reconnect with backoff."""
+"""Connect to one address, and reconnect with backoff. The backoff policy is sans-I/O."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The registry of a node's links, with one per peer."""
+"""The registry of a node's links, with one per peer.
+
+The sans-I/O `PeerTable` resolves duplicate connections to a peer.
+"""
 
 from __future__ import annotations
 

@@ -3,6 +3,8 @@
 It tells a release with other classes what the writer meant. It is the same for all values of a type, so it costs no
 time per value. The last outermost class instance of a value holds it, as `"__unset__": {"schema": extension 1}`,
 because readers without schemas ignore that key. The extension contains `[checksum, Shape, [Record, ...], hooks]`.
+
+Constant defaults are told apart from generated ones, such as a UUID or today's date.
 """
 
 from __future__ import annotations
