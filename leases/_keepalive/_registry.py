@@ -1,7 +1,27 @@
-"""Sans-I/O bookkeeping of leases, renewal times and deadlines.
+"""Sans-I/O bookkeeping of leases, their deadlines, and the batching and backoff of their renewals.
 
-Each lease has one entry, shared by its handles. Only `release` is thread-safe. Callbacks may reenter the registry, so
-every method finishes updating an entry before it notifies anyone.
+Invariants:
+- A lease's local deadline is the time at which its last successful renewal was sent, plus the TTL, less a margin. The
+  store starts the TTL later than that, so a running holder stops before the store expires the lease.
+- Loss is final and is reported once. A late reply cannot revive a removed entry, and an older reply cannot override a
+  newer one.
+- Each lease has one entry and one renewal schedule, shared by its handles. Releasing the last handle stops the
+  renewals, but never revokes the lease, which other processes may still keep alive.
+- Only `release` is thread-safe. Callbacks may reenter the registry, so every method finishes updating an entry before
+  it notifies anyone.
+
+Design: The caller passes in the time and performs the requests that `due` returns, so any order of replies, failures
+and timeouts can be tested without a store. `_loop` is that caller. Its clock includes system suspends, during which the
+store's TTL keeps running. Leases that are due, or nearly due, share one request per backend. A failing backend gets one
+request at a time, and failing backends together get half of the concurrency limit, so they cannot starve healthy ones.
+
+A paused process cannot be told of a loss in time. Writes that depend on a lease therefore still need a fencing token.
+
+Rejected:
+- Counting the deadline from the reply. A slow reply would put it after the expiry in the store.
+- Waiting for the store to report the loss. A holder that is cut off from the store would never stop.
+- A task and a request for each lease. Requests would grow with the number of leases, and so would retries against a
+  store that is already failing.
 """
 
 from __future__ import annotations
@@ -96,7 +116,7 @@ class Registry:
 
         A new entry is first renewed after one interval. An existing entry's deadline changes only if `proven` is true.
         """
-        self.expire(now)
+        self.expire(now)  # A new handle must not join an entry whose deadline has passed.
         uid = backend.uid
         self.admit(uid, lease_id, ttl)
         entry = self._entries.get((uid, lease_id))
@@ -305,6 +325,7 @@ class Registry:
         contributions = list(entry.contributions)
         self._remove(entry)
         self._losses += 1
+        # Mark all handles before the first callback runs, so that it sees none of them as alive.
         lost = [handle_state for handle_state in contributions if handle_state.lose(reason)]
         for handle_state in contributions:
             self._remove_handle(handle_state)

@@ -1,4 +1,28 @@
-"""The list-and-watch loop for one prefix."""
+"""The list-and-watch loop that keeps the watch hub's cache of one prefix up to date.
+
+Invariants:
+- A listing reads all its pages at one revision, and the watch starts right after that revision, so no change is lost or
+  applied twice.
+- A listing or a resumed watch is accepted only after the watch is open and a linearizable read confirms that the store
+  is the same cluster and not behind. A store that was replaced at any point is therefore detected.
+- Notifying a view never waits. A view whose queue overflows gets `Resynced` instead of the changes.
+- Store errors end the loop only if they are permanent and the first listing has not succeeded. Otherwise the cache
+  keeps its contents, `stale_since` is set, and the loop retries with backoff.
+
+Design: All views of a prefix share one watcher and one cache. After a lost stream, the watch resumes at the cached
+revision. If the store has compacted that revision or gone backward, the prefix is listed again, and views receive only
+the difference from the cache.
+
+A dead connection looks the same as a prefix that does not change, so an idle stream to a server is reopened. A periodic
+audit also compares the cache with a new listing. A local store has no connection to lose, so its streams have no timer,
+and its audits wait for the next change.
+
+Rejected:
+- A watch for each view. Every view would add a stream, a listing and a copy of the keys.
+- Resuming on the strength of the revision alone. A store that was restored from a backup may have passed the cached
+  revision again with other contents, so after an interruption the cache is compared with the store's history.
+- Reopening idle streams on local stores too. The timers alone keep a process with many idle channels busy.
+"""
 
 from __future__ import annotations
 
@@ -75,12 +99,7 @@ class _RelistRequired(Exception):
 
 
 class PrefixWatcher:
-    """The task that keeps one prefix's cache up to date.
-
-    A listing or resumption is accepted only after the watch is open and a linearizable read confirms that the store is
-    the same cluster and not behind. A store replaced at any point is therefore detected. One that was restored from a
-    backup may have passed the cached revision again, so after an interruption the cache is compared with its history.
-    """
+    """The task that keeps one prefix's cache up to date."""
 
     def __init__(self, prefix: str, shared: HubState) -> None:
         self.prefix: str = prefix
@@ -197,7 +216,7 @@ class PrefixWatcher:
                 opened = True
                 scope.deadline = float("inf")
                 self._shared.counts.opens += 1
-                now = trio.current_time()
+                now = trio.current_time()  # The status vouches only for the time at which it was requested.
                 status = await self._status()
                 if not self._following and not self._needs_list:
                     await self._verify_history()
@@ -324,6 +343,7 @@ class PrefixWatcher:
         elif self._compacted or difference.anew or difference.changes:
             self._notify(difference.changes, difference.anew)
         self._needs_list = self._store_reset = self._compacted = False
+        # The jitter keeps prefixes that were opened together from being audited together.
         self._audit_at = trio.current_time() + self._shared.settings.relist_every * self._shared.rng.uniform(0.9, 1.1)
 
     def _confirm(self, now: float) -> None:

@@ -1,4 +1,29 @@
-"""Watches. One task per store reads the log for all of them, when a hint arrives or by polling."""
+"""Watches. One task per store reads the log for all of them, when a hint arrives or by polling.
+
+Invariants:
+- Changes come only from the log. A `NOTIFY` hint decides only when the log is read, so a lost, repeated or forged hint
+  can delay a change or cause a needless read, and nothing else.
+- A watch has buffered or delivered every change up to its `position`, in revision order. Writers take their revisions
+  under one lock, so no commit can appear later at an earlier position.
+- While a watch's buffer is full, the log is not read for it, and the other watches continue.
+- A watch belongs to one epoch of the server. After a restart or failover it ends with `WatchLost` and drops its buffer,
+  which may hold commits that were undone.
+
+Design: One query serves all watches that are up to date, and a second one serves all that are catching up, so a slow
+reader does not make the others read old revisions again. Reads are at least `MIN_INTERVAL` apart.
+
+With a working `LISTEN`, the task sleeps until a hint names a watched directory. A busy writer asks for a window of
+polling instead of sending a hint for each commit (see `_hints`). Without `LISTEN`, as behind a pooler in transaction
+mode, the task polls, and slows down while nothing changes. In both cases the store's periodic status check wakes it if
+a watch is behind.
+
+Rejected:
+- Sending the changes in the notifications. Any role can listen, a payload must be shorter than 8,000 bytes, and
+  notifications are lost while a listener is disconnected.
+- A notification for each commit. Each takes a server-wide lock and wakes every listener of the database.
+- A query for each watch. The cost of polling would grow with the number of watches.
+- Revisions from a sequence. They can commit out of order and leave gaps, so a range query could skip a change.
+"""
 
 from __future__ import annotations
 
@@ -179,7 +204,7 @@ class Follower:
         try:
             while True:
                 read_at, before = trio.current_time(), self._cursor
-                self._wanted = trio.Event()
+                self._wanted = trio.Event()  # Replace it before reading, so that a hint during the read is not lost.
                 active = [watch for watch in self._watches if not watch.is_full]
                 behind = [watch for watch in active if watch.position < self._cursor]
                 if current := [watch for watch in active if watch.position >= self._cursor]:
@@ -237,6 +262,7 @@ class Follower:
         if restarted := [watch for watch in watches if watch.epoch != epoch]:
             self._end(restarted, "the server has restarted or failed over")
             self._listener.reconnect()
+        # One lookup per prefix length finds the watches of a key without visiting the others.
         lengths = sorted({len(prefix) for prefix in by_prefix})
         size = 0
         for _ in range(count):

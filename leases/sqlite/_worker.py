@@ -1,4 +1,29 @@
-"""The thread that runs all SQL of a store: group commit, reads, lease expiry and polling for watches."""
+"""The thread that runs all SQL of a store: group commit, reads, lease expiry and polling for watches.
+
+Invariants:
+- A write completes only after its transaction has committed. A read sees every commit that preceded its call.
+- A group's requests stay queued until the write lock is held, so one that times out waiting for the lock has had no
+  effect.
+- One request cannot fail the others in its group. If a group fails before its commit, or because the disk is full, its
+  requests are retried one at a time.
+- The thread never blocks on the write lock. Reads and watches continue while another process holds it.
+- After SQLite reports corruption, every request fails, because writing could spread the damage.
+
+Design: The fsync dominates the cost of a small write. The writes that queue up during one commit therefore share the
+next transaction and its fsync. Each step commits one group of writes, then serves reads and watches from one snapshot.
+
+SQLite does not announce the commits of other processes. Waiting watches are woken by the signal in `_commit_signal`,
+which is only a hint, and otherwise by polling `PRAGMA data_version`. While the store is busy, they are read in batches
+instead of once per commit. No process is special: whichever one writes or finds an expired lease deletes it.
+
+Rejected:
+- A delay to collect larger groups. It would slow down a lone writer, and under load the previous commit already
+  provides that delay.
+- SQLite's busy timeout. It sleeps inside the call, which would stall this store's reads and prevent a timed-out write
+  from being withdrawn.
+- A thread for each call. SQLite allows one writer at a time, so the calls would compete for the lock and each pay for
+  an fsync.
+"""
 
 from __future__ import annotations
 
@@ -151,6 +176,7 @@ class SqliteWorker:
         try:
             database = self._open()
             database.prepare_write()
+            # A lone statement is its own transaction, which saves the BEGIN and the COMMIT.
             if self.locked_since is None and (single := self._queue.take_statement()) and single.statement:
                 group, committing = [single], True
                 single.result = database.autocommit(*single.statement)
@@ -178,7 +204,7 @@ class SqliteWorker:
             self._fail(group, error, committing=committing)
         else:
             self._queue.complete(group)
-            if group and group[0].operation != "keep_alive":
+            if group and group[0].operation != "keep_alive":  # Renewals alone must not keep the polling fast.
                 self._changed_at = time.monotonic()
         return False
 

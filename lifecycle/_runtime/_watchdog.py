@@ -1,10 +1,27 @@
 """Enforce the shutdown deadline from a thread, so that it holds while the event loop is blocked.
 
-Python runs signal handlers only between bytecodes of the main thread, so a handler cannot see a signal that arrives
-during a C call such as a database query. The interpreter does write every signal number to its wakeup descriptor
-immediately. The watchdog takes over that descriptor and forwards what it reads to the previous owner.
+Invariants:
+- The deadline counts from the arrival of the first signal, not from when the event loop notices it. It only moves
+  earlier; only `postpone` delays the exit.
+- Once the time is up, nothing that can block runs in the watchdog thread. A second thread writes the report, and the
+  process exits after `OUTPUT_TIMEOUT` whether or not it has finished.
+- The previous signal handlers and wakeup descriptor still receive every signal, and are restored on exit.
+- All times are real time (`time.monotonic`).
 
-All times in this module are real time (`time.monotonic`).
+Design: Python runs signal handlers only between bytecodes of the main thread, so a handler cannot see a signal that
+arrives during a C call such as a database query. The interpreter does write every signal number to its wakeup
+descriptor immediately. The watchdog takes over that descriptor and forwards what it reads to the previous owner. It
+waits `GRACE` seconds past the deadline, because a responsive event loop writes a better report than a thread, which
+cannot safely walk the task tree.
+
+C code that holds the GIL starves the watchdog thread too. For that case, the Python signal handler arms a
+`faulthandler` timer as a backstop.
+
+Rejected:
+- A Trio deadline alone. It cannot fire while a task blocks the event loop.
+- `faulthandler` alone. It always exits with status 1 and publishes no report. A process also has only one such timer,
+  which test runners use.
+- `sys.exit` or an exception. In a thread they end only that thread, and a normal exit would wait for the blocked code.
 """
 
 from __future__ import annotations
@@ -137,7 +154,7 @@ class DeadlineWatchdog:
 
     def _wake(self) -> None:
         with suppress(OSError):  # full, so the thread wakes anyway, or already closed
-            self._writer.send(b"\0")
+            self._writer.send(b"\0")  # No signal has the number 0.
 
     def _handle(self, number: int, frame: FrameType | None) -> None:
         if len(self._handled) < 2:
@@ -197,7 +214,7 @@ class DeadlineWatchdog:
             reporter = threading.Thread(target=self._report, name="tenure-shutdown-report", daemon=True)
             reporter.start()
             reporter.join(OUTPUT_TIMEOUT)
-        finally:
+        finally:  # Exit even if no thread can be started.
             os._exit(self._status)
 
     def _report(self) -> None:

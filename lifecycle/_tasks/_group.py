@@ -1,10 +1,27 @@
-"""Task groups: nurseries with admission control and outcome accounting.
+"""Task groups: nurseries with admission control, outcome accounting and a graceful shutdown.
 
-A group's nursery is opened on the first spawn by a host task in the parent's nursery. An unused group therefore costs
-no nursery, and no nursery is entered in the caller's frame.
+Invariants:
+- A task is registered before it starts, and `settle` counts its outcome exactly once.
+- A group completes only when it is closed and has no tasks or child groups. It never reopens.
+- `close` rejects new tasks in the whole subtree before it notifies any task or callback, so a stop callback cannot
+  start work in a sibling group. The exception is a group that a task owns, which that task closes.
+- A shutdown deadline only moves earlier, and a subtree's deadline is never later than its ancestors'.
 
-Trio recurses through nested nurseries and fails at a few hundred levels. Groups deeper than `MAX_NURSERY_DEPTH` share
-their ancestor's nursery and use separate cancel scopes. All tree traversal here is iterative.
+Design: A Trio nursery ends with the block that opened it, but a component must start tasks from anywhere and outlive
+the call that created it. A host task in the parent's nursery therefore holds each group's nursery open. It starts at
+the first spawn, so an unused group costs no task, and spawns wait in `_pending` until it runs.
+
+A shutdown has two deadlines. Tasks may finish on their own until `work`, when they are cancelled, and may clean up
+until `end`. Trio cannot kill a task that is shielded or ignores cancellation, so the report lists whatever still runs
+then as leaked.
+
+Rejected:
+- Letting a task's exception propagate through the nursery. That would cancel the other tasks at once, without a drain.
+  The exception poisons the group instead, and the runtime decides whether to shut down.
+- A timeout for each level. The timeouts of nested components would add up to more than the process is given.
+- One nursery per level at any depth. Trio recurses through nested nurseries and fails at a few hundred levels, so
+  groups below `MAX_NURSERY_DEPTH` share an ancestor's nursery and use separate cancel scopes. For the same reason,
+  every traversal here is iterative.
 """
 
 from __future__ import annotations
@@ -44,7 +61,7 @@ MAX_NURSERY_DEPTH = 100
 """Groups nested deeper than this share the nursery of their ancestor at this level."""
 
 MAX_FINAL_YIELDS = 512
-"""Scheduler turns that cancelled tasks get to finish after the final deadline."""
+"""Scheduler passes that cancelled tasks get to finish after the final deadline."""
 
 _log = get_logger("tenure.lifecycle")
 
@@ -336,7 +353,7 @@ class TaskGroup:
     # -- the nursery
 
     def _launch(self, fn: Callable[..., Awaitable[object]], args: tuple[object, ...]) -> None:
-        if self._pending is not None:
+        if self._pending is not None:  # The host task is scheduled but has not opened the nursery yet.
             self._pending.append((fn, args, copy_context()))
         elif self.level > MAX_NURSERY_DEPTH:
             anchor: TaskGroup = self
@@ -389,7 +406,7 @@ class TaskGroup:
                 group._shared_nursery.done.set()
             if group._release_nursery is not None:
                 group._release_nursery.set()
-                return
+                return  # The host task calls this again once the nursery has closed.
             group._over = True
             group.state = "completed"
             if group._empty is not None:
@@ -498,7 +515,7 @@ class TaskGroup:
     def _seal(top: TaskGroup, now: float) -> list[TaskGroup]:
         """Close the whole subtree to new tasks before any task or callback is notified."""
         sealed = [top]
-        for group in sealed:
+        for group in sealed:  # The list grows as it is read, which visits parents first without recursion.
             if group.state in ("open", "poisoned"):
                 group.state = "closing"
                 group._closing_at = now
@@ -570,7 +587,7 @@ class TaskGroup:
             self.close("kill")
             await self._wait_until(deadline, lambda: deadline.end)
             await yield_until(lambda: self._over)
-        if self._report is None:
+        if self._report is None:  # A concurrent call may have finished first.
             self._report = self.report(reason)
         return self._report
 

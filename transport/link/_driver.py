@@ -1,4 +1,29 @@
-"""The reader, writer and heartbeat tasks of a link."""
+"""The connection of a link: its reader, writer and heartbeat tasks.
+
+Invariants:
+- Only the writer task waits to write, and the reader waits only for input. Two peers with full send buffers therefore
+  cannot deadlock.
+- At most one write is in progress. Other tasks write only while the writer is parked, and without waiting. What the
+  socket does not take goes to `unsent`, which is written before anything else.
+- Until the handshake has authenticated the peer, input is limited in bytes and in time, and no frame is sent or
+  delivered.
+- Any received byte counts as a sign of life, so a large frame on a slow network is not taken for a dead peer.
+
+Design: The handshake, queues, flow control and failure detector are sans-I/O, and this module moves their bytes. During
+a burst, the writer yields for up to `BATCH_DELAY` so that many frames share one system call.
+
+With one request in flight there is nothing to batch, and the stream's methods cost much more than their system calls:
+every write takes a scheduler pass, and every read starts with an attempt that finds no data. On a plain socket,
+`DirectSocket` therefore waits before it reads, and replies and sequential requests are written by the task that posts
+them. Other streams, such as TLS, always use the writer task.
+
+Rejected:
+- Writing pongs and close replies from the reader, as trio-websocket does. A reader that waits to write stops reading,
+  and its peer may be doing the same.
+- Applying backpressure by not reading. It would also hold up heartbeats and control frames, so bulk frames use credits
+  instead.
+- Sending a close frame when a link is aborted. The peer would discard a session that a reconnect could resume.
+"""
 
 from __future__ import annotations
 
@@ -107,11 +132,7 @@ class MeteredStream(trio.abc.Stream):
 
 @final
 class LinkDriver:
-    """The I/O driver of one WebSocket, which implements `WebsocketCallbacks`.
-
-    Only the writer task waits to write, and the reader waits only for input. Two peers with full send buffers therefore
-    cannot deadlock. `state` determines when the link closes.
-    """
+    """The I/O driver of one WebSocket, which implements `WebsocketCallbacks`. `state` determines when it closes."""
 
     def __init__(
         self,
@@ -274,7 +295,7 @@ class LinkDriver:
     async def _write(self) -> None:
         try:
             while True:
-                if self._outbox.control.posted > self._posted + 1:
+                if self._outbox.control.posted > self._posted + 1:  # Two or more new frames indicate a burst.
                     await self._wait_for_batch()
                 self._posted = self._outbox.control.posted
                 data = b"" if self._send_nowait() else self._next()
