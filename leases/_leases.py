@@ -38,6 +38,14 @@ class Leases:
 
     `store`, `manager` and `hub` expose the components. If you construct it directly, omitted components are created,
     and you must run the manager and the hub.
+
+    Example::
+
+        async with open_leases("embedded:") as leases:
+            async with leases.claim("nightly-report") as first:
+                pass  # No other process holds this lock now.
+            async with leases.claim("nightly-report") as second:
+                assert second.token > first.token  # Fencing tokens only increase.
     """
 
     def __init__(
@@ -106,6 +114,13 @@ async def open_leases(
     `keepalive` and `name` configure the manager. Exceptions from the body propagate unchanged. On exit, remaining
     handles are lost with reason *unkept*, and their keys expire after the TTL. To run the components under a supervisor
     instead, use `actors.keepalive`.
+
+    Example::
+
+        async with open_leases("sqlite:leases.db") as leases:
+            lease = await leases.grant(ttl=10)  # It is renewed in the background.
+            await leases.store.put("workers/a", b"ready", lease=lease.lease_id)
+            assert await leases.store.count("workers/") == 1
     """
     require_trio("open_leases")
     async with open_store(where, limits=limits) as store:

@@ -45,6 +45,15 @@ class Budget:
 
     A reservation is charged atomically to this budget and all its ancestors. Create a tree with `Budget.root` and use
     it only in the Trio thread. A child lives as long as its tree; use `key` for a budget that can be removed.
+
+    Example::
+
+        memory = Budget.root("memory", bytes=1000)
+        uploads, exports = memory.child("uploads"), memory.child("exports")
+        with await uploads.acquire(800):
+            assert exports.try_reserve(300) is None  # The children share the root's limit.
+        with exports.reserve(300):
+            assert uploads.try_reserve(800) is None
     """
 
     __slots__ = ("chain_",)

@@ -32,6 +32,15 @@ def persist(layer: FileLayer, target: Path, data: FileData, *, mode: int | None 
 
     Raises `PersistFailed`, which reports whether the target may have changed. The temporary file is removed if
     possible. After a crash, `sweep_temporaries` removes it.
+
+    Example::
+
+        from pathlib import Path
+
+        target = Path("state/offsets.json").absolute()
+        async with open_runtime() as context:
+            await context.lanes.storage_io.run(persist, LocalFiles(), target, b'{"orders": 7}')
+        assert target.read_bytes() == b'{"orders": 7}'
     """
     write = _AtomicWrite(target)
     try:

@@ -46,7 +46,17 @@ class BlockingTask:
 
 @attrs.frozen(eq=False, repr=False)
 class ShutdownReport:
-    """An immutable report on the shutdown of a component and its descendants. Compares by value."""
+    """An immutable report on the shutdown of a component and its descendants. Compares by value.
+
+    Example::
+
+        async with open_runtime() as context:
+            uploads = context.component("uploads")
+            uploads.group.spawn(trio.sleep, 0.01)
+            report = await uploads.group.shutdown(within=5)
+        assert report.is_healthy()
+        assert report.totals().completed == 1
+    """
 
     name: str
     reason: str | None = None

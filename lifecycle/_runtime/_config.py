@@ -30,7 +30,16 @@ OnOverrun = Literal["exit", "wait"]
 
 @attrs.frozen
 class RuntimeConfig:
-    """The settings of a runtime. The constructor does not validate; `Runtime.plan` reports all errors together."""
+    """The settings of a runtime. The constructor does not validate; `Runtime.plan` reports all errors together.
+
+    Example::
+
+        config = RuntimeConfig(name="orders", shutdown_within=10, signals=False)
+        assert config.mistakes() == ()
+        async with open_runtime(config) as context:
+            pass
+        assert context.runtime.report.name == "orders"
+    """
 
     name: str = "tenure"
     """The runtime's name in logs and in the report."""

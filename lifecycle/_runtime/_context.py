@@ -33,6 +33,18 @@ class ServiceContext:
 
     Get one from the runtime or from `component`. Each child has its own task group and can be stopped independently.
     Dropping a context does not stop its tasks.
+
+    Example::
+
+        async def flush_on_stop(context):
+            await context.stopping.wait()
+            flushed.append(context.path)
+
+        flushed = []
+        async with open_runtime() as root:
+            cache = root.component("cache")
+            cache.group.spawn_service(flush_on_stop, cache)
+        assert flushed == ["/cache"]
     """
 
     __slots__ = ("_group", "_lanes", "_runtime")

@@ -32,7 +32,16 @@ _log = get_logger("tenure.lifecycle")
 
 @final
 class Runtime:
-    """A single-use runtime that calls `trio.run`. Create it with `Runtime.plan(config).build()`."""
+    """A single-use runtime that calls `trio.run`. Create it with `Runtime.plan(config).build()`.
+
+    Example::
+
+        async def main(context):
+            context.group.spawn(trio.sleep, 0.01)
+
+        report = Runtime.plan(RuntimeConfig(name="orders")).build().run(main)
+        assert report.is_healthy()  # The shutdown waited for the task.
+    """
 
     def __init__(self, plan: RuntimePlan, clock: trio.abc.Clock | None = None) -> None:
         self._ran = True  # suppress the __del__ warning if construction fails

@@ -68,6 +68,15 @@ class Cron:
     `jitter` delays each run by up to that many seconds, and must not exceed the shortest interval between ticks. The
     delay depends only on the schedule's name and the tick, so a schedule that starts during it still makes that run.
     Raises `InvalidSchedule`, or `CronUnavailable` without the `cron` extra.
+
+    Example::
+
+        from datetime import datetime
+
+        weekdays = Cron("30 9 * * MON-FRI", zone="Europe/Berlin")
+        saturday = datetime.fromisoformat("2030-01-05T12:00+01:00")
+        monday = datetime.fromisoformat("2030-01-07T09:30+01:00")
+        assert weekdays.after(saturday.timestamp()) == monday.timestamp()
     """
 
     expression: str

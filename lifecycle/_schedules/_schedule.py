@@ -46,6 +46,17 @@ class Schedule:
 
     Counters, tick position and pause state persist across calls to `run`. The `missed` policy handles ticks that
     occurred in between.
+
+    Example::
+
+        pending = ["a", "b", "c"]
+
+        async def send_next():
+            pending.pop()
+            return None if pending else ScheduleControl.STOP
+
+        await Schedule("outbox", send_next, FixedDelay(0.01)).run()
+        assert pending == []
     """
 
     __slots__ = (

@@ -113,6 +113,18 @@ class FixedRate:
     Slow or late runs do not shift later ticks. Each run is delayed by up to `jitter` seconds (at most `period`),
     derived deterministically from the schedule's name and the tick number. Raises `InvalidSchedule` for a period below
     one millisecond.
+
+    Example::
+
+        async def sample():
+            times.append(trio.current_time())
+            if len(times) == 3:
+                schedule.stop()
+
+        times, start = [], trio.current_time()
+        schedule = Schedule("sample", sample, FixedRate(0.02, initial_delay=0.01))
+        await schedule.run()
+        assert times[2] - start > 0.04  # The ticks are at 0.01, 0.03 and 0.05 s.
     """
 
     period: float = attrs.field(converter=to_seconds)
