@@ -36,7 +36,7 @@ class Listener:
         self.subscribers: list[Callable[[bytes], None]] = []
         self.is_listening: bool = False
         self._url = url
-        self._turn = trio.Lock()
+        self._running = trio.Lock()
         self._session = trio.CancelScope()
 
     def reconnect(self) -> None:
@@ -45,7 +45,7 @@ class Listener:
 
     async def run(self) -> None:
         """Listen until cancelled. Each store has such a task, and the next takes over when one closes."""
-        async with self._turn:
+        async with self._running:
             failures = 0
             while True:
                 began = trio.current_time()

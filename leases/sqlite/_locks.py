@@ -95,7 +95,7 @@ class FileLocks:
     def begin_close(self, connection: Connection) -> None:
         """If the file has no other user, let `connection` merge and delete the log under an OFD lock."""
         with suppress(OSError, SqliteError):  # The log then stays, which is safe.
-            if self._has_log and self._wait_for_turn():
+            if self._has_log and self._lock_for_closing():
                 self._take_exclusive_lock(connection)
 
     def end_close(self) -> None:
@@ -144,7 +144,7 @@ class FileLocks:
         if self._index is not None:
             self._verify(self._index, slice(32, 40), slice(128, 132))  # the salt, and nBackfillAttempted
 
-    def _wait_for_turn(self) -> bool:
+    def _lock_for_closing(self) -> bool:
         """Wait up to a second until no other connection is opening or closing."""
         for _ in range(_CLOSE_ATTEMPTS):
             with suppress(BlockingIOError):

@@ -78,6 +78,6 @@ class DiagnosticsSampler:
     def page(self) -> tuple[int, str, bytes]:
         """Return the HTTP status, content type and JSON snapshot, for `pages` of `transport.HttpServer`.
 
-        Do not expose the page publicly if the options include names.
+        Do not expose this handler publicly if the options include names.
         """
         return 200, "application/json", self.sample().to_json().encode()

@@ -128,7 +128,7 @@ class OpenFile(Protocol):
 class FileLayer(Protocol):
     """The file system operations needed for durable storage.
 
-    Every method blocks and may raise `OSError`; call it in a lane or worker thread. Calls on different files may run
+    Every method blocks and may raise `OSError`; call it in a worker thread. Calls on different files may run
     concurrently. `create`, `rename`, `remove` and `make_directory` are durable only after `sync_directory` of the
     parent returns.
     """

@@ -28,7 +28,7 @@ def persist(layer: FileLayer, target: Path, data: FileData, *, mode: int | None 
     old file. A symbolic link, even a dangling one, is followed and left in place. Link loops and non-regular files are
     rejected.
 
-    Blocks; run it in a lane, and serialize calls for the same target.
+    Blocks; run it in a thread pool, and serialize calls for the same target.
 
     Raises `PersistFailed`, which reports whether the target may have changed. The temporary file is removed if
     possible. After a crash, `sweep_temporaries` removes it.

@@ -59,7 +59,7 @@ _log = get_logger("tenure.lifecycle")
 
 
 class RunBlocking(Protocol):
-    """An async callable that runs `fn(*args)` in a lane or thread and returns its result."""
+    """An async callable that runs `fn(*args)` in a worker thread and returns its result."""
 
     def __call__(self, fn: Callable[[*Ts], T], /, *args: *Ts) -> Awaitable[T]: ...
 
@@ -133,7 +133,7 @@ class MetadataWriter:
         settings: MetadataSettings | None = None,
         store: MetadataStore | None = None,
     ) -> MetadataWriter:
-        """Create a writer that uses the runtime's target registry, root budget and metadata lane.
+        """Create a writer that uses the runtime's target registry, root budget and `metadata_io` thread pool.
 
         It takes a drain lease, so it can flush during shutdown. Run it with `start(context.group)` or in an actor.
         Raises `LaneClosed` if the component is already stopping.
@@ -261,7 +261,7 @@ class MetadataWriter:
         refusal: Exception | None = None
         try:
             await self._run_blocking(job)
-        except Exception as exc:  # the lane rejected the call or timed out
+        except Exception as exc:  # the thread pool rejected the call or timed out
             refusal = exc
         except BaseException:
             self._leave(job, lambda: self._queue.withdraw(work))
@@ -315,7 +315,7 @@ class MetadataWriter:
             loaded(self._queue, entry, content.generation, digest)
             return content
         except BaseException as exc:
-            # A timeout or a full lane says nothing about the file, so it matters only if the content is unknown.
+            # A timeout or a full pool says nothing about the file, so it matters only if the content is unknown.
             if isinstance(exc, (EnvelopeCorrupt, EnvelopeUnreadable, FormatTooNew)) or not entry.highest:
                 entry.unreadable = type(exc).__name__
             raise

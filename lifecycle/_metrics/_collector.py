@@ -69,7 +69,7 @@ class Collector:
 
     def render(self) -> tuple[str, bytes]:
         """Return the content type and body of the Prometheus text exposition."""
-        _, content_type, body = MetricsPage((self,))()
+        _, content_type, body = MetricsHandler((self,))()
         return content_type, body
 
     @property
@@ -78,7 +78,7 @@ class Collector:
 
         Use `metrics_page` to serve several collectors together.
         """
-        return MetricsPage((self,))
+        return MetricsHandler((self,))
 
     # -- Trio thread
 
@@ -136,7 +136,7 @@ def metrics_page(*collectors: Collecting) -> Callable[[], tuple[int, str, bytes]
     Collectors of the same class are distinguished by a name label, so give systems, nodes and managers unique names.
     A series that would still repeat an earlier one gets the label `collector`: its collector's position, from 1.
     """
-    return MetricsPage(collectors)
+    return MetricsHandler(collectors)
 
 
 @attrs.frozen
@@ -150,8 +150,8 @@ class _Families:
 
 
 @attrs.frozen(eq=False)
-class MetricsPage:
-    """An HTTP page in the Prometheus text format, written by prometheus-client."""
+class MetricsHandler:
+    """An HTTP handler for the Prometheus text format, written by prometheus-client."""
 
     collectors: tuple[Collecting, ...]
 
@@ -159,7 +159,7 @@ class MetricsPage:
         return _response(self._steps())
 
     async def render_async_(self) -> tuple[int, str, bytes]:
-        """Render the page with a checkpoint after each step. The HTTP server prefers this to a plain call."""
+        """Render the response with a checkpoint after each step. The HTTP server prefers this to a plain call."""
         parts: list[bytes] = []
         for part in self._steps():
             parts.append(part)

@@ -159,7 +159,7 @@ class BudgetedQueue(QueueState[T]):
         if not special and self._fast_path and not self._receivers and self._put(item, nbytes):
             return ENQUEUED
         self._check(item, nbytes)
-        return await self._push_in_turn(item, nbytes, control, deadline)
+        return await self._push_waiting(item, nbytes, control, deadline)
 
     def _put(self, item: T, nbytes: int) -> bool:
         """Try the fast path. Return False, with nothing changed, if it does not apply."""
@@ -174,7 +174,7 @@ class BudgetedQueue(QueueState[T]):
         self._items.append((item, nbytes, 1, False, self._tree.clock()))
         return True
 
-    async def _push_in_turn(self, item: T, nbytes: int, control: bool, deadline: float) -> Pushed:
+    async def _push_waiting(self, item: T, nbytes: int, control: bool, deadline: float) -> Pushed:
         assert self._wait is not None
         if self._closed:
             raise self._reject(item, QueueClosed(self.path, self._slow)).error

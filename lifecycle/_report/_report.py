@@ -26,14 +26,14 @@ class RemainingTask:
 
 
 BlockingState = Literal["queued", "running", "timed_out_still_running"]
-"""The state of a lane call. `timed_out_still_running` means that its caller has stopped waiting."""
+"""The state of a blocking call. `timed_out_still_running` means that its caller has stopped waiting."""
 
 BLOCKING_STATES: tuple[BlockingState, ...] = ("queued", "running", "timed_out_still_running")
 
 
 @attrs.frozen
 class BlockingTask:
-    """A blocking call in a lane that had not returned when the report was made."""
+    """A blocking call in a thread or process pool that had not returned when the report was made."""
 
     name: str
     lane: str
@@ -104,11 +104,11 @@ class ShutdownReport:
 
     @property
     def blocking_still_running(self) -> int:
-        """The number of unfinished lane calls in this node and its descendants."""
+        """The number of unfinished blocking calls in this node and its descendants."""
         return self._still_blocking
 
     def is_healthy(self) -> bool:
-        """Return whether the subtree has no failed, panicked, timed-out or leaked tasks and no unfinished lane
+        """Return whether the subtree has no failed, panicked, timed-out or leaked tasks and no unfinished blocking
         calls."""
         return self._totals.is_healthy() and not self._still_blocking
 

@@ -75,10 +75,10 @@ class RuntimeConfig:
     loop is blocked past the deadline, it is called from another thread and has one second to return."""
 
     parallelism: int | None = None
-    """The CPU count used to size the lanes. By default it is detected from CPU affinity and cgroup quotas."""
+    """The CPU count used to size the thread pools. By default it is detected from CPU affinity and cgroup quotas."""
 
     lanes: LaneSettings | None = None
-    """The lane limits. By default they are derived from `parallelism`."""
+    """The limits of the thread pools. By default they are derived from `parallelism`."""
 
     memory_limit: int | None = None
     """The process memory limit in bytes.

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 @final
 class RuntimeResources:
-    """The runtime's memory limit, root budget, lanes and metadata registry, available as `context.resources`.
+    """The runtime's memory limit, root budget, thread pools and metadata registry, available as `context.resources`.
 
     Limits are fixed at construction. The objects are created on first use, so unused features are not imported.
     """
@@ -48,7 +48,7 @@ class RuntimeResources:
             parallelism = available_parallelism() if config.parallelism is None else config.parallelism
             lanes = LaneSettings.for_parallelism(parallelism)
         self.lane_settings: LaneSettings = lanes
-        """The limits of the blocking lanes."""
+        """The limits of the thread pools."""
         self._key_capacity = config.budget_keys
         self._target_capacity = config.metadata_targets
         self._owner: trio.lowlevel.TrioToken | None = None
@@ -85,7 +85,7 @@ class RuntimeResources:
 
     @property
     def lanes_in_use(self) -> Lanes | None:
-        """The lanes, or None if they have not been created."""
+        """The thread pools, or None if they have not been created."""
         return self._lanes
 
     @property

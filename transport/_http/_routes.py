@@ -24,21 +24,21 @@ _log = get_logger("tenure.transport")
 
 @final
 class HttpRoutes:
-    """A routing table of pages (GET and HEAD) and actions (POST)."""
+    """A routing table of handlers for GET and HEAD, and of actions, which handle POST."""
 
-    def __init__(self, pages: Mapping[str, HttpPage], actions: Mapping[str, HttpPage]) -> None:
-        self._pages = dict(pages)
+    def __init__(self, handlers: Mapping[str, HttpPage], actions: Mapping[str, HttpPage]) -> None:
+        self._handlers = dict(handlers)
         self._actions = dict(actions)
 
     async def answer(self, request: HttpRequest, token: AdminToken | None) -> HttpResponse:
         """Return the response. Raises only `Cancelled`. Without a token, every POST is rejected."""
-        page, action = self._pages.get(request.path), self._actions.get(request.path)
-        if page is None and action is None:
+        handler, action = self._handlers.get(request.path), self._actions.get(request.path)
+        if handler is None and action is None:
             return error_response(404)
-        if page is not None and request.method in ("GET", "HEAD"):
-            return await self._call_handler(page, request.path)
+        if handler is not None and request.method in ("GET", "HEAD"):
+            return await self._call_handler(handler, request.path)
         if action is None or request.method != "POST":
-            allowed = [*(("GET", "HEAD") if page is not None else ()), *(("POST",) if action is not None else ())]
+            allowed = [*(("GET", "HEAD") if handler is not None else ()), *(("POST",) if action is not None else ())]
             return error_response(405, (("Allow", ", ".join(allowed)),))
         if token is None:
             return error_response(403)
@@ -47,11 +47,11 @@ class HttpRoutes:
         return await self._call_handler(action, request.path)
 
     @staticmethod
-    async def _call_handler(page: HttpPage, path: str) -> HttpResponse:
+    async def _call_handler(handler: HttpPage, path: str) -> HttpResponse:
         try:
-            # A large page, such as the metrics, can let other tasks run while it is rendered.
-            render = getattr(page, "render_async_", None)
-            status, content_type, body = page() if render is None else await render()
+            # A handler with a large response, such as the metrics, can let other tasks run while it renders.
+            render = getattr(handler, "render_async_", None)
+            status, content_type, body = handler() if render is None else await render()
             return HttpResponse(status, content_type, body)
         except Exception as error:
             report_caught(error, f"the HTTP handler for {path}")

@@ -134,7 +134,7 @@ class HttpSite:
         if not (name == "localhost" or name in self.hosts or is_ip_address(without_brackets(name))):
             return 421
         origin = request.header(b"origin")
-        # A proxy may have replaced the Host header, so it can differ from the page's own origin. Files are public.
+        # A proxy may have replaced the Host header, so it can differ from the browser's origin. Files are public.
         is_exempt = request.path in self.files or request.header(b"sec-fetch-site") == b"same-origin"
         if origin is not None and not is_exempt:
             asked_by = origin.decode("latin-1").lower().partition("://")[2]
@@ -146,7 +146,7 @@ class HttpSite:
     def _is_same_origin(self, request: HttpRequest) -> bool:
         """Check a request that a cookie may have authorized.
 
-        Unlike `_refused`, this ignores `X-Forwarded-Host`, which any page can set if the application allows CORS.
+        Unlike `_refused`, this ignores `X-Forwarded-Host`, which any website can set if the application allows CORS.
         """
         if (site := request.header(b"sec-fetch-site")) is not None:
             return site == b"same-origin"

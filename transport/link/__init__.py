@@ -1,8 +1,8 @@
 """Authenticated connections between nodes, with heartbeats and flow control.
 
-A `Link` carries frames over one WebSocket on any Trio stream. It has a control lane and a bulk lane, so large payloads
-do not block small messages. `Links` keeps one link per peer, a `Dialer` connects and reconnects, and an `Acceptor`
-listens. The handshake, queues, flow control and failure detector are sans-I/O; `_driver` runs them.
+A `Link` carries frames over one WebSocket on any Trio stream. It has two priorities, control and bulk, so large
+payloads do not block small messages. `Links` keeps one link per peer, a `Dialer` connects and reconnects, and an
+`Acceptor` listens. The handshake, queues, flow control and failure detector are sans-I/O; `_driver` runs them.
 """
 
 from __future__ import annotations

@@ -128,7 +128,7 @@ class Dialer:
                 with self._waits:
                     await trio.sleep(pause)
                     if self._node is not None:
-                        await self._wait_turn(self._node)
+                        await self._wait_until_unlinked(self._node)
                     self.dials += 1
                     link = await self._connected()
                 if link is not None:
@@ -142,7 +142,7 @@ class Dialer:
         self._is_stopped = True
         self._waits.cancel()
 
-    async def _wait_turn(self, node: str) -> None:
+    async def _wait_until_unlinked(self, node: str) -> None:
         """Wait until `node` has no link and has not dialed within `yields` seconds."""
         await self._links.gone(node)
         while self._yields:

@@ -182,7 +182,7 @@ class LinkDriver:
         self.sent = 0
         """The number of bytes written."""
         self._posted = 0
-        """The control lane's frame count at the writer's last check."""
+        """The control queue's frame count at the writer's last check."""
         self._is_sequential = False
         """Whether a single frame has just arrived. The next one out is then unlikely to start a batch."""
 

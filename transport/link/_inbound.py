@@ -19,10 +19,10 @@ _CONTROL: Final = Lane.CONTROL  # Enum member lookup is too slow for the hot pat
 
 @final
 class ReceiveWindow:
-    """The receive window of the bulk lane.
+    """The receive window for bulk frames.
 
-    Credit for held bytes is withheld until they are released, so a slow consumer applies backpressure to the bulk lane
-    without blocking the control lane.
+    Credit for held bytes is withheld until they are released, so a slow consumer applies backpressure to bulk frames
+    without blocking control frames.
     """
 
     __slots__ = ("_held", "_received", "_size")

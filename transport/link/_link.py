@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from ..wire import Frame
-    from ._outbox import Item, LaneQueue
+    from ._outbox import Item, SendQueue
     from ._settings import Identity, Peer
 
 
@@ -35,7 +35,7 @@ class LinkStats:
     """A snapshot of a link's traffic counters and queue sizes."""
 
     frames_sent: int
-    """Frames written fully or partly, in both lanes."""
+    """Frames written fully or partly, from both queues."""
 
     frames_expired: int
     """Frames dropped from the send queue because their deadline passed or the peer's size limit was lower."""
@@ -46,11 +46,11 @@ class LinkStats:
 
     bytes_received: int
     control_queued: int
-    """Bytes queued in the control lane."""
+    """Bytes in the control queue."""
 
     bulk_queued: int
     credit: int
-    """Bytes that may be sent in the bulk lane before the peer grants more."""
+    """Bytes of bulk frames that may be sent before the peer grants more."""
 
     round_trip: float | None
     """The smoothed round-trip time in seconds, or None until measured."""
@@ -66,8 +66,8 @@ class Link:
     Args:
         stream: Any Trio stream, already encrypted if required. The link closes it.
         me: The local node's identity.
-        receive: Called as `receive(link, frame, lane)` by the reader task, in lane order. It must return quickly. An
-            exception closes the link.
+        receive: Called as `receive(link, frame, lane)` by the reader task. Frames of one priority arrive in order.
+            It must return quickly. An exception closes the link.
         dials: Whether this side opened the connection. The peer must pass the opposite.
         mask: Whether the dialer uses random WebSocket masks. Disable it to save CPU time if no intermediary can see the
             plaintext (Unix sockets, loopback, TLS).
@@ -216,7 +216,7 @@ class Link:
     # -- sending and closing
 
     def post(self, frame: bytes | Frame, lane: Lane = Lane.CONTROL) -> int:
-        """Queue a frame without blocking, and return its number for `has_left`.
+        """Queue a frame without blocking, and return its number for `has_left`. `lane` is the frame's priority.
 
         A `Frame` whose deadline (in Trio time) passes in the queue is dropped and passed to `expired`. Bytes are sent
         unchanged. Frames posted early wait for the handshake. An idle link may write the frame before this returns.
@@ -247,7 +247,7 @@ class Link:
         return number
 
     def unsent_(self) -> list[bytes]:
-        """Return the frames that were not completely written, control lane first."""
+        """Return the frames that were not completely written, control frames first."""
         items = (*self._outbox.control.frames, *self._outbox.bulk.frames)
         return [item if isinstance(item, bytes) else item.leave(trio.current_time()) for item in items]
 
@@ -259,7 +259,7 @@ class Link:
             raise FrameTooLarge(size, min(ours, theirs), f"LinkSettings.bulk_frame on {nodes}")
 
     def press(self, frame: bytes | Frame, lane: Lane = Lane.CONTROL) -> None:
-        """Queue `frame` even if the lane is over its normal limit. Use this for replies and control frames.
+        """Queue `frame` even if its queue is over its normal limit. Use this for replies and control frames.
 
         The link is aborted if the backlog exceeds 4 times `LinkSettings.control_queue` or 64 times `bulk_queue`. Raises
         `FrameTooLarge` or `FrameUnfit`. Does nothing if the link is closed.
@@ -345,10 +345,10 @@ class Link:
     def _refusal(self) -> LinkLost:
         return self.lost or LinkLost(self._name, Why.CANCELLED)
 
-    def _queue(self, item: Item, lane: Lane) -> LaneQueue:
+    def _queue(self, item: Item, priority: Lane) -> SendQueue:
         if self._link_state.closing.is_set():
             raise self._refusal()
-        if lane is not _CONTROL:
+        if priority is not _CONTROL:
             self.check_bulk_size_(len(item))
             return self._outbox.bulk
         if len(item) > self._settings.control_frame:

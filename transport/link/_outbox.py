@@ -1,4 +1,4 @@
-"""The bounded, sans-I/O send queues of a link. The control lane has priority over the bulk lane."""
+"""The bounded, sans-I/O send queues of a link. The control queue has priority over the bulk queue."""
 
 from __future__ import annotations
 
@@ -21,17 +21,17 @@ FRAME_OVERHEAD: Final = 64
 
 
 class Lane(enum.Enum):
-    """A link's priority class. Each lane is FIFO, and a bulk frame never overtakes a control frame."""
+    """A link's priority class. Each has a FIFO queue, and a bulk frame never overtakes a control frame."""
 
     CONTROL = "control"
-    """Small frames, sent in batches ahead of the bulk lane."""
+    """Small frames, sent in batches ahead of the bulk queue."""
 
     BULK = "bulk"
     """Large frames, split into chunks and subject to flow control."""
 
 
 HARD_LIMIT_FACTOR: Final = {Lane.CONTROL: 4, Lane.BULK: 64}
-"""The multiple of its normal limit that a lane may reach through `press`."""
+"""The multiple of its normal limit that a queue may reach through `press`."""
 
 
 @final
@@ -79,17 +79,17 @@ class BlockedFrame:
 
 
 @final
-class LaneQueue:
-    """The send queue of one lane. Frames are numbered from 1."""
+class SendQueue:
+    """The send queue of one priority. Frames are numbered from 1."""
 
     __slots__ = ("_first", "_limit", "_maximum", "barriers", "frames", "left", "posted", "refused", "size", "waiting")
 
-    def __init__(self, limit: int, most: int, first: LaneQueue | None = None) -> None:
+    def __init__(self, limit: int, most: int, first: SendQueue | None = None) -> None:
         self._limit = limit
         self._maximum = most
         """The hard limit for `press`, in bytes."""
         self._first = first
-        """The lane that has priority over this one."""
+        """The queue that has priority over this one."""
         self.barriers: deque[int] = deque()
         """For each frame, the last priority frame that must precede it, because it may define an interned name."""
         self.frames: deque[Item] = deque()
@@ -103,9 +103,9 @@ class LaneQueue:
         self.waiting: deque[BlockedFrame] = deque()
 
     def post(self, frame: Item, preamble: Item | None = None) -> int:
-        """Queue a frame and return its number, or 0 if the lane is full or has blocked frames.
+        """Queue a frame and return its number, or 0 if the queue is full or has blocked frames.
 
-        An empty lane accepts a frame of any size. `preamble` is queued directly before the frame, and only with it.
+        An empty queue accepts a frame of any size. `preamble` is queued directly before the frame, and only with it.
         """
         if self.waiting or (self.size + len(frame) > self._limit and self.frames):
             self.refused = True
@@ -127,7 +127,7 @@ class LaneQueue:
         return True
 
     def add_blocked(self, frame: Item, admitted: Callable[[], None]) -> BlockedFrame:
-        """Add a frame to the wait list. `admitted` is called when it is queued or the lane closes."""
+        """Add a frame to the wait list. `admitted` is called when it is queued or the queue closes."""
         blocked = BlockedFrame(frame, admitted)
         self.waiting.append(blocked)
         return blocked
@@ -159,15 +159,15 @@ class LaneQueue:
 
 @final
 class Outbox:
-    """The two lanes of a link, and the assembly of outgoing bundles."""
+    """The two send queues of a link, and the assembly of outgoing bundles."""
 
     __slots__ = (
         "_chunk", "_message", "_offset", "bulk", "control", "credit", "expired", "overdue", "oversized", "peer_limit",
     )  # fmt: skip
 
     def __init__(self, *, control: int, bulk: int, message: int, chunk: int) -> None:
-        self.control = LaneQueue(control, HARD_LIMIT_FACTOR[Lane.CONTROL] * control)
-        self.bulk = LaneQueue(bulk, HARD_LIMIT_FACTOR[Lane.BULK] * bulk, self.control)
+        self.control = SendQueue(control, HARD_LIMIT_FACTOR[Lane.CONTROL] * control)
+        self.bulk = SendQueue(bulk, HARD_LIMIT_FACTOR[Lane.BULK] * bulk, self.control)
         self._message = message
         self._chunk = chunk
         self._offset = 0
@@ -202,7 +202,7 @@ class Outbox:
         return number < self.bulk.left or (number == self.bulk.left and not self._offset)
 
     def capacity_recovered(self) -> bool:
-        """Return True once when either lane has recovered capacity after a rejection."""
+        """Return True once when either queue has recovered capacity after a rejection."""
         control, bulk = self.control.capacity_recovered(), self.bulk.capacity_recovered()
         return control or bulk
 
@@ -270,7 +270,7 @@ class Outbox:
             if queue.waiting:
                 queue.admit()
 
-    def _drop(self, queue: LaneQueue, item: Item) -> None:
+    def _drop(self, queue: SendQueue, item: Item) -> None:
         queue.left += 1
         queue.size -= len(item) + FRAME_OVERHEAD
         self.expired += 1

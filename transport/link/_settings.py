@@ -81,7 +81,7 @@ class Peer:
     """The negotiated protocol version."""
 
     window: int
-    """The peer's receive window for the bulk lane, in bytes."""
+    """The peer's receive window for bulk frames, in bytes."""
 
     dialed: bool
     """Whether this side made the connection."""
@@ -116,19 +116,19 @@ class LinkSettings:
     """The timeout in seconds for a graceful close, which flushes the queues and waits for the peer."""
 
     control_queue: int = 4 << 20
-    """Maximum bytes queued in the control lane."""
+    """Maximum bytes in the control queue."""
 
     control_frame: int = 65536
     """Maximum bytes in a control frame."""
 
     bulk_queue: int = 4 << 20
-    """Maximum bytes queued in the bulk lane. An empty queue accepts one larger frame."""
+    """Maximum bytes in the bulk queue. An empty queue accepts one larger frame."""
 
     bulk_frame: int = 64 << 20
     """Maximum bytes in a bulk frame, sent or received. If the peer's value differs, the lower one applies."""
 
     window: int = 1 << 19
-    """The receive window of the bulk lane, in bytes.
+    """The receive window for bulk frames, in bytes.
 
     Throughput is limited to one window per round trip, and a control frame may be delayed by up to one window of bulk
     data.

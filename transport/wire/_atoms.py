@@ -32,7 +32,7 @@ class NamesSent:
     def __init__(self, announce: Callable[[Frame], object], *, most: int = MOST_NAMES) -> None:
         """Create an empty table.
 
-        `announce` must queue its frame in the control lane immediately; its errors propagate from `number`. `most` is
+        `announce` must queue its frame in the control queue immediately; its errors propagate from `number`. `most` is
         the table's size limit, and must not exceed the receiver's.
         """
         self._announce = announce

@@ -1,4 +1,4 @@
-"""How a watch learns of the commits of another connection."""
+"""Watches receive commits from other connections, both with inotify and with polling."""
 
 from __future__ import annotations
 

@@ -128,7 +128,7 @@ def test_bytes_beyond_the_window_are_noticed() -> None:
     assert not window.record(1)
 
 
-# -- lanes
+# -- send queues
 
 
 def outbox(
@@ -171,7 +171,7 @@ def test_lane_bounds_tiny_frames_and_tracks_sent() -> None:
     box.next(0)
     assert box.control.left == 11
     assert box.control.size == 0
-    assert box.control.post(b"x" * 5000) == 12  # a lane that is empty has room for any frame
+    assert box.control.post(b"x" * 5000) == 12  # an empty queue has room for any frame
 
 
 def test_blocked_frames_are_admitted_in_order() -> None:
@@ -231,7 +231,7 @@ def test_a_bulk_frame_waits_for_the_control_frames_before_it_and_for_no_others()
 
 
 def asks(bundle: bytes) -> list[tuple[int, float]]:
-    """Return the ID and remaining timeout of each frame in both lanes."""
+    """Return the ID and remaining timeout of each frame in both queues."""
     control, others = read_bundle(bundle)
     frames = [read_frame(data, 0) for data in (*control, *(data for _, data in others))]
     return [(frame.id, frame.deadline) for frame in frames if frame is not None]
@@ -239,23 +239,23 @@ def asks(bundle: bytes) -> list[tuple[int, float]]:
 
 def test_outbox_time_counts_against_deadline() -> None:
     box = outbox()
-    for lane, id in ((box.control, 1), (box.bulk, 2)):
-        lane.post(item_of(Frame(Operation.ASK, id, deadline=110), 100))
+    for queue, id in ((box.control, 1), (box.bulk, 2)):
+        queue.post(item_of(Frame(Operation.ASK, id, deadline=110), 100))
     assert asks(box.next(107.5)) == [(1, 2.5), (2, 2.5)]
 
 
 def test_expired_frame_releases_capacity() -> None:
     box = outbox(control=4 * FRAME_OVERHEAD, message=1)
     late, timely = Frame(Operation.ASK, 1, deadline=110), Frame(Operation.ASK, 2, deadline=111)
-    for lane in (box.control, box.bulk):
+    for queue in (box.control, box.bulk):
         admitted = list[int]()
-        while lane.post(item_of(late, 100)):
+        while queue.post(item_of(late, 100)):
             pass
-        place = lane.add_blocked(item_of(timely, 100), lambda admitted=admitted: admitted.append(1))
-        posted = lane.posted
+        place = queue.add_blocked(item_of(timely, 100), lambda admitted=admitted: admitted.append(1))
+        posted = queue.posted
         assert asks(box.next(110)) == [(2, 1)]
         assert admitted == [1]
-        assert (lane.left, place.number, lane.size) == (posted + 1, posted + 1, 0)
+        assert (queue.left, place.number, queue.size) == (posted + 1, posted + 1, 0)
         assert box.overdue == [late] * posted
         box.overdue.clear()
     assert box.empty
