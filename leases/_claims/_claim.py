@@ -31,7 +31,6 @@ if TYPE_CHECKING:
     from leases._store._protocol import CoordinationStore
     from leases._watch._hub import WatchHub
 
-    from ._held import HeldClaim
 
 CLAIM_TTL = 15
 """Default TTL of a claim in seconds, clamped to the store's limits."""

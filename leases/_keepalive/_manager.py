@@ -47,9 +47,8 @@ if TYPE_CHECKING:
     from leases._store._protocol import LeaseBackend, LeaseStore
     from leases._store._values import LeaseGrant
 
-    from ._loop import LeaseClock
     from ._registry_entry import HandleState, LeaseEntry, LossReason
-    from ._settings import KeepaliveSettings, RenewalTiming
+    from ._settings import RenewalTiming
     from ._snapshot import LeaseManagerSnapshot
 
 MAX_ID_ATTEMPTS = 3

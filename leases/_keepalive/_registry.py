@@ -43,8 +43,8 @@ if TYPE_CHECKING:
 
     from leases._store._protocol import LeaseBackend
 
-    from ._registry_entry import LeaseEntry, LossReason, Renewal
-    from ._settings import KeepaliveSettings, RenewalTiming
+    from ._registry_entry import LossReason
+    from ._settings import KeepaliveSettings
 
 TIMER_TOLERANCE = 1e-6
 """Tolerance in seconds for timers that fire early because of rounding."""

@@ -20,13 +20,11 @@ from lifecycle._util._rate_limited_log import RateLimitedLog
 from ._member import Member, cluster_prefix, unpack_member
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Mapping
+    from collections.abc import AsyncGenerator, Callable, Iterable, Iterator
 
     from leases._store._values import Change, KeyValue
     from leases._watch._hub import WatchHub
     from leases._watch._view import PrefixView
-
-    from ._member import Member
 
 
 @attrs.frozen

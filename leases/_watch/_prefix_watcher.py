@@ -19,7 +19,7 @@ and its audits wait for the next change.
 
 Rejected:
 - A watch for each view. Every view would add a stream, a listing and a copy of the keys.
-- Resuming on the strength of the revision alone. A store that was restored from a backup may have passed the cached
+- Checking only the revision when a watch resumes. A store that was restored from a backup may have passed the cached
   revision again with other contents, so after an interruption the cache is compared with the store's history.
 - Reopening idle streams on local stores too. The timers alone keep a process with many idle channels busy.
 """
@@ -216,7 +216,7 @@ class PrefixWatcher:
                 opened = True
                 scope.deadline = float("inf")
                 self._shared.counts.opens += 1
-                now = trio.current_time()  # The status vouches only for the time at which it was requested.
+                now = trio.current_time()  # The status confirms the cache only as of its request.
                 status = await self._status()
                 if not self._following and not self._needs_list:
                     await self._verify_history()

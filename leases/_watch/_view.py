@@ -20,7 +20,7 @@ from lifecycle._util._error_observers import report_caught
 from lifecycle._util._logs import get_logger
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Mapping, Sequence
 
     from leases._store._values import KeyValue
 

@@ -34,11 +34,9 @@ from ._error_mapping import error_of
 from ._protocol import HttpStatusError, ResponseTooLarge, SentUnanswered
 
 if TYPE_CHECKING:
-    import random
     from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 
     from .._errors import LeasesError, StoreError
-    from .._net._credentials import Credentials
     from .._net._endpoint import Endpoint
     from ._protocol import CallKind, ResponseStream, Transport
 
@@ -60,7 +58,7 @@ INITIAL_BACKOFF = 0.2
 MAX_BACKOFF = 5.0
 """Maximum backoff in seconds."""
 
-REJECTION_CACHE_TTL = 5.0
+REJECTION_CACHE_SECONDS = 5.0
 """Seconds to cache a failed login. Each password check costs etcd about 0.2 s."""
 
 _NOT_ENABLED = 9  # FAILED_PRECONDITION: authentication is disabled.
@@ -479,7 +477,7 @@ class Authenticator:
         return token
 
     def _refused(self, problem: str) -> LoginRefused:
-        self._refusal = (trio.current_time() + REJECTION_CACHE_TTL, problem)
+        self._refusal = (trio.current_time() + REJECTION_CACHE_SECONDS, problem)
         return LoginRefused(self.store, self.credentials.user, problem)
 
     def _raise_refusal(self) -> None:

@@ -18,7 +18,7 @@ from lifecycle._util._struct import replace
 from .._errors import ArgumentRefused, Compacted, RevisionNotReached
 
 if TYPE_CHECKING:
-    from leases._store._values import Change, KeyValue
+    from leases._store._values import Change
 
 _Version = tuple[int, "KeyValue"]
 """The revision that overwrote or deleted a version, and the version itself."""

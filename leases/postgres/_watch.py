@@ -10,7 +10,7 @@ Invariants:
   which may hold commits that were undone.
 
 Design: One query serves all watches that are up to date, and a second one serves all that are catching up, so a slow
-reader does not make the others read old revisions again. Reads are at least `MIN_INTERVAL` apart.
+reader does not make the others read old revisions again. This happens at most once per `MIN_INTERVAL`.
 
 With a working `LISTEN`, the task sleeps until a hint names a watched directory. A busy writer asks for a window of
 polling instead of sending a hint for each commit (see `_hints`). Without `LISTEN`, as behind a pooler in transaction

@@ -14,7 +14,8 @@ next transaction and its fsync. Each step commits one group of writes, then serv
 
 SQLite does not announce the commits of other processes. Waiting watches are woken by the signal in `_commit_signal`,
 which is only a hint, and otherwise by polling `PRAGMA data_version`. While the store is busy, they are read in batches
-instead of once per commit. No process is special: whichever one writes or finds an expired lease deletes it.
+instead of once per commit. There is no server to expire leases, so any process that writes, or that finds an expired
+lease, deletes them.
 
 Rejected:
 - A delay to collect larger groups. It would slow down a lone writer, and under load the previous commit already

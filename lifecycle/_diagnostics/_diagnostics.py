@@ -42,7 +42,7 @@ from ._sections import (
 from ._sources import DiagnosticsSources
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterable
 
     from lifecycle._runtime._context import ServiceContext
     from lifecycle._tasks._group import TaskGroup

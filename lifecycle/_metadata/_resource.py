@@ -15,7 +15,6 @@ from ._types import LAST_GENERATION, Durable, MetadataWrite, TargetConflict
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from ._pending_write import PendingWrite
     from ._queue import MetadataQueue
 
 

@@ -15,7 +15,7 @@ from lifecycle._util._error_observers import report_caught
 from lifecycle._util._logs import get_logger
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Generator
+    from collections.abc import Generator
 
 MAX_CLEANUP_SECONDS = 1.0
 """Maximum seconds reserved for cleanup after the work deadline."""

@@ -18,10 +18,10 @@ then as leaked.
 Rejected:
 - Letting a task's exception propagate through the nursery. That would cancel the other tasks at once, without a drain.
   The exception poisons the group instead, and the runtime decides whether to shut down.
-- A timeout for each level. The timeouts of nested components would add up to more than the process is given.
+- An independent timeout for each component. Nested timeouts could add up to more time than the process is given.
 - One nursery per level at any depth. Trio recurses through nested nurseries and fails at a few hundred levels, so
-  groups below `MAX_NURSERY_DEPTH` share an ancestor's nursery and use separate cancel scopes. For the same reason,
-  every traversal here is iterative.
+  groups deeper than `MAX_NURSERY_DEPTH` share an ancestor's nursery and use separate cancel scopes. For the same
+  reason, every traversal here is iterative.
 """
 
 from __future__ import annotations

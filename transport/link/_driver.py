@@ -7,7 +7,7 @@ Invariants:
   socket does not take goes to `unsent`, which is written before anything else.
 - Until the handshake has authenticated the peer, input is limited in bytes and in time, and no frame is sent or
   delivered.
-- Any received byte counts as a sign of life, so a large frame on a slow network is not taken for a dead peer.
+- Any received byte counts as a heartbeat, so a large frame on a slow network does not make the peer look dead.
 
 Design: The handshake, queues, flow control and failure detector are sans-I/O, and this module moves their bytes. During
 a burst, the writer yields for up to `BATCH_DELAY` so that many frames share one system call.

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     from ..wire import Frame
     from ._outbox import Lane
-    from ._settings import Identity, LinkSettings, Peer
+    from ._settings import Identity, LinkSettings
 
 MAX_NODES: Final = 4096
 """Maximum nodes with a recorded history. The least recently connected is evicted."""

@@ -17,7 +17,7 @@ from leases._net._credentials import Credentials
 from leases._net._endpoint import Endpoint
 from leases.etcd._gateway import Gateway
 from leases.etcd._protocol import HttpStatusError, SentUnanswered
-from leases.etcd._rpc_client import REJECTION_CACHE_TTL, RpcClient
+from leases.etcd._rpc_client import REJECTION_CACHE_SECONDS, RpcClient
 from leases.etcd._watch import ClusterIdTracker, WatchRange, open_watch
 from tests.leases._etcd import EtcdServer
 from tests.leases._etcd_queries import EtcdFailed
@@ -222,7 +222,7 @@ async def test_wrong_password_is_not_retried_in_a_loop(variable: str, autojump_c
                 nursery.start_soon(one)
     assert (refused, transport.attempts, transport.tokens) == (30, 1, [])
     transport.password = SECRET  # recovers once the password is valid again
-    await trio.sleep(REJECTION_CACHE_TTL)
+    await trio.sleep(REJECTION_CACHE_SECONDS)
     await one()
     assert (refused, transport.attempts) == (30, 2)
 
