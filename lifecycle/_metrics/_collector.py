@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
     from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
     from prometheus_client.metrics_core import Metric as Exported
-    from prometheus_client.samples import Sample
+    from prometheus_client.samples import Sample as ExportedSample
 
     from ._metric import Family, Metric
 
@@ -204,7 +204,7 @@ def _encode(families: list[Exported]) -> bytes:
         return generate_latest(_Families(copies))
 
 
-def _distinct(family: Exported, earlier: Exported, position: int) -> Iterator[Sample]:
+def _distinct(family: Exported, earlier: Exported, position: int) -> Iterator[ExportedSample]:
     """Yield the samples of `family`, relabeling those that Prometheus would drop as duplicates of `earlier`."""
     taken = {(sample.name, frozenset(sample.labels.items())) for sample in earlier.samples}
     for sample in family.samples:

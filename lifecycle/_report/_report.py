@@ -55,7 +55,7 @@ class ShutdownReport:
             uploads.group.spawn(trio.sleep, 0.01)
             report = await uploads.group.shutdown(within=5)
         assert report.is_healthy()
-        assert report.totals().completed == 1
+        assert (report.name, report.totals().total) == ("uploads", 1)
     """
 
     name: str
