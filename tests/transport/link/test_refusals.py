@@ -10,13 +10,13 @@ import subprocess
 from contextlib import asynccontextmanager
 from datetime import UTC, datetime
 from functools import partial
-from pathlib import Path
 
 import pytest
 import trio
 import trustme
 
 from actors.testing import eventually
+from tests.project.tutorial_runner import marked_blocks
 from tests.transport.link.test_nodes import Node, accepting, contexts
 from transport.link import StaleIncarnation, TcpAddress, TlsFailed
 
@@ -129,9 +129,8 @@ async def test_probes_and_other_protocols_cause_no_warning_and_are_not_quoted(ca
 @pytest.mark.system
 @pytest.mark.skipif(not shutil.which("openssl"), reason="needs openssl")
 async def test_documented_certificates_pass_strict_verification(tmp_path):
-    page = await trio.Path(Path(__file__).parents[3] / "docs/concepts/clusters.md").read_text()
-    block = re.search(r"```sh\n(openssl .*?)```", page, re.DOTALL)[1].replace("\\\n", " ")
-    authority, *per_node = block.replace("10.0.0.5", "127.0.0.1").splitlines()
+    (block,) = marked_blocks("test_documented_certificates_pass_strict_verification")
+    authority, *per_node = block.replace("\\\n", " ").replace("10.0.0.5", "127.0.0.1").splitlines()
     for command in (authority, *per_node, *(line.replace("bank", "shop") for line in per_node)):
         await trio.run_process(command, shell=True, cwd=tmp_path, stderr=subprocess.DEVNULL)
     server, client = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
