@@ -1,4 +1,4 @@
-"""Follow docs/app.md as a new user would, from an installed wheel."""
+"""Run the program of docs/app.md under uvicorn and `tenure run`, from an installed wheel."""
 
 from __future__ import annotations
 

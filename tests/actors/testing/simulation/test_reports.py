@@ -16,6 +16,7 @@ from actors.testing import SimulationFailed, run_simulation
 from lifecycle import LocalFiles
 from tests._scale import scaled
 from tests.actors.testing.test_fixtures import PATHS, PLUGIN
+from tests.project.tutorial_runner import marked_blocks
 from tools.conformance import ROOT
 
 
@@ -96,7 +97,8 @@ def test_the_how_to_finds_replays_and_fixes_its_bug(tmp_path):
     assert "duplicate invoice number" in found[0]
     assert run(*shlex.split(found[1]))[0] == found[0]
 
-    old, new = re.search(r"```diff\n-(.*)\n\+(.*)\n```", page).groups()
+    (diff,) = marked_blocks("test_the_how_to_finds_replays_and_fixes_its_bug")
+    old, new = (line[1:] for line in diff.splitlines())
     fixed = {}
     exec(program.replace(old, new), fixed)
     run_simulation(fixed["test_numbers_are_unique"], seeds=[int(found[0].split()[1]), *scaled([], [100, 101])])
