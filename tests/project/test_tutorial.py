@@ -14,7 +14,7 @@ from tests.project.tutorial_runner import DATABASE_URL, PORTS, TASKS, TUTORIAL, 
 
 
 def test_tutorial_pages_are_collected() -> None:
-    assert [int(page.stem.partition("-")[0]) for page in TUTORIAL] == list(range(1, 11))
+    assert [int(page.stem.partition("-")[0]) for page in TUTORIAL] == list(range(1, 9))
     assert TASKS
 
 
