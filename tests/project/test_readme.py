@@ -9,14 +9,13 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.examples.programs import python, run, tube_server
+from tests.examples.programs import python, run
 from tools.conformance import ROOT
 
 README = (ROOT / "README.md").read_text()
 BLOCKS = re.findall(r"^```(\w*)\n(.*?)^```$", README, re.MULTILINE | re.DOTALL)
 COMMANDS = [line for language, block in BLOCKS if language == "sh" for line in block.splitlines() if "make" in line]
 JOB_ID = re.compile(r"\b[0-9a-f]{24}\b")
-QUEUE = next(block for language, block in BLOCKS if language == "sh" and "tenure tubes" in block)
 
 
 def programs() -> Iterator[tuple[str, str]]:
@@ -35,20 +34,18 @@ def test_every_block_is_of_a_known_kind() -> None:
     assert {language for language, _ in BLOCKS} == {"python", "text", "sh"}
 
 
-@pytest.mark.parametrize(("program", "output"), list(programs()), ids=["hello", "account", "mail", "wallet"])
+@pytest.mark.parametrize(("program", "output"), list(programs()), ids=["hello", "mail"])
 def test_readme_program_prints_the_documented_output(program, output, tmp_path) -> None:
     file = tmp_path / "program.py"
     file.write_text(program)
     status, shown, errors = python(file, folder=tmp_path)
     assert (status, JOB_ID.sub("ID", shown)) == (0, JOB_ID.sub("ID", output))
-    assert ("crashed" in errors) == ("crashed" in program)  # every crash is logged
+    assert errors == ""
 
 
-def test_readme_actors_fit_in_ten_lines() -> None:
-    hello, account = [block for language, block in BLOCKS if language == "python"][:2]
+def test_readme_actor_fits_in_ten_lines() -> None:
+    hello = next(block for language, block in BLOCKS if language == "python")
     assert len([line for line in hello.splitlines() if line]) == 10
-    own = account[account.index("@attrs") :]
-    assert len([line for line in own.splitlines() if line]) == 10
 
 
 @pytest.mark.skipif(shutil.which("make") is None, reason="there is no make")
@@ -58,15 +55,6 @@ def test_readme_make_target_exists(line: str) -> None:
     assert program == "make"
     status, errors = run(program, "--dry-run", *arguments)[::2]
     assert status == 0, errors
-
-
-def test_a_stock_client_uses_the_queue_server() -> None:
-    """Run the block on a free port, without its `pip install`."""
-    pytest.importorskip("greenstalk", reason="greenstalk comes with the extra `test`")
-    server, *client = (line for line in QUEUE.splitlines() if "pip" not in line)
-    with tube_server(shlex.split(server.partition(" -b")[0])[1:]) as port:
-        status, shown, errors = python("-c", shlex.split("\n".join(client))[-1].replace("11300", str(port)))
-    assert (status, shown) == (0, "1 hello\n"), errors
 
 
 def test_readme_links_resolve() -> None:
