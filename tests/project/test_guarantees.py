@@ -1,50 +1,69 @@
-"""Every documented guarantee cites a distinct test that exists."""
+"""The guarantees, the index of tests and the upgrade page cite tests, paths and names that exist."""
 
 from __future__ import annotations
 
+import json
 import re
 from collections import Counter
-from pathlib import Path
 
+import pytest
+
+from tests.project.test_aliases import ALIASES
 from tools.conformance import ROOT
 
-PAGES = sorted(
-    [*ROOT.glob("docs/guarantees*.md"), *ROOT.glob("docs/_guarantees*.md"), ROOT / "docs/concepts/remoting.md"]
+GUARANTEES = (ROOT / "docs/guarantees.md").read_text()
+INDEX = (ROOT / "docs/contributing/tests.md").read_text()
+UPGRADING = (ROOT / "docs/upgrading.md").read_text()
+
+
+def rows(text: str) -> list[list[str]]:
+    """Return the cells of each table row, without the headers."""
+    bodies = re.findall(r"^\|[-|]+\|\n((?:\|.*\n)+)", text, re.MULTILINE)
+    return [[cell.strip() for cell in line.split("|")[1:-1]] for body in bodies for line in body.splitlines()]
+
+
+def test_every_guarantee_has_a_condition_and_a_test_that_exists() -> None:
+    defined = Counter(
+        name
+        for path in (ROOT / "tests").rglob("test_*.py")
+        for name in re.findall(r"^(?:async )?def (test_\w+)\(", path.read_text(), re.MULTILINE)
+    )
+    assert len(rows(GUARANTEES)) >= 20
+    for promise, condition, tests in rows(GUARANTEES):
+        assert condition, promise
+        cited = re.findall(r"`(test_\w+)`", tests)
+        assert cited, promise
+        assert {name: defined[name] for name in cited} == dict.fromkeys(cited, 1)
+
+
+@pytest.mark.parametrize(
+    "text", [GUARANTEES, INDEX, (ROOT / "CONTRIBUTING.md").read_text()], ids=["guarantees", "index", "contributing"]
 )
-ENTRY = re.compile(r"^- (?P<sentence>.+?[.]) `(?P<test>test_\w+)`$", re.DOTALL)
+def test_paths_from_the_root_exist(text: str) -> None:
+    paths = re.findall(r"`((?:tests|tools)/[^`]*)`", text)
+    assert paths
+    assert [path for path in paths if not (ROOT / path).exists()] == []
 
 
-def entries(page: Path) -> list[str]:
-    """Return the page's list items, including continuation lines."""
-    found: list[str] = []
-    inside = False
-    for line in page.read_text(encoding="utf-8").splitlines():
-        if line.startswith("- "):
-            found.append(line)
-            inside = True
-        elif inside and line.startswith("  ") and line.strip():
-            found[-1] += f"\n{line.strip()}"
-        else:
-            inside = False
-    return found
+def test_every_path_in_the_index_exists() -> None:
+    sections = INDEX.split("\n## ")[1:]
+    assert sections
+    for section in sections:
+        (folder,) = re.findall(r"Paths are under `(.+?)`", section)
+        assert rows(section)
+        for area, tests, _ in rows(section):
+            patterns = re.findall(r"`(.+?)`", tests)
+            assert patterns, area
+            assert [pattern for pattern in patterns if not any((ROOT / folder).glob(pattern))] == []
 
 
-def names_of_tests() -> Counter[str]:
-    """Count the test functions by name."""
-    names: Counter[str] = Counter()
-    for path in (ROOT / "tests").rglob("test_*.py"):
-        names.update(re.findall(r"^ *(?:async )?def (test_\w+)\(", path.read_text(encoding="utf-8"), re.MULTILINE))
-    return names
+def test_upgrade_page_lists_every_standard_name() -> None:
+    listed = {tuple(cell.strip("`") for cell in row) for row in rows(UPGRADING.partition("## Standard names")[2])}
+    assert listed == {*ALIASES, ("actors.mq", "Message.is_in_hand", "Message.is_in_flight")}
 
 
-def test_every_guarantee_names_a_test_that_exists() -> None:
-    assert PAGES
-    named: Counter[str] = Counter()
-    for page in PAGES:
-        for entry in entries(page):
-            match = ENTRY.match(entry)
-            assert match, f"{page.name}: expected a statement followed by a test name in backticks, got {entry!r}"
-            named[match["test"]] += 1
-    assert [name for name, count in named.items() if count > 1] == []
-    there = names_of_tests()
-    assert {name: there[name] for name in named if there[name] != 1} == {}
+@pytest.mark.parametrize(("snapshot", "has_entities"), [("0.1.0", False), ("7741e77", True)])
+def test_the_entities_package_tells_the_releases_apart(snapshot: str, has_entities: bool) -> None:
+    assert "`import actors.entities`" in UPGRADING
+    released = json.loads((ROOT / f"tests/project/released/{snapshot}.json").read_text())
+    assert ("actors.entities" in json.dumps(released)) is has_entities
