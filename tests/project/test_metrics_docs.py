@@ -7,9 +7,11 @@ import re
 from typing import Any
 
 import pytest
+import yaml
 from prometheus_client.metrics_core import METRIC_TYPES
 
 from lifecycle._metrics._metric import Metric
+from tests.project.tutorial_runner import marked_blocks
 from tools.metrics_docs import DASHBOARD, METRICS_BY_COLLECTOR, PAGE, dashboard_text, page
 
 METRICS = [metric for metrics in METRICS_BY_COLLECTOR.values() for metric in metrics]
@@ -91,7 +93,15 @@ def test_panel_is_described_and_queries_existing_metrics(panel: dict[str, Any]) 
 
 
 def test_alerts_query_existing_metrics() -> None:
-    rules = re.findall(r"^```yaml\n(.*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)
-    names = {name for rule in rules for name in NAME.findall(rule)}
-    assert len(names) >= 8
-    assert names <= SAMPLES
+    (block,) = marked_blocks("test_alerts_query_existing_metrics")
+    (group,) = yaml.safe_load(block)["groups"]
+    assert len({rule["alert"] for rule in group["rules"]}) == len(group["rules"]) >= 8
+    for rule in group["rules"]:
+        assert rule.keys() <= {"alert", "expr", "for"}
+        assert re.fullmatch(r"\d+[smh]", rule.get("for", "0s"))
+        names = set(NAME.findall(rule["expr"]))
+        assert names
+        assert names <= SAMPLES
+        labels = {label for metric in METRICS if metric.shown in names for label in metric.labels} | {"job"}
+        used = re.findall(r"by \((.*?)\)", rule["expr"]) + re.findall(r"{(\w+)", rule["expr"])
+        assert {label for each in used for label in each.split(", ")} <= labels

@@ -1,20 +1,32 @@
-"""The troubleshooting page quotes Tenure's actual errors and log messages."""
+"""The operations pages quote Tenure's actual errors and log messages, and their commands work."""
 
 from __future__ import annotations
 
 import errno
 import logging
+import math
+import os
 import re
+import shutil
+import subprocess
+import sys
 import threading
+from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
 import trio
 
-from actors import Child, Inbox, Mailbox, MailboxFull, RestartLimitExceeded, one_for_one, open_system
+from actors import Child, Inbox, Mailbox, MailboxFull, RestartLimitExceeded, handles, one_for_one, open_system
+from actors.cli import main as tenure
+from actors.entities import Entity, open_entities
+from actors.mq import open_channels
 from actors.testing import FailingFiles, run_virtual
 from leases import ClaimLost, LeaseLost, MemoryStore, StoreUnavailable, open_leases
 from lifecycle import LaneTaskTimedOut, PersistFailed, open_runtime, persist
+from tests._postgres import sql
+from tests._subprocess import TIMEOUT, environment
+from tests.project.tutorial_runner import DATABASE_URL, marked_blocks
 from tools.conformance import ROOT
 
 PAGE = (ROOT / "docs/operations/index.md").read_text()
@@ -115,3 +127,81 @@ def test_a_full_disk(tmp_path: Path) -> None:
     with pytest.raises(PersistFailed) as full:
         persist(layer, tmp_path / "x", b"content")
     assert_quoted(full.value)
+
+
+@dataclass
+class AddItem:
+    sku: str
+
+
+class Cart(Entity[AddItem, list[str]]):
+    @handles(AddItem)
+    def add(self, msg: AddItem) -> None:
+        self.state.append(msg.sku)
+
+
+async def fill(url: str) -> None:
+    """Store the entity and the channel that the pages use in their commands."""
+    async with open_system() as system, open_entities(system, Cart, store=url) as entities:
+        await entities.ref(Cart, "alice").send(AddItem("tea"))
+    async with open_channels(url) as client, client.producer("emails", retention=math.inf) as emails:
+        await emails.put("alice@example.org")
+
+
+def shell(script: str, folder: Path) -> str:
+    """Run a script that must succeed in every command, and return its output."""
+    variables = {**environment(), "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"}
+    command = ["bash", "-eo", "pipefail", "-c", script]
+    done = subprocess.run(command, cwd=folder, env=variables, capture_output=True, text=True, timeout=TIMEOUT)
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+@pytest.mark.system
+@pytest.mark.parametrize(
+    "script", marked_blocks("test_store_commands_run"), ids=lambda script: "-".join(re.findall(r"tenure (\w+)", script))
+)
+def test_store_commands_run(script: str, tmp_path: Path, request: pytest.FixtureRequest) -> None:
+    trio.run(fill, f"sqlite:{tmp_path}/shop.db")
+    assert shell(DATABASE_URL.sub(lambda _: request.getfixturevalue("postgres_url"), script), tmp_path)
+    if "--copy-to" in script:
+        url = request.getfixturevalue("postgres_url")
+        copied = shell(f"tenure channels {url}; tenure entities show {url} Cart alice", tmp_path)
+        assert "emails" in copied
+        assert "tea" in copied
+
+
+@pytest.mark.system
+def test_postgresql_setup_and_grants(postgres) -> None:
+    setup, grants = marked_blocks("test_postgresql_setup_and_grants")
+    owner, app = (f"postgresql://{role}:secret@{postgres.endpoint}/shop" for role in ("shop", "app"))
+    try:
+        for statement in [*setup.splitlines(), "CREATE ROLE app LOGIN PASSWORD 'secret'"]:
+            sql(postgres.url(), statement)
+        assert tenure(["migrate", owner]) == 0
+        sql(owner, grants)
+        trio.run(fill, app)
+        assert sql(owner, "SELECT kind FROM tenure_entity_states") == [("Cart",)]
+    finally:
+        sql(postgres.url(), "DROP DATABASE IF EXISTS shop WITH (FORCE)")
+        sql(postgres.url(), "DROP ROLE IF EXISTS shop, app")
+
+
+@pytest.mark.system
+@pytest.mark.skipif(not shutil.which("sqlite3"), reason="needs the sqlite3 program")
+def test_sqlite_backup_commands_run(tmp_path: Path) -> None:
+    commands = re.findall(r"\| `(sqlite3 .+?)` \|", (ROOT / "docs/operations/sqlite.md").read_text())
+    trio.run(fill, f"sqlite:{tmp_path}/state.db")
+    assert shell("\n".join([*commands, "sqlite3 restored.db < backup.sql"]), tmp_path) == "ok\n"
+    for name in "backup.db", "restored.db":
+        assert "emails" in shell(f"tenure channels sqlite:{name}", tmp_path)
+
+
+@pytest.mark.system
+def test_sample_export_can_be_imported(tmp_path: Path) -> None:
+    (export,) = marked_blocks("test_sample_export_can_be_imported")
+    (tmp_path / "backup.jsonl").write_text(export)
+    shell("tenure entities import sqlite:shop.db backup.jsonl", tmp_path)
+    shown = shell("tenure entities show sqlite:shop.db Cart alice", tmp_path)
+    assert "tea" in shown
+    assert "expire" in shown

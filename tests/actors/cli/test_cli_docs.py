@@ -1,16 +1,14 @@
-"""The CLI reference covers every command and option, and its example runs."""
+"""The CLI reference covers every command and option. `tests/project/test_tutorial.py` runs its examples."""
 
 from __future__ import annotations
 
 import re
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
 
 from actors.cli._commands._completion import completion_spec
 from actors.cli._registry import COMMANDS
-from tests.examples.programs import python
 from tools.conformance import ROOT
 
 if TYPE_CHECKING:
@@ -44,26 +42,3 @@ def test_completion_uses_command_summaries() -> None:
     program = completion_spec()
     for name, command in COMMANDS.items():
         assert program[name].help.partition("\n")[0] == command.summary
-
-
-ONCE = """\
-import os, signal, trio.testing
-from shop import open_shop
-
-async def main(system):
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(open_shop, system)
-        await trio.testing.wait_all_tasks_blocked()
-        os.kill(os.getpid(), signal.SIGTERM)
-"""
-"""Sends SIGTERM once the example has started."""
-
-
-def test_documented_example_runs(tmp_path: Path) -> None:
-    assert "tenure run shop:open_shop\n" in PAGE
-    (program,) = re.findall(r"^```python\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
-    (tmp_path / "shop.py").write_text(program)
-    (tmp_path / "once.py").write_text(ONCE)
-    status, _, errors = python("-m", "actors.cli", "run", "once:main", folder=tmp_path)
-    assert status == 0, errors
-    assert "reason: signal" in errors
