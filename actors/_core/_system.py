@@ -40,11 +40,11 @@ if TYPE_CHECKING:
     from contextlib import AbstractContextManager
 
     from actors._telemetry._dump import TreeDump
-    from actors._telemetry._stats import ActorStats
     from actors._telemetry._tracing import Tracer
     from lifecycle import ServiceContext, ShutdownDeadline, ShutdownReport, StopMode, TaskGroup
 
     from ._cell import Cell
+    from ._inspection import ActorStats
     from ._message import Exit
 
 T = TypeVar("T")

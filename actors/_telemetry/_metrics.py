@@ -6,13 +6,12 @@ from datetime import timedelta
 from math import inf
 from typing import TYPE_CHECKING, Final, final, get_args
 
+from actors._core._inspection import ActorStats
 from actors._core._message import DeadReason
 from actors._errors import InvalidSetting
 from lifecycle._metrics._collector import Collector
 from lifecycle._metrics._metric import NAMES, Metric
 from lifecycle._util._durations import to_seconds
-
-from ._stats import ActorStats
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

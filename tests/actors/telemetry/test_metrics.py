@@ -11,8 +11,8 @@ from hypothesis import given, strategies as st
 from prometheus_client import CollectorRegistry, generate_latest
 
 from actors import ActorMetrics, Child, Inbox, InvalidSetting, SystemStopped, one_for_one
+from actors._core._inspection import SAMPLE_BATCH
 from actors._telemetry._metrics import METRICS
-from actors._telemetry._stats import SAMPLE_BATCH
 from lifecycle import metrics_page
 from lifecycle._metrics._label_limit import MAX_NAMES, REST
 from tests._prometheus import Numbers, numbers_of

@@ -12,11 +12,12 @@ from typing import TYPE_CHECKING, Final, final
 
 import trio
 
-from actors._core._cell import Cell
 from lifecycle._metrics._label_limit import LabelLimiter
 
+from ._cell import Cell
+
 if TYPE_CHECKING:
-    from actors._core._system import System
+    from ._system import System
 
 SAMPLE_BATCH: Final = 100
 """The number of actors sampled between checkpoints."""
