@@ -23,6 +23,7 @@ from lifecycle._util._callables import (
 )
 
 from ._actor import Actor, is_actor
+from ._dispatch import bind
 from ._inbox import Inbox
 from ._loop import serve
 from ._message import is_shielded
@@ -171,7 +172,7 @@ class ClassBody(Body):
         if context is not None and context.cell_ is not cell and context.cell_.exit is None:
             raise NotABody(repr(target), f"an instance that is already running as {context.path}")
         self.actor_class = type(target)
-        cell.bind(target)
+        bind(cell, target)
 
     def _make(self) -> object:
         """Call the factory, adding a hint to two common errors."""
@@ -206,7 +207,7 @@ class ClassBody(Body):
 
     def may_interrupt(self, cell: Cell, message: object) -> bool:
         target = cell.target
-        made = target if cell.extras_if_any is None else cell.extras_if_any.original_instance()
+        made = cell.original_instance
         return (
             target is not None
             and target.cancel_abandoned

@@ -6,7 +6,6 @@ transitions are in `_cell_state`.
 
 from __future__ import annotations
 
-import logging
 import weakref
 from itertools import chain
 from math import inf
@@ -16,27 +15,14 @@ from typing import TYPE_CHECKING, Any
 import trio
 from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
 
-from actors._errors import ActorCrashed, ActorStopped, MessageRefused, WrongThread, combine_failures
-from actors._mailbox._queue import (
-    INLINE,
-    NO_HANDLERS,
-    NO_ITEM,
-    NONE_INLINE,
-    MessageQueue,
-    SystemEnvelope,
-    is_abandoned,
-    timer_of,
-    uncharge,
-)
+from actors._errors import ActorStopped, MessageRefused, WrongThread
+from actors._mailbox._queue import NO_ITEM, MessageQueue, SystemEnvelope, is_abandoned, timer_of, uncharge
 from lifecycle import TaskRecord
-from lifecycle._util._error_observers import report_received
-from lifecycle._util._exceptions import clear_locals
 
-from ._asks import PendingAsks
-from ._cell_extras import CellExtras
 from ._cell_state import STOP_SEVERITY, TRANSITIONS
 from ._current import CURRENT
 from ._message import Exit
+from ._recovery import decide
 from ._ref import Ref
 
 if TYPE_CHECKING:
@@ -50,19 +36,16 @@ if TYPE_CHECKING:
 
     from ._actor import Actor
     from ._body import Body
-    from ._cell_state import (
-        InstanceState,
-        LoopSignal,
-        Shortfall,
-        State as State,
-        StopOrigin,
-        SupervisionState,
-        SupervisorDecision,
-    )
+    from ._cell_state import InstanceState, LoopSignal, State as State, StopOrigin, SupervisionState
     from ._context import ActorContext
+    from ._deadlock import BlockingWaits
+    from ._deferred import DeferredMessages
+    from ._dispatch import Behaviors
+    from ._links import Links
     from ._message import DeadReason
     from ._namespace import ChildNamespace
-    from ._reply import Ask, DeferredReply
+    from ._recovery import Recovery
+    from ._reply import Ask
     from ._system import System
 
 UNAVAILABLE_LOAD = 1_000_000
@@ -73,44 +56,11 @@ class Cell(TaskRecord):
     """The internal representation of an actor. Applications use `Ref` and `ActorContext` instead."""
 
     __slots__ = (
-        "__weakref__",
-        "_context",
-        "_extras",
-        "_ref",
-        "_waiters",
-        "abandoned",
-        "accepts",
-        "asks",
-        "async_handlers",
-        "awaited",
-        "body",
-        "cause",
-        "child_group",
-        "current",
-        "decision",
-        "ending",
-        "exit",
-        "failures",
-        "generation",
-        "handled",
-        "inline_error",
-        "inline_expires_at",
-        "instance",
-        "mailbox",
-        "namespace",
-        "outer_nurseries",
-        "scope",
-        "shortfall",
-        "signal",
-        "since",
-        "state",
-        "stop_origin",
-        "supervision",
-        "supervisor",
-        "sync_handlers",
-        "system",
-        "target",
-        "vars",
+        "__weakref__", "_context", "_ref", "_waiters", "abandoned", "accepts", "async_handlers", "awaited", "behaviors",
+        "body", "children", "current", "deferred", "ending", "exit", "failures", "generation", "handled",
+        "inline_error", "inline_expires_at", "instance", "links", "mailbox", "namespace", "outer_nurseries", "recovery",
+        "scope", "signal", "since", "state", "stop_origin", "supervision", "supervisor", "sync_handlers", "system",
+        "target", "vars", "waits",
     )  # fmt: skip
 
     kind: TaskKind = "actor"
@@ -133,16 +83,13 @@ class Cell(TaskRecord):
         self.supervisor: Supervisor | None = supervisor
         self.mailbox: MessageQueue = create_mailbox(spec, self)
         self._ref: Ref[Any] | None = None
-        self.child_group: TaskGroup | None = None
         # The state machine; see `_cell_state`.
         self.state: State = "starting"
         self.instance: InstanceState = "never_started"
         self.ending: StopMode | None = None
         self.stop_origin: StopOrigin | None = None
         self.supervision: SupervisionState = "undecided"
-        self.decision: SupervisorDecision | None = None
         self.signal: LoopSignal | None = None
-        self.shortfall: Shortfall | None = None
         # The current incarnation.
         self.generation: int = 0
         self.target: Actor[Any] | None = None
@@ -162,18 +109,21 @@ class Cell(TaskRecord):
         self.inline_error: Exception | None = None
         self.inline_expires_at: float = inf
         """The `Ask.expires_at` of the current inline ask, which has no `Ask` object."""
-        self.asks: PendingAsks | None = None
         # Termination.
         self.failures: list[Exception] | None = None
         """The failures of this incarnation, including those of its unsupervised children."""
         self.exit: Exit | None = None
-        self.cause: Exception | None = None
-        """The reason for the pending restart."""
         self._waiters: list[trio.lowlevel.Task] | None = None
         self.awaited: int = 0
         """The number of tasks in `wait_ended`, including those that are rescheduled but have not resumed."""
         self._context: ActorContext[Any] | None = None
-        self._extras: CellExtras | None = None
+        # The optional parts, each created on first use by the module that owns it.
+        self.children: ChildNamespace | None = None
+        self.links: Links | None = None
+        self.deferred: DeferredMessages | None = None
+        self.behaviors: Behaviors | None = None
+        self.recovery: Recovery | None = None
+        self.waits: BlockingWaits | None = None
 
     # -- state machine
 
@@ -182,22 +132,13 @@ class Cell(TaskRecord):
         assert state in TRANSITIONS[self.state], f"invalid transition of {self.path}: {self.state} -> {state}"
         self.state = state
 
-    def reset_signal(self) -> None:
-        """Prepare to enter the message loop. Only a request to leave carries over."""
-        self.signal = "leave" if self.supervision == "halting" or self.failures else None
-
     def end_inbox(self) -> None:
         """Record that the body has read its inbox to the end."""
         if self.instance == "started":
             self.instance = "inbox_ended"
 
-    def discard_instance(self) -> None:
-        """Release the instance before a restart."""
-        self.instance = "discarded"
-        self.target = None
-
     def break_cycles(self) -> None:
-        """Let reference counting free a terminated actor. One that has a ref or extras needs the garbage collector."""
+        """Let reference counting free a terminated actor. One that has a ref or a part needs the garbage collector."""
         if self._ref is None:
             self._context = None
             self.mailbox.cell = weakref.proxy(self)
@@ -255,16 +196,9 @@ class Cell(TaskRecord):
         return self._context
 
     @property
-    def extras(self) -> CellExtras:
-        """The rarely used state (watches, timers, stash, dependents), created on first use."""
-        if self._extras is None:
-            self._extras = CellExtras(self)
-        return self._extras
-
-    @property
-    def extras_if_any(self) -> CellExtras | None:
-        """`extras`, or None if it has not been created."""
-        return self._extras
+    def child_group(self) -> TaskGroup | None:
+        """The task group of the current incarnation's children and background tasks, if it has started any."""
+        return None if self.children is None else self.children.task_group
 
     def load(self) -> int:
         """Return the number of queued and in-flight messages, plus a penalty if the actor is not running."""
@@ -273,7 +207,9 @@ class Cell(TaskRecord):
     def describe(self) -> str:
         item = self.current
         if item is None:
-            doing = "waiting for its children to stop" if self.waits_for_children else self.state
+            children = self.child_group
+            is_waiting = self.state == "stopping" and children is not None and not children.over
+            doing = "waiting for its children to stop" if is_waiting else self.state
             return f"{doing}, {self.mailbox.depth} queued"
         message, _, _ = item
         return f"handling {type(message).__qualname__} for {self.age:.3f} s, {self.mailbox.depth} queued"
@@ -281,7 +217,7 @@ class Cell(TaskRecord):
     @property
     def original_instance(self) -> Actor[Any] | None:
         """The instance that the factory created, regardless of `become`."""
-        return self.target if self._extras is None else self._extras.original_instance()
+        return self.target if self.behaviors is None else self.behaviors.original
 
     @property
     def age(self) -> float:
@@ -292,24 +228,14 @@ class Cell(TaskRecord):
         return max(0.0, trio.current_time() - self.since)
 
     @property
-    def waits_for_children(self) -> bool:
-        """Whether the actor is stopping and still has running children."""
-        return self.state == "stopping" and self.child_group is not None and not self.child_group.over
-
-    @property
-    def waits(self) -> bool:
+    def awaits_decision(self) -> bool:
         """Whether the actor is down and waiting for its supervisor's decision."""
-        return self.state == "restarting" and self.decision is None
-
-    @property
-    def is_restart_decided(self) -> bool:
-        """Whether the actor is carrying out the supervisor's decision to restart or resume."""
-        return self.state == "restarting" and self.decision in ("clear", "restart", "resume")
+        return self.state == "restarting" and (self.recovery is None or self.recovery.decision is None)
 
     @property
     def is_awaited(self) -> bool:
         """Whether a watcher or a waiting task will observe the actor's termination."""
-        return bool(self.awaited or self._waiters) or (self._extras is not None and bool(self._extras.watchers))
+        return bool(self.awaited or self._waiters) or (self.links is not None and bool(self.links.watchers))
 
     @property
     def is_draining(self) -> bool:
@@ -318,11 +244,11 @@ class Cell(TaskRecord):
 
     def unread(self) -> Iterable[MessageEnvelope]:
         """Iterate over the messages in the mailbox and the stash."""
-        return chain(self.mailbox.control, self.mailbox.data, () if self._extras is None else self._extras.stashed)
+        return chain(self.mailbox.control, self.mailbox.data, () if self.deferred is None else self.deferred.stashed)
 
     def backlog(self) -> int:
         """Count the unread messages that a drain must process: all but notices, timer ticks and abandoned asks."""
-        if self._extras is None and not self.mailbox.depth:
+        if self.deferred is None and not self.mailbox.depth:
             return 0
         return sum(
             not (isinstance(item, SystemEnvelope) or timer_of(item) or is_abandoned(item)) for item in self.unread()
@@ -333,48 +259,7 @@ class Cell(TaskRecord):
         if self.mailbox.slice.thread != get_ident():
             raise WrongThread(self.path)
 
-    def owns_task(self, task: trio.lowlevel.Task) -> bool:
-        """Return whether `task` is the actor's task or belongs to a nursery opened in it."""
-        above: trio.lowlevel.Task | None = task
-        while above is not None and above is not self.task:
-            above = above.parent_nursery.parent_task if above.parent_nursery is not None else None
-        return above is not None
-
-    def must_await(self, task: trio.lowlevel.Task) -> bool:
-        """Return whether the actor cannot take its next message while `task` is blocked.
-
-        That holds for the actor's own task and for nurseries opened by the current handler, but not for nurseries
-        around the message loop.
-        """
-        nursery: trio.Nursery | None = None
-        above = task
-        own = self.task
-        while above is not own:
-            nursery = above.parent_nursery
-            if nursery is None:
-                return False
-            above = nursery.parent_task
-        if nursery is None:
-            return True
-        if self.state == "starting" and (self.target is None or "__call__" in self.target.hooks_):
-            return False  # the body has not reached its loop, so this nursery may be around it
-        return nursery not in above.child_nurseries[: self.outer_nurseries]
-
-    def is_below(self, other: Cell) -> bool:
-        """Return whether this actor is a descendant of `other`."""
-        namespace = self.namespace
-        while namespace.cell is not None:
-            if namespace.cell is other:
-                return True
-            namespace = namespace.cell.namespace
-        return False
-
     # -- waiting for state changes
-
-    async def wait_ready(self) -> None:
-        """Wait until the first start succeeds or the actor terminates."""
-        while self.instance == "never_started" and self.exit is None:
-            await self.wait_change()
 
     async def wait_ended(self) -> Exit:
         """Wait until the actor terminates. This is a checkpoint."""
@@ -388,29 +273,6 @@ class Cell(TaskRecord):
         finally:
             self.awaited -= 1
         return self.exit
-
-    async def wait_halted(self) -> None:
-        """Wait until the incarnation has been cleaned up, or the actor drains or terminates."""
-        while self.exit is None and not self.waits and not self.is_draining:
-            await self.wait_change()
-
-    @property
-    def is_starting(self) -> bool:
-        """Whether a start or restart is in progress that the supervisor waits for."""
-        return self.state in ("starting", "restarting") and not self.waits and not self.is_draining
-
-    async def wait_restarted(self) -> bool:
-        """Wait for a restart to finish. Return False if it failed and needs another supervisor decision."""
-        while self.is_starting:
-            await self.wait_change()
-        return not self.waits
-
-    async def wait_decision(self) -> SupervisorDecision:
-        """Wait for the supervisor's decision. Runs in the actor's own task."""
-        self.changed()
-        while self.decision is None:
-            await self.wait_change()
-        return self.decision
 
     async def wait_change(self) -> None:
         """Wait for the next call of `changed`. Cancellable."""
@@ -434,39 +296,7 @@ class Cell(TaskRecord):
             for task in waiters:
                 reschedule(task)
 
-    # -- current incarnation
-
-    def bind(self, target: Actor[Any]) -> None:
-        """Dispatch subsequent messages to the handlers of `target`."""
-        table = target.handlers_
-        self.target = target
-        self.sync_handlers = table.sync_handlers
-        self.async_handlers = table.async_handlers
-        tracer = self.system.tracer
-        if tracer is not None:
-            from ._trace_hooks import traced_handlers
-
-            self.sync_handlers, self.async_handlers = traced_handlers(tracer, self, table)
-        if self.mailbox.charged:
-            from actors._mailbox._budgeted import charged_handlers
-
-            self.sync_handlers, self.async_handlers = charged_handlers(self)
-        target.context = self.context
-        if self.mailbox.inline is not NO_HANDLERS:
-            self.dispatch_inline()
-
-    def started_loop(self) -> None:
-        """Record that the message loop of a class actor is starting."""
-        assert self.task is not None
-        self.outer_nurseries = len(self.task.child_nurseries)
-        self.dispatch_inline()
-
-    def dispatch_inline(self) -> None:
-        """Allow callers to run synchronous handlers inline while the loop is parked, if the settings permit it."""
-        target = self.target
-        if target is not None and not self.mailbox.closed:
-            inline = self.body.inline and target.inline and not self.mailbox.charged
-            self.mailbox.inline = target.handlers_.sync_handlers if inline else NONE_INLINE
+    # -- notifications from the message loop and from children
 
     def ready(self) -> None:
         """Mark the incarnation as started, and notify the spawner and the supervisor."""
@@ -475,79 +305,14 @@ class Cell(TaskRecord):
         if self.mailbox.waiting:
             self.mailbox.admit()  # wakes the routers that skipped this actor
         if self.supervisor is not None:
-            if not self.halting:
-                self.cause = None  # its traceback refers to the crashed instance
+            if self.recovery is not None and not self.halting:
+                self.recovery.cause = None  # its traceback refers to the crashed instance
             self.supervisor.child_ready(self)
         self.changed()
 
     def mark_handler_start(self) -> None:
         """Record when async processing of the current message began."""
         self.since = self.system.clock_()
-
-    # -- crashes
-
-    def crashed(self, exc: Exception) -> Exit:
-        """Count an unhandled exception and fail the incarnation with it."""
-        self.failures = [exc, *(self.failures or ())]
-        self.system.count_crash(self, exc)
-        return self.fail()
-
-    def fail(self) -> Exit:
-        """Fail the current message with the recorded failures, and return the exit. Queued messages are kept."""
-        self.mailbox.inline = NO_HANDLERS
-        cause = combine_failures(self.failures or [])
-        self.extras.record_crash(cause)
-        if self.supervisor is not None and self.is_ready:  # it is logged, and the supervisor keeps it
-            clear_locals(cause)
-        item, self.current = self.current, None
-        if item is not None:
-            uncharge(item)
-            message, sender, ask = item
-            if ask is not None:
-                ask.fail(ActorCrashed(self.path, message, cause))
-            elif not isinstance(item, SystemEnvelope):
-                self.dead_letter(message, sender, "crashed")
-        return Exit("failed", cause)
-
-    def crashed_inline(self, item: MessageEnvelope, exc: BaseException) -> None:
-        """Hand an exception from an inline handler to the actor's task, which crashes before its next message.
-
-        Raise the error for the caller. If the handler had already stashed or deferred the message, return instead,
-        because the reply is still pending.
-        """
-        stashed = self.current is not item
-        self.current = None
-        if not isinstance(exc, Exception):
-            raise exc
-        self.mailbox.inline = NO_HANDLERS
-        self.inline_error = exc
-        self.mailbox.wake()
-        if not stashed:
-            message, sender, _ = item
-            if sender is INLINE:  # a remote message may be a tell
-                report_received(exc)
-            raise ActorCrashed(self.path, message, exc) from exc
-
-    def raise_inline_error(self) -> None:
-        """Raise the exception of an inline handler, if there is one, in the actor's own task."""
-        fault, self.inline_error = self.inline_error, None
-        if fault is not None:
-            raise fault
-
-    def task_failed(self, exc: Exception) -> None:
-        """Crash the actor because one of its background tasks or timers has raised `exc`."""
-        self.system.count_crash(self, exc)
-        self.child_failed([exc])
-
-    def cleanup_timed_out(self, name: str) -> None:
-        """Record that the hook or cleanup block `name` was cancelled by its deadline."""
-        self.shortfall = self.shortfall or "cleanup_timed_out"
-        self.system.note_cut(self, name)
-
-    def drain_failed(self, unprocessed: int) -> None:
-        """Record that a drain discards accepted messages, which makes the shutdown report unhealthy."""
-        self.shortfall = "messages_left"
-        self.system.log_(self, logging.ERROR, "did not finish draining (unprocessed messages: %d)", unprocessed)
 
     def child_failed(self, causes: list[Exception]) -> None:
         """Fail this actor because an unsupervised child failed, as a failing task does to its nursery."""
@@ -557,50 +322,20 @@ class Cell(TaskRecord):
             self.scope.cancel()
         self.mailbox.wake()
 
-    def exit_with_failures(self, exit_: Exit) -> Exit:
-        """Return `exit_`, or a failed exit if further failures have been recorded since it was created."""
-        failures = self.failures
-        cause = exit_.cause
-        if not failures or (cause is failures[0] and len(failures) == 1):
-            return exit_
-        known: object = getattr(cause, "exceptions", ())
-        return exit_ if known == tuple(failures) else Exit("failed", combine_failures(failures))
-
-    # -- asks
+    # -- messages that get no normal reply
 
     def on_ask_abandoned(self, ask: Ask) -> None:
         """Handle a cancelled ask: skip it if it is queued, or cancel its running handler unless that is shielded."""
         _, _, current = self.current or NO_ITEM
-        if self._extras is not None and ask in self._extras.forwarded:
-            self._extras.forwarded[ask]()
+        if self.deferred is not None and ask in self.deferred.forwarded:
+            self.deferred.forwarded[ask]()
         elif current is not ask:
             self.mailbox.forget(ask)
-            if self._extras is not None:
-                self._extras.ask_abandoned()
+            if self.deferred is not None:
+                self.deferred.ask_abandoned()
         elif self.scope is not None and self.body.may_interrupt(self, ask.message):
             self.signal = "abandoned"
             self.system.interrupts.cancel(self.scope)
-
-    def begin_ask(self, ask: Ask) -> PendingAsks | None:
-        """Track an outgoing ask if it blocks this actor. Raise `AskCycle` if it would deadlock."""
-        asks = self._blocking_asks()
-        if asks is not None:
-            asks.begin(self, ask)
-        return asks
-
-    def note_ask(self, ask: Ask) -> PendingAsks | None:
-        """Track an outgoing ask that the receiver has already accepted, without a deadlock check."""
-        asks = self._blocking_asks()
-        if asks is not None:
-            asks.add(ask)
-        return asks
-
-    def _blocking_asks(self) -> PendingAsks | None:
-        if not self.must_await(current_task()):
-            return None
-        if self.asks is None:
-            self.asks = PendingAsks()
-        return self.asks
 
     def refuse(self, item: MessageEnvelope) -> None:
         """Reject an unsupported message: record a dead letter and fail its ask with `MessageRefused`."""
@@ -610,17 +345,6 @@ class Cell(TaskRecord):
         self.dead_letter(message, sender, "refused")
         if ask is not None:
             ask.fail(MessageRefused(self.path, type(message)))
-
-    def adopt_subclass(self, item: MessageEnvelope) -> bool:
-        """Register a base class's handler for this message class and requeue the message. Return False if none fits."""
-        self.current = None
-        message, _, _ = item
-        if self.target is None or not self.target.handlers_.adopt(type(message)):
-            return False
-        if self.system.tracer is not None or self.mailbox.charged:
-            self.bind(self.target)  # the table in use is a copy
-        self.mailbox.put_back([item])
-        return True
 
     def dead_letter(self, message: object, sender: Cell | None, reason: DeadReason) -> None:
         """Record a message that will never be processed."""
@@ -644,29 +368,29 @@ class Cell(TaskRecord):
         elif not isinstance(item, SystemEnvelope):
             self.dead_letter(message, sender, reason)
 
-    # -- stopping and restarting
+    # -- stopping
 
     def request_stop(self, mode: StopMode) -> TaskGroup | None:
-        return self._request_end(mode, explicit=True, in_turn=True)
+        return self._request_end(mode, explicit=True, after_dependents=True)
 
-    def end(self, mode: StopMode, *, explicit: bool = True, in_turn: bool = False) -> None:
+    def end(self, mode: StopMode, *, explicit: bool = True, after_dependents: bool = False) -> None:
         """Ask the actor to stop. A stronger mode overrides an earlier, weaker one.
 
-        `explicit` is False when the actor stops itself. With `in_turn`, the request waits for its dependents.
+        `explicit` is False when the actor stops itself. With `after_dependents`, the request waits for its dependents.
         """
-        below = self._request_end(mode, explicit, in_turn)
+        below = self._request_end(mode, explicit, after_dependents)
         if below is not None:
             below.close(mode)
 
-    def _request_end(self, mode: StopMode, explicit: bool, in_turn: bool) -> TaskGroup | None:
+    def _request_end(self, mode: StopMode, explicit: bool, after_dependents: bool) -> TaskGroup | None:
         """Record a stop request. Return the children's task group if the caller must close it immediately."""
         if self.exit is not None:
             return None
         weaker = self.ending is not None and STOP_SEVERITY[mode] <= STOP_SEVERITY[self.ending]
         if weaker and (self.stop_requested or not explicit):
             return None
-        extras = self._extras
-        if extras is not None and in_turn and mode != "kill" and extras.postpone_end(mode, explicit):
+        links = self.links
+        if links is not None and after_dependents and mode != "kill" and links.postpone_end(mode, explicit):
             return None
         self.stop_origin = "external" if explicit else self.stop_origin or "self"
         if not weaker:
@@ -678,7 +402,7 @@ class Cell(TaskRecord):
                 self.signal = "leave"
                 self.scope.cancel()
         if self.state == "restarting" and self.stop_requested:
-            self.decide("end")
+            decide(self, "end")
             self.changed()
         self.mailbox.wake()
         if mode == "kill":
@@ -686,48 +410,6 @@ class Cell(TaskRecord):
         if self.state == "stopping" and not weaker and self.body.escalate_child_stop(self):
             return self.child_group
         return None
-
-    def reopen(self) -> None:
-        """Undo a self-requested stop, because the supervisor is restarting the actor."""
-        if not self.stop_requested and self.ending is not None:
-            self.ending = self.stop_origin = None
-            self.mailbox.reopen()
-
-    def decide(self, decision: SupervisorDecision, cause: Exception | None = None) -> None:
-        """Deliver the supervisor's decision if the actor is waiting for one. `cause` is the reason for a restart."""
-        if self.waits:
-            self.decision = decision
-            if cause is not None:
-                self.cause = cause
-            self.changed()
-
-    def halt(self, cause: Exception) -> None:
-        """End the incarnation after the current message, then wait for the supervisor. The mailbox is kept."""
-        if self.waits:
-            self.decide("clear", cause)
-        elif self.state in ("starting", "running") or self.is_restart_decided:
-            self.cause = cause
-            self.supervision = "halting"
-            self.signal = self.signal or "leave"
-            self.mailbox.inline = NO_HANDLERS
-            self.mailbox.wake()
-
-    def halt_now(self) -> None:
-        """Force a pending `halt` by cancelling the current handler."""
-        if self.halting and self.scope is not None:
-            self.signal = "leave"
-            self.scope.cancel()
-
-    def discard_current(self, cause: Exception | None = None) -> None:
-        """Discard the message whose handler was cancelled. `cause` is given if a restart cancelled it."""
-        item, self.current = self.current, None
-        if item is None:
-            return
-        message, sender, ask = item
-        if sender is not INLINE:
-            if cause is not None and ask is not None:
-                ask.fail(ActorCrashed(self.path, message, cause))
-            self.discard(item, "killed")
 
     @property
     def is_leaving(self) -> bool:
@@ -737,25 +419,8 @@ class Cell(TaskRecord):
     def close_mailbox(self) -> None:
         """Close the mailbox. If that is permanent, leave all groups and topics."""
         self.mailbox.close()
-        if self._extras is not None and self.is_leaving:
-            self._extras.leave()
-
-    def later(self, message: object) -> DeferredReply[Any]:
-        """Defer the reply to the current message."""
-        return self.extras.later(message)
-
-    def deferred_inline(self) -> Ask:
-        """Return the `Ask` created when an inline handler deferred or stashed its message."""
-        return self.extras.take_inline_ask()
-
-    def forget_later(self, ask: Ask) -> None:
-        """Stop tracking a deferred reply that has been sent."""
-        if self._extras is not None:
-            self._extras.laters.discard(ask)
-
-    def on_later_dropped(self, ask: Ask) -> None:
-        """Handle a `DeferredReply` that was garbage collected without a reply."""
-        self.extras.on_later_dropped(ask)
+        if self.links is not None and self.is_leaving:
+            self.links.leave_groups()
 
 
 def create_mailbox(spec: Mailbox, cell: Cell) -> MessageQueue:

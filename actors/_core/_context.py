@@ -15,6 +15,11 @@ from lifecycle._util._callables import name_of
 from lifecycle._util._durations import to_optional_seconds, to_seconds
 
 from ._current import CURRENT
+from ._deferred import deferred_of, sender_of
+from ._dispatch import become, unbecome
+from ._links import links_of
+from ._namespace import children_of
+from ._recovery import cleanup_timed_out, task_failed
 from ._spawner import Spawner
 
 if TYPE_CHECKING:
@@ -55,7 +60,7 @@ class ActorContext(Spawner, Generic[M_contra]):
         return f"<ActorContext {self.path}>"
 
     def children_(self) -> ChildNamespace:
-        return self.cell_.extras.child_namespace()
+        return children_of(self.cell_)
 
     @property
     def ref(self) -> Ref[M_contra]:
@@ -100,7 +105,7 @@ class ActorContext(Spawner, Generic[M_contra]):
     def sender(self) -> AnyRef | None:
         """The sender of the current message, or None if it was not sent by an actor."""
         item = self.cell_.current
-        sender = self.cell_.extras.sender_of(item) if item is not None else None
+        sender = sender_of(item) if item is not None else None
         return sender.ref if sender is not None else None
 
     @property
@@ -143,7 +148,7 @@ class ActorContext(Spawner, Generic[M_contra]):
         `NotCurrentMessage` if `msg` is not being processed.
         """
         self.cell_.check_thread()
-        return self.cell_.extras.later(msg)
+        return deferred_of(self.cell_).later(msg)
 
     def stash(self) -> None:
         """Postpone the current message until `unstash_all`. A caller of `ask` keeps waiting.
@@ -151,12 +156,12 @@ class ActorContext(Spawner, Generic[M_contra]):
         Raises `StashFull` if the stash has reached the mailbox limit.
         """
         self.cell_.check_thread()
-        self.cell_.extras.stash()
+        deferred_of(self.cell_).stash()
 
     def unstash_all(self) -> int:
         """Move all stashed messages to the front of the mailbox, in order, and return their number."""
         self.cell_.check_thread()
-        return self.cell_.extras.unstash_all()
+        return deferred_of(self.cell_).unstash_all()
 
     def become(self, behaviour: Actor[M_contra], /, *, replace: bool = False) -> None:
         """Use the handlers of `behaviour`, starting with the next message.
@@ -166,12 +171,12 @@ class ActorContext(Spawner, Generic[M_contra]):
         the object that the factory created. Raises `InvalidSetting` in a function actor.
         """
         self.cell_.check_thread()
-        self.cell_.extras.become(behaviour, replace)
+        become(self.cell_, behaviour, replace)
 
     def unbecome(self) -> bool:
         """Restore the behavior that `become` last pushed on the stack. Return False if the stack is empty."""
         self.cell_.check_thread()
-        return self.cell_.extras.unbecome()
+        return unbecome(self.cell_)
 
     @overload
     def watch(self: ActorContext[Terminated], ref: AnyRef, /) -> None: ...
@@ -185,12 +190,12 @@ class ActorContext(Spawner, Generic[M_contra]):
         actor, `MessageRefused`) if this actor does not accept the message.
         """
         self.cell_.check_thread()
-        self.cell_.extras.watch(ref.box_.cell, as_)
+        links_of(self.cell_).watch(ref.box_.cell, as_)
 
     def unwatch(self, ref: AnyRef, /) -> None:
         """Stop watching `ref`, and discard its termination message if that is already queued."""
         self.cell_.check_thread()
-        self.cell_.extras.unwatch(ref.box_.cell)
+        links_of(self.cell_).unwatch(ref.box_.cell)
 
     @overload
     def send_after(self, delay: float | timedelta, msg: M_contra, /) -> Timer: ...
@@ -283,7 +288,7 @@ def _cleanup(cell: Cell, within: float | None) -> Generator[trio.CancelScope]:
     with cell.system.cleanup(within) as scope:
         yield scope
     if scope.cancelled_caught and within is None:  # with `within`, the caller expects a timeout
-        cell.cleanup_timed_out("cleanup")
+        cleanup_timed_out(cell, "cleanup")
 
 
 async def _helper(cell: Cell, fn: Callable[..., Awaitable[object]], args: tuple[object, ...]) -> None:
@@ -291,7 +296,7 @@ async def _helper(cell: Cell, fn: Callable[..., Awaitable[object]], args: tuple[
     try:
         await fn(*args)
     except Exception as exc:
-        cell.task_failed(exc)
+        task_failed(cell, exc)
     except trio.Cancelled as cancelled:
         cell.system.count_interrupted_(cell, cancelled)
         raise
@@ -299,6 +304,6 @@ async def _helper(cell: Cell, fn: Callable[..., Awaitable[object]], args: tuple[
         cell.system.count_interrupted_(cell, group)
         failures, rest = group.split(Exception)
         if failures is not None:
-            cell.task_failed(failures)
+            task_failed(cell, failures)
         assert rest is not None, "a group of only Exceptions is caught above"
         raise rest from None

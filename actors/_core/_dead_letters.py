@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, final
 
 from lifecycle._util._logs import get_logger
 
+from ._links import links_of
 from ._message import DeadLetter
 
 if TYPE_CHECKING:
@@ -55,13 +56,13 @@ class DeadLetters:
         """
         if ref.alive and ref not in self._subscribers:
             self._subscribers[ref] = None
-            ref.box_.cell.extras.exit_callbacks.append(self._remove)
+            links_of(ref.box_.cell).exit_callbacks.append(self._remove)
 
     def unsubscribe(self, ref: Ref[DeadLetter], /) -> None:
         """Stop sending dead letters to `ref`."""
         if ref in self._subscribers:
             del self._subscribers[ref]
-            ref.box_.cell.extras.exit_callbacks.remove(self._remove)
+            links_of(ref.box_.cell).exit_callbacks.remove(self._remove)
 
     def _remove(self, cell: Cell) -> None:
         self._subscribers.pop(cell.ref, None)

@@ -20,9 +20,47 @@ from ._current import current_cell
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
+    import trio
+
     from ._cell import Cell
+    from ._reply import Ask
 
 Edge: TypeAlias = "tuple[Cell, ...]"
+
+
+@final
+class BlockingWaits:
+    """The waits that block one actor. There can be several if a handler opens a nursery."""
+
+    __slots__ = ("asks", "tracked")
+
+    def __init__(self) -> None:
+        self.asks: dict[Ask, None] = {}
+        self.tracked: dict[TrackedWait, None] | None = None
+        """The waits other than asks. Most actors that ask have none."""
+
+
+def begin_ask(asker: Cell, ask: Ask, check: bool) -> dict[Ask, None] | None:
+    """Track `ask` if it blocks `asker`, and return the dict from which the caller must delete it afterward.
+
+    Raise `AskCycle` if it would deadlock. Pass `check=False` for an ask that the receiver has already accepted.
+    """
+    if not must_await(asker, current_task()):
+        return None
+    if check:
+        target = ask.cell
+        if target is asker:
+            raise AskCycle((asker.path, asker.path))
+        # A target without an edge cannot be part of a cycle, so most asks skip the search.
+        if target.mailbox.waiter is None:
+            blocked = target.waits
+            if target.state == "restarting" or (blocked is not None and (blocked.asks or blocked.tracked)):
+                check_wait(asker, [(target,)])
+    waits = asker.waits
+    if waits is None:
+        waits = asker.waits = BlockingWaits()
+    waits.asks[ask] = None
+    return waits.asks
 
 
 @final
@@ -30,25 +68,55 @@ class TrackedWait:
     """Context manager that adds a wait of the running actor to the graph. Entering it raises `AskCycle` on deadlock.
 
     `edges` is called at every check, because a wait may be over before its task has resumed. Does nothing outside an
-    actor or in a background task. Asks are tracked by `PendingAsks`, which is cheaper.
+    actor or in a background task. Asks are tracked by `begin_ask`, which is cheaper.
     """
 
-    __slots__ = ("_waiter", "edges")
+    __slots__ = ("_tracked_in", "edges")
 
     def __init__(self, edges: Callable[[], Iterable[Edge]]) -> None:
         self.edges = edges
-        self._waiter: Cell | None = None
+        self._tracked_in: dict[TrackedWait, None] | None = None
 
     def __enter__(self) -> None:
         waiter = current_cell()
-        if waiter is not None and waiter.must_await(current_task()):
+        if waiter is not None and must_await(waiter, current_task()):
             check_wait(waiter, list(self.edges()))
-            waiter.extras.waits[self] = None
-            self._waiter = waiter
+            waits = waiter.waits = waiter.waits or BlockingWaits()
+            self._tracked_in = waits.tracked = waits.tracked or {}
+            self._tracked_in[self] = None
 
     def __exit__(self, *_: object) -> None:
-        if self._waiter is not None:
-            del self._waiter.extras.waits[self]
+        if self._tracked_in is not None:
+            del self._tracked_in[self]
+
+
+def must_await(cell: Cell, task: trio.lowlevel.Task) -> bool:
+    """Return whether the actor cannot take its next message while `task` is blocked.
+
+    That holds for the actor's own task and for nurseries opened by the current handler, but not for nurseries
+    around the message loop.
+    """
+    nursery: trio.Nursery | None = None
+    above = task
+    own = cell.task
+    while above is not own:
+        nursery = above.parent_nursery
+        if nursery is None:
+            return False
+        above = nursery.parent_task
+    if nursery is None:
+        return True
+    if cell.state == "starting" and (cell.target is None or "__call__" in cell.target.hooks_):
+        return False  # the body has not reached its loop, so this nursery may be around it
+    return nursery not in above.child_nurseries[: cell.outer_nurseries]
+
+
+def owns_task(cell: Cell, task: trio.lowlevel.Task) -> bool:
+    """Return whether `task` is the actor's task or belongs to a nursery opened in it."""
+    above: trio.lowlevel.Task | None = task
+    while above is not None and above is not cell.task:
+        above = above.parent_nursery.parent_task if above.parent_nursery is not None else None
+    return above is not None
 
 
 def stop_edges(cell: Cell) -> list[Edge]:
@@ -60,8 +128,8 @@ def stop_edges(cell: Cell) -> list[Edge]:
         if cell.exit is None and cell.ending != "kill" and not cell.body.interrupt_on_stop:
             # This skips supervisors, which kill a child that does not stop in time.
             edges.append((cell,))
-            if cell.extras_if_any is not None and cell.extras_if_any.children is not None:
-                todo.extend(child for child in cell.extras_if_any.children.names.values() if child.supervisor is None)
+            if cell.children is not None:
+                todo.extend(child for child in cell.children.names.values() if child.supervisor is None)
     return edges
 
 
@@ -86,14 +154,16 @@ def check_wait(waiter: Cell, edges: list[Edge]) -> None:
 
 
 def _edges_of(cell: Cell) -> list[Edge]:
-    if cell.waits and cell.namespace.cell is not None:
+    if cell.awaits_decision and cell.namespace.cell is not None:
         return [(cell.namespace.cell,)]  # only its supervisor can restart it
     if cell.mailbox.waiter is not None or (cell.scope is not None and cell.scope.cancel_called):
         return []
-    edges: list[Edge] = [] if cell.asks is None else [(target,) for target in cell.asks.targets()]
-    if cell.extras_if_any is not None:
-        for wait in cell.extras_if_any.waits:
-            edges.extend(wait.edges())
+    if cell.waits is None:
+        return []
+    # An actor that deferred its reply can send it from another task, so that ask is not an edge.
+    edges: list[Edge] = [(ask.cell,) for ask in cell.waits.asks if not (ask.done or ask.deferred)]
+    for wait in cell.waits.tracked or ():
+        edges.extend(wait.edges())
     return edges
 
 

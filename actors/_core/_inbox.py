@@ -10,6 +10,8 @@ from trio.lowlevel import checkpoint
 from actors._errors import AlreadyReplied, NoReply, NotCurrentMessage
 from actors._mailbox._queue import NO_ITEM, BudgetedEnvelope, uncharge
 
+from ._deferred import deferred_of
+from ._dispatch import bind
 from ._loop import serve
 from ._reply import DeferredReply
 
@@ -155,7 +157,7 @@ class Inbox(Generic[M_co]):
     def later(self, msg: Request[R], /) -> DeferredReply[R]:
         """Defer the reply to the current message. See `ActorContext.later`."""
         self._current_ask(msg)
-        return self._cell.later(msg)
+        return deferred_of(self._cell).later(msg)
 
     def _current_ask(self, msg: object) -> Ask | None:
         item = self._cell.current
@@ -167,7 +169,7 @@ class Inbox(Generic[M_co]):
     async def serve_(self, actor: Actor[M_co]) -> None:
         """Dispatch messages to the handlers of `actor` until it stops. Implements `Actor.__call__`."""
         cell = self._cell
-        cell.bind(actor)
+        bind(cell, actor)
         if self._fresh and "started" in actor.hooks_:
             await actor.started()
         if cell.state == "starting":

@@ -1,26 +1,105 @@
-"""Actor statistics, aggregated by class for metrics.
+"""Read the actor tree for diagnostics: snapshots for dumps and the dashboard, and statistics by class for metrics.
 
-To keep the message path free of overhead, a task samples each cell's counters in batches and adds the differences to
-the totals. Rare events (starts, exits, crashes and dead letters) are counted immediately.
+Nothing here changes a cell or adds work per message. For the statistics, a task samples each cell's counters in batches
+and adds the differences to the totals. Rare events (starts, exits, crashes and dead letters) are counted immediately.
 """
 
 from __future__ import annotations
 
+import os
 from collections import OrderedDict
 from itertools import islice
 from typing import TYPE_CHECKING, Final, final
 
 import trio
 
+from actors._mailbox._queue import NO_ITEM
+from actors._telemetry._dump import ActorDump, TreeDump
+from lifecycle import task_stack
 from lifecycle._metrics._label_limit import LabelLimiter
+from lifecycle._util._callables import name_of
 
 from ._cell import Cell
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from lifecycle import TaskGroup
+
     from ._system import System
 
 SAMPLE_BATCH: Final = 100
 """The number of actors sampled between checkpoints."""
+
+
+MAX_ACTORS = 100_000
+
+_FRAMEWORK_FRAMES = tuple(os.path.join("actors", "_core", f"{module}.py:") for module in ("_runner", "_body", "_loop"))
+"""Files whose frames appear in every actor's stack and are omitted from dumps."""
+
+
+def dump_system(system: System) -> TreeDump:
+    """Take a consistent snapshot, with parents before children and siblings in start order."""
+    actors: list[ActorDump] = []
+    omitted = 0
+    for cell, level, path, _ in walk(system):
+        if len(actors) < MAX_ACTORS:
+            actors.append(dump_actor(cell, level, path))
+        else:
+            omitted += 1
+    return TreeDump(system.name, tuple(actors), omitted)
+
+
+def walk(system: System) -> Iterator[tuple[Cell, int, str, int]]:
+    """Yield `(cell, level, path, child count)` for each actor, depth first and in start order.
+
+    A caller that awaits during iteration may miss new actors or see terminated ones.
+    """
+    todo: list[tuple[Cell, int, str]] = [(cell, 0, "") for cell in cells_of(system.group)]
+    while todo:
+        cell, level, above = todo.pop()
+        path = f"{above}/{cell.name}"
+        children = [] if cell.child_group is None else cells_of(cell.child_group)
+        below = above if cell.body.transparent else path
+        todo.extend([(child, level + 1, below) for child in children])
+        yield cell, level, path, len(children)
+
+
+def cells_of(group: TaskGroup) -> list[Cell]:
+    """Return the actors of a task group, newest first."""
+    return [record for record in group.records() if isinstance(record, Cell)][::-1]
+
+
+def body_name(cell: Cell) -> str:
+    """Return the qualified name of the actor's class, factory or function."""
+    return name_of(cell.body.factory, qualified=True)
+
+
+def dump_actor(cell: Cell, level: int, path: str, *, stack: bool = True) -> ActorDump:
+    """Return a snapshot of one actor. Capturing the stack dominates the cost."""
+    item = cell.current
+    message, _, _ = item or NO_ITEM
+    busy = cell.mailbox.waiter is None and cell.task is not None
+    crash = None if cell.recovery is None else cell.recovery.crash
+    return ActorDump(
+        path=path,
+        level=level,
+        body=body_name(cell),
+        state="idle" if cell.state == "running" and not busy else cell.state,
+        generation=cell.generation,
+        queued=cell.mailbox.depth,
+        capacity=cell.mailbox.spec.limit,
+        handled=cell.handled,
+        abandoned=cell.abandoned,
+        message=None if item is None else type(message).__qualname__,
+        age=cell.age,
+        error=None if crash is None else crash.problem,
+        stack=_stack(cell) if stack and busy and not cell.awaits_decision else (),
+    )
+
+
+def _stack(cell: Cell) -> tuple[str, ...]:
+    return tuple(line for line in task_stack(cell.task) if not any(place in line for place in _FRAMEWORK_FRAMES))
 
 
 @final
@@ -68,7 +147,9 @@ class _ActorSample:
             sums.abandoned += cell.abandoned - self.abandoned
             self.abandoned = cell.abandoned
         self.set_gauges(
-            len(box.data) + len(box.control), cell.current is not None, 0 if cell.asks is None else len(cell.asks)
+            len(box.data) + len(box.control),
+            cell.current is not None,
+            0 if cell.waits is None else len(cell.waits.asks),
         )
 
     def set_gauges(self, queued: int, busy: bool, asks: int) -> None:

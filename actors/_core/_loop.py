@@ -14,6 +14,7 @@ from trio.lowlevel import checkpoint, current_task, wait_task_rescheduled
 
 from lifecycle._util._callables import refuse_coroutine
 
+from ._dispatch import adopt_subclass, dispatch_inline, raise_inline_error
 from ._handlers import COROUTINE, PLAIN_HANDLER
 
 if TYPE_CHECKING:
@@ -33,7 +34,9 @@ async def serve(cell: Cell) -> None:
     clock = slice_.clock
     task = current_task()
     item: MessageEnvelope | None
-    cell.started_loop()
+    assert cell.task is not None
+    cell.outer_nurseries = len(cell.task.child_nurseries)
+    dispatch_inline(cell)
     while cell.signal != "leave":
         if box.data or box.control:
             await checkpoint()
@@ -44,7 +47,7 @@ async def serve(cell: Cell) -> None:
             box.waiter = task
             await wait_task_rescheduled(box.abort_park)
             if cell.inline_error is not None:
-                cell.raise_inline_error()
+                raise_inline_error(cell)
         # Other tasks ran during the wait, which the type checkers do not know.
         if cell.signal == "leave":  # type: ignore[comparison-overlap]  # pyright: ignore[reportUnnecessaryComparison]
             return
@@ -87,7 +90,7 @@ async def serve(cell: Cell) -> None:
                     continue
                 handler = cell.async_handlers.get(type(message))
                 if handler is None:
-                    if not cell.adopt_subclass(item):
+                    if not adopt_subclass(cell, item):
                         cell.refuse(item)
                     break
                 if cell.scope is None:

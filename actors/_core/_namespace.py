@@ -24,13 +24,15 @@ class ChildNamespace:
     An unnamed supervisor has a *transparent* namespace: its children register their names in the parent's.
     """
 
-    __slots__ = ("_serial", "cell", "names", "system", "transparent")
+    __slots__ = ("_serial", "cell", "names", "system", "task_group", "transparent")
 
     def __init__(self, system: System, cell: Cell | None, *, transparent: bool = False) -> None:
         self.system: System = system
         self.cell: Cell | None = cell
         self.transparent: bool = transparent
         self.names: dict[str, Cell] = {}
+        self.task_group: TaskGroup | None = None
+        """The children and background tasks of the actor's current incarnation. See `group`."""
         self._serial = 0
 
     @property
@@ -94,9 +96,9 @@ class ChildNamespace:
             else:
                 if cell.exit is not None or cell.state in ("restarting", "stopping"):
                     raise ActorStopped(cell.path, cell.exit)
-                if cell.child_group is None:
-                    cell.child_group = cell.group.child(cell.name, owner=cell)
-                group = cell.child_group
+                if self.task_group is None:
+                    self.task_group = cell.group.child(cell.name, owner=cell)
+                group = self.task_group
                 group.check_open()
         except (GroupClosed, GroupPoisoned) as exc:
             if cell is None or self.system.stopping.is_set():
@@ -121,9 +123,15 @@ class ChildNamespace:
             cell = namespace.names.get(name)
             if cell is None:
                 return None
-            extras = cell.extras_if_any
-            namespace = extras.children if extras is not None else None
+            namespace = cell.children
         return cell
+
+
+def children_of(cell: Cell) -> ChildNamespace:
+    """Return `cell.children`, creating it on first use."""
+    if cell.children is None:
+        cell.children = ChildNamespace(cell.system, cell, transparent=cell.body.transparent)
+    return cell.children
 
 
 def check_name(name: str) -> None:

@@ -16,7 +16,9 @@ from lifecycle._util._error_observers import report_received
 
 from ._ask_timeouts import check_timeout, raise_timeout
 from ._current import current_cell
-from ._deadlock import TrackedWait, stop_edges
+from ._deadlock import TrackedWait, begin_ask, owns_task, stop_edges
+from ._deferred import take_inline_ask
+from ._dispatch import crashed_inline
 from ._handlers import COROUTINE, PLAIN_HANDLER
 from ._reply import Ask
 from ._resume import RESUME
@@ -163,7 +165,7 @@ class Ref(Generic[M_contra]):
                         if type(value) is COROUTINE:
                             refuse_coroutine(value, handler, PLAIN_HANDLER)
                     except BaseException as exc:  # noqa: ASYNC103 (crashed_inline re-raises)
-                        cell.crashed_inline(item, exc)
+                        crashed_inline(cell, item, exc)
                     else:
                         if cell.current is item:
                             cell.current = None
@@ -178,7 +180,7 @@ class Ref(Generic[M_contra]):
             raise ActorStopped(cell.path, cell.exit)
         asker = current_cell()
         ask = Ask(msg, asker, cell, expires_at)
-        asks = asker.begin_ask(ask) if asker is not None else None
+        asks = begin_ask(asker, ask, True) if asker is not None else None
         tracer = cell.system.tracer
         try:
             if tracer is not None:
@@ -188,7 +190,7 @@ class Ref(Generic[M_contra]):
             return reply
         finally:
             if asks is not None:
-                asks.remove(ask)
+                del asks[ask]
 
     async def _ask_traced(self, tracer: Tracer, ask: Ask) -> Any:
         from ._trace_hooks import ask_traced
@@ -201,13 +203,13 @@ class Ref(Generic[M_contra]):
 
     async def _ask_deferred(self) -> Any:
         """Wait for the reply to a message that an inline handler stashed or deferred."""
-        ask = self.box_.cell.deferred_inline()
-        asks = ask.sender.note_ask(ask) if ask.sender is not None else None
+        ask = take_inline_ask(self.box_.cell)
+        asks = begin_ask(ask.sender, ask, False) if ask.sender is not None else None
         try:
             return await ask.wait()
         finally:
             if asks is not None:
-                asks.remove(ask)
+                del asks[ask]
 
     def _enqueue(self, ask: Ask) -> None:
         item = (ask.message, ask.sender, ask)
@@ -273,10 +275,20 @@ class Ref(Generic[M_contra]):
         if self.alive:
             self.box_.cell.check_thread()
         here: Cell | None = current_cell()
-        if here is None or not here.owns_task(current_task()):
+        if here is None or not owns_task(here, current_task()):
             return
-        if here is self.box_.cell or here.is_below(self.box_.cell):
+        if here is self.box_.cell or _is_below(here, self.box_.cell):
             raise WouldDeadlock(self.path, operation)
+
+
+def _is_below(cell: Cell, other: Cell) -> bool:
+    """Return whether `cell` is a descendant of `other`."""
+    namespace = cell.namespace
+    while namespace.cell is not None:
+        if namespace.cell is other:
+            return True
+        namespace = namespace.cell.namespace
+    return False
 
 
 AnyRef: TypeAlias = Ref[Never]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import deque
 from math import inf
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, final
 
@@ -134,6 +135,33 @@ class UnawaitedRequest(Ask):
         pass
 
 
+@final
+class CancellationQueue:
+    """A queue that cancels the handlers of abandoned asks without recursion.
+
+    Cancelling a handler abandons its own ask, which cancels the next handler. Such a chain can exceed Python's
+    recursion limit.
+    """
+
+    __slots__ = ("_busy", "_todo")
+
+    def __init__(self) -> None:
+        self._todo: deque[trio.CancelScope] = deque()
+        self._busy = False
+
+    def cancel(self, scope: trio.CancelScope) -> None:
+        """Cancel `scope` now, or after the cancellation that is in progress."""
+        self._todo.append(scope)
+        if self._busy:
+            return
+        self._busy = True
+        try:
+            while self._todo:
+                self._todo.popleft().cancel()
+        finally:
+            self._busy = False
+
+
 @released_as("Later")
 @final
 class DeferredReply(Generic[R]):
@@ -162,7 +190,7 @@ class DeferredReply(Generic[R]):
         """Reply with `value`, which is dropped if the caller has left. Raises `AlreadyReplied` on a second reply."""
         self._ask.cell.check_thread()
         self._ask.settle(value)
-        self._ask.cell.forget_later(self._ask)
+        self._forget()
 
     def fail(self, error: BaseException, /) -> None:
         """Make the ask raise `error`. Raises `AlreadyReplied` on a second reply."""
@@ -171,13 +199,18 @@ class DeferredReply(Generic[R]):
             raise AlreadyReplied(self._ask.cell.path, self._ask.message)
         self._ask.count_if_late()
         self._ask.fail(error)
-        self._ask.cell.forget_later(self._ask)
+        self._forget()
+
+    def _forget(self) -> None:
+        deferred = self._ask.cell.deferred
+        if deferred is not None:
+            deferred.replies.discard(self._ask)
 
     def __del__(self) -> None:
         ask = self._ask
-        if not ask.done:
+        if not ask.done and (deferred := ask.cell.deferred) is not None:
             # Finalizers can run in any thread, but the caller must be woken from the Trio thread.
-            ask.cell.system.call_soon(ask.cell.on_later_dropped, ask)
+            ask.cell.system.call_soon(deferred.on_reply_dropped, ask)
 
 
 Later = DeferredReply  # the released name

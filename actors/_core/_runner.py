@@ -12,22 +12,33 @@ from typing import TYPE_CHECKING, Any
 import trio
 from trio.lowlevel import current_task
 
-from actors._errors import EndedBeforeReady, NoReply
-from actors._mailbox._queue import NO_HANDLERS, uncharge
+from actors._errors import ActorCrashed, EndedBeforeReady, NoReply
+from actors._mailbox._queue import INLINE, NO_HANDLERS, uncharge
 from actors._telemetry._tracing import clear_trace_context
 from lifecycle._util._callables import resolved
 from lifecycle._util._exceptions import child_failure
 
 from ._current import CURRENT
+from ._dispatch import bind, raise_inline_error
 from ._message import Exit
+from ._recovery import (
+    cleanup_timed_out,
+    crashed,
+    drain_failed,
+    exit_with_failures,
+    fail_incarnation,
+    is_restart_decided,
+    recovery_of,
+    wait_decision,
+)
 
 if TYPE_CHECKING:
     from actors._supervision._supervisor import Supervisor
-    from lifecycle import Outcome, StopMode
+    from lifecycle import Outcome, StopMode, TaskGroup
 
     from ._actor import Actor
     from ._cell import Cell
-    from ._cell_state import SupervisorDecision
+    from ._cell_state import Shortfall, SupervisorDecision
 
 EXITS = {"drain": Exit("drained"), "stop": Exit("stopped"), "kill": Exit("killed")}
 FINISHED = Exit("finished")
@@ -89,9 +100,9 @@ async def _run_incarnation(cell: Cell, fresh: bool) -> Exit:
             if cell.system.census is not None:
                 cell.system.census.begun(cell)
         elif not fresh and cell.target is not None:
-            cell.bind(cell.target)  # resuming: the crash disabled inline dispatch
+            bind(cell, cell.target)  # resuming: the crash disabled inline dispatch
         while True:
-            cell.reset_signal()
+            _reset_signal(cell)
             if not needs_scope and not cell.body.may_await_on_entry(cell, fresh):
                 if cell.ending != "kill":
                     await cell.body.run(cell, fresh)
@@ -108,33 +119,38 @@ async def _run_incarnation(cell: Cell, fresh: bool) -> Exit:
                         cell.system.count_interrupted_(cell, raised)
                         raise
                     return _exit_after_return(cell)
-            cell.raise_inline_error()
+            raise_inline_error(cell)
             if cell.failures:
-                return cell.fail()
+                return fail_incarnation(cell)
             if cell.ending == "kill" or cell.signal != "abandoned":  # stopped, or halted by force
-                cell.discard_current(cell.cause if cell.halting and cell.ending is None else None)
+                _discard_current(cell, recovery_of(cell).cause if cell.halting and cell.ending is None else None)
                 return _exit_after_return(cell)
             fresh = False
             if cell.current is not None:  # the ask was abandoned
                 cell.skip(cell.current)
                 cell.current = None
     except Exception as exc:
-        return cell.crashed(exc)
+        return crashed(cell, exc)
     except (KeyboardInterrupt, SystemExit) as exc:
         if (failure := child_failure(exc)) is None:
             raise
-        return cell.crashed(failure)  # noqa: ASYNC104
+        return crashed(cell, failure)  # noqa: ASYNC104
     except BaseExceptionGroup as group:
         failures, rest = group.split(Exception)
         if failures is not None:
-            cell.crashed(failures)
+            crashed(cell, failures)
         assert rest is not None, "a group of only Exceptions is caught above"
         raise rest from None
     finally:
         cell.scope = None
         if cell.inline_error is not None:  # an inline handler raised, and the loop was cancelled before it saw that
             fault, cell.inline_error = cell.inline_error, None
-            cell.crashed(fault)
+            crashed(cell, fault)
+
+
+def _reset_signal(cell: Cell) -> None:
+    """Prepare to enter the message loop. Only a request to leave carries over."""
+    cell.signal = "leave" if cell.supervision == "halting" or cell.failures else None
 
 
 def _exit_after_return(cell: Cell) -> Exit:
@@ -147,7 +163,7 @@ def _exit_after_return(cell: Cell) -> Exit:
         if ask is not None:
             ask.fail(NoReply(cell.path, message))
     if cell.failures:
-        return cell.fail()
+        return fail_incarnation(cell)
     if cell.ending is not None:
         return EXITS[cell.ending]
     if cell.halting:
@@ -168,11 +184,11 @@ async def _await_supervisor(cell: Cell, supervisor: Supervisor, exit_: Exit) -> 
         decision = _acknowledge_halt(cell)
         if decision is None:
             cell.enter("restarting")
-            cell.decision = None
+            recovery_of(cell).decision = None
             if not supervisor_knows:
                 supervisor_knows = True
                 supervisor.child_down(cell, exit_)
-            decision = await cell.wait_decision()
+            decision = await wait_decision(cell)
         if decision == "forget":
             return "end", exit_
         if decision == "end" or (cell.stop_requested and not cell.is_draining):
@@ -199,7 +215,7 @@ def _acknowledge_halt(cell: Cell) -> SupervisorDecision | None:
         return None
     cell.supervision = "decided"
     cell.enter("restarting")
-    cell.decision = "clear"
+    recovery_of(cell).decision = "clear"
     return "clear"
 
 
@@ -216,9 +232,9 @@ async def _while_draining(cell: Cell, supervisor: Supervisor, exit_: Exit) -> tu
 def _detach(cell: Cell, exit_: Exit) -> None:
     """Stop waiting for the supervisor, which processes no messages during a shutdown."""
     if cell.halting:
-        cell.supervision = "decided" if cell.is_restart_decided or not exit_.failed else "undecided"
+        cell.supervision = "decided" if is_restart_decided(cell) or not exit_.failed else "undecided"
     cell.enter("restarting")
-    cell.decision = "end"
+    recovery_of(cell).decision = "end"
     cell.mailbox.inline = NO_HANDLERS
     cell.changed()
 
@@ -227,7 +243,7 @@ async def _must_restart_to_drain(cell: Cell, exit_: Exit) -> bool:
     """Return whether an actor that is down has work left. Waits as long as draining siblings may still send some."""
     _detach(cell, exit_)
     while not cell.stop_requested or cell.is_draining:
-        if cell.backlog() or cell.extras.restart_waiters or (cell.mailbox.waiting and not cell.mailbox.has_space):
+        if cell.backlog() or recovery_of(cell).restart_waiters or (cell.mailbox.waiting and not cell.mailbox.has_space):
             return True
         if cell.stop_requested:
             break
@@ -245,7 +261,7 @@ async def _restart_to_drain(cell: Cell, supervisor: Supervisor, exit_: Exit) -> 
             return decision, exit_
     exit_ = await _end_old_children(cell, exit_)
     while not _drain_overruled(cell):
-        if cell.extras.restart_at >= cell.group.deadline.work:
+        if recovery_of(cell).restart_at >= cell.group.deadline.work:
             return "end", exit_
         with trio.CancelScope() as cell.scope:  # cancelled by every new request to stop
             await supervisor.wait_to_restart_(cell)
@@ -268,7 +284,7 @@ def _check_drained(cell: Cell, exit_: Exit) -> Exit:
     draining = cell.ending == "drain" or (cell.supervisor is not None and cell.supervisor.is_draining_)
     if draining and cell.is_ready and not cell.body.interrupt_on_stop and (unprocessed := cell.backlog()):
         if exit_.kind != "killed":
-            cell.drain_failed(unprocessed)
+            drain_failed(cell, unprocessed)
         if exit_.kind == "drained":
             return EXITS["stop"]
     return exit_
@@ -276,26 +292,54 @@ def _check_drained(cell: Cell, exit_: Exit) -> Exit:
 
 async def _end_old_children(cell: Cell, exit_: Exit) -> Exit:
     """Kill the children and background tasks, so that none overlaps with the next incarnation."""
-    if cell.child_group is not None:
-        await _end_children(cell, "kill")
-        cell.group.absorb(cell.child_group)
-        cell.child_group = None
-    return cell.exit_with_failures(exit_)
+    children = cell.children
+    if children is not None and children.task_group is not None:
+        await _end_children(cell, children.task_group, "kill")
+        cell.group.absorb(children.task_group)
+        children.task_group = None
+    return exit_with_failures(cell, exit_)
 
 
 async def _clear(cell: Cell, exit_: Exit) -> Exit:
     """Clean up an ended incarnation before a restart. Calls the `restarting` hook at most once."""
     exit_ = await _end_old_children(cell, exit_)
     cell.failures = None
-    cell.reopen()
+    _reopen(cell)
     instance = cell.original_instance
-    cause = cell.cause if exit_.cause is None else exit_.cause
-    if cell.extras_if_any is not None:
-        cell.extras_if_any.end_incarnation(Exit("failed", cause))
+    cause = recovery_of(cell).cause if exit_.cause is None else exit_.cause
+    if cell.deferred is not None:
+        cell.deferred.fail_replies(cause)
+    cell.system.timers.cancel_all(cell)
+    if cell.links is not None:
+        cell.links.unwatch_all()
+    cell.behaviors = None
+    if cell.deferred is not None:
+        cell.deferred.unstash_all()
+    cell.mailbox.take_notices()  # after unstashing, which may have requeued some
     if instance is not None and cell.has_instance:
         await _call_hook(cell, instance, "restarting", cause)
-    cell.discard_instance()
+    cell.instance = "discarded"
+    cell.target = None
     return exit_
+
+
+def _reopen(cell: Cell) -> None:
+    """Undo a self-requested stop, because the supervisor is restarting the actor."""
+    if not cell.stop_requested and cell.ending is not None:
+        cell.ending = cell.stop_origin = None
+        cell.mailbox.reopen()
+
+
+def _discard_current(cell: Cell, cause: Exception | None = None) -> None:
+    """Discard the message whose handler was cancelled. `cause` is given if a restart cancelled it."""
+    item, cell.current = cell.current, None
+    if item is None:
+        return
+    message, sender, ask = item
+    if sender is not INLINE:
+        if cause is not None and ask is not None:
+            ask.fail(ActorCrashed(cell.path, message, cause))
+        cell.discard(item, "killed")
 
 
 async def _finish(cell: Cell, exit_: Exit) -> Exit:
@@ -304,17 +348,17 @@ async def _finish(cell: Cell, exit_: Exit) -> Exit:
     if cell.ending in (None, "drain"):
         exit_ = _check_drained(cell, exit_)
     cell.close_mailbox()
-    cell.discard_current()
+    _discard_current(cell)
     cell.mailbox.flush("stopped")
-    if cell.extras_if_any is not None:
-        cell.extras_if_any.discard_stash()
-        cell.extras_if_any.end_timers()
+    if cell.deferred is not None:
+        cell.deferred.discard_stash()
+    cell.system.timers.cancel_all(cell)
     try:
-        if cell.child_group is not None:
+        if cell.children is not None and cell.children.task_group is not None:
             abnormal = exit_.kind in ("failed", "killed")
-            await _end_children(cell, cell.ending or ("kill" if abnormal else "stop"))
+            await _end_children(cell, cell.children.task_group, cell.ending or ("kill" if abnormal else "stop"))
     finally:
-        exit_ = cell.exit_with_failures(exit_)
+        exit_ = exit_with_failures(cell, exit_)
         instance = cell.original_instance
         if instance is not None and "stopping" in instance.hooks_ and cell.has_instance:
             failure = await _call_hook(cell, instance, "stopping", exit_)  # noqa: ASYNC102 (shielded inside)
@@ -324,10 +368,8 @@ async def _finish(cell: Cell, exit_: Exit) -> Exit:
     return exit_
 
 
-async def _end_children(cell: Cell, mode: StopMode) -> None:
+async def _end_children(cell: Cell, child_group: TaskGroup, mode: StopMode) -> None:
     """Stop the children and wait for them, even under cancellation: a parent never terminates first."""
-    child_group = cell.child_group
-    assert child_group is not None
     try:
         await cell.body.end_children(cell, child_group, mode)
         await child_group.wait_over()
@@ -353,46 +395,54 @@ async def _call_hook(cell: Cell, instance: Actor[Any], name: str, argument: obje
         cell.system.count_crash(cell, exc)
         return exc
     if scope.cancelled_caught:
-        cell.cleanup_timed_out(name)
+        cleanup_timed_out(cell, name)
     return None
 
 
 def _publish_exit(cell: Cell, exit_: Exit, interrupted: bool) -> None:
     """Record the termination and notify observers. Has no checkpoint, so no task sees a partial state."""
-    exit_ = cell.exit_with_failures(exit_)
+    exit_ = exit_with_failures(cell, exit_)
     if exit_.failed and cell.supervisor is not None and cell.is_ready and not cell.is_awaited:
         cell.system.failed_unseen(cell, exit_)
     cell.exit = exit_
     cell.enter("ended")
-    cell.target = cell.cause = None
+    cell.target = None
+    if cell.recovery is not None:
+        cell.recovery.cause = None
     cell.namespace.forget(cell)
     cell.system.handled_by_ended_ += cell.handled
     if cell.system.census is not None:
         cell.system.census.ended(cell)
-    if cell.extras_if_any is not None:
-        cell.extras_if_any.ended(exit_)
+    if cell.deferred is not None:
+        cell.deferred.discard_stash()
+        cell.deferred.fail_replies(None)
+    cell.system.timers.cancel_all(cell)  # the `stopping` hook may have started one
+    if cell.links is not None:
+        cell.links.ended()
+    cell.behaviors = None
     if cell.supervisor is not None:
         cell.supervisor.child_gone(cell)
     elif cell.failures and cell.is_ready:
         cell.namespace.child_failed(cell.failures)
-    cancelled = interrupted or cell.shortfall == "cleanup_timed_out" or exit_.kind == "killed"
+    shortfall = None if cell.recovery is None else cell.recovery.shortfall
+    cancelled = interrupted or shortfall == "cleanup_timed_out" or exit_.kind == "killed"
     late = cancelled and cell.group.deadline.is_past_work(trio.current_time())
     if not late and cell.system.group.stop_requested:
         late = trio.current_time() > cell.system.deadline.end  # a blocking call delays the cancellation too
-    outcome = _outcome(cell, exit_, late)
+    outcome = _outcome(cell, exit_, late, shortfall)
     cell.group.settle(cell, outcome, timed_out=late and outcome == "aborted", own=cell.child_group, end=exit_.kind)
     cell.changed()
 
 
-def _outcome(cell: Cell, exit_: Exit, late: bool) -> Outcome:
+def _outcome(cell: Cell, exit_: Exit, late: bool, shortfall: Shortfall | None) -> Outcome:
     if exit_.failed and cell.is_ready:
         if cell.supervisor is None:
             # The failure propagates to a parent actor, and is reported there.
             return "panicked" if cell.namespace.cell is None else "completed"
         # A failure is healthy only if the supervisor handled it and no messages were lost.
-        return "completed" if cell.supervision == "decided" and cell.shortfall != "messages_left" else "failed"
-    if cell.shortfall == "messages_left":
+        return "completed" if cell.supervision == "decided" and shortfall != "messages_left" else "failed"
+    if shortfall == "messages_left":
         return "failed"
-    if late or cell.shortfall == "cleanup_timed_out":
+    if late or shortfall == "cleanup_timed_out":
         return "aborted"
     return "cancelled" if exit_.kind == "killed" else "completed"

@@ -13,9 +13,9 @@ from lifecycle._util._error_observers import report_received
 
 from ._body import body_of, mailbox_of
 from ._cell import Cell
-from ._cell_extras import declare_needs
 from ._current import CURRENT
 from ._deadlock import TrackedWait
+from ._links import declare_needs, links_of
 from ._runner import begin, run
 
 if TYPE_CHECKING:
@@ -84,13 +84,13 @@ async def await_ready(cell: Cell) -> None:
     """Wait until the actor is ready, or raise `StartFailed`. If cancelled, kill the actor and wait for it."""
     try:
         if CURRENT.get() is None:  # only an actor can be part of a deadlock
-            await cell.wait_ready()
+            await _wait_ready(cell)
         else:
             with TrackedWait(lambda: [] if cell.is_ready else [(cell,)]):
-                await cell.wait_ready()
+                await _wait_ready(cell)
     except BaseException:
         if cell.exit is None:
-            cell.extras.exit_callbacks.append(_log_failed_start)
+            links_of(cell).exit_callbacks.append(_log_failed_start)
         else:
             _log_failed_start(cell)
         cell.end("kill")
@@ -108,6 +108,12 @@ async def await_ready(cell: Cell) -> None:
                 raise SystemStopped(cell.system.name)
             cause = ActorStopped(cell.path, cell.exit)
         raise StartFailed(cell.path, cause) from cause
+
+
+async def _wait_ready(cell: Cell) -> None:
+    """Wait until the first start succeeds or the actor terminates."""
+    while cell.instance == "never_started" and cell.exit is None:
+        await cell.wait_change()
 
 
 def _log_failed_start(cell: Cell) -> None:

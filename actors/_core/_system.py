@@ -22,15 +22,16 @@ from lifecycle._util._error_observers import report_caught
 from lifecycle._util._exceptions import interrupted_error
 from lifecycle._util._logs import get_logger
 
-from ._asks import CancellationQueue
 from ._body import accepted_types
 from ._cell_state import STOP_SEVERITY
 from ._context import ActorContext
 from ._current import current_cell
 from ._dead_letters import DeadLetters
 from ._deadline import can_read_deadlines
+from ._deadlock import owns_task
 from ._message import ControlTypes
 from ._namespace import ChildNamespace
+from ._reply import CancellationQueue
 from ._spawner import Spawner
 from ._time_slice import TimeSlice
 from ._timers import Timers
@@ -150,7 +151,7 @@ class System(Spawner):
         This is a checkpoint. Raises `WouldDeadlock` if called from one of the system's actors.
         """
         here = current_cell()
-        if here is not None and here.system is self and here.owns_task(trio.lowlevel.current_task()):
+        if here is not None and here.system is self and owns_task(here, trio.lowlevel.current_task()):
             raise WouldDeadlock(here.path, "system.wait_stopped()")
         await self.group.wait_over()
 
@@ -279,7 +280,7 @@ class System(Spawner):
 
     def dump(self) -> TreeDump:
         """Return a snapshot of every actor's state, mailbox depth, current message and stack."""
-        from actors._telemetry._dump import dump_system
+        from ._inspection import dump_system
 
         return dump_system(self)
 

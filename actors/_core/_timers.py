@@ -14,6 +14,7 @@ from actors._errors import ActorStopped, TimerInvalid, TooManyTimers
 from actors._mailbox._queue import TimerEnvelope, timer_of
 
 from ._ask_timeouts import AskTimeouts
+from ._recovery import task_failed
 from ._timer_queue import TimerQueue, check_delay, check_period, fixed_rate
 
 if TYPE_CHECKING:
@@ -67,7 +68,7 @@ class Timer:
         was_active = self.active
         entry, self._entry = self._entry, None
         blocked, self._blocked = self._blocked, None
-        self._cell.extras.timers.discard(self)
+        self._timers.forget(self._cell, self)
         if entry is not None:
             self._timers.cancel(entry)
         if blocked is not None:
@@ -120,14 +121,14 @@ class Timer:
                     self._blocked = blocked
                     return
         except Exception as error:  # such as an unserializable message; it must not stop the shared timer task
-            self._cell.task_failed(error)
+            task_failed(self._cell, error)
         self._sent()
 
     def _sent(self) -> None:
         # A one-shot timer counts toward MAX_TIMERS until now, which bounds the number of blocked ticks.
         self._blocked = None
         if self._entry is None:
-            self._cell.extras.timers.discard(self)
+            self._timers.forget(self._cell, self)
 
 
 @final
@@ -136,6 +137,8 @@ class Timers:
 
     def __init__(self) -> None:
         self._queue: TimerQueue[Callable[[], None]] = TimerQueue()
+        self._by_owner: dict[Cell, set[Timer]] = {}
+        """The active timers of each actor that has started one in its current incarnation."""
         self._until = inf
         self._scope = trio.CancelScope()
         self.asks: AskTimeouts = AskTimeouts(self._wake_at)
@@ -176,13 +179,29 @@ class Timers:
             check_period(period)
         if mode not in ("fixed_delay", "fixed_rate"):
             raise TimerInvalid(f"Timer mode must be 'fixed_delay' or 'fixed_rate' (got {mode!r})")
-        timers = cell.extras.timers
+        timers = self._by_owner.get(cell)
+        if timers is None:
+            timers = self._by_owner[cell] = set()
         if len(timers) >= MAX_TIMERS:
             raise TooManyTimers(cell.path, MAX_TIMERS)
         timer = Timer(self, cell, to, message, period, mode)
         timers.add(timer)
         timer.begin_(delay)
         return timer
+
+    def count_of(self, cell: Cell) -> int:
+        """Return the number of active timers that `cell` owns."""
+        return len(self._by_owner.get(cell, ()))
+
+    def forget(self, cell: Cell, timer: Timer) -> None:
+        """Stop counting a timer of `cell` that is no longer active."""
+        if cell in self._by_owner:
+            self._by_owner[cell].discard(timer)
+
+    def cancel_all(self, cell: Cell) -> None:
+        """Cancel the timers that `cell` owns."""
+        for timer in self._by_owner.pop(cell, ()):
+            timer.cancel()
 
     async def run(self) -> None:
         """Fire timers until cancelled."""

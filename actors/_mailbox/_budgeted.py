@@ -15,7 +15,7 @@ import trio
 from actors._errors import MailboxFull, WrongThread
 from lifecycle import BudgetClosed, BudgetExhausted, Permit
 
-from ._queue import BudgetedEnvelope, MessageQueue, TimerEnvelope, TracedEnvelope, key_of, uncharge
+from ._queue import BudgetedEnvelope, MessageQueue, TimerEnvelope, TracedEnvelope, key_of
 from ._settings import CoalescePolicy, DropStalePolicy
 from ._traced import TracingMixin
 
@@ -344,34 +344,3 @@ def _charged(item: MessageEnvelope, permit: Permit) -> BudgetedEnvelope:
     elif isinstance(item, TimerEnvelope):
         charged.timer = item.timer
     return charged
-
-
-def charged_handlers(cell: Cell) -> tuple[dict[type[object], Any], dict[type[object], Any]]:
-    """Wrap the actor's sync and async handlers so that each releases its message's permit."""
-    sync_handlers = {message: _wrap_sync(cell, fn) for message, fn in cell.sync_handlers.items()}
-    async_handlers = {message: _wrap_async(cell, fn) for message, fn in cell.async_handlers.items()}
-    return sync_handlers, async_handlers
-
-
-def _wrap_sync(cell: Cell, fn: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
-    def handler(target: object, message: object) -> object:
-        item = cell.current
-        try:
-            return fn(target, message)
-        finally:
-            if item is not None:
-                uncharge(item)
-
-    return handler
-
-
-def _wrap_async(cell: Cell, fn: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
-    async def handler(target: object, message: object) -> object:
-        item = cell.current
-        try:
-            return await fn(target, message)
-        finally:
-            if item is not None:
-                uncharge(item)
-
-    return handler

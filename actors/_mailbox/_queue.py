@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, TypeAlias, final
 import trio
 from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
 
-from actors._core._deadlock import TrackedWait
+from actors._core._deadlock import TrackedWait, must_await
 from actors._errors import ActorStopped, MailboxFull, MessageDropped, WrongThread
 
 from ._settings import CoalescePolicy, DropStalePolicy
@@ -338,7 +338,7 @@ class MessageQueue:
             raise ActorStopped(self.cell.path, self.cell.exit)
         if not self.offer(item):
             _, sender, _ = item
-            if sender is self.cell and self.cell.must_await(current_task()):
+            if sender is self.cell and must_await(self.cell, current_task()):
                 raise self.full()  # waiting for its own mailbox would deadlock
             await self._send_when_space(item)
 
@@ -591,7 +591,7 @@ class MessageQueue:
     def _discard_cancelled(self, parked: BlockedSend) -> None:
         _, _, ask = parked.item
         if ask is not None:
-            self.cell.abandoned += 1
+            self.cell.skip(parked.item)
         if parked.on_admitted is not None:
             parked.on_admitted()
 
@@ -637,10 +637,10 @@ class MessageQueue:
 
     def _displace(self, item: MessageEnvelope, reason: DeadReason) -> None:
         message, sender, ask = item
-        uncharge(item)
         if ask is not None and ask.abandoned:
-            self.cell.abandoned += 1
+            self.cell.skip(item)
             return
+        uncharge(item)
         if (
             timer_of(item) is not None
             and not isinstance(self.spec.policy, CoalescePolicy)

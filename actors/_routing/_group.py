@@ -10,6 +10,7 @@ import trio
 
 from actors._core._ask_timeouts import check_timeout, raise_timeout
 from actors._core._current import current_cell
+from actors._core._links import links_of
 from actors._errors import NoMembers
 
 from ._backpressure import GroupBackpressure
@@ -49,14 +50,14 @@ class Group(Generic[M]):
         if ref not in self._joined and not ref.box_.cell.is_leaving:
             self._joined[ref] = None
             self._members = None
-            ref.box_.cell.extras.groups.append(self.left_)
+            links_of(ref.box_.cell).groups.append(self.left_)
             self.backpressure_.wake()
 
     def leave(self, ref: Ref[M], /) -> bool:
         """Remove `ref` from the group. Return False if it was not a member."""
         if ref not in self._joined:
             return False
-        ref.box_.cell.extras.groups.remove(self.left_)
+        links_of(ref.box_.cell).groups.remove(self.left_)
         self.left_(ref)
         return True
 

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar, final
 import attrs
 
 from actors._core._current import current_cell
+from actors._core._links import links_of
 from actors._core._message import Lagged
 
 if TYPE_CHECKING:
@@ -55,14 +56,14 @@ class Topic(Generic[T]):
         subscriber = self._subscribers.get(ref)
         if subscriber is None:
             subscriber = self._subscribers[ref] = _Subscriber()
-            ref.box_.cell.extras.groups.append(self._forget)
+            links_of(ref.box_.cell).groups.append(self._forget)
         return subscriber
 
     def unsubscribe(self, ref: Ref[T], /) -> bool:
         """Unsubscribe `ref`. Return False if it was not subscribed."""
         if ref not in self._subscribers:
             return False
-        ref.box_.cell.extras.groups.remove(self._forget)
+        links_of(ref.box_.cell).groups.remove(self._forget)
         self._forget(ref)
         return True
 

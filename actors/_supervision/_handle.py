@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, TypeAlias, TypeVar, final
 import trio
 
 from actors._core._actor import Actor
+from actors._core._namespace import children_of
 from actors._errors import ActorStopped, ActorTypeMismatch, NoSuchActor
 from lifecycle._util._callables import name_of
 
@@ -57,7 +58,7 @@ class Supervision:
             if cell.name == name:
                 check_actor_type(cell, specimen)
                 return cell.ref
-        raise NoSuchActor(self._cell.extras.child_namespace().path_of(name))
+        raise NoSuchActor(children_of(self._cell).path_of(name))
 
     async def start(self, child: Child[M], /) -> Ref[M]:
         """Add a child at the end of the start order, and return its ref when it is ready.

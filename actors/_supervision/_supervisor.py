@@ -18,6 +18,17 @@ from actors._core._actor import Actor
 from actors._core._body import mailbox_of
 from actors._core._deadlock import TrackedWait
 from actors._core._handlers import handles
+from actors._core._namespace import children_of
+from actors._core._recovery import (
+    decide,
+    drain_failed,
+    halt,
+    halt_now,
+    is_starting,
+    recovery_of,
+    wait_halted,
+    wait_restarted,
+)
 from actors._core._spawn import await_ready, start_cell
 from actors._errors import ChildEnded, RestartLimitExceeded, RestartOrdered
 
@@ -121,7 +132,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
 
     def add_child_(self, spec: AnyChild) -> Cell:
         """Add and start a child without waiting until it is ready."""
-        namespace = self.context.cell_.extras.child_namespace()
+        namespace = children_of(self.context.cell_)
         cell = start_cell(
             namespace, spec.body, spec.args, spec.name, mailbox_of(spec.body, spec.mailbox), spec.inline,
             supervisor=self, transparent=spec.name is None and spec.body is Supervisor,
@@ -173,8 +184,8 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
             case Restart(delay=delay):
                 restart_at = trio.current_time() + delay
                 # If the backoff does not fit, an immediate retry is the last chance for the mailbox.
-                cell.extras.restart_at = restart_at if restart_at < cell.group.deadline.work else -inf
-                cell.cause = ChildEnded(cell.name)  # used only if the exit has no cause
+                recovery_of(cell).restart_at = restart_at if restart_at < cell.group.deadline.work else -inf
+                recovery_of(cell).cause = ChildEnded(cell.name)  # used only if the exit has no cause
                 return "restart"
             case Resume():
                 return "resume"
@@ -186,19 +197,19 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
 
     async def wait_to_restart_(self, cell: Cell) -> None:
         """Wait out the backoff of a draining child and, in a group strategy, the restart of earlier siblings."""
-        await trio.sleep_until(cell.extras.restart_at)
+        await trio.sleep_until(recovery_of(cell).restart_at)
         if self.strategy.kind == "one_for_one":
             return
         for earlier in list(self._children):
             if earlier is cell:
                 return
             while earlier.state in ("starting", "restarting"):
-                earlier.extras.restart_waiters += 1
+                recovery_of(earlier).restart_waiters += 1
                 earlier.mailbox.wake()
                 try:
                     await earlier.wait_change()
                 finally:
-                    earlier.extras.restart_waiters -= 1
+                    recovery_of(earlier).restart_waiters -= 1
 
     # -- decisions
 
@@ -229,7 +240,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         """Decide how to handle a child's exit, and execute the decision."""
         cell = msg.cell
         # The message is stale if the child has since terminated or restarted with its siblings.
-        if cell in self._children and cell.generation == msg.generation and cell.waits:
+        if cell in self._children and cell.generation == msg.generation and cell.awaits_decision:
             await self._decide(cell, msg.exit)
         await self._start_pending()
 
@@ -240,20 +251,20 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         match decision:
             case Restart(halt=(), delay=delay):
                 self._schedule(RestartDue({cell: None}, cause, is_group=False), delay)
-            case Restart(halt=halt, start=start, delay=delay):
+            case Restart(halt=to_halt, start=start, delay=delay):
                 group = self._cells(start)  # before halting: meanwhile a name may pass to a new child
-                await self._halt([cell, *self._cells(halt)], set(start), cause)
-                halted = dict.fromkeys(member for member in group if member.waits)
+                await self._halt([cell, *self._cells(to_halt)], set(start), cause)
+                halted = dict.fromkeys(member for member in group if member.awaits_decision)
                 self._schedule(RestartDue(halted, cause, is_group=True), delay)
             case Resume():
-                cell.decide("resume")
+                decide(cell, "resume")
             case RemoveChild():
-                cell.decide("forget")
+                decide(cell, "forget")
             case Escalate():
-                cell.decide("forget")
+                decide(cell, "forget")
                 raise decision.cause
             case GiveUp(causes=causes):
-                cell.decide("forget")
+                decide(cell, "forget")
                 strategy = self.strategy
                 raise RestartLimitExceeded.flat(
                     self.context.path, strategy.max_restarts, strategy.within, causes
@@ -272,7 +283,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         if self.can_restart(cell):
             cause = RestartOrdered(cell.path)
             await self._halt_child(cell, cause)
-            cell.decide("restart", cause)
+            decide(cell, "restart", cause)
         await self._start_pending()
 
     def restart_of(self, cell: Cell) -> RestartKind | None:
@@ -289,8 +300,8 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         for cell in due.cells:
             self._unschedule(cell)
             self._scheduled[cell] = due
-            cell.extras.restart_at = restart_at
-            cell.cause = due.cause
+            recovery_of(cell).restart_at = restart_at
+            recovery_of(cell).cause = due.cause
         if delay > 0:
             box = self.context.cell_.mailbox
             due.timer = self.context.system.timers.add(restart_at, lambda: box.post(due))
@@ -323,12 +334,12 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
                 await cell.wait_ended()
 
     async def _halt_child(self, cell: Cell, cause: Exception) -> None:
-        cell.halt(cause)
+        halt(cell, cause)
         with trio.move_on_after(self._stop_timeout(cell, 1, trio.current_time())):
-            await cell.wait_halted()
-        cell.halt_now()
-        await cell.wait_halted()
-        if cell.waits:
+            await wait_halted(cell)
+        halt_now(cell)
+        await wait_halted(cell)
+        if cell.awaits_decision:
             cell.supervision = "decided"
 
     def _begin_restart(self, due: RestartDue) -> None:
@@ -337,15 +348,17 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
             if due.is_group:
                 self._pending_starts[cell] = due.cause
             else:
-                cell.decide("restart", due.cause)
+                decide(cell, "restart", due.cause)
 
     async def _start_pending(self) -> None:
         """Continue a group restart, starting each child after the previous one is ready."""
         while self._pending_starts and (
-            self._failed_start is None or self._failed_start.supervision == "decided" or not self._failed_start.waits
+            self._failed_start is None
+            or self._failed_start.supervision == "decided"
+            or not self._failed_start.awaits_decision
         ):
             cell, cause = self._pending_starts.popitem(last=False)
-            cell.decide("restart", cause)
+            decide(cell, "restart", cause)
             # A failed start posts its own `ChildDown`. Later children wait until that is decided.
             self._failed_start = None if await _wait_restarted(cell) else cell
 
@@ -361,13 +374,13 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         if self._mode == "drain":
             self.is_draining_ = True
             for cell in self._children:
-                cell.decide("end")
+                decide(cell, "end")
         if self.before_stop_ is not None:
             await self.before_stop_()
         waiting = list(self._children)
         while waiting:
             cell = waiting.pop()
-            cell.end(self._mode, in_turn=True)
+            cell.end(self._mode, after_dependents=True)
             stopping.append(cell)
             await self._wait_child_stopped(cell, self._child_deadline(cell, len(waiting) + 1), stopping)
         if self.context.cell_.group.deadline.work < inf:
@@ -376,17 +389,13 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         elif self._mode == "drain":
             for cell in stopping:  # those still running are killed next
                 if cell.exit is None and (unprocessed := cell.backlog() + (cell.current is not None)):
-                    cell.drain_failed(unprocessed)
+                    drain_failed(cell, unprocessed)
 
     def _child_deadline(self, cell: Cell, remaining: int) -> float:
         """Return when to move on to the next child. A draining child's share of the time starts after its backoff."""
         start = trio.current_time()
-        if (
-            cell.is_draining
-            and cell.extras_if_any is not None
-            and cell.extras_if_any.restart_at < cell.group.deadline.work
-        ):
-            start = max(start, cell.extras_if_any.restart_at)
+        if cell.is_draining and cell.recovery is not None and cell.recovery.restart_at < cell.group.deadline.work:
+            start = max(start, cell.recovery.restart_at)
         return start + self._stop_timeout(cell, remaining, start)
 
     async def _wait_child_stopped(self, cell: Cell, until: float, stopping: list[Cell]) -> None:
@@ -397,7 +406,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
             if self._mode != mode:
                 mode = self._mode
                 for earlier in stopping:
-                    earlier.end(mode, in_turn=True)
+                    earlier.end(mode, after_dependents=True)
 
     @property
     def _mode(self) -> StopMode:
@@ -417,8 +426,8 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
 
 
 async def _wait_restarted(cell: Cell) -> bool:
-    with TrackedWait(lambda: [(cell,)] if cell.state == "starting" and cell.is_starting else []):
-        return await cell.wait_restarted()
+    with TrackedWait(lambda: [(cell,)] if cell.state == "starting" and is_starting(cell) else []):
+        return await wait_restarted(cell)
 
 
 def _key(cell: Cell) -> str:

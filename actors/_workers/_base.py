@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final, Generic, Never, TypeVar
 
 import trio
 
+from actors._core._recovery import record_crash
 from actors._supervision._backoff import Backoff
 from lifecycle._util._exceptions import clear_locals
 from lifecycle._util._rate_limited_log import RateLimitedLog
@@ -110,7 +111,7 @@ class QueueWorkerBase(ABC, Generic[J]):
         """Count and log a failed attempt, and keep it as the last error. `attempt` gives its number and the outcome."""
         event = f"failed on {self._label(job)} ({attempt})"
         run.context.system.count_crash(run.context.cell_, error, event)
-        run.context.cell_.extras.record_crash(error)
+        record_crash(run.context.cell_, error)
         clear_locals(error)
 
     def _warn(self, run: WorkerRun, job: J, cause: str, text: str) -> None:

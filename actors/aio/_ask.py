@@ -12,6 +12,8 @@ from trio.lowlevel import in_trio_task
 
 from actors._core._ask_timeouts import check_timeout
 from actors._core._current import current_cell
+from actors._core._deferred import take_inline_ask
+from actors._core._dispatch import crashed_inline
 from actors._core._handlers import COROUTINE, PLAIN_HANDLER
 from actors._core._ref import Ref
 from actors._mailbox._queue import INLINE
@@ -85,12 +87,12 @@ async def ask(
         if type(value) is COROUTINE:
             refuse_coroutine(value, handler, PLAIN_HANDLER)
     except BaseException as exc:  # noqa: ASYNC103 (crashed_inline re-raises)
-        cell.crashed_inline(item, exc)
+        crashed_inline(cell, item, exc)
     else:
         if cell.current is item:
             cell.current = None
             cell.handled += 1
             return value
         del value  # holding the `DeferredReply` here would prevent its collection
-    reply: R = await call(cell.deferred_inline().wait())
+    reply: R = await call(take_inline_ask(cell).wait())
     return reply

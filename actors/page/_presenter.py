@@ -15,7 +15,7 @@ import attrs
 import msgspec
 
 from actors._core._cell import Cell
-from actors._telemetry._dump import body_name
+from actors._core._inspection import body_name
 from lifecycle._util._text import printable
 
 from ._text import MAX_TEXT, REDACTED, PublicText, public_path

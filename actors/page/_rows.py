@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 import trio
 
+from actors._core._inspection import cells_of, dump_actor
 from actors._mailbox._queue import SystemEnvelope
-from actors._telemetry._dump import cells_of, dump_actor
 from lifecycle._util._struct import Struct
 
 from ._text import public, public_path
@@ -91,8 +91,8 @@ def _row_fields(state: ActorDump) -> tuple[Any, ...]:
 def detail_of(cell: Cell, path_of: Callable[[Cell], str]) -> Detail:
     """Take a snapshot that includes the stack, mailbox and related actors."""
     state = dump_actor(cell, cell.group.level - cell.system.group.level, path_of(cell))
-    links, box, parent = cell.extras_if_any, cell.mailbox, cell.namespace.cell
-    crash = None if links is None else links.crash
+    links, box, parent = cell.links, cell.mailbox, cell.namespace.cell
+    crash = None if cell.recovery is None else cell.recovery.crash
     sender = None if cell.current is None else cell.current[1]
     children = [] if cell.child_group is None else cells_of(cell.child_group)[::-1]
     restart = None if cell.supervisor is None else cell.supervisor.restart_of(cell)
@@ -109,7 +109,7 @@ def detail_of(cell: Cell, path_of: Callable[[Cell], str]) -> Detail:
         policy=public(box.spec.policy_name),
         dropped=box.dropped,
         abandoned=cell.abandoned,
-        timers=0 if links is None else len(links.timers),
+        timers=cell.system.timers.count_of(cell),
         restart=None if restart is None else public(restart),
         error_age=None if crash is None else round(trio.current_time() - crash.at, 3),
         budget=None if box.spec.budget is None else _budget_usage(box.spec.budget),

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, final
 import attrs
 import trio
 
-from actors._telemetry._dump import body_name, walk
+from actors._core._inspection import body_name, walk
 
 from ._discovery import classify
 from ._text import MAX_NAME, printable_path

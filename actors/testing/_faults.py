@@ -16,6 +16,7 @@ import trio
 
 from actors import Actor, InvalidSetting, Lagged, MessageDropped, NotABody, Supervisor, Terminated
 from actors._core._body import takes_inbox
+from actors._core._deferred import deferred_of, sender_of
 from actors._core._handlers import HandlerTable
 from lifecycle._util._callables import resolved
 from lifecycle._util._durations import to_seconds
@@ -272,7 +273,7 @@ class Injector:
 
     def _duplicate(self, cell: Cell, message: object) -> None:
         item = cell.current
-        sender = cell.extras.sender_of(item) if item is not None else None
+        sender = sender_of(item) if item is not None else None
         if cell.mailbox.offer_quietly((message, sender, None)):
             self._copies.setdefault(id(message), []).append(message)
 
@@ -293,7 +294,7 @@ def _drop(cell: Cell, message: object) -> None:
     item = cell.current
     assert item is not None, "faults apply only to the current message"
     _, sender, ask = item
-    later = cell.extras.later(message)
+    later = deferred_of(cell).later(message)
     if ask is None and later.abandoned:  # sent with tell or send
         cell.dead_letter(message, sender, "displaced")
     later.fail(MessageDropped(cell.path, "fault plan"))

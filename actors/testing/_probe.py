@@ -10,6 +10,7 @@ import attrs
 import trio
 
 from actors import Request, Terminated
+from actors._core._links import links_of
 from lifecycle._util._annotations import runtime_class
 from lifecycle._util._callables import name_of, resolved
 from lifecycle._util._durations import to_seconds
@@ -150,7 +151,7 @@ class Probe(Generic[M]):
 
     def watch(self, ref: AnyRef, /) -> None:
         """Watch `ref`, for a later call of `expect_terminated`."""
-        self.context.cell_.extras.watch(ref.box_.cell, None)
+        links_of(self.context.cell_).watch(ref.box_.cell, None)
 
     async def expect_terminated(self, ref: AnyRef, /, *, within: float | timedelta = DEFAULT_TIMEOUT) -> Exit:
         """Wait for the actor to terminate, and return its `Exit`. Calls `watch` if needed."""

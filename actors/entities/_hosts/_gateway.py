@@ -9,6 +9,7 @@ from weakref import WeakSet
 import trio
 
 from actors._core._actor import Actor
+from actors._core._deferred import deferred_of
 from actors._core._handlers import handles
 from actors._core._trace_hooks import trace_of
 from actors.entities._errors import TooManyRequests, path_of
@@ -83,7 +84,7 @@ class Gateway(Actor[Invoke | MessagesDue | PartitionsMoved]):
         if refusal is not None:
             later.set(encode_result(call, refusal))
             return later
-        cell.extras.forwarded[ask] = abandon
+        deferred_of(cell).forwarded[ask] = abandon
         self._pending[call] = ask, later, msg.attempt
         shared.forwarded += 1
         self._accepted[msg.attempt] = None
@@ -116,7 +117,7 @@ class Gateway(Actor[Invoke | MessagesDue | PartitionsMoved]):
     def finish(self, call: Call, result: Result | str, /) -> None:
         ask, later, _ = self._pending.pop(call)
         self._shared.forwarded -= 1
-        self.context.cell_.extras.forwarded.pop(ask, None)
+        deferred_of(self.context.cell_).forwarded.pop(ask, None)
         if not later.done:
             later.set(encode_result(call, result))
 

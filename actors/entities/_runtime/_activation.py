@@ -13,6 +13,7 @@ import trio
 from actors._core._actor import Actor
 from actors._core._handlers import PLAIN_HANDLER, handles
 from actors._core._message import is_shielded
+from actors._core._recovery import record_crash
 from actors._errors import MessageRefused
 from actors.entities._errors import InvalidState, TurnFailed, path_of, rejected_by_store
 from actors.entities._partition_map import decode_text
@@ -256,7 +257,7 @@ class Activation:
             error = error.error
         else:
             context.system.count_crash(self.cell, error)
-            self.cell.extras.record_crash(error)
+            record_crash(self.cell, error)
             clear_locals(error)
             if not (isinstance(error, InvalidState) and error.path == path):
                 error = TurnFailed(path, call.message, error)

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, final
 import trio
 
 from actors._core._actor import Actor
+from actors._core._deferred import deferred_of
 from actors._core._reply import Ask
 from actors._core._trace_hooks import trace_of
 from actors._errors import (
@@ -151,7 +152,7 @@ class InFlightWindow:
         self._open[forwarded] = None
         _, _, ask = item
         if ask is not None:
-            self.cell.extras.forwarded[ask] = lambda: self._abandon(forwarded)
+            deferred_of(self.cell).forwarded[ask] = lambda: self._abandon(forwarded)
         if self.cell.current is None:
             self._update_current()
         return forwarded
@@ -196,7 +197,7 @@ class InFlightWindow:
         del self._open[forwarded]
         _, _, ask = forwarded.item
         if ask is not None:
-            self.cell.extras.forwarded.pop(ask, None)
+            deferred_of(self.cell).forwarded.pop(ask, None)
         if self.cell.current is forwarded.item:
             self._update_current()
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, final
 import attrs
 
 from actors._core._body import original
+from actors._core._links import links_of
 from actors._errors import ActorTypeMismatch
 from actors.node._errors import NameExported, NotExported
 from lifecycle._util._callables import layers
@@ -101,7 +102,7 @@ class ExportTable:
             self._serial += 1
             address = self._addresses[cell] = f"{cell.path[-MAX_PATH_LENGTH:]}#{self._serial}"
             self._entries[address] = ExportEntry(cell, address, frozenset())
-            cell.extras.exit_callbacks.append(self.forget)
+            links_of(cell).exit_callbacks.append(self.forget)
         return address
 
     def forget(self, cell: Cell) -> None:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, final
 import msgspec
 from trio.lowlevel import reschedule
 
+from actors._core._dispatch import crashed_inline
 from actors._core._handlers import COROUTINE, PLAIN_HANDLER
 from actors._errors import ActorCrashed, ActorError, ActorStopped, MessageRefused
 from actors.node._errors import NotSerializable
@@ -285,7 +286,7 @@ class FrameDispatcher:
                 refuse_coroutine(value, handler, PLAIN_HANDLER)
         except BaseException as exc:  # noqa: ASYNC103 (a non-Exception is re-raised below)
             try:
-                cell.crashed_inline(item, exc)
+                crashed_inline(cell, item, exc)
             except ActorCrashed as crashed:
                 if ask is not None:
                     ask.fail(crashed)

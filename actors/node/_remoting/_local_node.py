@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, final
 import msgspec
 import trio
 
+from actors._core._links import links_of
 from actors._errors import ActorError, NotABody
 from actors.node._errors import NotGranted
 from lifecycle._util._logs import get_logger
@@ -150,7 +151,7 @@ class LocalNode:
             def cancel_timer(_: Cell) -> None:
                 self.system.timers.cancel(timer)
 
-            cell.extras.exit_callbacks.append(cancel_timer)
+            links_of(cell).exit_callbacks.append(cancel_timer)
 
     def spawn(self, session: PeerSession, frame: Frame) -> None:
         """Start an actor in the background, and reply with its address once it is ready."""

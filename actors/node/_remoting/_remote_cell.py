@@ -198,7 +198,7 @@ class RemoteCell(Cell):
         else:
             self.session.cancel(ask)
 
-    def end(self, mode: StopMode, *, explicit: bool = True, in_turn: bool = False) -> None:
+    def end(self, mode: StopMode, *, explicit: bool = True, after_dependents: bool = False) -> None:
         if self.exit is None:
             self.refusal = None
             self.session.stop(self, mode)
@@ -223,8 +223,8 @@ class RemoteCell(Cell):
             self.mailbox.outbound = None
             self.mailbox.close()
             self.session.forget(self)
-            if self.extras_if_any is not None:
-                self.extras_if_any.ended(exit_)
+            if self.links is not None:
+                self.links.ended()
             self.changed()
 
 

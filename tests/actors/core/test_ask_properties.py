@@ -79,6 +79,6 @@ async def follow(roots: list[Call], limit: int, inline: bool) -> None:
                 for root in roots:
                     nursery.start_soon(call, root)
         for ref in refs:
-            asks = cell_of(ref).asks
-            assert asks is None or asks.targets() == []
+            waits = cell_of(ref).waits
+            assert waits is None or not waits.asks
             assert ref.generation == 1

@@ -114,7 +114,7 @@ async def test_dropped_later_raises_no_reply(system: System) -> None:
         await wait_all_tasks_blocked()
         await target.ask(DoNow(lambda actor: actor.open.clear()))
         gc.collect()
-    assert cell_of(target).extras.laters == set()
+    assert cell_of(target).deferred.replies == set()
 
 
 @pytest.mark.parametrize("mode", ["stop", "drain", "kill"])

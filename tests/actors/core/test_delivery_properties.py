@@ -209,7 +209,7 @@ def check(plan: Plan, world: RunRecord, target: Ref[Any]) -> None:
     assert cell.mailbox.dropped == dropped
     assert cell.mailbox.depth == 0
     assert not cell.mailbox.waiting
-    assert cell.asks is None
+    assert cell.waits is None
     assert cell.exit is not None
     assert world.started.total() == len(set(world.started))
 

@@ -297,10 +297,10 @@ async def test_watches_of_ended_actors_are_forgotten(system: System) -> None:
         target = await system.spawn(Recorder, [])
         await watch(watcher, target)
         await target.stop()
-    assert cell_of(watcher).extras.watching == set()
+    assert cell_of(watcher).links.watching == set()
     lasting = await system.spawn(Recorder, [])
     for _ in range(20):
         brief = await system.spawn(Watcher, [])
         await watch(brief, lasting)
         await brief.stop()
-    assert cell_of(lasting).extras.watchers == {}
+    assert cell_of(lasting).links.watchers == {}

@@ -129,7 +129,7 @@ async def test_coalesce_holds_after_unstash(system: System) -> None:
     # The negative prices of a, b and c are stashed again, and the following ones are queued.
     board.tell(Price("b", 5))
     board.tell(Price("x", 6))
-    cell_of(board).extras.unstash_all()
+    cell_of(board).deferred.unstash_all()
     board.tell(Price("b", 7))
     board.tell(Price("y", 8))
     board.tell(Price("a", 9))

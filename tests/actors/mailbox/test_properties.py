@@ -11,6 +11,7 @@ from hypothesis import given, settings, strategies as st
 from trio.testing import wait_all_tasks_blocked
 
 from actors import Actor, Mailbox, MailboxFull, MessageDropped, Request, coalesce, drop_stale, handles, open_system
+from actors._core._deferred import deferred_of
 from actors.testing import run_virtual
 from tests._scale import scaled
 from tests.actors._systems import Hold, cell_of
@@ -175,7 +176,7 @@ async def follow(policy: str, limit: int, early: list[int], steps: list[tuple[st
 
             refused: set[int] = set()
             target: Any = await system.spawn(StashingActor, log, mailbox=Mailbox(limit=limit, policy=POLICIES[policy]))
-            links = cell_of(target).extras
+            deferred = deferred_of(cell_of(target))
             until = trio.Event()
             stashed: list[Entry] = []
             for n, key in enumerate(early):
@@ -196,7 +197,7 @@ async def follow(policy: str, limit: int, early: list[int], steps: list[tuple[st
                         scopes.pop(entry.n).cancel()
                         await wait_all_tasks_blocked()
                 elif step == "unstash":
-                    links.unstash_all()
+                    deferred.unstash_all()
                     model.unstash(stashed, now)
                     stashed = []
                 else:

@@ -1,0 +1,187 @@
+"""Crashes and restarts: how a failure ends an incarnation, and how the actor and its supervisor agree on what follows.
+
+An actor that is down waits in its own task until `decide` gives it a decision. `halt` brings a healthy actor down, for
+a group restart or a manual one. The record of all this is a `Recovery`, which an actor has only after its first
+failure, restart or unhealthy shutdown.
+"""
+
+from __future__ import annotations
+
+import logging
+from math import inf
+from typing import TYPE_CHECKING, final
+
+import attrs
+import trio
+
+from actors._errors import ActorCrashed, combine_failures
+from actors._mailbox._queue import NO_HANDLERS, SystemEnvelope, uncharge
+from lifecycle._util._exceptions import clear_locals
+from lifecycle._util._text import describe_error
+
+from ._message import Exit
+
+if TYPE_CHECKING:
+    from ._cell import Cell
+    from ._cell_state import Shortfall, SupervisorDecision
+
+
+@attrs.frozen
+class CrashSummary:
+    """A crash as text. Keeping the exception would keep everything in its frames alive."""
+
+    problem: str
+    at: float
+    """The time of the crash, on Trio's clock."""
+
+
+@final
+class Recovery:
+    """The last failure of an actor and the progress of its restart."""
+
+    __slots__ = ("cause", "crash", "decision", "restart_at", "restart_waiters", "shortfall")
+
+    def __init__(self) -> None:
+        self.crash: CrashSummary | None = None
+        """The most recent crash or failed job, for diagnostics. Survives restarts."""
+        self.cause: Exception | None = None
+        """The reason for the pending restart."""
+        self.decision: SupervisorDecision | None = None
+        self.restart_at: float = -inf
+        """The end of the latest restart backoff, on Trio's clock."""
+        self.restart_waiters: int = 0
+        """The number of draining siblings that cannot restart before this actor has."""
+        self.shortfall: Shortfall | None = None
+
+
+def recovery_of(cell: Cell) -> Recovery:
+    """Return `cell.recovery`, creating it on first use."""
+    if cell.recovery is None:
+        cell.recovery = Recovery()
+    return cell.recovery
+
+
+# -- failures
+
+
+def record_crash(cell: Cell, cause: BaseException) -> None:
+    """Keep a summary of `cause` for dumps and the dashboard."""
+    recovery_of(cell).crash = CrashSummary(describe_error(cause), trio.current_time())
+
+
+def crashed(cell: Cell, exc: Exception) -> Exit:
+    """Count an unhandled exception and fail the incarnation with it."""
+    cell.failures = [exc, *(cell.failures or ())]
+    cell.system.count_crash(cell, exc)
+    return fail_incarnation(cell)
+
+
+def fail_incarnation(cell: Cell) -> Exit:
+    """Fail the current message with the recorded failures, and return the exit. Queued messages are kept."""
+    cell.mailbox.inline = NO_HANDLERS
+    cause = combine_failures(cell.failures or [])
+    record_crash(cell, cause)
+    if cell.supervisor is not None and cell.is_ready:  # it is logged, and the supervisor keeps it
+        clear_locals(cause)
+    item, cell.current = cell.current, None
+    if item is not None:
+        uncharge(item)
+        message, sender, ask = item
+        if ask is not None:
+            ask.fail(ActorCrashed(cell.path, message, cause))
+        elif not isinstance(item, SystemEnvelope):
+            cell.dead_letter(message, sender, "crashed")
+    return Exit("failed", cause)
+
+
+def task_failed(cell: Cell, exc: Exception) -> None:
+    """Crash the actor because one of its background tasks or timers has raised `exc`."""
+    cell.system.count_crash(cell, exc)
+    cell.child_failed([exc])
+
+
+def exit_with_failures(cell: Cell, exit_: Exit) -> Exit:
+    """Return `exit_`, or a failed exit if further failures have been recorded since it was created."""
+    failures = cell.failures
+    cause = exit_.cause
+    if not failures or (cause is failures[0] and len(failures) == 1):
+        return exit_
+    known: object = getattr(cause, "exceptions", ())
+    return exit_ if known == tuple(failures) else Exit("failed", combine_failures(failures))
+
+
+def cleanup_timed_out(cell: Cell, name: str) -> None:
+    """Record that the hook or cleanup block `name` was cancelled by its deadline."""
+    recovery = recovery_of(cell)
+    recovery.shortfall = recovery.shortfall or "cleanup_timed_out"
+    cell.system.note_cut(cell, name)
+
+
+def drain_failed(cell: Cell, unprocessed: int) -> None:
+    """Record that a drain discards accepted messages, which makes the shutdown report unhealthy."""
+    recovery_of(cell).shortfall = "messages_left"
+    cell.system.log_(cell, logging.ERROR, "did not finish draining (unprocessed messages: %d)", unprocessed)
+
+
+# -- restarts
+
+
+def is_restart_decided(cell: Cell) -> bool:
+    """Return whether the actor is carrying out the supervisor's decision to restart or resume."""
+    return cell.state == "restarting" and recovery_of(cell).decision in ("clear", "restart", "resume")
+
+
+def is_starting(cell: Cell) -> bool:
+    """Return whether a start or restart is in progress that the supervisor waits for."""
+    return cell.state in ("starting", "restarting") and not cell.awaits_decision and not cell.is_draining
+
+
+def decide(cell: Cell, decision: SupervisorDecision, cause: Exception | None = None) -> None:
+    """Deliver the supervisor's decision if the actor is waiting for one. `cause` is the reason for a restart."""
+    if cell.awaits_decision:
+        recovery = recovery_of(cell)
+        recovery.decision = decision
+        if cause is not None:
+            recovery.cause = cause
+        cell.changed()
+
+
+def halt(cell: Cell, cause: Exception) -> None:
+    """End the incarnation after the current message, then wait for the supervisor. The mailbox is kept."""
+    if cell.awaits_decision:
+        decide(cell, "clear", cause)
+    elif cell.state in ("starting", "running") or is_restart_decided(cell):
+        recovery_of(cell).cause = cause
+        cell.supervision = "halting"
+        cell.signal = cell.signal or "leave"
+        cell.mailbox.inline = NO_HANDLERS
+        cell.mailbox.wake()
+
+
+def halt_now(cell: Cell) -> None:
+    """Force a pending `halt` by cancelling the current handler."""
+    if cell.halting and cell.scope is not None:
+        cell.signal = "leave"
+        cell.scope.cancel()
+
+
+async def wait_decision(cell: Cell) -> SupervisorDecision:
+    """Wait for the supervisor's decision. Runs in the actor's own task."""
+    cell.changed()
+    recovery = recovery_of(cell)
+    while recovery.decision is None:
+        await cell.wait_change()
+    return recovery.decision
+
+
+async def wait_halted(cell: Cell) -> None:
+    """Wait until the incarnation has been cleaned up, or the actor drains or terminates."""
+    while cell.exit is None and not cell.awaits_decision and not cell.is_draining:
+        await cell.wait_change()
+
+
+async def wait_restarted(cell: Cell) -> bool:
+    """Wait for a restart to finish. Return False if it failed and needs another supervisor decision."""
+    while is_starting(cell):
+        await cell.wait_change()
+    return not cell.awaits_decision
