@@ -19,7 +19,7 @@ from lifecycle._util._background import running
 from lifecycle._util._callables import wraps_async
 from transport.wire._values import UnknownFields
 
-from ._attempt import JobAttempt, call_as
+from ._job import JobAttempt, call_as
 from ._queues import ID_HEADER, TIME_HEADER, EnqueueFailed, channel_options
 
 if TYPE_CHECKING:

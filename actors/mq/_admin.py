@@ -22,9 +22,8 @@ from ._channel._retention import revoke_lease, revoke_retired_lease
 from ._channel._retry import StoreRetry
 from ._channel._settings import CAPACITY_SETTINGS, FIXED_SETTINGS, WORKER_SETTINGS, ChannelSettings, stated
 from ._consumer._backlog import Backlog, BacklogLimits
-from ._consumer._dead_letters import payloads_of
 from ._consumer._log_reader import decode
-from ._consumer._offsets import OffsetWriter
+from ._consumer._offsets import OffsetWriter, payloads_of
 from ._errors import ChannelBroken, ChannelNotFound, NoMessage, SettingRefused
 from ._stats._failed_messages import dead_letter_id
 

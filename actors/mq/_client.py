@@ -18,7 +18,7 @@ from lifecycle._util._released_name import released_as
 from .._errors import ActorStopped, StartFailed
 from . import _admin
 from ._actors import ConsumerActor, ProducerActor
-from ._channel._endpoint_registry import EndpointRegistry
+from ._channel._endpoint import EndpointRegistry
 from ._channel._settings import ChannelSettings, check_integer
 from ._consumer._consumer import Consumer
 from ._consumer._engine import ConsumerEngine

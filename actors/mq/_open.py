@@ -24,9 +24,8 @@ from lifecycle._util._wall_clock import WallClock
 from .._errors import NameTaken
 from ..keepalive import LeaseKeepalive, WatchFollower
 from ._channel._client_context import ClientContext
+from ._channel._crash_detection import PeerMonitor, ReadyLease
 from ._channel._limits import TransactionLimits
-from ._channel._peer_monitor import PeerMonitor
-from ._channel._ready_lease import ReadyLease
 from ._client import ChannelClient
 
 if TYPE_CHECKING:

@@ -24,9 +24,9 @@ from lifecycle._util._text import describe_error
 
 from ._attempts import failed
 from ._call import Call
+from ._committer import Turn
 from ._effects import TurnEffects
 from ._replies import Replies
-from ._turn import Turn
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -15,7 +15,7 @@ from actors._supervision._child import Child
 from actors.entities._errors import TooManyRequests, path_of
 
 from ._activation import Activation, EntityActor
-from ._request_index import RequestIndex
+from ._replies import RequestIndex
 from ._wakeup import Wakeup
 
 if TYPE_CHECKING:

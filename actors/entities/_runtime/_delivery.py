@@ -1,4 +1,8 @@
-"""Deliver stored messages to one recipient: count the attempts, run the handlers, and isolate those that crash."""
+"""Deliver stored messages to one recipient, which is an entity or a channel.
+
+For an entity, the attempts are counted in the store before the handlers run, and a message that has repeatedly been
+interrupted runs in isolation. Published messages move from the outbox into their channel at least once.
+"""
 
 from __future__ import annotations
 
@@ -6,17 +10,20 @@ from collections import defaultdict
 from contextlib import contextmanager
 from itertools import takewhile
 from math import inf
-from typing import TYPE_CHECKING, final
+from typing import TYPE_CHECKING, Final, final
 
 import trio
 
+from actors._errors import ActorError
+from leases import LeasesError
+from lifecycle._util._text import describe_error
+
 from ._attempts import SUSPECT, failed, started
 from ._call import Call
-from ._channel_relay import relay
 from ._wakeup import Wakeup
 
 if TYPE_CHECKING:
-    from collections.abc import Generator, Sequence
+    from collections.abc import Callable, Generator, Sequence
 
     from actors.entities._stores._protocol import StoredMessage
 
@@ -24,6 +31,11 @@ if TYPE_CHECKING:
     from ._call import Result
     from ._context import EntityContext
     from ._partitions import Partition
+
+
+ID_HEADER: Final = "message_id"
+HANDOVER_DELAY: Final = 2.0
+"""The seconds for which a full or unavailable channel can delay a handover or shutdown."""
 
 
 @final
@@ -122,3 +134,36 @@ class _Turns:
             self._done.set()
 
     retry = finish  # Unless the turn committed, the message is still stored and will be read again.
+
+
+async def relay(
+    context: EntityContext, messages: Sequence[StoredMessage], must_stop: Callable[[], bool]
+) -> tuple[list[StoredMessage], list[bytes]]:
+    """Put the messages of one channel. Return those that it rejected, and the IDs of those that it accepted."""
+    producer, rejected, accepted = context.channels[messages[0].kind], list["StoredMessage"](), list[bytes]()
+
+    async def put(group: Sequence[StoredMessage]) -> None:
+        try:
+            await producer.put_many([producer.deserialize_(each.data, {ID_HEADER: each.id.hex()}) for each in group])
+        except (ActorError, LeasesError) as error:
+            if len(group) == 1:
+                limit = context.settings.max_attempts
+                rejected.append(failed(started(group[0]), describe_error(error), context.clock.now(), limit))
+                return
+        else:
+            accepted.extend(each.id for each in group)
+            return
+        for each in group:  # Isolate the messages that the channel rejects.
+            await put([each])
+
+    async def give_up() -> None:
+        await trio.sleep(HANDOVER_DELAY)
+        while not must_stop():  # noqa: ASYNC110 (the interval is the grace period)
+            await trio.sleep(HANDOVER_DELAY)
+        nursery.cancel_scope.cancel()
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(give_up)
+        await put(messages)
+        nursery.cancel_scope.cancel()
+    return rejected, accepted

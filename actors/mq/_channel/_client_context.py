@@ -19,8 +19,7 @@ if TYPE_CHECKING:
     from leases import CoordinationStore, LeaseManager, PayloadStore, WatchHub
     from lifecycle._util._wall_clock import WallClock
 
-    from ._peer_monitor import PeerMonitor
-    from ._ready_lease import ReadyLease
+    from ._crash_detection import PeerMonitor, ReadyLease
 
 
 @attrs.frozen

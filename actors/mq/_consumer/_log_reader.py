@@ -1,24 +1,26 @@
 """Read a sub-channel's log into a `Backlog`: scan it once, watch it, and load pages on demand.
 
+Each batch is reported exactly once, also across compactions and reconnects. If `LogHistory` shows that the store was
+restored, the reader stops, because the backlog no longer describes the log. `BatchCache` saves a lagging consumer from
+reading its keys a second time.
+
 The watch hub is not used for logs, because its views keep every value in memory.
 """
 
 from __future__ import annotations
 
+from contextlib import suppress
 from functools import partial
 from os.path import commonprefix
 from typing import TYPE_CHECKING, Final
 
 import trio
 
-from actors.mq._channel._bundles import unbundled
 from actors.mq._channel._limits import PrefixScan
-from actors.mq._channel._records import Batch, read
+from actors.mq._channel._records import Batch, read, unbundled
 from leases import Changed, Compacted, Get, InstantStore, KeyValue, LeasesError, RevisionNotReached, StoreError
 from lifecycle._util._logs import get_logger
 
-from ._batch_cache import BatchCache
-from ._log_history import LogHistory
 from ._prefetch import fetch_payloads
 from ._progress import BatchRecord
 
@@ -27,6 +29,7 @@ if TYPE_CHECKING:
 
     import leases
     from actors.mq._channel._membership import ChannelMembership
+    from leases import Change, CoordinationStore
 
     from ._backlog import Backlog
     from ._progress import BacklogPage
@@ -38,6 +41,13 @@ MAX_IDLE_CHECKS: Final = 12
 """An idle watch on a server is reopened after this many checks, before a firewall or proxy drops its connection."""
 
 _log = get_logger("tenure.mq")
+
+MAX_BYTES: Final = 1024 * 1024
+"""The approximate memory limit per sub-channel."""
+
+_ENTRY_OVERHEAD: Final = 512  # bytes for the key and the Python objects
+
+_NO_BATCHES: Final = (0, "")
 
 
 class BatchReader:
@@ -265,3 +275,81 @@ def decode(membership: ChannelMembership, prefix: str, item: KeyValue) -> BatchR
     except (StoreError, ValueError) as error:
         _log.error("Skipping unreadable batch %r: %s", item.key, error, extra={"key": item.key})
         return None
+
+
+class BatchCache:
+    """The serialized records of bundled batches, which take only a few bytes per message.
+
+    A full cache rejects new records instead of evicting old ones, because the oldest are needed first.
+    """
+
+    def __init__(self) -> None:
+        self._items: dict[str, KeyValue] = {}
+        self._size: int = 0
+
+    def add(self, item: KeyValue) -> None:
+        """Keep a record if there is space."""
+        self.discard(item.key)
+        if self._size < MAX_BYTES:
+            self._items[item.key] = item
+            self._size += len(item.value) + _ENTRY_OVERHEAD
+
+    def get(self, key: str) -> KeyValue | None:
+        """Return a record, or None if it is not cached."""
+        return self._items.get(key)
+
+    def discard(self, key: str) -> None:
+        """Remove a record if it is cached."""
+        if (item := self._items.pop(key, None)) is not None:
+            self._size -= len(item.value) + _ENTRY_OVERHEAD
+
+
+class LogHistory:
+    """A summary of the batches in a log, and the newest batch that it has held.
+
+    A store that was restored from a backup uses its lost revisions again, so resuming a watch proves nothing. A restore
+    that affects the log either removes the newest batch from the history, or brings back deleted batches, or is
+    followed by new batches at revisions that the reader has passed. The last two raise the number of batches.
+    """
+
+    def __init__(self) -> None:
+        self._producers: dict[str, tuple[int, str]] = {}  # the number of batches, and the highest key
+        self._newest_key: str = ""
+        self._newest_revision: int = 0
+
+    def add(self, item: KeyValue) -> None:
+        """Record a new batch."""
+        producer = item.key.rpartition("/")[0]
+        count, highest = self._producers.get(producer, _NO_BATCHES)
+        self._producers[producer] = (count + 1, max(highest, item.key))
+        if item.create_revision > self._newest_revision:
+            self._newest_key, self._newest_revision = item.key, item.create_revision
+
+    def apply(self, change: Change) -> None:
+        """Record a watch event."""
+        if not isinstance(change, Changed):
+            producer = change.key.rpartition("/")[0]
+            count, highest = self._producers.pop(producer, _NO_BATCHES)
+            if count > 1:
+                self._producers[producer] = (count - 1, highest)
+        elif change.item.create_revision == change.revision:
+            self.add(change.item)
+
+    def includes(self, remaining: LogHistory) -> bool:
+        """Return whether deletions alone can have reduced this log to `remaining`. This needs no stored history."""
+        for producer, (count, highest) in remaining._producers.items():
+            known_count, known_highest = self._producers.get(producer, _NO_BATCHES)
+            if count > known_count or highest > known_highest:
+                return False
+        return True
+
+    async def matches(self, store: CoordinationStore, prefix: str, revision: int) -> bool:
+        """Return whether the store had this log at `revision`. Raises Compacted and other store errors."""
+        page = await store.range(prefix, limit=1, keys_only=True, revision=revision)
+        if page.count != sum(count for count, _ in self._producers.values()):
+            return False
+        if self._newest_key:
+            with suppress(Compacted):
+                page = await store.range(self._newest_key, limit=1, keys_only=True, revision=self._newest_revision)
+                return any(item.create_revision == self._newest_revision for item in page.items)
+        return True

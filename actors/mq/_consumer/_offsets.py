@@ -5,9 +5,12 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+import attrs
+
+from actors.mq._channel._capacity import CapacityReservation, CapacityTracker
 from actors.mq._channel._conditional_writer import ConditionalWriter
 from actors.mq._channel._engine import CHANNEL_ENDED
-from actors.mq._channel._keys import BITMAP_SEPARATOR, DEAD, PAGE_SIZE, bitmap_name, producer_of
+from actors.mq._channel._keys import BITMAP_SEPARATOR, DEAD, PAGE_SIZE, bitmap_name, moved_name, producer_of
 from actors.mq._channel._records import (
     EXTENDED_FORMAT,
     FORMAT,
@@ -15,6 +18,8 @@ from actors.mq._channel._records import (
     Batch,
     DeadLetterInfo,
     Offsets,
+    PayloadRef,
+    SubChannelRecord,
     Total,
     batch_format,
     encode_packed,
@@ -29,13 +34,13 @@ from leases import (
     KeyValue,
     LeaseNotFound,
     LeasesError,
+    NewerFormat,
     Put,
+    RecordDamaged,
     StoreError,
 )
 from lifecycle._util._logs import get_logger
 
-from ._dead_letters import DeadLetterLimit
-from ._moves import MovePlan, MovePlanner
 from ._progress import BLOCK
 
 if TYPE_CHECKING:
@@ -56,6 +61,20 @@ BUNDLES_PER_DELETE: Final = 16
 """While messages are waiting, this many finished bundles share one call to the payload store."""
 
 TAKEN_OVER: Final = "its sub-channel has a new owner, or its lease has ended"
+
+
+_MAX_POSITIONS: Final = 4096
+
+MAX_DROPS: Final = 50
+"""Dead letters dropped per transaction."""
+
+MAX_CANDIDATES: Final = 1000
+"""Keys of droppable dead letters that are kept between scans."""
+
+_DROPPED: Final = (
+    "Dropped %d of the failed jobs of channel %s, because it has more than max_dead_letters=%d dead letters. Retry or "
+    "discard the others."
+)
 
 _log = get_logger("tenure.mq")
 
@@ -291,3 +310,172 @@ class OffsetWriter:
     def _check_owner(self, owner: Answer) -> None:
         if not isinstance(owner, KeyValue) or owner.mod_revision != self._token:
             self.lost = TAKEN_OVER
+
+
+@attrs.define
+class MovePlan:
+    """The part of a transaction that moves messages. `freed` is the capacity that their old sub-channel regains."""
+
+    compares: list[Compare] = attrs.field(factory=list["Compare"])
+    actions: list[Action] = attrs.field(factory=list["Action"])
+    freed: Total = attrs.field(factory=Total)
+    positions: dict[tuple[str, str], tuple[int, int]] = attrs.field(factory=dict[tuple[str, str], tuple[int, int]])
+
+
+class MovePlanner:
+    """Numbers the messages that the owner of sub-channel `sub` moves, as a producer numbers its own."""
+
+    def __init__(self, membership: ChannelMembership, sub: str) -> None:
+        self._membership = membership
+        self._sub = sub
+        self._name = ""
+        self._positions: dict[tuple[str, str], tuple[int, int]] = {}  # messages and bytes, by target and producer
+
+    async def plan(self, items: Sequence[UnackedMessage], revision: int) -> MovePlan:
+        """Plan the move of `items`. `revision` is that of the last offset commit. Raises what the store raises.
+
+        The backlog has already dropped the items, so those that their target cannot take are appended to `sub` instead.
+        """
+        if not self._positions or len(self._positions) > _MAX_POSITIONS:
+            self._name, self._positions = f"{self._sub}-{revision}", {}  # unique: every move advances the revision
+        plan = MovePlan()
+        batches: dict[tuple[str, str], list[UnackedMessage]] = {}
+        for wanted in dict.fromkeys(item.move_to for item in items):
+            group = [item for item in items if item.move_to == wanted]
+            try:
+                target = wanted if wanted != self._sub and await self._reserve(plan, wanted, group) else self._sub
+            except (RecordDamaged, NewerFormat) as error:  # retrying this plan would block all later acknowledgments
+                self._membership.retry("share the backlog").warn(error)
+                target = self._sub
+            for item in group:
+                batches.setdefault((target, producer_of(item.entry.progress.producer)), []).append(item)
+        for (target, producer), group in batches.items():
+            self._add_batch(plan, target, producer, group)
+        return plan
+
+    def committed(self, plan: MovePlan) -> None:
+        """Record that the plan's transaction was applied."""
+        self._positions |= plan.positions
+
+    async def _reserve(self, plan: MovePlan, target: str, items: Sequence[UnackedMessage]) -> bool:
+        """Add the compares and counters for a move to another sub-channel. Return False if it is closed or full."""
+        stores, keys, meta = self._membership.stores, self._membership.keys, self._membership.meta
+        record = await stores.control.get(keys.sub(target))
+        if record is None or read(SubChannelRecord, stores.control.uid, record).closing:
+            return False
+        plan.actions.append(Delete(keys.idle(target)))
+        if meta.scope == "sub-channel":
+            capacity = CapacityTracker(stores.control.uid, keys, meta, stores.limits, stores.random)
+            capacity.learn((await stores.control.range(keys.room)).items)
+            count, size = len(items), sum(item.size for item in items)
+            free_count, free_size = capacity.left(target)
+            if count > free_count or size > free_size:
+                return False
+            reservation = CapacityReservation(capacity)
+            reservation.add(target, count, size)
+            compares, actions = reservation.plan()
+            plan.compares += compares
+            plan.actions += actions
+            plan.freed.count += count
+            plan.freed.size += size
+        plan.compares.append(Compare.unmodified(record.key, record.mod_revision))
+        return True
+
+    def _add_batch(self, plan: MovePlan, target: str, producer: str, items: Sequence[UnackedMessage]) -> None:
+        first, before = self._positions.get((target, producer), (0, 0))
+        origins = [item.origin for item in items if item.origin is not None]
+        bodies = [item.body for item in items]
+        batch = Batch(
+            batch_format(bodies),
+            min(origin.at for origin in origins),
+            items[0].entry.progress.weight,
+            bodies,
+            {index: item.traits for index, item in enumerate(items) if item.traits is not None} or None,
+            before=before,
+            origins=origins,
+        )
+        key = self._membership.keys.batch(target, moved_name(producer, self._name), first)
+        plan.actions.append(Put(key, encode_packed(batch), lease=self._membership.meta.shared_lease))
+        plan.positions[target, producer] = (first + len(items), before + sum(item.size for item in items))
+
+
+class DeadLetterLimit:
+    """Drops and counts surplus dead letters according to the channel's policy."""
+
+    def __init__(self, stores: ClientContext, membership: ChannelMembership) -> None:
+        self.written: list[str] = []  # keys of the dead letters added since the limit was last enforced
+        self.logs_drops: bool = False
+        self._stores: ClientContext = stores
+        self._membership: ChannelMembership = membership
+        self._prefix: str = membership.keys.log(DEAD)
+        self._oldest: list[str] = []  # from the last scan, oldest last
+
+    async def enforce(self) -> None:
+        """Drop the surplus, if dead letters were `written`. After a store error the next call tries again."""
+        membership, control = self._membership, self._stores.control
+        newest, self.written = self.written, []
+        try:
+            while newest and (surplus := await control.count(self._prefix) - membership.meta.max_dead_letters) > 0:
+                count = min(surplus, MAX_DROPS, self._stores.limits.keys)
+                candidates = newest
+                if membership.meta.dead_letter_policy == "drop_oldest":
+                    candidates = self._oldest = self._oldest or await self._find_oldest()
+                try:
+                    membership.add_orphans(await self._drop(candidates[-count:]))
+                    if self.logs_drops:
+                        count = min(count, len(candidates))
+                        _log.error(_DROPPED, count, membership.name, membership.meta.max_dead_letters)
+                    del candidates[-count:]
+                except CompareFailed:  # some are gone, or another consumer is dropping too
+                    self._oldest = []
+                    if candidates is newest:
+                        newest = [key for key in newest if await control.get(key) is not None]
+            newest = []
+        except LeasesError as error:
+            membership.retry("drop surplus dead letters").warn(error)
+        finally:
+            self.written[:0] = newest[-MAX_CANDIDATES:]
+
+    async def _find_oldest(self) -> list[str]:
+        control, found, more = self._stores.control, list[KeyValue](), True
+        while more:
+            page = await control.range(
+                self._prefix, limit=PAGE_SIZE, after=found[-1].key if found else "", keys_only=True
+            )
+            found += page.items
+            more = page.more
+        found.sort(key=lambda item: item.create_revision)
+        return [item.key for item in reversed(found[:MAX_CANDIDATES])]
+
+    async def _drop(self, dropped: Sequence[str]) -> list[str]:
+        """Delete dead letters and return their payload names. Raises CompareFailed after a concurrent change."""
+        control, counter = self._stores.control, self._membership.keys.dropped
+        item = await control.get(counter)
+        revision = 0 if item is None else item.mod_revision
+        total = Total(count=len(dropped) + (0 if item is None else count_in(control.uid, item)))
+        result = await control.commit(
+            [Compare.unmodified(counter, revision), *map(Compare.present, dropped)],
+            [
+                *map(Get, dropped),
+                *map(Delete, dropped),
+                Put(counter, encode_packed(total), lease=self._membership.meta.shared_lease),
+            ],
+        )
+        letters = [answer for answer in result.answers if isinstance(answer, KeyValue)]
+        return [name for letter in letters for name in payloads_of(control.uid, letter)]
+
+
+def count_in(store: str, item: KeyValue) -> int:
+    """Decode the drop counter. A corrupt one restarts from zero, so that the limit is still enforced."""
+    try:
+        return read(Total, store, item).count
+    except StoreError:
+        return 0
+
+
+def payloads_of(store: str, item: KeyValue) -> list[str]:
+    """Return the payload names of a dead letter, or none if it is corrupt."""
+    try:
+        return [body.name for body in read(Batch, store, item).bodies if isinstance(body, PayloadRef)]
+    except StoreError:
+        return []

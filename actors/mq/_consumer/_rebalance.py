@@ -2,30 +2,22 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from functools import partial
 from itertools import count
 from math import inf
 from typing import TYPE_CHECKING, Final
 
+import attrs
 import trio
 
 from actors.mq._channel._members import sub_order
 from actors.mq._channel._records import SubChannelRecord, encode_json
-from leases import (
-    Compare,
-    CompareFailed,
-    Get,
-    KeyValue,
-    LeasesError,
-    Put,
-    StoreError,
-)
+from leases import Compare, CompareFailed, Get, KeyValue, LeasesError, Put, StoreError
 from lifecycle._util._logs import get_logger
 
-from ._assignment import assign
-
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
 
     from actors.mq._channel._client_context import ClientContext
     from actors.mq._channel._members import ChannelMembers, SubChannel
@@ -35,6 +27,7 @@ if TYPE_CHECKING:
     from ._receiver import MessageReceiver
     from ._subchannel_reader import SubChannelReader
 
+
 HANDOVER_WITHIN: Final = 1.0
 """Seconds that a consumer without a sub-channel waits for another to release one, before it creates its own."""
 
@@ -42,6 +35,41 @@ RETRY_UNREADABLE_AFTER: Final = 60.0
 """Seconds before a sub-channel with corrupt offsets is claimed again."""
 
 _log = get_logger("tenure.mq")
+
+
+@attrs.frozen
+class Assignment:
+    """One consumer's next steps: sub-channels to `claim` or `create`, and how many to release (`surplus`)."""
+
+    claim: tuple[str, ...] = ()
+    create: tuple[str, ...] = ()
+    surplus: int = 0
+
+
+def assign(member: str, consumers: Sequence[str], owners: Mapping[str, str | None], taken: int = 0) -> Assignment:
+    """Return one consumer's assignment.
+
+    `consumers` is in join order, `owners` maps each sub-channel to its owner or None, and `taken` is the highest
+    sub-channel number in use. Shares differ by at most one. If there are too few sub-channels, each consumer without
+    one creates one.
+    """
+    if member not in consumers:
+        return Assignment()
+    free = [sub for sub, owner in owners.items() if owner is None]
+    has = Counter(owner for owner in owners.values() if owner is not None)
+    wanted = max(len(owners), len(consumers))
+    least, rest = divmod(wanted, len(consumers))
+    # The remainder goes to those that already own the most, which minimizes handovers.
+    ranked = sorted(consumers, key=lambda one: -has[one])
+    quota = {one: least + (index < rest) for index, one in enumerate(ranked)}
+    missing = [str(taken + index) for index in range(1, len(consumers) - len(owners) + 1)]
+    for one in consumers:
+        wants = quota[one] - has[one]
+        claim, free = free[: max(0, wants)], free[max(0, wants) :]
+        create, missing = (missing[:1], missing[1:]) if not has[one] and not claim else ([], missing)
+        if one == member:
+            return Assignment(tuple(claim), tuple(create), max(0, -wants))
+    return Assignment()
 
 
 class Rebalancer:

@@ -1,4 +1,7 @@
-"""The steps of a copy, in order."""
+"""The steps of a copy, in order.
+
+Id counters are carried over too, so that the target never repeats an id that the source has issued.
+"""
 
 from __future__ import annotations
 
@@ -8,11 +11,11 @@ from typing import TYPE_CHECKING, Final
 import trio
 
 from actors.mq._channel._keys import ids_name
-from leases import LeasesError, open_payloads, open_store
-from leases._ids._counter import counter_key
+from actors.mq._channel._limits import PrefixScan
+from leases import NO_LEASE, Compare, LeasesError, Put, open_payloads, open_store
+from leases._ids._counter import CounterLocation, IdCounter, counter_key
 from lifecycle._util._background import running
 
-from ._counters import raise_counter, read_counters
 from ._source import CopyFailed, Stores, check_stopped, check_unchanged, list_channels, read_channel
 from ._target import ChannelCopy, find_markers
 
@@ -20,9 +23,11 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Sequence
     from contextlib import AbstractAsyncContextManager
 
-    from leases import CoordinationStore
+    from leases import CoordinationStore, KeyValue
 
 _CLEANUP_TIMEOUT: Final = 10.0
+
+_MAX_ATTEMPTS: Final = 32
 
 
 @asynccontextmanager
@@ -93,3 +98,27 @@ async def _staging(copies: Sequence[ChannelCopy]) -> AsyncGenerator[None]:
             except LeasesError as error:
                 failure.add_note(f"The next run will delete the unfinished copy. This one could not: {error}")
         raise
+
+
+async def read_counters(store: CoordinationStore) -> dict[str, int]:
+    """Return the highest reserved id of each permanent counter, by key. One with a lease ends with its owner."""
+    scan, found = PrefixScan(store, "ids/"), dict[str, int]()
+    while scan.has_more:
+        found |= {item.key: _last(store, item) for item in await scan.next() if item.lease == NO_LEASE}
+    return found
+
+
+async def raise_counter(store: CoordinationStore, key: str, last: int) -> None:
+    """Make a counter at least `last`. A running allocator then discards its unused ids."""
+    for _ in range(_MAX_ATTEMPTS):
+        item = await store.get(key)
+        if item is not None and _last(store, item) >= last:
+            return
+        unchanged = Compare.unmodified(key, 0 if item is None else item.mod_revision)
+        if (await store.transact([unchanged], [Put(key, IdCounter(last).pack(), lease=NO_LEASE)])).succeeded:
+            return
+    raise CopyFailed(f"the counter {key!r} of the target keeps changing; stop the processes that use it")
+
+
+def _last(store: CoordinationStore, item: KeyValue) -> int:
+    return IdCounter.of(CounterLocation(store.uid, item.key, NO_LEASE), item).last

@@ -17,16 +17,19 @@ from ._entries import (
     ArrayEntry,
     Buffers,
     Entry,
+    NestedEntry,
     Scalar as Scalar,
     ScalarEntry,
     check_key,
     put_aside,
     read,
+    read_nested,
     read_scalar,
     take,
     write,
+    write_mapping,
+    write_nested,
 )
-from ._nested import NestedEntry, read_nested, write_mapping, write_nested
 from ._typed import ObjectEntry, SerializedObject, TypedMessage, is_message_class, read_object, write_object
 
 if TYPE_CHECKING:

@@ -7,8 +7,7 @@ from typing import TYPE_CHECKING, Final
 import attrs
 import trio
 
-from actors.mq._channel._bundles import bundle
-from actors.mq._channel._records import Offsets, encode_json, encode_packed, read
+from actors.mq._channel._records import Offsets, bundle, encode_json, encode_packed, read
 from actors.mq._errors import ChannelClosed, PutInterrupted
 from leases import (
     Compare,

@@ -7,7 +7,7 @@ import trio
 
 from actors import ActorCrashed
 from actors.entities import open_entities
-from actors.entities._runtime import _request_index
+from actors.entities._runtime import _replies
 from actors.testing import open_test_system
 from leases import OutcomeUnknown, StoreUnavailable
 
@@ -151,7 +151,7 @@ async def test_failed_listing_fails_no_request(autojump_clock, serve, faults):
 
 
 async def test_full_filter_forgets_no_id(autojump_clock, serve, faults, started, monkeypatch):
-    monkeypatch.setattr(_request_index, "FILTER_CAPACITY", 100)
+    monkeypatch.setattr(_replies, "FILTER_CAPACITY", 100)
     kind, lines = started
     async with serve(kind) as entities:
         quiet, busy = entities.ref(kind, "quiet"), entities.ref(kind, "busy")

@@ -12,7 +12,7 @@ from actors.mq import ChannelWorker, Message
 from actors.mq._channel._members import ChannelMembers
 from actors.mq._consumer._backlog import Backlog
 from actors.mq._consumer._progress import UnackedMessage
-from actors.mq._consumer._stride_scheduler import StrideScheduler
+from actors.mq._consumer._ready_queue import StrideScheduler
 from tests._scale import sample, scaled
 
 from .model import _worker_oracle as rules

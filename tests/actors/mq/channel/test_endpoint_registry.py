@@ -14,7 +14,7 @@ import trio.testing
 
 from actors import open_system
 from actors.mq import ChannelClosed, ClientClosed, CloseFailed, open_kv_client
-from actors.mq._channel._endpoint_registry import EndpointRegistry
+from actors.mq._channel._endpoint import EndpointRegistry
 from actors.testing import run_virtual
 from leases import MemoryPayloads, MemoryStore, StoreClosed
 from tests._scale import scaled

@@ -10,7 +10,7 @@ import pytest
 import trio
 from hypothesis import given, strategies as st
 
-from actors.mq._consumer._assignment import Assignment, assign
+from actors.mq._consumer._rebalance import Assignment, assign
 
 from .._clients import consume, keys_of, numbers
 

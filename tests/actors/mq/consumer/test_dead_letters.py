@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 import trio
 
-from actors.mq._consumer._dead_letters import MAX_CANDIDATES, MAX_DROPS
+from actors.mq._consumer._offsets import MAX_CANDIDATES, MAX_DROPS
 
 from .._clients import all_payload_modes, consume, is_empty, keys_of, numbers
 

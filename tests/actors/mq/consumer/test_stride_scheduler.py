@@ -7,7 +7,7 @@ from collections import Counter
 import attrs
 from hypothesis import given, strategies as st
 
-from actors.mq._consumer._stride_scheduler import StrideScheduler
+from actors.mq._consumer._ready_queue import StrideScheduler
 
 
 @attrs.define(eq=False)

@@ -27,7 +27,7 @@ from actors.mq._channel._keys import PAGE_SIZE, ChannelKeys
 from actors.mq._channel._records import FORMAT, Batch, Offsets, PayloadRef, encode_packed
 from actors.mq._consumer._maintenance import IDLE_FOR
 from actors.mq._payload._codec import pack
-from actors.mq._stats._log_range import LogRange, read_log
+from actors.mq._stats._inspector import LogRange, read_log
 from actors.mq._stats._revision_reader import RevisionReader
 from leases import NO_LEASE, MemoryPayloads, MemoryStore
 from tests._scale import scaled

@@ -15,7 +15,7 @@ from actors._mailbox._queue import MessageQueue
 from actors.entities._runtime._activation import Activation
 from actors.entities._runtime._committer import GroupCommitter
 from actors.entities._stores._common import is_empty
-from actors.entities._stores._memory_tables import MemoryTables
+from actors.entities._stores._memory import MemoryTables
 from actors.mq._producer._commit_tracker import CommitTracker
 from actors.testing import SimulationFailed, run_simulation
 from actors.tubes._wal import _log
