@@ -229,7 +229,7 @@ async def _discard(member: ChannelMembership, sub: str, token: int) -> int:
             if item.create_revision < token and (record := decode(member, prefix, item)) is not None:
                 count += backlog.discard(record)
         backlog.close()
-        while backlog.has_changes or writer.is_pending:
+        while backlog.settlements.has_changes or writer.is_pending:
             await writer.write(backlog)
             if writer.lost:
                 raise ChannelBroken(member.name, f"the purge was interrupted because {writer.lost}")

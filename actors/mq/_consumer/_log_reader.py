@@ -75,11 +75,11 @@ class BatchReader:
     async def run(self) -> None:
         """Follow the log. Returns only if the store has lost data, which invalidates the backlog."""
         async with trio.open_nursery() as nursery:
-            self._backlog.on_page_wanted = partial(self._page_wanted, nursery)
+            self._backlog.pager.on_page_wanted = partial(self._page_wanted, nursery)
             try:
                 await self._follow()
             finally:
-                self._backlog.on_page_wanted = lambda _: None
+                self._backlog.pager.on_page_wanted = lambda _: None
             nursery.cancel_scope.cancel()
 
     async def _follow(self) -> None:
@@ -106,7 +106,7 @@ class BatchReader:
     async def _scan(self) -> bool:
         """Report the batches that are new. Return False if the store was restored."""
         history, known = LogHistory(), LogHistory()
-        scan, missing = PrefixScan(self._store, self._prefix, pinned=True), set(self._backlog.entries)
+        scan, missing = PrefixScan(self._store, self._prefix, pinned=True), set(self._backlog.batches.entries)
         self._cache = BatchCache()  # deletions may have been missed
         while scan.has_more:
             try:
@@ -130,7 +130,7 @@ class BatchReader:
         if scan.revision < self._revision or not self._history.includes(known):
             return False
         for key in missing:
-            self._backlog.vanished(key)
+            self._backlog.batches.vanished(key)
         self._revision, self._partial_scans, self._history = scan.revision, [], history
         self._retry.reset()
         self._backlog.is_loaded = True
@@ -177,7 +177,7 @@ class BatchReader:
                 self._report(change.item)
             else:
                 self._cache.discard(change.key)
-                self._backlog.vanished(change.key)
+                self._backlog.batches.vanished(change.key)
         self._revision = max(self._revision, batch.revision)
         if self._stream_scope is not None and self._is_audit_due():
             self._stream_scope.cancel()
@@ -194,7 +194,7 @@ class BatchReader:
     def _page_wanted(self, nursery: trio.Nursery, page: BacklogPage) -> None:
         records = page.cached or self._read_now(page)
         if records is not None and not any(record.batch.bundle for record in records):
-            self._backlog.loaded(page, records, self._stores.clock.now())
+            self._backlog.pager.loaded(page, records, self._stores.clock.now())
         else:
             nursery.start_soon(self._load, page, records)
 
@@ -209,7 +209,7 @@ class BatchReader:
                 records = await self._with_bundles(records)
                 nursery.cancel_scope.cancel()
         assert records is not None
-        self._backlog.loaded(page, records, self._stores.clock.now())
+        self._backlog.pager.loaded(page, records, self._stores.clock.now())
         self._on_change()
 
     async def _stop_waiting_for(self, page: BacklogPage) -> None:

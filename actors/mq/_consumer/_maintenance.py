@@ -112,12 +112,12 @@ class ChannelMaintenance:
     async def _forget_departed(self, feed: SubChannelReader) -> None:
         """Delete the offsets of finished producers that have left, and of finished moves."""
         keys, control = self._membership.keys, self._stores.control
-        absent = [one for one in feed.backlog.finished_producers() if one not in self._roster.producers]
+        absent = [one for one in feed.backlog.batches.finished_producers() if one not in self._roster.producers]
         # The member list may lag, and a live producer needs its offsets to resolve a lost reply.
         departed = {one for one in absent if one != producer_of(one) or await control.get(keys.producer(one)) is None}
-        for producer in feed.backlog.finished_producers():
+        for producer in feed.backlog.batches.finished_producers():
             if producer in departed:
-                feed.backlog.forget(producer)
+                feed.backlog.batches.forget(producer)
                 self._departed.add(producer_of(producer))
         feed.settled()
 

@@ -125,14 +125,14 @@ class OffsetWriter:
     def unwritten(self, backlog: Backlog) -> list[UnackedMessage]:
         """Return the settled messages that are not known to be written."""
         changes = self._planning if self._pending is None else self._pending.changes
-        return [*(() if changes is None else changes.items), *backlog.unplanned()]
+        return [*(() if changes is None else changes.items), *backlog.settlements.unplanned()]
 
     async def load(self, backlog: Backlog) -> None:
         """Read the previous owner's offsets, retrying store errors. Raises RecordDamaged or NewerFormat."""
         store, retry = self._stores.control, self._membership.retry("read offsets")
         freed = await retry.call(partial(store.get, self._freed))
         if freed is not None:
-            backlog.freed, self._revision = read(Total, store.uid, freed), freed.mod_revision
+            backlog.settlements.freed, self._revision = read(Total, store.uid, freed), freed.mod_revision
         prefix, after, more = self._membership.keys.offsets(self._sub), "", True
         while more:
             page = await retry.call(partial(store.range, prefix, limit=PAGE_SIZE, after=after))
@@ -141,9 +141,9 @@ class OffsetWriter:
                 producer, _, block = name.partition(BITMAP_SEPARATOR)
                 if block.isdecimal():
                     bits = int.from_bytes(read(AckBitmap, store.uid, item).bits, "little")
-                    backlog.load_bitmap(producer, int(block), bits)
+                    backlog.batches.load_bitmap(producer, int(block), bits)
                 else:
-                    backlog.load(name, read(Offsets, store.uid, item))
+                    backlog.batches.load(name, read(Offsets, store.uid, item))
                 after = item.key
             more = page.more
 
@@ -166,13 +166,13 @@ class OffsetWriter:
                 self._written(backlog, pending, revision)
                 await self.clean_up(bundles=not backlog.ready or len(self._finished_bundles) >= BUNDLES_PER_DELETE)
             else:
-                backlog.not_written(pending.changes)
+                backlog.settlements.not_written(pending.changes)
 
     def write_now(self, backlog: Backlog) -> bool:
         """Write the next transaction synchronously, if the store is embedded. Return whether it was written."""
         if self._instant is None or not self._instant.is_at_hand or self._pending is not None:
             return False
-        changes = backlog.changes(self._max_keys, self._stores.limits.size)
+        changes = backlog.settlements.changes(self._max_keys, self._stores.limits.size)
         if not changes.dead and not changes.moved:
             transaction = self._transaction(backlog, changes, None)
             try:
@@ -182,7 +182,7 @@ class OffsetWriter:
             if result is not None:
                 self._written(backlog, transaction, result.revision)
                 return True
-        backlog.not_written(changes)
+        backlog.settlements.not_written(changes)
         return False
 
     async def clean_up(self, *, bundles: bool = True) -> None:
@@ -224,11 +224,11 @@ class OffsetWriter:
     # ---------------------------------------------------------------- internals
 
     async def _plan(self, backlog: Backlog) -> _Transaction:
-        changes = self._planning = backlog.changes(self._max_keys, self._stores.limits.size)
+        changes = self._planning = backlog.settlements.changes(self._max_keys, self._stores.limits.size)
         try:
             moves = await self._moves.plan(changes.moved, self._revision) if changes.moved else None
         except BaseException:
-            backlog.not_written(changes)
+            backlog.settlements.not_written(changes)
             raise
         finally:
             self._planning = None
@@ -237,7 +237,7 @@ class OffsetWriter:
     def _transaction(self, backlog: Backlog, changes: OffsetCommit, moves: MovePlan | None) -> _Transaction:
         keys, lease = self._membership.keys, self._membership.meta.shared_lease
         compares = [Compare.unmodified(self._owner, self._token), Compare.unmodified(self._freed, self._revision)]
-        total = backlog.freed
+        total = backlog.settlements.freed
         total.in_hand = len(backlog.in_flight)
         offsets: dict[str, Action] = {one: Delete(keys.offsets(self._sub, one)) for one in changes.forgotten}
         for progress, record in changes.producers:
@@ -284,8 +284,8 @@ class OffsetWriter:
             self._log_dead_letter(item, is_worker=backlog.limits.is_worker)
         if moves is not None:
             self._moves.committed(moves)
-            backlog.freed.count += moves.freed.count
-            backlog.freed.size += moves.freed.size
+            backlog.settlements.freed.count += moves.freed.count
+            backlog.settlements.freed.size += moves.freed.size
         backlog.written(changes)
 
     def _log_dead_letter(self, item: UnackedMessage, *, is_worker: bool) -> None:

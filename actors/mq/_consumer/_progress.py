@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from actors.mq._channel._keys import bitmap_name
 from actors.mq._channel._records import Offsets, PayloadRef
 from lifecycle._util._struct import Struct
 
@@ -14,6 +15,7 @@ if TYPE_CHECKING:
 
     from actors.mq._channel._records import Batch, DeadLetterInfo, DeliveryOptions, Origin
 
+    from ._offset_commit import SettlementLog
     from ._ready_queue import ProducerQueue
 
 BLOCK: Final = 4096
@@ -160,7 +162,7 @@ class UnackedMessage(Struct, eq=False):
     is_suspect: bool = False  # a crashed consumer may have delivered it, so its start is recorded first
     crashes: int = 0  # recorded starts that were not settled; with any, it is isolated
     is_started: bool = False  # whether this delivery is recorded as a start
-    written_at: int = 0  # the `Backlog.position` of its start, or of the end of that
+    written_at: int = 0  # the `SettlementLog.position` of its start, or of the end of that
     has_backed_off: bool = False  # whether it has waited since its last crash
     is_last: bool = False  # the last of its batch to be settled
     attempt: int = 0
@@ -239,3 +241,103 @@ class BacklogPage(Struct, eq=False):
     is_postponed: bool = False  # whether it waits for `due`
     is_held: bool = False  # whether its turn came before it was loaded
     blocks_others: bool = True  # whether other producers then wait too, to keep weights and priorities exact
+
+
+class BatchIndex:
+    """The producers of a sub-channel, and those of their batches that have messages in memory."""
+
+    def __init__(self, settlements: SettlementLog) -> None:
+        self.producers: dict[str, ProducerProgress] = {}
+        self.entries: dict[str, StoredBatch] = {}
+        self._settlements: SettlementLog = settlements
+
+    def load(self, producer: str, offsets: Offsets) -> None:
+        """Set a producer's offsets as the previous owner left them."""
+        self.producers[producer] = ProducerProgress(producer, offsets)
+
+    def load_bitmap(self, producer: str, block: int, bits: int) -> None:
+        """Add a stored `AckBitmap`, after the producer's offsets."""
+        self.producers.setdefault(producer, ProducerProgress(producer)).bitmaps[block] = bits
+
+    def record_batch(self, record: BatchRecord, inherited: bool) -> ProducerProgress:
+        """Update and return the progress of a batch's producer. An `inherited` batch predates this consumer."""
+        _, producer, first, batch = record
+        progress = self.producers.get(producer)
+        if progress is None:
+            # Anything that the producer put earlier is finished, and its offsets were deleted.
+            progress = self.producers[producer] = ProducerProgress(
+                producer, Offsets(next=first, count=first, size=batch.before)
+            )
+            self._settlements.changed[progress] = None  # its first messages will need a high-water mark
+        if batch.stream and progress.stream != batch.stream:
+            earlier = [one for one in self.producers.values() if one.stream == batch.stream]
+            progress.stream = batch.stream
+            if earlier:
+                progress.lanes, progress.rank = earlier[0].lanes, max(one.rank for one in earlier) + 2**64
+                for lane in progress.lanes.values():
+                    lane.progress = progress
+        progress.weight = batch.weight
+        size = sum([len(body) if isinstance(body, bytes) else body.size for body in batch.bodies])
+        progress.record_put(first + len(batch.bodies), batch.before + size)
+        if inherited:
+            progress.inherited_end = max(progress.inherited_end, first + len(batch.bodies))
+        return progress
+
+    def items_of(
+        self, progress: ProducerProgress, record: BatchRecord, inherited: bool, page: BacklogPage | None = None
+    ) -> list[UnackedMessage]:
+        """Create the unfinished messages of a batch: all of them, or those that belong to `page`."""
+        key, _, first, batch = record
+        bodies = batch.bodies
+        numbers = progress.unfinished(first, len(bodies))
+        entry = self.entries.get(key) or StoredBatch(
+            key, progress, first, len(bodies), len(numbers), batch.at, batch.fate, batch.bundle
+        )
+        if page is not None and (batch.traits is not None or page.priority or page.due):
+            wanted = (page.priority, page.due > 0)
+            numbers = [
+                one for one in numbers if page.number <= one < page.end and page_category(batch, one - first) == wanted
+            ]
+        items = [
+            UnackedMessage(
+                entry, number, body := bodies[number - first], len(body) if isinstance(body, bytes) else body.size
+            )
+            for number in numbers
+        ]
+        if items:
+            self.entries[key] = entry
+        if inherited or batch.traits is not None or batch.origins is not None:
+            for item in items:
+                index = item.number - first
+                item.traits = None if batch.traits is None else batch.traits.get(index)
+                item.origin = None if batch.origins is None else batch.origins[index]
+                item.recount()
+                is_marked = inherited and item.number < progress.suspect_below
+                item.is_suspect = is_marked or item.crashes > 0 or (item.origin is not None and item.origin.is_suspect)
+        return items
+
+    def vanished(self, key: str) -> None:
+        """Record a batch's deletion. Any unfinished messages in it are skipped when they are next in order."""
+        entry = self.entries.pop(key, None)
+        if entry is not None:
+            entry.is_gone = True
+
+    def finished_producers(self) -> list[str]:
+        """Return the producers that have no unfinished batch."""
+        busy = {entry.progress for entry in self.entries.values()}
+        return [
+            producer for producer, progress in self.producers.items() if progress not in busy and not progress.pages
+        ]
+
+    def forget(self, producer: str) -> None:
+        """Delete the offsets of one of the `finished_producers` with the next commit."""
+        progress = self.producers.pop(producer, None)
+        if progress is not None:
+            self._settlements.changed.pop(progress, None)
+            self._settlements.forgotten += [producer, *(bitmap_name(producer, block) for block in progress.bitmaps)]
+
+
+def page_category(batch: Batch, index: int) -> tuple[int, bool]:
+    """Return a message's priority and whether it has a delay. Each page holds one category."""
+    traits = None if batch.traits is None else batch.traits.get(index)
+    return (0, False) if traits is None else (traits.priority, traits.due > 0)

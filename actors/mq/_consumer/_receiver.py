@@ -133,7 +133,7 @@ class MessageReceiver:
                 feed.end("another consumer has taken it over")
             feed.successor = roster.next_sub(feed.membership.member) or feed.sub
             feed.backlog.limits = attrs.evolve(feed.backlog.limits, max_deliveries=feed.membership.meta.max_deliveries)
-            for producer, progress in feed.backlog.producers.items():
+            for producer, progress in feed.backlog.batches.producers.items():
                 present = roster.producers.get(producer)
                 if present is not None:
                     progress.weight = present.role.weight

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from leases import Action, Compare
 
     from ._backlog import BacklogLimits
+    from ._offset_commit import SettlementLog
     from ._prefetch import Prefetcher
     from ._progress import UnackedMessage
 
@@ -63,6 +64,7 @@ class SubChannelReader:
         self.successor: str = sub
         """A sub-channel of the next consumer in a ring of all, or this one if there is no other."""
         self.on_end: Callable[[SubChannelReader], None] = lambda _: None
+        self._settlements: SettlementLog = self.backlog.settlements
         self._stores: ClientContext = stores
         self._writer: OffsetWriter = OffsetWriter(stores, membership, sub, token)
         self._prefetcher: Prefetcher = prefetcher
@@ -104,7 +106,7 @@ class SubChannelReader:
         if self.is_over or self.is_leaving or not backlog.is_loaded:
             return None
         item = backlog.take(now)
-        if item is None and backlog.awaits_commit and self.write_now():
+        if item is None and self._settlements.awaits_commit and self.write_now():
             item = backlog.take(now)
         if item is None or backlog.has_skipped:
             backlog.has_skipped = False
@@ -136,9 +138,8 @@ class SubChannelReader:
     @property
     def is_lagging(self) -> bool:
         """Whether settlements are waiting for a blocked event loop or a slow store."""
-        backlog = self.backlog
         is_late = trio.current_time() - self._waiting_since > MAX_LAG
-        return is_late and backlog.stored < backlog.position and not self.is_over
+        return is_late and self._settlements.stored < self._settlements.position and not self.is_over
 
     async def wait_for_commit(self) -> None:
         """Wait until the next attempt to commit has ended."""
@@ -150,7 +151,7 @@ class SubChannelReader:
         backlog = self.backlog
         if self._waiting_since == inf:
             self._waiting_since = trio.current_time()
-        if self._is_idle or backlog.unwritten >= WRITE_AT:
+        if self._is_idle or self._settlements.finished_batches >= WRITE_AT:
             self._is_idle = False
             self._work.unpark_all()
         if backlog.is_blocked:
@@ -194,17 +195,17 @@ class SubChannelReader:
 
     async def flush(self) -> bool:
         """Wait until all settlements so far are written. Return False if the sub-channel is lost first."""
-        wanted = self._wanted = self.backlog.position
-        if self.backlog.stored >= wanted or self.is_over:
+        wanted = self._wanted = self._settlements.position
+        if self._settlements.stored >= wanted or self.is_over:
             await trio.lowlevel.checkpoint()
-        while self.backlog.stored < wanted and not self.is_over:
+        while self._settlements.stored < wanted and not self.is_over:
             self._work.unpark_all()
             await self._written.park()
-        return self.backlog.stored >= wanted
+        return self._settlements.stored >= wanted
 
     def write_now(self) -> bool:
         """Commit without a checkpoint if the store is embedded and delivery waits for it. Return whether it did."""
-        backlog, stored = self.backlog, self.backlog.stored
+        backlog, stored = self.backlog, self._settlements.stored
         if self._is_writing or not self._is_urgent() or not self._writer.write_now(backlog):
             return False
         self._after_write(stored)
@@ -294,14 +295,14 @@ class SubChannelReader:
 
     @property
     def _has_unwritten(self) -> bool:
-        return self.backlog.has_changes or self._writer.is_pending
+        return self._settlements.has_changes or self._writer.is_pending
 
     def _is_urgent(self) -> bool:
-        backlog = self.backlog
-        return backlog.awaits_commit or backlog.unwritten >= WRITE_AT or self._wanted > backlog.stored
+        log = self._settlements
+        return log.awaits_commit or log.finished_batches >= WRITE_AT or self._wanted > log.stored
 
     async def _write(self) -> None:
-        self._is_writing, stored = True, self.backlog.stored
+        self._is_writing, stored = True, self._settlements.stored
         try:
             await self._writer.write(self.backlog)
         finally:
@@ -311,9 +312,9 @@ class SubChannelReader:
 
     def _after_write(self, stored_before: int) -> None:
         backlog = self.backlog
-        if backlog.stored >= backlog.position:
+        if self._settlements.stored >= self._settlements.position:
             self._waiting_since = inf
-        elif backlog.stored > stored_before:
+        elif self._settlements.stored > stored_before:
             self._waiting_since = trio.current_time()
         if self._isolated is not None and not self._isolated.is_started and backlog.is_written(self._isolated):
             self._release_isolation()
@@ -327,7 +328,7 @@ class SubChannelReader:
 
     def _hurry(self) -> None:
         """Have all settlements written without delay."""
-        self._wanted = self.backlog.position
+        self._wanted = self._settlements.position
         self._work.unpark_all()
 
     def _release_isolation(self) -> None:
@@ -345,7 +346,7 @@ class SubChannelReader:
 
     def _schedule(self) -> None:
         """Wake the loop if it has something to do before its timer fires."""
-        backlog = self.backlog
-        if backlog.awaits_commit or (self._is_idle and backlog.has_changes) or backlog.next_time() < self._wake_by:
+        log = self._settlements
+        if log.awaits_commit or (self._is_idle and log.has_changes) or self.backlog.next_time() < self._wake_by:
             self._is_idle = False
             self._work.unpark_all()

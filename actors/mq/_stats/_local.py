@@ -117,6 +117,9 @@ def consumer_snapshot(
 def _feed_snapshot(feed: SubChannelReader, now: float) -> FeedSnapshot:
     backlog = feed.backlog
     messages, size = backlog.left.count, backlog.left.size
-    times = [*(entry.at for entry in backlog.entries.values() if entry.left), *(page.at for page in backlog.pages)]
+    times = [
+        *(entry.at for entry in backlog.batches.entries.values() if entry.left),
+        *(page.at for page in backlog.pager.pages),
+    ]
     oldest = max(0.0, now - min(times)) if times else None
     return FeedSnapshot(feed.sub, messages, size, len(backlog.in_flight), oldest)

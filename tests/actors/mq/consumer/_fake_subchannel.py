@@ -31,7 +31,7 @@ class Written:
 
     def __init__(self, backlog: Backlog, changes: OffsetCommit) -> None:
         self.changes = changes
-        self.freed = encode_packed(backlog.freed)
+        self.freed = encode_packed(backlog.settlements.freed)
         self.offsets = {line.producer: encode_packed(offsets) for line, offsets in changes.producers}
         self.gone = [entry.key for entry in changes.entries]
         self.dead = {name_of(item): item.reason for item in changes.dead}
@@ -68,14 +68,14 @@ class FakeSubChannel:
         if key in self.batches:
             backlog.arrived(key, *self.batches[key], now)
         else:
-            backlog.vanished(key)
+            backlog.batches.vanished(key)
 
     def new_owner(self, limits: BacklogLimits | None = None, now: float = 0.0) -> Backlog:
         """Return the backlog of a new owner, loaded from the stored state."""
         backlog = Backlog(limits or BacklogLimits())
-        backlog.freed = msgpack.decode(encode_packed(self.freed), type=Total)
+        backlog.settlements.freed = msgpack.decode(encode_packed(self.freed), type=Total)
         for producer, offsets in self.offsets.items():
-            backlog.load(producer, msgpack.decode(encode_packed(offsets), type=Offsets))
+            backlog.batches.load(producer, msgpack.decode(encode_packed(offsets), type=Offsets))
         for key in list(self.batches):
             self.show(backlog, key, now)
         backlog.is_loaded = True
@@ -92,7 +92,7 @@ class FakeSubChannel:
 
     def write_some(self, backlog: Backlog, most: int = 100) -> None:
         """Apply and confirm the backlog's next commit."""
-        changes = backlog.changes(most)
+        changes = backlog.settlements.changes(most)
         written = Written(backlog, changes)
         self.write(written)
         backlog.written(changes)
@@ -101,12 +101,12 @@ class FakeSubChannel:
 
     def write_all(self, backlog: Backlog, most: int = 100) -> None:
         """Apply all pending commits."""
-        while backlog.has_changes:
+        while backlog.settlements.has_changes:
             self.write_some(backlog, most)
 
     def take(self, backlog: Backlog, now: float = 0.0) -> UnackedMessage | None:
         """Take the next message, applying any commit that it waits for."""
-        while (item := backlog.take(now)) is None and backlog.awaits_commit:
+        while (item := backlog.take(now)) is None and backlog.settlements.awaits_commit:
             self.write_all(backlog)
         if item is not None and item.is_suspect:
             backlog.start(item)

@@ -9,7 +9,8 @@ import pytest
 from hypothesis import given, strategies as st
 
 from actors.mq._channel._records import DeliveryOptions, PayloadRef
-from actors.mq._consumer._backlog import MARK_AHEAD, Backlog, BacklogLimits
+from actors.mq._consumer._backlog import Backlog, BacklogLimits
+from actors.mq._consumer._offset_commit import MARK_AHEAD
 
 from ._fake_subchannel import FakeSubChannel, Name, name_of
 
@@ -115,8 +116,8 @@ def test_empty_backlog_has_no_pending_work() -> None:
     backlog = FakeSubChannel().new_owner()
     assert backlog.take(0.0) is None
     assert backlog.next_time() == inf
-    assert not backlog.has_changes
-    assert not backlog.awaits_commit
+    assert not backlog.settlements.has_changes
+    assert not backlog.settlements.awaits_commit
 
 
 # ---------------------------------------------------------------- externally deleted batches
@@ -147,9 +148,14 @@ def test_every_partial_commit_is_consistent() -> None:
         item = next(iter(backlog.in_flight))
         assert item.number == number
         backlog.dead_letter(item, "damaged") if number % 5 == 0 else backlog.ack(item)
-    assert backlog.unwritten == 20
+    assert backlog.settlements.finished_batches == 20
     sub_store.write_all(backlog, most=2)
-    assert (backlog.unwritten, sub_store.batches, sub_store.freed.count, len(sub_store.dead)) == (0, {}, 20, 4)
+    assert (backlog.settlements.finished_batches, sub_store.batches, sub_store.freed.count, len(sub_store.dead)) == (
+        0,
+        {},
+        20,
+        4,
+    )
 
 
 def test_payloads_are_deleted_after_their_acks_are_stored() -> None:
@@ -160,13 +166,13 @@ def test_payloads_are_deleted_after_their_acks_are_stored() -> None:
     one, dead, _ = backlog.in_flight
     backlog.ack(one)
     backlog.dead_letter(dead, "damaged")  # the dead letter keeps its payload
-    changes = backlog.changes(100)
+    changes = backlog.settlements.changes(100)
     assert changes.payloads == ["a/1"]
-    backlog.not_written(changes)
-    again = backlog.changes(100)
+    backlog.settlements.not_written(changes)
+    again = backlog.settlements.changes(100)
     assert again.payloads == ["a/1"]
     backlog.written(again)
-    assert not backlog.has_changes
+    assert not backlog.settlements.has_changes
 
 
 def test_high_water_mark_advances_in_blocks() -> None:
@@ -297,7 +303,7 @@ def test_only_the_poison_message_becomes_a_dead_letter(
                 for held in list(backlog.in_flight):
                     backlog.ack(held)
                     done[name_of(held)] += 1
-            if steps % write_every == 0 or (item is None and backlog.awaits_commit):
+            if steps % write_every == 0 or (item is None and backlog.settlements.awaits_commit):
                 sub_store.write_some(backlog, most=2)
     assert set(sub_store.dead) == {poison}
     assert ends == max(3, deliveries)  # the first two crashes cannot be attributed

@@ -91,8 +91,8 @@ class Machine(RuleBasedStateMachine):
     @rule()
     def resync(self) -> None:
         """Rescan after missed watch events."""
-        for key in self.backlog.entries.keys() - self.sub_store.batches.keys():
-            self.backlog.vanished(key)
+        for key in self.backlog.batches.entries.keys() - self.sub_store.batches.keys():
+            self.backlog.batches.vanished(key)
         self.unseen = list(self.sub_store.batches)
         self.deliver_events()
 
@@ -144,7 +144,7 @@ class Machine(RuleBasedStateMachine):
         return {name for name, ends in self.ends.items() if ends >= self.limits.max_deliveries}
 
     def is_blocked(self) -> bool:
-        return self.backlog.awaits_commit or self.writing is not None
+        return self.backlog.settlements.awaits_commit or self.writing is not None
 
     def pop(self, which: int) -> UnackedMessage:
         name = sorted(self.in_flight)[which % len(self.in_flight)]
@@ -211,10 +211,10 @@ class Machine(RuleBasedStateMachine):
 
     # ---------------------------------------------------------------- writing
 
-    @precondition(lambda self: self.writing is None and self.backlog.has_changes)
+    @precondition(lambda self: self.writing is None and self.backlog.settlements.has_changes)
     @rule()
     def begin_to_write(self) -> None:
-        changes = self.backlog.changes(self.most)
+        changes = self.backlog.settlements.changes(self.most)
         assert 0 < changes.keys <= self.most + 2
         self.writing = Written(self.backlog, changes)
 
@@ -229,16 +229,16 @@ class Machine(RuleBasedStateMachine):
         if is_done and is_known:
             self.backlog.written(written.changes)
         else:
-            self.backlog.not_written(written.changes)
+            self.backlog.settlements.not_written(written.changes)
 
     @rule()
     def write_all(self) -> None:
         if self.writing is not None:
             self.end_to_write(is_done=True, is_known=True)
         for _ in range(3 * len(self.traits) + 10):
-            if not self.backlog.has_changes:
-                assert not self.backlog.awaits_commit
-                assert not self.backlog.unwritten
+            if not self.backlog.settlements.has_changes:
+                assert not self.backlog.settlements.awaits_commit
+                assert not self.backlog.settlements.finished_batches
                 break
             self.begin_to_write()
             self.end_to_write(is_done=True, is_known=True)
@@ -328,7 +328,7 @@ class Machine(RuleBasedStateMachine):
                 break
             self.sleep(30.0)
         assert not self.sub_store.batches
-        assert not self.backlog.entries
+        assert not self.backlog.batches.entries
         assert not self.backlog.in_flight
         assert self.sub_store.freed.count == len(self.traits)
         assert self.sub_store.freed.size == sum(self.sub_store.sizes.values())
