@@ -95,9 +95,9 @@ def failover_time(store: CoordinationStore) -> int:
     return 86_400 if isinstance(store, InstantStore) else 20
 
 
-def channel_options(kv: ChannelClient, channel: str, capacity: int) -> ChannelOptions:
+def channel_options(client: ChannelClient, channel: str, capacity: int) -> ChannelOptions:
     """Return the settings of a job's channel. A schedule's has one consumer at a time, so its runs cannot overlap."""
-    is_schedule, ttl = channel.startswith(CRON_PREFIX), failover_time(kv.stores.control)
+    is_schedule, ttl = channel.startswith(CRON_PREFIX), failover_time(client.stores.control)
     return {"kind": "mpsc" if is_schedule else "mpmc", "ttl": ttl, "retention": inf, "capacity": capacity}
 
 
@@ -105,8 +105,8 @@ def channel_options(kv: ChannelClient, channel: str, capacity: int) -> ChannelOp
 class JobQueues:
     """The producers of an app's channels. Each is opened when it is first needed, and again if it has closed."""
 
-    def __init__(self, kv: ChannelClient, registry: Registry) -> None:
-        self.kv: ChannelClient = kv
+    def __init__(self, client: ChannelClient, registry: Registry) -> None:
+        self.client: ChannelClient = client
         self._registry = registry
         self._producers: dict[str, Producer] = {}
         self._opening = defaultdict[str, trio.Lock](trio.Lock)
@@ -118,7 +118,7 @@ class JobQueues:
             with trio.move_on_after(ENQUEUE_TIMEOUT) as scope:
                 await self._producer(job.channel)
             if scope.cancelled_caught:
-                uid, problem = self.kv.stores.control.uid, f"no reply within {ENQUEUE_TIMEOUT:g} s"
+                uid, problem = self.client.stores.control.uid, f"no reply within {ENQUEUE_TIMEOUT:g} s"
                 raise self._open_errors.get(job.channel) or StoreUnavailable(uid, "open", problem)
 
     async def enqueue(self, request: JobRequest, within: float = ENQUEUE_TIMEOUT) -> None:
@@ -127,7 +127,7 @@ class JobQueues:
         with trio.move_on_after(within):
             try:
                 producer = await self._producer(request.channel)
-                headers, delay = request.schedule(self.kv.stores.clock.now())
+                headers, delay = request.schedule(self.client.stores.clock.now())
                 await producer.put(request.arguments, headers=headers, delay=delay, priority=request.priority)
                 return
             except trio.Cancelled as cancelled:
@@ -140,7 +140,7 @@ class JobQueues:
         elif producer is not None and producer.is_full_ and not _is_in_doubt(cause):
             problem = f"its queue was full for {ENQUEUE_TIMEOUT:g} s. Start more workers, or raise the job's capacity="
         else:
-            problem = f"the store {self.kv.stores.control.uid} did not accept it within {ENQUEUE_TIMEOUT:g} s"
+            problem = f"the store {self.client.stores.control.uid} did not accept it within {ENQUEUE_TIMEOUT:g} s"
         raise request.failure(problem, may_be_stored=_is_in_doubt(cause)) from failure
 
     # The outbox of the entities uses these two methods of a `Producer`. It passes the jobs of one channel at a time.
@@ -155,7 +155,7 @@ class JobQueues:
         return request
 
     async def put_many(self, requests: Sequence[JobRequest]) -> None:
-        producer, now = await self._producer(requests[0].channel), self.kv.stores.clock.now()
+        producer, now = await self._producer(requests[0].channel), self.client.stores.clock.now()
         await producer.put_many([each.outgoing(now) for each in requests])
 
     async def _producer(self, channel: str) -> Producer:
@@ -172,19 +172,19 @@ class JobQueues:
                     raise
                 except LeasesError as error:
                     self._open_errors[channel] = error
-                    retry = retry or StoreRetry(self.kv.stores, repr(channel), "enqueue jobs")
+                    retry = retry or StoreRetry(self.client.stores, repr(channel), "enqueue jobs")
                     await retry.wait(error)
         return producer
 
     async def _open(self, channel: str) -> Producer:
         job = self._registry.jobs.get(channel.removeprefix(CRON_PREFIX))  # The outbox may hold a newer release's job.
-        options = channel_options(self.kv, channel, DEFAULT_CAPACITY if job is None else job.capacity)
+        options = channel_options(self.client, channel, DEFAULT_CAPACITY if job is None else job.capacity)
         try:
-            return await self.kv.open_tolerant_producer_(channel, ChannelSettings.of(options))
+            return await self.client.open_tolerant_producer_(channel, ChannelSettings.of(options))
         except ActorError as error:
             if isinstance(error, ChannelError):
                 raise
-            raise ClientClosed(self.kv.stores.instance) from error  # The system is shutting down.
+            raise ClientClosed(self.client.stores.instance) from error  # The system is shutting down.
 
 
 def _is_in_doubt(cause: BaseException | None) -> bool:

@@ -81,12 +81,12 @@ async def serve(
         text = "App %r has no jobs, schedules, entities or actors. Import the modules that register them."
         _log.warning(text, registry.name)
     async with AsyncExitStack() as stack:
-        kv = await stack.enter_async_context(open_channels(url, cluster=registry.name, system=system))
-        leases = Leases(kv.stores.control, kv.stores.manager, kv.stores.hub)
-        app = RunningApp(system, Bridge(system.name), JobQueues(kv, registry))
+        client = await stack.enter_async_context(open_channels(url, cluster=registry.name, system=system))
+        leases = Leases(client.stores.control, client.stores.manager, client.stores.hub)
+        app = RunningApp(system, Bridge(system.name), JobQueues(client, registry))
         await app.queues.open_all()
         stack.enter_context(announce(app))
-        stack.enter_context(system.showing_("jobs", JobMonitor(kv, registry.jobs)))
+        stack.enter_context(system.showing_("jobs", JobMonitor(client, registry.jobs)))
         cluster = None
         if settings.address:
             cluster = _cluster(registry.name, settings.address, settings, leases)
@@ -127,7 +127,7 @@ def _background_children(
         return
     for name, job in registry.jobs.items():
         if served is None or name in served or job.cron is not None:
-            yield Child(JobWorker(queues.kv, job), name=name, shutdown=within)
+            yield Child(JobWorker(queues.client, job), name=name, shutdown=within)
     for name, job in registry.jobs.items():
         if job.cron is not None:
             yield Child(Scheduler(job, queues, leases), name=f"{name} schedule", shutdown=within)

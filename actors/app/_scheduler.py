@@ -42,7 +42,7 @@ class Scheduler:
     def __init__(self, job: JobDefinition, queues: JobQueues, leases: Leases) -> None:
         assert job.cron is not None
         self._job, self._cron = job, job.cron
-        self._queues, self._stores, self._leases = queues, queues.kv.stores, leases
+        self._queues, self._stores, self._leases = queues, queues.client.stores, leases
         self._key = record_key(self._stores.cluster, job.name)
         self._warnings = RateLimitedLog("tenure.app", job=job.name)
         self._since = self._stores.clock.now()
@@ -120,7 +120,7 @@ class Scheduler:
     async def _is_overloaded(self, ticks: int) -> bool:
         """Return whether the runs take so much longer than the interval that their queue would grow forever."""
         try:
-            queue = await self._queues.kv.channel(self._job.channel)
+            queue = await self._queues.client.channel(self._job.channel)
         except ChannelNotFound:
             return False
         # A process that starts finds an old backlog because of the downtime, and must still add the latest tick.

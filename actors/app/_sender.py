@@ -99,8 +99,8 @@ class _Sender:
                 self.opened.set_exception(error)
 
     async def _serve(self, registry: Registry, store: str) -> None:
-        async with open_channels(store, cluster=registry.name) as kv:
-            self.opened.set_result((Bridge(registry.name), JobQueues(kv, registry)))
+        async with open_channels(store, cluster=registry.name) as client:
+            self.opened.set_result((Bridge(registry.name), JobQueues(client, registry)))
             while self.users or not self._should_close():  # noqa: ASYNC110
                 await trio.sleep(_POLL_INTERVAL)
 

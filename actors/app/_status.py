@@ -81,18 +81,18 @@ class FailedJob:
 class JobMonitor:
     """The operator's view of an app. All methods raise store errors, and are safe to cancel and to repeat.
 
-    `kv` must be a client whose cluster is the app's name. Methods that take a `JobStatus` get it from `jobs`.
+    The cluster of `client` must be the app's name. Methods that take a `JobStatus` get it from `jobs`.
     """
 
-    def __init__(self, kv: ChannelClient, definitions: Mapping[str, JobDefinition]) -> None:
-        self.name = kv.stores.cluster
-        self._kv = kv
+    def __init__(self, client: ChannelClient, definitions: Mapping[str, JobDefinition]) -> None:
+        self.name = client.stores.cluster
+        self._client = client
         self._definitions = definitions
         self.has_schedules = any(job.cron is not None for job in definitions.values())
 
     async def jobs(self) -> list[JobStatus]:
         """Return the app's jobs, and other queues of it that are in use, by name. Makes about ten calls for each."""
-        snapshots = {each.name: each for each in await self._kv.channels() if each.name is not None}
+        snapshots = {each.name: each for each in await self._client.channels() if each.name is not None}
         found: list[JobStatus] = []
         for job in self._definitions.values():
             status = JobStatus(name=job.name, channel=job.channel, is_defined=True, schedule=await self._schedule(job))
@@ -107,7 +107,7 @@ class JobMonitor:
     async def failed(self, job: JobStatus, *, limit: int = 100, after: FailedJob | None = None) -> list[FailedJob]:
         """Return a page of failed jobs, oldest first. Only an empty page means that there are no more."""
         try:
-            letters = await self._kv.dead_letters(job.channel, limit=limit, after=after.letter if after else None)
+            letters = await self._client.dead_letters(job.channel, limit=limit, after=after.letter if after else None)
         except ChannelNotFound:
             return []
         return [*map(_failed_job, letters)]
@@ -120,7 +120,7 @@ class JobMonitor:
         count = 0
         for letter in await self._letter_ids(job, id):
             with suppress(ChannelNotFound, NoMessage):
-                count += await self._kv.redrive(job.channel, id=letter)
+                count += await self._client.redrive(job.channel, id=letter)
         return count
 
     async def discard(self, job: JobStatus, id: str | None = None) -> int:
@@ -128,7 +128,7 @@ class JobMonitor:
         count = 0
         for letter in await self._letter_ids(job, id):
             with suppress(ChannelNotFound, NoMessage):
-                count += await self._kv.purge(job.channel, dead_letters=True, id=letter)
+                count += await self._client.purge(job.channel, dead_letters=True, id=letter)
         return count
 
     async def _letter_ids(self, job: JobStatus, id: str | None) -> list[str | None]:
@@ -144,7 +144,7 @@ class JobMonitor:
     async def _schedule(self, job: JobDefinition) -> ScheduleStatus | None:
         if job.cron is None:
             return None
-        stores = self._kv.stores
+        stores = self._client.stores
         record = await read_record(stores.control, self.name, job.name)
         last_run = None if record is None else record.last_tick
         upcoming = job.cron.after(stores.clock.now())
@@ -171,13 +171,13 @@ def _with_counts(status: JobStatus, snapshot: ChannelSnapshot | None, concurrenc
 
 
 def _failed_job(letter: FailedMessage) -> FailedJob:
-    fate, payload = letter.fate, letter.payload
+    info, payload = letter.fate, letter.payload
     fields: dict[str, object] = payload if isinstance(payload, dict) else {}  # pyright: ignore[reportUnknownVariableType]
     return FailedJob(
         id=str(letter.headers.get(ID_HEADER, letter.id)),
         arguments={name: _plain(value) for name, value in fields.items()},
-        error=letter.problem or ("" if fate is None else fate.error or fate.reason),
-        attempts=0 if fate is None else fate.deliveries,
+        error=letter.problem or ("" if info is None else info.error or info.reason),
+        attempts=0 if info is None else info.deliveries,
         enqueued_at=letter.put_at,
         letter=letter,
     )

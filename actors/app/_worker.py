@@ -60,12 +60,18 @@ class JobWorker(ChannelWorker):
 
     _logs_standby: ClassVar[bool] = False  # All processes but one stand by for a schedule.
 
-    def __init__(self, kv: ChannelClient, job: JobDefinition) -> None:
-        options = channel_options(kv, job.channel, job.capacity)
+    def __init__(self, client: ChannelClient, job: JobDefinition) -> None:
+        options = channel_options(client, job.channel, job.capacity)
         options["max_deliveries"] = job.retries + 1
         handler = self._call_async if wraps_async(job.function) else self._call
         super().__init__(
-            kv, job.channel, handler, concurrency=job.concurrency, backoff=job.backoff, timeout=job.timeout, **options
+            client,
+            job.channel,
+            handler,
+            concurrency=job.concurrency,
+            backoff=job.backoff,
+            timeout=job.timeout,
+            **options,
         )
         self._handler.name = job.name
         self._handler.never_rerun_on_loop()

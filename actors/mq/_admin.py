@@ -174,9 +174,9 @@ class _Redrive:
         moved, is_full = 0, False
         for letter in letters:
             record = decode(member, keys.log(DEAD), letter)
-            if record is None or record.batch.fate is None:
+            if record is None or record.batch.dead_letter is None:
                 continue
-            (body,), producer = record.batch.bodies, record.batch.fate.producer
+            (body,), producer = record.batch.bodies, record.batch.dead_letter.producer
             free_count, free_size = reservation.left(sub)
             if is_full := free_count < 1 or free_size < size_of(body):
                 break

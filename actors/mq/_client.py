@@ -319,7 +319,7 @@ class ChannelClient:
         """Move dead letters back into the channel, as many as its capacity allows, and return how many were moved.
 
         With `id`, it moves only that dead letter, and returns 0 if it does not fit or is corrupt. Each keeps its id,
-        payload and headers, and has normal priority, no TTL and no failed deliveries.
+        payload and headers, and has normal priority, no expiry and no failed deliveries.
 
         Raises like `purge`. Each move is atomic, so after an error or a cancellation it is safe to call again.
         """

@@ -386,9 +386,9 @@ class Activation:
         if call is None or call.request_id is None:
             return
         if not call.has_generated_id:
-            ttl = self._table.context.settings.request_window
+            keep_for = self._table.context.settings.request_window
         elif turn.has_effects or call.may_be_applied:  # In the second case, an earlier attempt may still arrive.
-            ttl = max(0.0, call.deadline - trio.current_time()) + GENERATED_ID_MARGIN
+            keep_for = max(0.0, call.deadline - trio.current_time()) + GENERATED_ID_MARGIN
         else:
             return
-        turn.reply = self.replies[call.request_id].reply = StoredReply(call.message_type, result, ttl)
+        turn.reply = self.replies[call.request_id].reply = StoredReply(call.message_type, result, keep_for)

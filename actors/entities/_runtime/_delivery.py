@@ -49,7 +49,7 @@ class Deliveries:
         self._committer = local.committer
         self._isolation = trio.Lock()
         self._isolation_by_kind = defaultdict[str, trio.Lock](trio.Lock)
-        """Makes the types take turns in `_isolation`."""
+        """Lets only one delivery of each type wait for `_isolation`, so that the types alternate."""
         self._running = 0
         self._has_ended = Wakeup()
 
@@ -69,8 +69,8 @@ class Deliveries:
             return await self._run(partition, [*takewhile(lambda each: each.unfinished < SUSPECT, messages)])
         if first.unfinished > SUSPECT:
             with self._holding(partition):
-                verdict = failed(first, None, context.clock.now(), context.settings.max_attempts)
-                return await self._committer.write(partition, failed=[verdict])
+                outcome = failed(first, None, context.clock.now(), context.settings.max_attempts)
+                return await self._committer.write(partition, failed=[outcome])
         async with self._isolation_by_kind[first.kind], self._isolation:
             try:
                 if first.attempts + 1 >= context.settings.max_attempts:  # No other message may make it a dead letter.

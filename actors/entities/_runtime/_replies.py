@@ -25,7 +25,9 @@ if TYPE_CHECKING:
     from ._partitions import Partition
 
 LISTING_LIMITS: Final = {8: 256, 64: 2048, 512: 16_384}
-"""How many IDs to list after how many reads. The ratio bounds the cost per request if the entity then falls idle."""
+"""When to list an entity's request IDs. Each key is a number of reads that the activation has made, and its value is
+the most IDs to list at that point. If the store has more, the listing fails and the next key applies. Each limit is 32
+times its key, which bounds the wasted work per request if the entity goes idle right after a listing."""
 
 FILTER_BITS: Final = 2**24
 FILTER_CAPACITY: Final = 1_000_000

@@ -220,7 +220,7 @@ class MemoryTables:
             if state is not None or names:
                 found[entity] = StoredEntity(state, {name: message_id for message_id, name in names.items()})
         stored = {request: self._replies[request] for request in requests if request in self._replies}
-        return found, {key: replace(reply, ttl=end - clock) for key, (end, reply) in stored.items() if end > clock}
+        return found, {key: replace(reply, keep_for=end - clock) for key, (end, reply) in stored.items() if end > clock}
 
     def request_ids(self, limits: Mapping[EntityId, int]) -> dict[EntityId, list[bytes]]:
         stored = {entity: self._request_ids.get(entity, {}) for entity in limits}
@@ -241,9 +241,9 @@ class MemoryTables:
         for request, reply in batch.replies.items():
             if request in self._replies:
                 del self._replies_by_expiry[bisect_left(self._replies_by_expiry, (self._replies[request][0], request))]
-            self._replies[request] = clock + reply.ttl, reply
+            self._replies[request] = clock + reply.keep_for, reply
             self._request_ids.setdefault(request[:2], {})[request[2]] = None
-            insort(self._replies_by_expiry, (clock + reply.ttl, request))
+            insort(self._replies_by_expiry, (clock + reply.keep_for, request))
         for message_id in batch.consumed:
             if message_id in self._messages:
                 self._remove(message_id)

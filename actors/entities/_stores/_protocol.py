@@ -41,7 +41,7 @@ class StoredReply(Struct, frozen=True, gc=False):
 
     message_type: str
     data: bytes
-    ttl: float
+    keep_for: float
     """The remaining seconds to keep it. The store measures them on its own clock, so clock skew has no effect."""
 
 

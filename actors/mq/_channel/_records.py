@@ -161,7 +161,7 @@ class Batch(Struct, array_like=True, gc=False):
     weight: Weight
     bodies: Annotated[list[bytes | PayloadRef], msgspec.Meta(min_length=1)]
     traits: dict[int, DeliveryOptions] | None = None
-    fate: DeadLetterInfo | None = None
+    dead_letter: DeadLetterInfo | None = None
     before: int = 0
     bundle: str = ""
     stream: str = ""
@@ -208,7 +208,7 @@ class Total(Struct, array_like=True):
     format: int = FORMAT
     count: int = 0
     size: int = 0
-    in_hand: int = 0
+    in_flight: int = 0
 
 
 R = TypeVar("R", Meta, MemberRecord, SubChannelRecord, Batch, Offsets, AckBitmap, Total)

@@ -51,7 +51,8 @@ class ChannelSettings:
 
     `retention` is how many seconds the channel and its messages are kept with no member (`math.inf`: until it is
     deleted). A larger value raises the retention of an existing channel, and a smaller one changes nothing. `ttl`
-    (seconds, default 90) is how long it takes to detect a dead member, and also the shortest retention.
+    (seconds, default 90) is the TTL of each member's lease: how long it takes to detect a dead member. It is also the
+    shortest retention.
 
     `kind` is "mpmc" (default) or "mpsc". `capacity` limits the unacknowledged messages (default 65,536) and
     `capacity_bytes` their size (default: no limit). With `scope="sub-channel"` both apply to each sub-channel.

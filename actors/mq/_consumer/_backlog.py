@@ -146,7 +146,7 @@ class Backlog:
         while (item := self._next(now)) is not None:
             # It must not overtake the held message.
             if self._unmarked and item.priority < self.settlements.held[-1].priority:
-                self._queue.refund_turn(item)
+                self._queue.refund(item)
                 self._queue.put_back(item)
                 break
             if self._is_deliverable(item, now):
@@ -287,7 +287,7 @@ class Backlog:
         """Write the in-flight count if it has changed. Write it anyway if handlers are working or all messages are
         delayed, so that other consumers do not take this one for stalled."""
         is_alive = is_working or 0 < self.left.count == self._set_aside
-        if (is_alive or len(self.in_flight) != self.settlements.freed.in_hand) and self.batches.producers:
+        if (is_alive or len(self.in_flight) != self.settlements.freed.in_flight) and self.batches.producers:
             self.settlements.changed[next(iter(self.batches.producers.values()))] = None
 
     def close(self, *, failed: bool = False) -> None:

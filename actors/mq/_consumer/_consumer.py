@@ -116,7 +116,7 @@ class Consumer(ChannelEndpoint):
         else:
             self._subscriber.traffic.handled += 1
             return message
-        # Supervisors stop their children in turn. An actor that returned before its turn would be restarted.
+        # Supervisors stop their children one by one. An actor that returned before it is stopped would be restarted.
         cell = current_cell()
         while cell is not None and cell.system.stopping.is_set() and cell.ending is None and not self.is_closed:  # noqa: ASYNC110
             await trio.sleep(SHUTDOWN_POLL_INTERVAL)

@@ -35,15 +35,15 @@ if TYPE_CHECKING:
     from ._progress import BacklogPage
 
 PAGE_TIMEOUT: Final = 0.25
-"""Seconds that delivery waits for a page whose turn it is. After that, other producers' messages go first."""
+"""Seconds that delivery waits for the page that is next in order. After that, other producers' messages go first."""
 
 MAX_IDLE_CHECKS: Final = 12
 """An idle watch on a server is reopened after this many checks, before a firewall or proxy drops its connection."""
 
 _log = get_logger("tenure.mq")
 
-MAX_BYTES: Final = 1024 * 1024
-"""The approximate memory limit per sub-channel."""
+MAX_CACHE_BYTES: Final = 1024 * 1024
+"""The approximate memory limit of a sub-channel's `BatchCache`."""
 
 _ENTRY_OVERHEAD: Final = 512  # bytes for the key and the Python objects
 
@@ -290,7 +290,7 @@ class BatchCache:
     def add(self, item: KeyValue) -> None:
         """Keep a record if there is space."""
         self.discard(item.key)
-        if self._size < MAX_BYTES:
+        if self._size < MAX_CACHE_BYTES:
             self._items[item.key] = item
             self._size += len(item.value) + _ENTRY_OVERHEAD
 

@@ -79,7 +79,7 @@ class Message:
     @property
     def fate(self) -> DeadLetterInfo | None:
         """The cause of a dead letter, or None for other messages."""
-        return self._item.entry.fate
+        return self._item.entry.dead_letter
 
     def decode(self, cls: type[T], /, *others: type[T]) -> T:
         """Return the payload as an instance of `cls`, or of the first of `others` that matches.

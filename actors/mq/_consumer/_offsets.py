@@ -238,7 +238,7 @@ class OffsetWriter:
         keys, lease = self._membership.keys, self._membership.meta.shared_lease
         compares = [Compare.unmodified(self._owner, self._token), Compare.unmodified(self._freed, self._revision)]
         total = backlog.settlements.freed
-        total.in_hand = len(backlog.in_flight)
+        total.in_flight = len(backlog.in_flight)
         offsets: dict[str, Action] = {one: Delete(keys.offsets(self._sub, one)) for one in changes.forgotten}
         for progress, record in changes.producers:
             offsets[progress.producer] = Put(
@@ -253,7 +253,7 @@ class OffsetWriter:
         if moves is not None:
             compares += moves.compares
             actions += moves.actions
-            total = Total(FORMAT, total.count + moves.freed.count, total.size + moves.freed.size, total.in_hand)
+            total = Total(FORMAT, total.count + moves.freed.count, total.size + moves.freed.size, total.in_flight)
         freed = encode_packed(total)
         return _Transaction(changes, moves, freed, compares, [Put(self._freed, freed, lease=lease), *actions])
 
@@ -265,10 +265,10 @@ class OffsetWriter:
             self._membership.dead_letters += 1
         number = int(item.id_in(self._sub).rpartition("/")[2])  # its number before any move
         producer = producer_of(item.entry.progress.producer)
-        fate = item.entry.fate or DeadLetterInfo(
+        info = item.entry.dead_letter or DeadLetterInfo(
             item.reason, item.failed_deliveries, producer, number, item.id_in(self._sub), item.error, item.is_crashed
         )
-        batch = Batch(batch_format([item.body]), item.put_at, 1, [item.body], None, fate)
+        batch = Batch(batch_format([item.body]), item.put_at, 1, [item.body], None, info)
         key = keys.batch(DEAD, member, self._dead[item])
         return Put(key, encode_packed(batch), lease=self._membership.meta.shared_lease)
 

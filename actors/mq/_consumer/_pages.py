@@ -81,7 +81,7 @@ class Pager:
             if not isinstance(page, BacklogPage):
                 return page
             self._on_page_reached()
-            self._queue.refund_turn(page)
+            self._queue.refund(page)
             self._queue.hold(page)  # loading from an embedded store may report new batches
             self._want(page)
             if (following := self._queue.page_after(page)) is not None:

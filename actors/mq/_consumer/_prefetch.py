@@ -238,7 +238,7 @@ async def fetch_payloads(membership: ChannelMembership, names: Sequence[str]) ->
 
 def _follows(item: UnackedMessage, first: UnackedMessage) -> bool:
     progress, other = item.entry.progress, first.entry.progress
-    return progress.lanes is other.lanes and progress.rank + item.number > other.rank + first.number
+    return progress.queues is other.queues and progress.rank + item.number > other.rank + first.number
 
 
 def _parts(group: list[PrefetchEntry]) -> Iterator[list[PrefetchEntry]]:
@@ -263,7 +263,7 @@ def content_of(feed: SubChannelReader, item: UnackedMessage, parts: Parts | None
             return unpack(parts[0], parts[1:])
         except PayloadDamaged as error:
             problem = str(error)
-    if item.entry.fate is not None:
+    if item.entry.dead_letter is not None:
         return Unpacked(b"", {})
     feed.dead_letter(item, problem)
     return None

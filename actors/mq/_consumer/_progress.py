@@ -39,8 +39,25 @@ class ProducerProgress:
     """
 
     __slots__ = (
-        "bitmaps", "done", "failures", "indexed", "inherited_end", "is_closed", "lanes", "marked", "next_batch",
-        "offsets", "open_pages", "pages", "producer", "rank", "reached", "starts", "stream", "suspect_below", "weight",
+        "bitmaps",
+        "done",
+        "failures",
+        "indexed",
+        "inherited_end",
+        "is_closed",
+        "marked",
+        "next_batch",
+        "offsets",
+        "open_pages",
+        "pages",
+        "producer",
+        "queues",
+        "rank",
+        "reached",
+        "starts",
+        "stream",
+        "suspect_below",
+        "weight",
     )  # fmt: skip
 
     def __init__(self, producer: str, offsets: Offsets | None = None) -> None:
@@ -54,11 +71,11 @@ class ProducerProgress:
         self.inherited_end: int = 0  # the number that follows the batches that existed when this consumer took over
         self.marked: int = self.offsets.handed  # the stored high-water mark
         self.reached: int = self.offsets.next  # one more than the highest number chosen for delivery
-        self.lanes: dict[int, ProducerQueue] = {}  # by priority
+        self.queues: dict[int, ProducerQueue] = {}  # by priority
         self.weight: int = 1
         self.is_closed: bool = False
-        self.stream: str = producer  # the sessions of one producer have the same stream, and share their lanes
-        self.rank: int = 0  # added to a message's number to order it within those lanes
+        self.stream: str = producer  # the sessions of one producer have the same stream, and share their queues
+        self.rank: int = 0  # added to a message's number to order it within those queues
         self.pages: int = 0  # not loaded yet
         self.open_pages: dict[tuple[int, bool], BacklogPage] = {}  # those that may take the next batch, by category
         self.next_batch: int = 0  # the number that follows the last indexed batch
@@ -145,7 +162,7 @@ class StoredBatch(Struct, eq=False):
     count: int
     left: int
     at: float
-    fate: DeadLetterInfo | None
+    dead_letter: DeadLetterInfo | None
     bundle: str = ""  # the payload to delete with it
     is_gone: bool = False  # deleted by another client
 
@@ -203,8 +220,8 @@ class UnackedMessage(Struct, eq=False):
 
     def id_in(self, sub: str) -> str:
         """Return its id, given the sub-channel that it is in now. A move does not change the id."""
-        if self.entry.fate is not None and self.entry.fate.id:
-            return self.entry.fate.id
+        if self.entry.dead_letter is not None and self.entry.dead_letter.id:
+            return self.entry.dead_letter.id
         return f"{sub}/{self.entry.progress.producer}/{self.number}" if self.origin is None else self.origin.id
 
     def recount(self) -> None:
@@ -218,8 +235,8 @@ class UnackedMessage(Struct, eq=False):
 class BacklogPage(Struct, eq=False):
     """A placeholder in the ready queue for `count` messages of `size` bytes that are not in memory.
 
-    They are the unfinished messages of one producer and category with numbers in `range(number, end)`. A page takes its
-    turn like a message and is then replaced by its messages, so paging does not change the delivery order.
+    They are the unfinished messages of one producer and category with numbers in `range(number, end)`. A page is
+    scheduled like a message and is then replaced by its messages, so paging does not change the delivery order.
     """
 
     progress: ProducerProgress
@@ -239,7 +256,7 @@ class BacklogPage(Struct, eq=False):
     items: list[UnackedMessage] | None = None  # set once it is loaded
     is_wanted: bool = False  # whether loading has begun
     is_postponed: bool = False  # whether it waits for `due`
-    is_held: bool = False  # whether its turn came before it was loaded
+    is_held: bool = False  # whether it was next in order before it was loaded
     blocks_others: bool = True  # whether other producers then wait too, to keep weights and priorities exact
 
 
@@ -273,9 +290,9 @@ class BatchIndex:
             earlier = [one for one in self.producers.values() if one.stream == batch.stream]
             progress.stream = batch.stream
             if earlier:
-                progress.lanes, progress.rank = earlier[0].lanes, max(one.rank for one in earlier) + 2**64
-                for lane in progress.lanes.values():
-                    lane.progress = progress
+                progress.queues, progress.rank = earlier[0].queues, max(one.rank for one in earlier) + 2**64
+                for queue in progress.queues.values():
+                    queue.progress = progress
         progress.weight = batch.weight
         size = sum([len(body) if isinstance(body, bytes) else body.size for body in batch.bodies])
         progress.record_put(first + len(batch.bodies), batch.before + size)
@@ -291,7 +308,7 @@ class BatchIndex:
         bodies = batch.bodies
         numbers = progress.unfinished(first, len(bodies))
         entry = self.entries.get(key) or StoredBatch(
-            key, progress, first, len(bodies), len(numbers), batch.at, batch.fate, batch.bundle
+            key, progress, first, len(bodies), len(numbers), batch.at, batch.dead_letter, batch.bundle
         )
         if page is not None and (batch.traits is not None or page.priority or page.due):
             wanted = (page.priority, page.due > 0)

@@ -18,11 +18,11 @@ if TYPE_CHECKING:
 
 
 class Schedulable(Protocol):
-    """A source that takes turns."""
+    """A source of items for a `StrideScheduler`."""
 
     @property
     def weight(self) -> int:
-        """Its turns for each turn of a source of weight 1. It may change at any time."""
+        """How often it is chosen for each time that a source of weight 1 is. It may change at any time."""
         ...
 
 
@@ -30,10 +30,10 @@ T = TypeVar("T", bound=Schedulable)
 
 
 class StrideScheduler(Generic[T]):
-    """Self-clocked fair queuing (Golestani, 1994): evenly spread turns in proportion to weight.
+    """Self-clocked fair queuing (Golestani, 1994): evenly spread choices in proportion to weight.
 
-    A source leaves the scheduler when it is taken, and accumulates no credit until it is put back. Its next turn is
-    then one stride ahead, so new sources cannot hold up those that are waiting. Each turn is O(log n).
+    A source leaves the scheduler when it is taken, and accumulates no credit until it is put back. Its position is
+    then one stride ahead, so new sources cannot hold up those that are waiting. Each operation is O(log n).
     """
 
     __slots__ = ("_added", "_heap", "_now")
@@ -47,7 +47,7 @@ class StrideScheduler(Generic[T]):
         return bool(self._heap)
 
     def put(self, source: T, *, is_owed: bool = False) -> None:
-        """Add a source that is not in the scheduler. One that `is_owed` its last turn goes next."""
+        """Add a source that is not in the scheduler. One that `is_owed` a delivery goes next."""
         self._added += 1
         if is_owed:
             heappush(self._heap, (self._now, -self._added, source))
@@ -65,10 +65,11 @@ class StrideScheduler(Generic[T]):
 class ReadyQueue:
     """A queue ordered by priority, then by producer weight, then by number. Delayed messages enter when due."""
 
-    __slots__ = ("_last", "_later", "_order", "_turns", "delayed")
+    __slots__ = ("_last", "_later", "_order", "_schedulers", "delayed")
 
     def __init__(self) -> None:
-        self._turns: dict[int, StrideScheduler[ProducerQueue]] = {0: StrideScheduler()}  # by priority, highest first
+        # By priority, highest first.
+        self._schedulers: dict[int, StrideScheduler[ProducerQueue]] = {0: StrideScheduler()}
         self._last: ProducerQueue | None = None  # the last one served
         self._later: list[tuple[float, int, UnackedMessage | BacklogPage]] = []  # a heap by due time
         self._order: int = 0
@@ -83,65 +84,65 @@ class ReadyQueue:
             if due > now:
                 self.postpone(item, due)
                 return
-        lane = (progress.lanes.get(0) if traits is None else None) or self._lane(item)
-        lane.ready.append(item)
-        if not lane.is_queued:
-            lane.queue()
+        queue = (progress.queues.get(0) if traits is None else None) or self._queue_of(item)
+        queue.ready.append(item)
+        if not queue.is_scheduled:
+            queue.schedule()
 
     def take(self) -> UnackedMessage | BacklogPage | None:
         """Remove and return the next message or page."""
         last = self._last
         if last is not None and last.ready:
-            if not last.waits and len(self._turns) == 1 and not last.turns:
+            if not last.waits and len(self._schedulers) == 1 and not last.scheduler:
                 last.is_owed = False
                 return last.ready.popleft()
-            last.queue()  # not earlier, because the caller may have put it on hold
-        for turns in self._turns.values():
-            while (lane := turns.take()) is not None:
-                lane.is_queued = False
-                if not lane.waits:  # A prefetched message can put its lane on hold after that was queued again.
-                    self._last = lane
-                    return lane.ready.popleft()
+            last.schedule()  # not earlier, because the caller may have put it on hold
+        for scheduler in self._schedulers.values():
+            while (queue := scheduler.take()) is not None:
+                queue.is_scheduled = False
+                if not queue.waits:  # A prefetched message can put a scheduled queue on hold.
+                    self._last = queue
+                    return queue.ready.popleft()
         return None
 
-    def refund_turn(self, item: UnackedMessage | BacklogPage) -> None:
-        """Give back the turn that `item` has just used: only deliveries count toward a producer's weight."""
-        self._lane(item).is_owed = True
+    def refund(self, item: UnackedMessage | BacklogPage) -> None:
+        """Let the producer of `item`, which was taken but not delivered, go next: only deliveries use its share."""
+        self._queue_of(item).is_owed = True
 
     def page_after(self, page: BacklogPage) -> BacklogPage | None:
         """Return the page that directly follows one that was just taken, if there is one."""
-        ready = self._lane(page).ready
+        ready = self._queue_of(page).ready
         return ready[0] if ready and isinstance(ready[0], BacklogPage) else None
 
     def put_front(self, page: BacklogPage, items: list[UnackedMessage]) -> None:
         """Replace a page that was taken with its messages."""
-        lane = self._lane(page)
-        if items and lane.ready and _position(lane.ready[0]) < _position(items[-1]):
+        queue = self._queue_of(page)
+        if items and queue.ready and _position(queue.ready[0]) < _position(items[-1]):
             for item in reversed(items):
                 self.put_back(item)
         else:
-            lane.ready.extendleft(reversed(items))
-            lane.queue()
+            queue.ready.extendleft(reversed(items))
+            queue.schedule()
 
     def put_back(self, item: UnackedMessage | BacklogPage) -> None:
         """Insert a message or page at its position in its producer's order."""
-        lane = self._lane(item)
-        ready, position = lane.ready, _position(item)
+        queue = self._queue_of(item)
+        ready, position = queue.ready, _position(item)
         if not ready or _position(ready[-1]) < position:
             ready.append(item)
         else:
             ready.insert(bisect_left(ready, position, key=_position), item)
-        lane.queue()
+        queue.schedule()
 
     def hold(self, item: UnackedMessage | BacklogPage) -> None:
         """Pause the queue that `item` was taken from, until `resume`."""
-        self._lane(item).waits += 1
+        self._queue_of(item).waits += 1
 
     def resume(self, item: UnackedMessage | BacklogPage) -> None:
         """Undo one `hold`."""
-        lane = self._lane(item)
-        lane.waits -= 1
-        lane.queue()
+        queue = self._queue_of(item)
+        queue.waits -= 1
+        queue.schedule()
 
     # ---------------------------------------------------------------- time
 
@@ -173,29 +174,29 @@ class ReadyQueue:
             sign *= item.count
         self.delayed += sign
 
-    def _lane(self, item: UnackedMessage | BacklogPage) -> ProducerQueue:
+    def _queue_of(self, item: UnackedMessage | BacklogPage) -> ProducerQueue:
         progress, priority = item.progress, item.priority
-        lane = progress.lanes.get(priority)
-        if lane is None:
-            if priority not in self._turns:
-                self._turns = dict(
-                    sorted([*self._turns.items(), (priority, StrideScheduler[ProducerQueue]())], reverse=True)
+        queue = progress.queues.get(priority)
+        if queue is None:
+            if priority not in self._schedulers:
+                self._schedulers = dict(
+                    sorted([*self._schedulers.items(), (priority, StrideScheduler[ProducerQueue]())], reverse=True)
                 )
-            lane = progress.lanes[priority] = ProducerQueue(progress, self._turns[priority])
-        return lane
+            queue = progress.queues[priority] = ProducerQueue(progress, self._schedulers[priority])
+        return queue
 
 
 class ProducerQueue:
     """One producer's messages of one priority, in order."""
 
-    __slots__ = ("is_owed", "is_queued", "progress", "ready", "turns", "waits")
+    __slots__ = ("is_owed", "is_scheduled", "progress", "ready", "scheduler", "waits")
 
-    def __init__(self, progress: ProducerProgress, turns: StrideScheduler[ProducerQueue]) -> None:
+    def __init__(self, progress: ProducerProgress, scheduler: StrideScheduler[ProducerQueue]) -> None:
         self.progress: ProducerProgress = progress
-        self.turns: StrideScheduler[ProducerQueue] = turns
-        self.is_owed: bool = False  # whether its last turn delivered nothing
+        self.scheduler: StrideScheduler[ProducerQueue] = scheduler
+        self.is_owed: bool = False  # whether the last item taken from it was not delivered
         self.ready: deque[UnackedMessage | BacklogPage] = deque()
-        self.is_queued: bool = False  # whether it is in the scheduler
+        self.is_scheduled: bool = False  # whether it is in the scheduler
         self.waits: int = 0  # the number of holds
 
     @property
@@ -203,11 +204,11 @@ class ProducerQueue:
         """The producer's weight."""
         return self.progress.weight
 
-    def queue(self) -> None:
+    def schedule(self) -> None:
         """Enter the scheduler, unless the queue is empty, held or already there."""
-        if self.ready and not self.waits and not self.is_queued:
-            self.is_queued = True
-            self.turns.put(self, is_owed=self.is_owed)
+        if self.ready and not self.waits and not self.is_scheduled:
+            self.is_scheduled = True
+            self.scheduler.put(self, is_owed=self.is_owed)
             self.is_owed = False
 
 

@@ -83,7 +83,7 @@ class MessageReceiver:
         self._lost_acks: WeakKeyDictionary[trio.lowlevel.Task, str] = WeakKeyDictionary()  # the same, by acking task
         self._options: ConsumerOptions = options
         self._order: list[SubChannelReader] = []
-        self._turn: int = 0
+        self._cursor: int = 0
         self._calls: int = 0
         self._yield_at: float = 0.0
         self._ack_within: float = inf if options.is_worker else options.ack_within
@@ -292,8 +292,8 @@ class MessageReceiver:
         """Take a message from the next feed that has one."""
         now, order = self._stores.clock.now(), self._order
         for _ in order:
-            self._turn += 1
-            feed = order[self._turn % len(order)]
+            self._cursor += 1
+            feed = order[self._cursor % len(order)]
             item = feed.take(now)
             if item is not None:
                 return feed, item

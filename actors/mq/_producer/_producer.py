@@ -80,8 +80,9 @@ class Producer(ChannelEndpoint):
         unreachable, so use a cancel scope for a timeout. If cancelled, the `PutInterrupted` in the exception's
         `__cause__` says whether the message may have been stored. A checkpoint.
 
-        The message is dropped after `ttl` seconds, and not delivered before `delay` seconds. `priority` ranges from
-        -1000 to 1000, highest first. Undelayed messages of one producer, priority and sub-channel stay in order.
+        `ttl` sets the message's expiry: it is dropped after that many seconds. It is not delivered before `delay`
+        seconds. `priority` ranges from -1000 to 1000, highest first. Undelayed messages of one producer, priority and
+        sub-channel stay in order.
 
         Raises ChannelClosed, PayloadRefused, PayloadTooLarge, SettingRefused, and store errors that need an operator
         (such as LoginRefused or PermissionRefused). Other store errors are logged and retried.

@@ -92,7 +92,7 @@ class SendBuffer:
         self._sizes: dict[str, int] = {}
         self._targets: list[SubChannel] = []
         self._avoided: dict[str, int] = {}
-        self._turn = crc32(member.encode())  # producers start at different sub-channels
+        self._cursor = crc32(member.encode())  # producers start at different sub-channels
 
     def update_targets(self) -> None:
         """Choose the target sub-channels from the current member list."""
@@ -220,8 +220,8 @@ class SendBuffer:
         """Return the next sub-channel (optionally one of `among`) that has capacity for the message."""
         targets = self._targets
         for _ in targets:
-            self._turn += 1
-            target = targets[self._turn % len(targets)]
+            self._cursor += 1
+            target = targets[self._cursor % len(targets)]
             if among is not None and target.name not in among:
                 continue
             if left is None:

@@ -258,8 +258,8 @@ class MessageSender:
             scope = " per sub-channel" if meta.scope == "sub-channel" else ""
             reason = (
                 f"the channel is full (capacity={meta.capacity}{size}{scope}). Start more consumers, or raise the "
-                "limit with kv.configure(). Handlers that put into their own full channel deadlock: put follow-up jobs "
-                "in another channel."
+                "limit with ChannelClient.configure(). Handlers that put into their own full channel deadlock: put "
+                "follow-up jobs in another channel."
             )
         else:
             reason = (

@@ -89,8 +89,8 @@ async def list_dead_letters(
 def dead_letter_id(store: str, keys: ChannelKeys, letter: KeyValue) -> str:
     """Return a dead letter's id. If it records none, this is the id under which a consumer of dead letters gets it."""
     batch = _batch(store, letter)
-    if isinstance(batch, Batch) and batch.fate is not None and batch.fate.id:
-        return batch.fate.id
+    if isinstance(batch, Batch) and batch.dead_letter is not None and batch.dead_letter.id:
+        return batch.dead_letter.id
     writer, _, number = letter.key.removeprefix(keys.logs).rpartition("/")
     try:
         return f"{writer}/{int(number, 16)}"
@@ -126,8 +126,8 @@ async def _copy(
     try:
         content = await _content(stores, meta, batch)
     except PayloadDamaged as error:
-        return FailedMessage(id_, None, {}, batch.at, batch.fate, error.problem, position)
-    return FailedMessage(id_, content.payload, content.headers, batch.at, batch.fate, "", position)
+        return FailedMessage(id_, None, {}, batch.at, batch.dead_letter, error.problem, position)
+    return FailedMessage(id_, content.payload, content.headers, batch.at, batch.dead_letter, "", position)
 
 
 async def _content(stores: ClientContext, meta: Meta, batch: Batch) -> Unpacked:

@@ -216,7 +216,7 @@ async def _subs(
             owner=owner,
             messages=sum(row.put - row.done for row in rows),
             size=sum(row.size for row in rows),
-            in_hand=0 if owner is None or name not in room.freed else room.freed[name].in_hand,
+            in_hand=0 if owner is None or name not in room.freed else room.freed[name].in_flight,
             oldest=_oldest(log, now),
             offsets=rows,
         )

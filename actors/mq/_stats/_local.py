@@ -94,19 +94,19 @@ def consumer_snapshot(
     membership: ChannelMembership, receiver: MessageReceiver, set_aside: Mapping[str, Exception], now: float
 ) -> ConsumerSnapshot:
     """Return a consumer's counters at the wall-clock time `now`."""
-    tally = MessageCounts()
-    tally.add(receiver.past)
+    counts = MessageCounts()
+    counts.add(receiver.past)
     for feed in receiver.feeds.values():
-        tally.add(feed.backlog)
+        counts.add(feed.backlog)
     feeds = tuple(_feed_snapshot(feed, now) for feed in receiver.feeds.values())
     return ConsumerSnapshot(
         channel=membership.channel,
         name=membership.meta.name,
         got=receiver.got,
-        acked=tally.acked,
-        failed=tally.failed,
-        expired=tally.expired,
-        dead=tally.dead,
+        acked=counts.acked,
+        failed=counts.failed,
+        expired=counts.expired,
+        dead=counts.dead,
         in_hand=sum(feed.in_hand for feed in feeds),
         feeds=feeds,
         set_aside={sub: str(error) for sub, error in set_aside.items()},

@@ -226,7 +226,7 @@ async def settling(here: World) -> None:
 
     outcome = await here.attempt(settle)
     assert outcome != "failed"
-    assert kept.is_in_hand
+    assert kept.is_in_flight
     await frames.aclose()
     await here.assert_no_leaks()
     async with here.b.consumer("frames") as others:

@@ -113,11 +113,11 @@ class PostgresEntityStore:
         states: dict[EntityId, StoredState] = {}
         reminders: dict[EntityId, dict[bytes, bytes]] = {}
         replies: dict[RequestKey, StoredReply] = {}
-        for kind, key, data, version, name, message_type, ttl in rows:
+        for kind, key, data, version, name, message_type, keep_for in rows:
             if version is not None:
                 states[kind, key] = StoredState(version, data)
-            elif ttl is not None:
-                replies[kind, key, name] = StoredReply(message_type, data, ttl)
+            elif keep_for is not None:
+                replies[kind, key, name] = StoredReply(message_type, data, keep_for)
             else:
                 reminders.setdefault((kind, key), {})[name] = data
         return {
@@ -192,7 +192,7 @@ def turn_arguments(epochs: Mapping[str, int], batch: WriteBatch) -> list[bytes] 
     partition, epoch, kind, key, version, data = row
     arguments = [bigint(batch.number), partition.encode(), bigint(epoch), kind.encode(), key, bigint(version), data]
     for (kind, key, request_id), reply in batch.replies.items():
-        arguments += kind.encode(), key, request_id, reply.message_type.encode(), double(reply.ttl), reply.data
+        arguments += kind.encode(), key, request_id, reply.message_type.encode(), double(reply.keep_for), reply.data
     return arguments if sum(map(len, arguments)) <= _ONE_PACKET_BYTES else None
 
 
@@ -222,7 +222,7 @@ def batch_arrays(batch: WriteBatch) -> list[bytes | None]:
         arrays += (
             *request_arrays(batch.replies),
             text_array([r.message_type for r in replies]),
-            double_array([r.ttl for r in replies]),
+            double_array([r.keep_for for r in replies]),
             bytea_array([r.data for r in replies]),
         )
     else:

@@ -148,7 +148,8 @@ def plan_writes(batch: WriteBatch) -> tuple[list[tuple[str, Rows]], int]:
     if batch.replies:
         now = time.time()
         size += sum([len(reply.data) for reply in batch.replies.values()])
-        writes.append((_PUT_REPLIES, [(*key, r.message_type, now + r.ttl, r.data) for key, r in batch.replies.items()]))
+        replies = [(*key, r.message_type, now + r.keep_for, r.data) for key, r in batch.replies.items()]
+        writes.append((_PUT_REPLIES, replies))
     if batch.consumed:
         writes.append((_CONSUME, [(message_id,) for message_id in batch.consumed]))
     if batch.updated:

@@ -101,7 +101,7 @@ async def assert_holds_sample(url, partitions=8, sample=sample):
         assert {key: entity.state for key, entity in entities.items()} == expected.states | {BOB: None}
         assert entities[BOB].reminders == {b"": messages[-1].id}
         assert {
-            key: replace(reply, ttl=expected.replies[key].ttl) for key, reply in replies.items()
+            key: replace(reply, keep_for=expected.replies[key].keep_for) for key, reply in replies.items()
         } == expected.replies
         assert await store.due([m.partition for m in messages], inf, 99, ()) == (messages[:5], inf)
         assert await store.backlog(0, 99) == (3, 2)

@@ -168,7 +168,7 @@ async def test_any_bytes_are_valid_keys_and_names(store):
     assert not await store.commit(epochs, batch(states, replies, added))
     entities, found = await store.load(list(states), list(replies))
     assert entities == {(kind, m.key): StoredEntity(states[kind, m.key], {m.reminder: m.id}) for m in added}
-    assert {request: replace(reply, ttl=600) for request, reply in found.items()} == replies
+    assert {request: replace(reply, keep_for=600) for request, reply in found.items()} == replies
     assert (await store.due(list(epochs), 1, 99, list(states)[::2]))[0] == added[1::2]
 
 

@@ -24,7 +24,7 @@ def test_replies_expire_on_a_clock_that_continues_across_runs():
     async def remaining():
         async with open_entity_store(memory, 8) as store:
             await trio.sleep(40)
-            return [round(reply.ttl) for reply in (await store.load([], [request]))[1].values()]
+            return [round(reply.keep_for) for reply in (await store.load([], [request]))[1].values()]
 
     trio.run(write, memory, batch(replies={request: StoredReply("Get", b"", 100)}))
     assert [trio.run(remaining, clock=MockClock(autojump_threshold=0)) for _ in range(3)] == [[60], [20], []]

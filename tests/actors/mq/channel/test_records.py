@@ -140,7 +140,7 @@ def test_optional_fields_added_to_the_first_format_are_read(name):
 WITH_CRASH_HISTORY = {
     "offsets": Offsets(handed=256, trials={3: 1}, starts={3: 2, 4: 1}),
     "batch-moved": Batch(1, 1.75e9, 1, [b"x"], origins=[Origin("1/aa/3", 1.74e9, 2, 1, True, 1)]),
-    "batch-dead": Batch(1, 1.75e9, 1, [b"x"], fate=Fate("failed", 3, "aa", 3, "1/aa/3", "KeyError: 'k'", True)),
+    "batch-dead": Batch(1, 1.75e9, 1, [b"x"], dead_letter=Fate("failed", 3, "aa", 3, "1/aa/3", "KeyError: 'k'", True)),
     "role": MemberRecord(instance="host:1", since=1.75e9, presence="00000000000000bb"),
 }
 

@@ -97,7 +97,7 @@ async def test_ack_timeout_causes_redelivery(a: Process) -> None:
         await trio.sleep(6)
         extended.extend()
         await trio.sleep(6)
-        assert (kept.is_in_hand, extended.is_in_hand) == (False, True)
+        assert (kept.is_in_flight, extended.is_in_flight) == (False, True)
         (again,) = await take(frames, 1)
         assert (again.payload, again.deliveries) == (b"0", 2)
         with pytest.raises(DeliveryOver):

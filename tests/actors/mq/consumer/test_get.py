@@ -311,7 +311,7 @@ async def test_close_returns_prefetched_messages(a: Process, b: Process) -> None
             done, held = await take(frames, 2)
             await done.ack()
             await trio.sleep(1)
-        assert not held.is_in_hand
+        assert not held.is_in_flight
         assert (await a.kv.channel("frames")).messages == 11
         async with b.kv.consumer("frames") as frames:
             messages = await take(frames, 11, within=1)

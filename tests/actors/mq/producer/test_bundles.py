@@ -121,7 +121,7 @@ async def test_lagging_consumer_rereads_only_uncached_batches(a, monkeypatch, fi
     reads, read = [], BatchReader._read
     monkeypatch.setattr(BatchReader, "_read", lambda self, page: reads.append(page) or read(self, page))
     if not fits:
-        monkeypatch.setattr("actors.mq._consumer._log_reader.MAX_BYTES", 16_000)
+        monkeypatch.setattr("actors.mq._consumer._log_reader.MAX_CACHE_BYTES", 16_000)
     expected = messages(30 * COUNT)
     async with a.kv.producer("frames") as producer, a.kv.consumer("frames") as frames:
         for first in range(0, len(expected), COUNT):

@@ -87,7 +87,7 @@ class Traffic:
                 await self.settle(what, self.in_hand.pop(one % len(self.in_hand))[1])
         # Rebalancing takes a few seconds and redelivers the messages in flight.
         await trio.sleep(6)
-        self.in_hand = [(owner, message) for owner, message in self.in_hand if message.is_in_hand]
+        self.in_hand = [(owner, message) for owner, message in self.in_hand if message.is_in_flight]
 
     async def put(self, producer: Producer, count: int) -> None:
         number = len(self.waiting) + len(self.done)
@@ -174,7 +174,7 @@ async def test_inspection_is_read_only(autojump_clock: trio.testing.MockClock) -
         assert await channels(log.store(store.client("b"), "b"), payload=payloads)
         assert {call for _, call in log.calls[calls:]} <= READS
         assert store.state() == before
-        assert message.is_in_hand
+        assert message.is_in_flight
 
 
 # ---------------------------------------------------------------- snapshot contents
@@ -398,7 +398,7 @@ async def test_consumer_snapshot_counts_outcomes(autojump_clock: trio.testing.Mo
         for message in held[:3]:
             await message.ack()
         for _ in range(2):  # until it is a dead letter
-            await (held[3] if held[3].is_in_hand else await consumer.get()).nack()
+            await (held[3] if held[3].is_in_flight else await consumer.get()).nack()
         seen = consumer.snapshot()
         assert (seen.got, seen.acked, seen.failed, seen.expired, seen.dead, seen.in_hand) == (6, 3, 2, 1, 1, 1)
         (feed,) = seen.feeds
