@@ -1,4 +1,34 @@
-"""Renew this host in the entity store, and acquire and hand over its partitions."""
+"""Renew this host in the entity store, and acquire and hand over its partitions.
+
+Invariants:
+
+- A partition is opened only at a new epoch that a move of this host has obtained. The store checks the epoch in every
+  commit, so the data is safe whatever the clocks do. The TTL only keeps two hosts from running the same turn.
+- `PartitionTable.valid_until` counts the TTL from before the renewal was sent, so it ends before others may evict this
+  host. While a renewal is overdue, no turn starts, but none is cancelled.
+- A partition is taken only if it is free or its owner has expired. A live owner hands it over itself, after a drain.
+- A host evicts another only after a TTL of silence during which it could reach the store itself; see `observe`.
+
+Design: Ownership is kept in the entity store, next to the data that it protects. A host that cannot reach the data
+therefore also loses its partitions. One store call renews this host, evicts expired ones, moves partitions, and returns
+all owners. `_plan` derives each call from the last result and the local partitions, so a call with an unknown outcome
+needs no recovery: the next result shows what happened.
+
+Hosts communicate through their `HostRecord`; links only make that faster. A host that cannot reach an owner lists the
+partition in `needs`, and the owner hands it over. This is slow but correct on any network. Two such hosts can wait for
+each other's partitions, so they also publish `waits`, and one turn of each cycle is rolled back.
+
+Balancing is optional work. A host gets a share only after `SETTLING_TIME`, so a short script moves no partitions for
+balance. A long turn postpones a drain, and a drain is called off when its reason disappears.
+
+Rejected:
+
+- Leases in a separate coordination store. The lease and the epoch could disagree, and a host that is cut off from its
+  data would keep its partitions.
+- Deriving the owner from a hash of the membership alone. Every join would force a handover that cannot be called off.
+- A timeout for handovers. It would cancel the long turns of a healthy host, and their side effects would repeat.
+- Refusing to start without a link to the other hosts. An overlapping deploy would deadlock.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +70,7 @@ LEAVE_TIMEOUT: Final = 2.0
 
 @final
 class Ownership:
-    """Plans each renewal from the result of the last one, so a renewal with an unknown outcome needs no recovery."""
+    """The renewal loop of one host. It keeps the `PartitionTable` and the routes in agreement with the store."""
 
     def __init__(
         self, record: HostRecord, local: ActivationTable, router: Router, peers: Peers, on_serving: Callable[[], None]
@@ -175,6 +205,7 @@ class Ownership:
         partitions.lose([each for name, each in partitions.open.items() if self._owners.get(name) != (each.epoch, me)])
         for name, (expected, successor) in renewal.moves.items():
             epoch, owner = self._owners.get(name, (0, ""))
+            # An unchanged epoch means that the move was not applied, and old commits could still use that epoch.
             if successor == owner == me and epoch not in (0, expected):
                 partitions.add(name, epoch)
         if any(successor != me for _, successor in renewal.moves.values()):

@@ -1,4 +1,33 @@
-"""An entity in memory, and the actor that runs its turns."""
+"""An entity in memory, and the actor that runs its turns.
+
+Invariants:
+
+- Turns run one at a time, in the order of `queued`. A call leaves that queue either for the committer or back to its
+  source, and each accepted call ends with exactly one `finish` or `retry`.
+- The state in memory may be ahead of the store, but no result is. Every result goes through the committer, even an
+  error or the reply of a turn that wrote nothing, because it may depend on an earlier turn that has not committed.
+- The serialized bytes are the state. Each turn gets a new state object, so an entity gives the same answers whether or
+  not it left memory between two messages.
+- A turn starts only before `PartitionTable.valid_until`, while no other host can have taken the partition.
+- If a turn does not commit, the activation closes. It is never repaired; the next one loads from the store.
+
+Design: The actor passes a finished turn to the `GroupCommitter` and starts the next without waiting, so many turns of
+one busy key share a commit. A handler that asks another entity could reveal uncommitted state, so that ask first calls
+`wait_committed`. A failed turn needs no undo log: its effects are dropped and the instance is built again from the last
+accepted bytes. A turn writes its state only if the bytes have changed.
+
+The actor provides supervision, cancellation and a place in the tree, but costs a task switch per turn. So if the actor
+is idle and a synchronous handler needs no wait, the caller's task runs the turn itself, in the actor's context
+variables. `_can_run_inline` must exclude every case in which `run_turn` would wait.
+
+Rejected:
+
+- Keeping the state object between turns. Serialization is not the identity, so a reload would change the answers, and
+  only under memory pressure or after a failover, where no unit test looks.
+- Waiting for each commit before the next turn. One key would be limited to one turn per commit.
+- Replying at once to a turn that wrote nothing. It may have read state that the store then refuses, or state of a
+  partition that another host has taken over.
+"""
 
 from __future__ import annotations
 
@@ -385,6 +414,7 @@ class Activation:
         call = turn.call
         if call is None or call.request_id is None:
             return
+        # A generated ID only guards against this call's own retries, and a turn without effects is safe to repeat.
         if not call.has_generated_id:
             keep_for = self._table.context.settings.request_window
         elif turn.has_effects or call.may_be_applied:  # In the second case, an earlier attempt may still arrive.

@@ -1,4 +1,33 @@
-"""Group commit: write the turns of all local entities in one transaction, then release their results."""
+"""Group commit: write the turns of all local entities in one transaction, then release their results.
+
+Invariants:
+
+- One commit is in flight at a time, and turns commit in the order of `submit`. The store therefore never holds a turn
+  without the earlier turns that it depends on.
+- Every commit names the epochs of its partitions, and the store applies all of it or nothing. A group without writes
+  still has its epochs checked.
+- A turn whose activation or partition has closed is dropped, because it may depend on a write that was lost.
+- Each submitted turn gets exactly one call of `on_end`, even if the host stops.
+
+Design: A group is whatever arrived during the previous commit, up to `MAX_BATCH_TURNS` and about `MAX_BATCH_BYTES`. It
+writes only the last state of each entity, and omits a message that is both added and consumed within it. `is_full`
+makes new turns wait when the store falls behind.
+
+The reaction to a failed commit depends on what is known:
+
+- After a transient error, the same group is sent again. No handler runs again, and no memory is discarded.
+- After an unknown outcome, it is sent again with the same number, and marked as recorded, so that a late first attempt
+  cannot be applied after it. Calls with effects are marked `may_be_applied`, in case they return to their source.
+- If some epochs are stale, those partitions close, and the remaining turns are sent again.
+- After a permanent error, the turns fail and their activations close. If an earlier attempt may have been applied, the
+  partitions close too, because only a new epoch fences that attempt.
+
+Rejected:
+
+- One transaction per turn. Each would pay for its own round trip and fsync.
+- A timer that collects a group. It would delay a lone turn, and under load the previous commit already collects one.
+- Closing the partitions after every store error. A brief outage would then run handlers again and reload every entity.
+"""
 
 from __future__ import annotations
 
@@ -84,7 +113,7 @@ class Turn(Struct):
 
 @final
 class GroupCommitter:
-    """Commits turns in order. A group is whatever arrived during the previous commit, so it needs no timer."""
+    """Commits the turns of one host, in order."""
 
     def __init__(self, context: EntityContext, partitions: PartitionTable) -> None:
         self._context = context

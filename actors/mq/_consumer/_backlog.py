@@ -1,4 +1,35 @@
-"""The delivery state of one sub-channel: waiting messages, messages in flight, and settlements to write."""
+"""The delivery state of one sub-channel: which message goes next, and what becomes of those in flight. Sans-I/O.
+
+Invariants:
+
+- Higher priorities go first, producers alternate by weight, and each producer's messages stay in order. A failed
+  message returns to its position, or waits for its nack delay.
+- A message is delivered only if its number is below its producer's stored high-water mark, `Offsets.handed`. So after a
+  crash, a message at or above the mark is known not to have been delivered.
+- A crash makes a dead letter only of a message that was running in isolation.
+
+Design: `Backlog` decides deliveries and settlements. Its `BatchIndex` knows the producers and their batches, its
+`Pager` keeps a long backlog out of memory, and its `SettlementLog` divides the results into commits. Times are passed
+in, so that a property test can drive all four through closes and crashes.
+
+The mark runs up to `MARK_AHEAD` messages ahead, so most deliveries need no write. The price is that the next owner
+cannot tell which messages below the mark were in flight during a crash. It gathers that evidence in steps:
+
+1. All unfinished messages below the mark are *suspects*. They are delivered as usual, but the `start` of each is
+   written first. Being a suspect does not by itself count toward `max_deliveries`.
+2. A suspect whose start was never settled has been in flight in another crash. It is *isolated*: a process runs only
+   one such message at a time.
+3. Only a crash during an isolated delivery can make a dead letter, so a poison message takes no neighbors with it.
+
+An orderly `close` lowers the mark again, and so creates no suspects.
+
+Rejected:
+
+- Writing a start for every first delivery. That puts a commit before each message, and isolation would still be needed,
+  because a crash counts against all messages in flight and not only against its cause.
+- Running all suspects one at a time. The mark is only a guess, so one crash would serialize hundreds of healthy jobs.
+- Isolation per sub-channel. A crash ends the whole process, so the process is the unit that must run one at a time.
+"""
 
 from __future__ import annotations
 
@@ -50,18 +81,7 @@ class BacklogLimits:
 
 
 class Backlog:
-    """The messages of one sub-channel, as seen by its owner. Sans-I/O; times are passed in.
-
-    Higher priorities go first, producers alternate by weight, and each producer's messages stay in order. A failed
-    message returns to its position, or waits for its nack delay.
-
-    A message is delivered only if its number is below the stored mark `Offsets.handed`. After a crash, the messages
-    below the mark are *suspects*. They are delivered as usual, but the `start` of each is written first. One whose
-    start was not settled has been in flight in a second crash, and is *isolated*: a process runs one such message at a
-    time. Only a crash during that makes a dead letter, so a poison message takes no neighbors with it.
-
-    Settlements are written in order, so the stored state is valid wherever a transaction ends.
-    """
+    """The messages of one sub-channel, as seen by its owner. Times are in seconds since the epoch."""
 
     def __init__(self, limits: BacklogLimits, sub: str = "1") -> None:
         self.sub: str = sub
@@ -211,7 +231,7 @@ class Backlog:
         """Finish a message in flight."""
         self.acked += 1
         self._done(item)
-        self._end_delivery(item)
+        self._end_delivery(item)  # afterward, so that no commit ends a suspect's start without its ack
 
     def nack(
         self, item: UnackedMessage, now: float, delay: float = 0.0, error: str = "", *, is_final: bool = False
@@ -233,6 +253,7 @@ class Backlog:
 
     def _retry_at(self, item: UnackedMessage, due: float) -> None:
         progress = item.entry.progress
+        # A delay that stays in place is listed in the producer's offsets record, which must remain small.
         if self.sub == DEAD or (
             len(progress.offsets.due) < MAX_RETRIES_IN_PLACE and len(progress.done) < MAX_DONE_IN_PLACE
         ):

@@ -1,4 +1,31 @@
-"""The fenced writes of a sub-channel's owner."""
+"""The fenced writes of a sub-channel's owner: offsets, deletions of finished batches, dead letters and moved messages.
+
+Invariants:
+
+- Every offset transaction compares the owner key with the fencing token, so a former owner writes no offsets.
+- It also compares and rewrites the sub-channel's freed counter. The revisions of that key form a chain, so a delayed
+  request cannot be applied after a later one, and no transaction is applied twice.
+- A message becomes a dead letter, or moves to a new batch, in the transaction that finishes it in its old one. It is
+  never in both places or in neither.
+- A payload is deleted only after the transaction that finishes its message is known to be applied.
+
+Design: `OffsetWriter` has at most one offset transaction outstanding, and everything settled meanwhile joins the next.
+After a store error it sends the same transaction again. If the compare then fails and the freed counter has a new
+revision and the value that this transaction writes, an earlier attempt was applied. If the counter is unchanged, only
+the compares of a move have failed, and the changes return to the `SettlementLog` to be planned again.
+
+`MovePlanner` adds the writes for messages that go to another consumer, or that wait for a retry in a new batch.
+`DeadLetterLimit` drops surplus dead letters afterward, in transactions of its own. All consumers of a channel share the
+dead letters, so the limit can be exceeded briefly, but no acknowledgment fails because another consumer added one.
+
+Rejected:
+
+- Building a new transaction after an unknown outcome. If the first was applied, the second would create its dead
+  letters and moved messages again.
+- Fencing by the owner key alone. That stops a former owner, but not this owner's own request that timed out and reaches
+  the store after a newer one.
+- One transaction per acknowledgment. Throughput would be limited to one message per round trip to the store.
+"""
 
 from __future__ import annotations
 
@@ -88,12 +115,7 @@ class _Transaction(NamedTuple):
 
 
 class OffsetWriter:
-    """Commits the changes of a `Backlog`.
-
-    Each transaction compares the owner key and the revision of the previous commit, which fences both a former owner
-    and a delayed request. One whose outcome is unknown is resent unchanged until the outcome is known, because a
-    rebuilt one would create its dead letters and moved messages a second time.
-    """
+    """Commits the changes of a `Backlog`, for the owner whose claim has the revision `token`."""
 
     def __init__(self, stores: ClientContext, membership: ChannelMembership, sub: str, token: int) -> None:
         self.lost: str = ""
@@ -173,7 +195,7 @@ class OffsetWriter:
         if self._instant is None or not self._instant.is_at_hand or self._pending is not None:
             return False
         changes = backlog.settlements.changes(self._max_keys, self._stores.limits.size)
-        if not changes.dead and not changes.moved:
+        if not changes.dead and not changes.moved:  # Those need asynchronous calls before or after the commit.
             transaction = self._transaction(backlog, changes, None)
             try:
                 result = self._instant.commit_now(transaction.compares, transaction.actions)
@@ -260,7 +282,7 @@ class OffsetWriter:
     def _dead_letter(self, item: UnackedMessage) -> Put:
         """Return the write of a dead letter. Its payload stays in place."""
         keys, member = self._membership.keys, self._membership.member
-        if item not in self._dead:
+        if item not in self._dead:  # It keeps its key if the transaction is planned again.
             self._dead[item] = self._membership.dead_letters
             self._membership.dead_letters += 1
         number = int(item.id_in(self._sub).rpartition("/")[2])  # its number before any move

@@ -1,4 +1,32 @@
-"""Rebalancing: claim, create and release sub-channels as consumers come and go."""
+"""Rebalancing: claim, create and release sub-channels as consumers come and go.
+
+Invariants:
+
+- A sub-channel has at most one owner. A claim creates the owner key by compare-and-swap, under the consumer's member
+  lease, and the key's revision is the fencing token for all of that owner's offset writes.
+- A consumer releases a sub-channel for balance only while the application holds none of its messages, so rebalancing
+  delivers nothing twice.
+- `assign` is a pure function of the member list, and the shares that it gives differ by at most one.
+
+Design: Every consumer applies the same rule to the member list that it watches, and acts only on its own share. If two
+lists differ briefly, compare-and-swap decides, and the loser looks again. After a claim, the loop waits until its view
+includes that claim, so that it does not plan from a list that it knows to be outdated. A claim whose reply was lost is
+recognized by the member id in the owner key.
+
+Rebalancing never takes a sub-channel from its owner. The owner releases a surplus one, preferring the smallest backlog,
+or loses it with its lease; `_maintenance` deals with owners that have stalled. A consumer that has no sub-channel after
+`HANDOVER_WITHIN` seconds creates one, so a busy owner cannot keep it idle. A sub-channel with unreadable offsets is set
+aside for a while, and blocks no other.
+
+Rejected:
+
+- A coordinator that assigns the sub-channels. It would need its own election and failover, and the claims would still
+  need compare-and-swap to fence a former coordinator's decisions.
+- Claiming single messages instead of sub-channels. Every delivery would cost a commit, whereas an owner delivers from
+  memory and groups its acknowledgments.
+- Taking the sub-channels of a consumer that is not ready. It may only be paused, and its messages in flight would be
+  handled twice. It only gets no further sub-channels.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,31 @@
-"""A producer's send loop, which batches messages and keeps one transaction in flight."""
+"""A producer's send loop, which batches messages and keeps one transaction in flight.
+
+Invariants:
+
+- A producer has at most one write that is in flight or unresolved. Its message numbers advance only when a write is
+  known to be applied, so a failed put leaves no gap.
+- A write that was not applied returns to the front of the queue, so later messages do not overtake it.
+- After a lost reply, nothing more is sent until the `CommitTracker` has fenced that write and read its outcome.
+- A cancelled put reports "not put" only if none of its messages can have been stored, and none is sent afterward.
+
+Design: A put only queues its messages and sleeps. The loop does the store calls, so cancelling one put cannot interrupt
+a transaction that carries other puts. A batch is whatever was queued during the previous commit, so it grows with the
+load, and a lone put waits for no timer. The loop that holds the `GroupCommitter`'s lock commits for all of the client's
+producers in the channel; another loop may therefore find that its messages are already stored.
+
+The loop has two modes. While there is capacity, it relies on the counters that it last saw, and the transaction's
+compares catch a stale view. When a put does not fit, it watches the counters, so that freed capacity wakes it. It stops
+watching `WATCH_CAPACITY_FOR` seconds after the last put that had to wait.
+
+Rejected:
+
+- Sending a write again after a lost reply. A consumer may already have handled and deleted the first copy, so the
+  absence of its key proves nothing, and the messages would be delivered twice.
+- One transaction per producer. The producers of one client would conflict with each other on the capacity keys.
+- Always watching the capacity counters. They change with every commit of every consumer, and matter only when full.
+- A synchronous shortcut for embedded stores. It would be a second implementation of put, and tests on the memory store
+  would not run the code that the other stores use.
+"""
 
 from __future__ import annotations
 
@@ -94,7 +121,7 @@ class MessageSender:
                 raise cancelled from PutInterrupted("not put")
         if self.closed is not None:
             raise self.closed
-        last = pending[-1]
+        last = pending[-1]  # Messages are stored in order, so only the last one needs to wake this task.
         waiting.extend(pending)
         self._committer.add(self._tracker)
         self._committer.retry()
@@ -221,7 +248,7 @@ class MessageSender:
         else:
             lock.acquire_nowait()  # This saves an event loop pass; the commit is the checkpoint.
         try:
-            if self._tracker.is_in_doubt:
+            if self._tracker.is_in_doubt:  # The previous holder of the lock sent this producer's write too.
                 return True
             if self._buffer.waiting and not await self._committer.commit():
                 return False
