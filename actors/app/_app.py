@@ -60,6 +60,19 @@ class App:
     Register them at import time. Then run the app with `tenure run MODULE:app`, `FastAPI(lifespan=app.lifespan)` or
     `async with app.open()`, in any number of processes. An environment variable overrides the argument of its name.
 
+    Example::
+
+        app = App("shop", "sqlite:shop.db")
+        send, receive = trio.open_memory_channel(1)
+
+        @app.job(retries=5)
+        async def send_receipt(order: int) -> None:
+            await send.send(f"Receipt for order {order}")
+
+        async with app.open():
+            await send_receipt.enqueue(42)
+            assert await receive.receive() == "Receipt for order 42"
+
     Args:
         name: The namespace of its jobs and locks in the store. Changing it leaves the stored jobs behind.
         store: `sqlite:PATH`, `postgresql://...`, or `embedded:` (in memory) for tests. `TENURE_STORE` overrides it.

@@ -55,7 +55,22 @@ CURRENT: Final[ContextVar[JobAttempt | None]] = ContextVar("tenure_job", default
 
 
 def current_job() -> JobAttempt:
-    """Return the job that the caller is part of. Raises `RuntimeError` outside a job."""
+    """Return the job that the caller is part of. Raises `RuntimeError` outside a job.
+
+    Example::
+
+        app = App("shop", "embedded:")
+        send, receive = trio.open_memory_channel(1)
+
+        @app.job
+        async def charge(order: int) -> None:
+            await send.send(current_job())  # Pass its id to the payment provider as an idempotency key.
+
+        async with app.open():
+            job_id = await charge.enqueue(42)
+            job = await receive.receive()
+            assert (job.id, job.name, job.attempt) == (job_id, "charge", 1)
+    """
     if (attempt := CURRENT.get()) is None:
         raise RuntimeError("current_job() must be called in a function that is decorated with @app.job or @app.cron")
     return attempt
@@ -86,6 +101,20 @@ class Job(Generic[P, R_co]):
     """A function that `App.job` or `App.cron` has registered.
 
     Calling it runs the function here and now, with no retries or timeout. `enqueue` stores the call for a worker.
+
+    Example::
+
+        app = App("shop", "embedded:")
+
+        @app.job
+        def total(price: int, quantity: int) -> int:
+            return price * quantity
+
+        assert total(5, 3) == 15  # runs here
+        async with app.open():
+            first = await total.enqueue(5, 3)  # runs in a worker, which discards the result
+            second = await total.options(delay=60).enqueue(5, quantity=4)
+            assert first != second  # the ids of the two jobs
     """
 
     def __init__(self, app: App, definition: JobDefinition, delay: float = 0.0, priority: int = 0, /) -> None:

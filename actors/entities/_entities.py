@@ -43,7 +43,24 @@ def is_in_turn() -> bool:
 
 @final
 class Entities:
-    """The entities of one store, as returned by `open_entities`."""
+    """The entities of one store, as returned by `open_entities`.
+
+    Example::
+
+        @attrs.frozen
+        class Add(Request[int]):
+            amount: int
+
+        class Counter(Entity[Add, int]):
+            @handles(Add)
+            def add(self, msg: Add) -> int:
+                self.state += msg.amount
+                return self.state
+
+        async with open_entities(system, Counter, store="embedded:") as entities:
+            assert await entities.ref(Counter, "ada").ask(Add(5)) == 5
+            assert await entities.ref(Counter, "bob").ask(Add(1)) == 1  # Each key has its own state.
+    """
 
     def __init__(self, context: EntityContext, router: Router, /) -> None:
         self._context = context
@@ -72,7 +89,25 @@ class Entities:
 
 @final
 class EntityRef(Generic[M_contra]):
-    """A reference to an entity, valid wherever the entity runs. Refs to the same entity compare equal."""
+    """A reference to an entity, valid wherever the entity runs. Refs to the same entity compare equal.
+
+    Example::
+
+        @attrs.frozen
+        class Add(Request[int]):
+            amount: int
+
+        class Counter(Entity[Add, int]):
+            @handles(Add)
+            def add(self, msg: Add) -> int:
+                self.state += msg.amount
+                return self.state
+
+        async with open_entities(system, Counter, store="embedded:") as entities:
+            visits = entities.ref(Counter, "visits")
+            assert await visits.ask(Add(1), request_id="visit-7") == 1
+            assert await visits.ask(Add(1), request_id="visit-7") == 1  # A repeated request is applied once.
+    """
 
     __slots__ = ("_context", "_entity", "_partition", "_router", "_type")
 

@@ -33,6 +33,21 @@ class Entity(Generic[M_contra, S]):
 
     Stored data that has a field which its class lacks is refused and kept, unless the field has its default. To discard
     such fields, set the class variable `removed_fields` of the message, reply or state class to a tuple of their names.
+
+    Example::
+
+        @attrs.frozen
+        class Add(Request[int]):
+            amount: int
+
+        class Counter(Entity[Add, int]):
+            @handles(Add)
+            def add(self, msg: Add) -> int:
+                self.state += msg.amount
+                return self.state
+
+        async with open_entities(system, Counter, store="embedded:") as entities:
+            assert await entities.ref(Counter, "visits").ask(Add(2)) == 2
     """
 
     stored_name: ClassVar[str]

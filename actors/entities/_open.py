@@ -57,6 +57,22 @@ async def open_entities(
     remaining processes. This is shielded from cancellation until the shutdown deadline. If the system shuts down first,
     the entities stay available while its other actors drain.
 
+    Example::
+
+        @attrs.frozen
+        class Add(Request[int]):
+            amount: int
+
+        class Counter(Entity[Add, int]):
+            @handles(Add)
+            def add(self, msg: Add) -> int:
+                self.state += msg.amount
+                return self.state
+
+        for expected in (1, 2):  # The state outlasts the block.
+            async with open_entities(system, Counter, store="sqlite:counters.db") as entities:
+                assert await entities.ref(Counter, "visits").ask(Add(1)) == expected
+
     Args:
         types: `Entity` subclasses. Use `functools.partial` to pass arguments to a constructor. Any other factory is
             called once here, to find its class.

@@ -73,6 +73,14 @@ class ChannelClient:
 
     Each producer and consumer is an actor under the client's supervisor, with its own lease. It runs until it is closed
     or garbage collected, or the client closes.
+
+    Example::
+
+        async with open_channels("embedded:") as client:
+            async with client.producer("emails", capacity=100) as producer:
+                await producer.put_many(["ada@example.com", "bob@example.com"])
+            assert (await client.channel("emails")).messages == 2
+            assert await client.purge("emails") == 2
     """
 
     def __init__(self, stores: ClientContext, supervision: Supervision, close_within: float | timedelta) -> None:

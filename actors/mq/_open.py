@@ -69,6 +69,15 @@ async def open_channels(
 
     Leaving the block closes all endpoints (allowing `close_within` seconds for those still opening), and then the
     stores that were given as URLs. Raises the errors of opening the stores, and CloseFailed.
+
+    Example::
+
+        async with open_channels("sqlite:queues.db", system=system) as client:
+            async with client.producer("emails") as producer, client.consumer("emails") as consumer:
+                await producer.put("ada@example.com")
+                message = await consumer.get()
+                assert message.payload == "ada@example.com"
+                await message.ack()
     """
     require_trio("open_channels")
     close_within = to_seconds(close_within)

@@ -61,6 +61,19 @@ class ChannelWorker(QueueWorkerBase[Message]):
 
     Raises SettingRefused for invalid arguments. The actor fails with ChannelDiffers if the channel has another `kind`
     or `scope`, and with ChannelNotFound if `channel` is an unknown id.
+
+    Example::
+
+        send, receive = trio.open_memory_channel(1)
+
+        async def handle(message: Message) -> None:
+            await send.send(message.payload)
+
+        async with open_channels("embedded:", system=system) as client:
+            await system.supervise(one_for_one(), Child(ChannelWorker(client, "emails", handle, concurrency=4)))
+            async with client.producer("emails") as producer:
+                await producer.put("ada@example.com")
+            assert await receive.receive() == "ada@example.com"
     """
 
     _logs_standby: ClassVar[bool] = True

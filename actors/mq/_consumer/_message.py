@@ -29,6 +29,16 @@ class Message:
 
     It is redelivered if it is not settled within `ack_within` seconds or before its consumer closes. Settling or
     extending it raises DeliveryEnded once this delivery has ended.
+
+    Example::
+
+        async with open_channels("embedded:") as client:
+            async with client.producer("emails") as producer, client.consumer("emails") as consumer:
+                await producer.put("ada@example.com")
+                await (await consumer.get()).nack()
+                message = await consumer.get()
+                assert (message.payload, message.deliveries) == ("ada@example.com", 2)
+                await message.ack()
     """
 
     __slots__ = ("_attempt", "_feed", "_item", "deliveries", "headers", "is_settled_", "payload")
