@@ -197,8 +197,9 @@ class MessageReceiver:
 
     async def get(self, *, settle: bool = True, wanted: int = 1) -> Message:
         """Wait for the next of `wanted` messages; see `Consumer.get`. With `settle=False`, call `settle` afterward."""
+        may_skip_yield = self._may_skip_yield()
         self._calls += 1
-        if self._calls % YIELD_EVERY and trio.current_time() < self._yield_at:
+        if may_skip_yield:
             await trio.lowlevel.checkpoint_if_cancelled()
         else:
             await trio.lowlevel.checkpoint()
@@ -214,10 +215,14 @@ class MessageReceiver:
 
     def take_for_worker(self) -> Message | None:
         """Return what `get` would return without yielding to other tasks, or else None. Raises ChannelClosed."""
-        if (self._calls + 1) % YIELD_EVERY and trio.current_time() < self._yield_at and self._lagging_feed() is None:
+        if self._may_skip_yield() and self._lagging_feed() is None:
             self._calls += 1
             return self.take()
         return None
+
+    def _may_skip_yield(self) -> bool:
+        """Return whether the next get may return a message without letting other tasks run."""
+        return (self._calls + 1) % YIELD_EVERY != 0 and trio.current_time() < self._yield_at
 
     def take(self, wanted: int = 1) -> Message | None:
         """Return the next message if one is available, or prepare `wanted` ones. Raises ChannelClosed."""
