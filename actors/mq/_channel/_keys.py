@@ -159,6 +159,7 @@ def ids_name(cluster: str) -> str:
     return f"channels/{cluster}"
 
 
+# An `operator` is the `__name__` of a class, and `ChannelClient` keeps its released one.
 CHANNEL_KEYS: Final = KeyTable(
     rules=(
         KeyRule(
@@ -166,7 +167,7 @@ CHANNEL_KEYS: Final = KeyTable(
             holds="the id of the channel with this name",
             leases=(SHARED,),
             owner=None,
-            operator="ChannelClient",  # if the channel no longer exists
+            operator="KvClient",  # if the channel no longer exists
             loss="the name: the next open creates a new channel, and current members are not notified",
         ),
         KeyRule(
@@ -174,7 +175,7 @@ CHANNEL_KEYS: Final = KeyTable(
             holds="the channel's settings and lease ids",
             leases=(SHARED,),
             owner=None,
-            operator="ChannelClient",  # ChannelClient.delete
+            operator="KvClient",  # ChannelClient.delete
             loss="the ability to join; current members continue",
         ),
         KeyRule(
@@ -267,7 +268,7 @@ CHANNEL_KEYS: Final = KeyTable(
             holds="a copy of the settings after their last change, or {} while no member has stated a capacity",
             leases=(SHARED,),
             owner=None,
-            operator="ChannelClient",
+            operator="KvClient",
             loss="nothing: new members read the channel's record",
         ),
         KeyRule(
@@ -306,7 +307,7 @@ CHANNEL_KEYS: Final = KeyTable(
             holds="the source of a channel that `tenure channels --copy-to` wrote",
             leases=(SHARED,),
             owner=None,
-            operator="ChannelClient",
+            operator="KvClient",
             loss="a repeated copy is refused instead of skipped",
         ),
     ),
