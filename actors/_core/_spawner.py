@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from typing import Concatenate
 
     from actors._mailbox._settings import Mailbox
-    from actors._routing._pool import Pool
+    from actors._routing._group import Pool
     from actors._supervision._child import AnyChild
     from actors._supervision._handle import Supervision
     from actors._supervision._policy import RestartKind, Strategy
@@ -113,7 +113,7 @@ class Spawner:
         `Child` for the other arguments. Raises `InvalidSetting` unless `size` is a positive integer. This is a
         checkpoint.
         """
-        from actors._routing._pool import Pool
+        from actors._routing._group import Pool
         from actors._supervision._child import Child
         from actors._supervision._policy import one_for_one
 

@@ -1,32 +1,43 @@
-"""Groups of actors, and routers that load balance messages across them."""
+"""Load balancing across a group of actors: `Group`, `Router` and `Pool`.
+
+A `Route` is a sans-I/O algorithm that picks a member. `Router` adds availability checks, and waits in
+`GroupBackpressure` when every member is full. A message goes to one member and is never moved to another afterward.
+`Group.members` is the same tuple until membership changes, which lets `HashBy` cache its digests by identity.
+"""
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from datetime import timedelta
 from math import inf
-from typing import TYPE_CHECKING, Any, Generic, TypeVar, final
+from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeAlias, TypeVar, final
 
 import trio
 
 from actors._core._ask_timeouts import check_timeout, raise_timeout
 from actors._core._current import current_cell
+from actors._core._deadlock import TrackedWait
 from actors._core._links import links_of
-from actors._errors import NoMembers
-
-from ._backpressure import GroupBackpressure
-from ._routes import HashBy, LeastLoaded, RandomChoice, RoundRobin
+from actors._errors import AskCycle, InvalidRoute, NoMembers
+from lifecycle._util._callables import check_synchronous
 
 if TYPE_CHECKING:
     import random
-    from collections.abc import Callable
 
-    from actors._core._message import Asked
+    from actors._core._deadlock import Edge
+    from actors._core._message import Asked, Exit
     from actors._core._ref import Ref
-
-    from ._routes import Key, Route
+    from actors._supervision._handle import Supervision
 
 M = TypeVar("M")
 R = TypeVar("R")
+T = TypeVar("T")
+M_contra = TypeVar("M_contra", contravariant=True)
+
+MAX_RETRIES = 3
+"""After losing a free slot to other senders this often, a sender joins that member's queue so that it cannot starve."""
+
+Key: TypeAlias = str | bytes | int
 
 
 class Group(Generic[M]):
@@ -192,3 +203,206 @@ def _identity(ref: Ref[Any]) -> str:
     cell = ref.box_.cell
     path, node = cell.path, cell.system.node_id
     return path if not node or path.startswith("//") else f"//{node}{path}"
+
+
+@final
+class Pool(Generic[M]):
+    """A worker pool, created by `System.pool`. Use it like a ref; the router picks a member for each message."""
+
+    def __init__(self, name: str, supervision: Supervision, members: tuple[Ref[M], ...]) -> None:
+        self.supervision = supervision
+        """The supervisor of the members."""
+        self.group: Group[M] = Group(name)
+        """The group of live members."""
+        for ref in members:
+            self.group.join(ref)
+        self.router: Router[M] = self.group.least_loaded()
+        """The router, least-loaded by default. To change it, assign another, such as `pool.group.round_robin()`."""
+
+    def __repr__(self) -> str:
+        return f"<Pool {self.group.name}, {len(self.group.members)} members>"
+
+    @property
+    def members(self) -> tuple[Ref[M], ...]:
+        """The live members, in start order."""
+        return self.group.members
+
+    def tell(self, msg: M, /) -> None:
+        """See `Ref.tell`."""
+        self.router.tell(msg)
+
+    async def send(self, msg: M, /) -> None:
+        """See `Ref.send`."""
+        await self.router.send(msg)
+
+    async def ask(self, msg: Asked[M, R], /, *, timeout: float | timedelta | None = None) -> R:  # noqa: ASYNC109
+        """See `Ref.ask`."""
+        return await self.router.ask(msg, timeout=timeout)
+
+    def broadcast(self, msg: M, /) -> int:
+        """See `Group.broadcast`."""
+        return self.group.broadcast(msg)
+
+    async def stop(self) -> Exit:
+        """Stop the members, then their supervisor. See `Ref.stop`."""
+        return await self.supervision.stop()
+
+
+@final
+class GroupBackpressure:
+    """The senders that are blocked because every member of a group is full or restarting.
+
+    They are served in order. Only the first watches the mailboxes, so a free slot wakes one task.
+    """
+
+    def __init__(self, group: Group[Any]) -> None:
+        self._group = group
+        self._lock = trio.StrictFIFOLock()
+        self._changed = trio.Event()
+        self._watched: set[Ref[Any]] = set()
+
+    def wake(self) -> None:
+        """Make the first blocked sender check the members again."""
+        self._changed.set()
+
+    async def wait_for_member(self) -> Ref[Any] | None:
+        """Wait for a member to send to. Return None if the group is empty or the wait would deadlock."""
+        try:
+            with TrackedWait(self._edges):
+                async with self._lock:
+                    return await self._watch_members()
+        except AskCycle:
+            return None  # sending to any one member raises the error that fits the call
+
+    async def _watch_members(self) -> Ref[Any] | None:
+        retries = 0
+        while members := self._group.members:
+            for ref in members:
+                if ref.box_.is_available:
+                    return ref
+            for ref in members:
+                if ref not in self._watched:
+                    if retries >= MAX_RETRIES and ref.box_.is_running:
+                        return ref
+                    self._watch(ref)
+            self._changed = trio.Event()
+            await self._changed.wait()
+            retries += 1
+        return None
+
+    def _watch(self, ref: Ref[Any]) -> None:
+        def notify() -> None:
+            self._watched.discard(ref)
+            self.wake()
+
+        self._watched.add(ref)
+        ref.box_.watch_space(notify)
+
+    def _edges(self) -> list[Edge]:
+        members = self._group.members
+        if not members or any(ref.box_.is_available for ref in members):
+            return []
+        return [tuple(ref.box_.cell for ref in members)]
+
+
+class Route(Protocol[M_contra, T]):
+    """An algorithm that picks a member for each message."""
+
+    def pick(self, message: M_contra, members: tuple[T, ...], /) -> T:
+        """Return one of `members`. Raise `NoMembers` if it is empty."""
+        ...
+
+
+class RoundRobin(Generic[T]):
+    """A route that cycles through the members. With stable membership, their counts differ by at most one."""
+
+    def __init__(self) -> None:
+        self._next = 0
+
+    def pick(self, _message: object, members: tuple[T, ...], /) -> T:
+        if not members:
+            raise NoMembers("round_robin")
+        index = self._next % len(members)
+        self._next = index + 1
+        return members[index]
+
+
+class LeastLoaded(Generic[T]):
+    """A route to the member with the smallest depth. Ties rotate, and the scan stops at the first idle member."""
+
+    def __init__(self, depth: Callable[[T], int]) -> None:
+        self._depth = depth
+        self._next = 0
+
+    def pick(self, _message: object, members: tuple[T, ...], /) -> T:
+        if not members:
+            raise NoMembers("least_loaded")
+        count = len(members)
+        best = self._next % count
+        least = self._depth(members[best])
+        for step in range(1, count):
+            if least <= 0:
+                break
+            index = (self._next + step) % count
+            depth = self._depth(members[index])
+            if depth < least:
+                best, least = index, depth
+        self._next = best + 1
+        return members[best]
+
+
+class RandomChoice(Generic[T]):
+    """A route that picks uniformly at random."""
+
+    def __init__(self, rng: random.Random) -> None:
+        self._rng = rng
+
+    def pick(self, _message: object, members: tuple[T, ...], /) -> T:
+        if not members:
+            raise NoMembers("random_choice")
+        return self._rng.choice(members)
+
+
+class HashBy(Generic[M_contra, T]):
+    """A route that maps each key to one member, by rendezvous hashing with XXH3.
+
+    The keys of a departing member are spread over the others, and a new member takes a share from each. The result
+    depends only on the key and on `identity(member)`, not on member order or the process. Both must be `str`, `bytes`
+    or `int`, or `InvalidRoute` is raised. A pick costs one hash per member.
+    """
+
+    def __init__(self, key: Callable[[M_contra], Key], identity: Callable[[T], Key]) -> None:
+        check_synchronous(key, "key")
+        self._key = key
+        self._identity = identity
+        self._members: tuple[T, ...] = ()
+        self._digests: list[bytes] = []
+        self._score: Callable[[bytes], int]
+
+    def pick(self, message: M_contra, members: tuple[T, ...], /) -> T:
+        if not members:
+            raise NoMembers("hash_by")
+        if members is not self._members:
+            self._hash_members(members)
+        key = _as_bytes("The routing key", self._key(message))
+        # The digest breaks ties, so member order never matters.
+        _, _, index = max((self._score(digest + key), digest, index) for index, digest in enumerate(self._digests))
+        return members[index]
+
+    def _hash_members(self, members: tuple[T, ...]) -> None:
+        from xxhash import xxh3_64_digest, xxh3_64_intdigest  # imported lazily to keep startup fast
+
+        identities = [_as_bytes("The member identity", self._identity(member)) for member in members]
+        self._digests = [xxh3_64_digest(identity) for identity in identities]
+        self._members = members
+        self._score = xxh3_64_intdigest
+
+
+def _as_bytes(what: str, value: object) -> bytes:
+    if isinstance(value, bytes):
+        return value
+    if isinstance(value, str):
+        return value.encode("utf-8", "surrogatepass")
+    if isinstance(value, int):
+        return value.to_bytes(value.bit_length() // 8 + 1, "little", signed=True)
+    raise InvalidRoute(f"{what} must be str, bytes or int (got {type(value).__qualname__})")

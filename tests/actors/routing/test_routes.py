@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given, strategies as st
 
 from actors import InvalidRoute, NoMembers
-from actors._routing._routes import HashBy, Key, LeastLoaded, RandomChoice, RoundRobin, Route
+from actors._routing._group import HashBy, Key, LeastLoaded, RandomChoice, RoundRobin, Route
 
 MEMBERS = st.lists(st.text(max_size=5), min_size=1, max_size=8, unique=True).map(tuple)
 KEYS = st.text(max_size=8) | st.binary(max_size=8) | st.integers()
@@ -155,5 +155,5 @@ def test_an_identity_of_another_type_is_refused_and_leaves_the_route_as_it_was()
 
 
 def test_xxhash_is_imported_on_first_use() -> None:
-    code = "import sys, actors._routing._routes as r; r.HashBy(str, str); sys.exit('xxhash' in sys.modules)"
+    code = "import sys, actors._routing._group as r; r.HashBy(str, str); sys.exit('xxhash' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0
