@@ -14,14 +14,12 @@ from actors._mailbox._queue import INLINE
 from lifecycle._util._callables import refuse_coroutine
 from lifecycle._util._error_observers import report_received
 
-from ._ask_timeouts import check_timeout, raise_timeout
 from ._current import current_cell
 from ._deadlock import TrackedWait, begin_ask, owns_task, stop_edges
 from ._deferred import take_inline_ask
 from ._dispatch import crashed_inline
 from ._handlers import COROUTINE, PLAIN_HANDLER
-from ._reply import Ask
-from ._resume import RESUME
+from ._reply import RESUME, Ask, check_timeout, raise_timeout
 
 if TYPE_CHECKING:
     from actors._mailbox._queue import MessageQueue

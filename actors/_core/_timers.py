@@ -13,8 +13,8 @@ from trio.lowlevel import Abort, wait_task_rescheduled
 from actors._errors import ActorStopped, TimerInvalid, TooManyTimers
 from actors._mailbox._queue import TimerEnvelope, timer_of
 
-from ._ask_timeouts import AskTimeouts
 from ._recovery import task_failed
+from ._reply import AskTimeouts
 from ._timer_queue import TimerQueue, check_delay, check_period, fixed_rate
 
 if TYPE_CHECKING:

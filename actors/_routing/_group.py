@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeAlias, TypeVar, fi
 
 import trio
 
-from actors._core._ask_timeouts import check_timeout, raise_timeout
 from actors._core._current import current_cell
 from actors._core._deadlock import TrackedWait
 from actors._core._links import links_of
+from actors._core._reply import check_timeout, raise_timeout
 from actors._errors import AskCycle, InvalidRoute, NoMembers
 from lifecycle._util._callables import check_synchronous
 

@@ -10,12 +10,12 @@ from typing import TYPE_CHECKING, TypeVar, overload
 
 from trio.lowlevel import in_trio_task
 
-from actors._core._ask_timeouts import check_timeout
 from actors._core._current import current_cell
 from actors._core._deferred import take_inline_ask
 from actors._core._dispatch import crashed_inline
 from actors._core._handlers import COROUTINE, PLAIN_HANDLER
 from actors._core._ref import Ref
+from actors._core._reply import check_timeout
 from actors._mailbox._queue import INLINE
 from lifecycle._util._callables import refuse_coroutine
 

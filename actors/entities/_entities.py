@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar, final
 
 import trio
 
-from actors._core._ask_timeouts import check_timeout
 from actors._core._current import current_cell
+from actors._core._reply import check_timeout
 from actors._errors import ActorStopped, AskCycle, WrongThread
 from actors._telemetry._tracing import TracedMessage
 from actors.node import DeliveryUnknown
