@@ -7,7 +7,10 @@ stop check per message, because a stop request empties the mailbox.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from math import inf
+from threading import get_ident
+from time import perf_counter
+from typing import TYPE_CHECKING, Literal, final
 
 import trio
 from trio.lowlevel import checkpoint, current_task, wait_task_rescheduled
@@ -18,9 +21,46 @@ from ._dispatch import adopt_subclass, dispatch_inline, raise_inline_error
 from ._handlers import COROUTINE, PLAIN_HANDLER
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from actors._mailbox._queue import MessageEnvelope
 
     from ._cell import Cell
+
+
+MAX_MESSAGES = 64
+"""The maximum number of messages per slice."""
+
+MAX_SECONDS = 50e-6
+"""The maximum duration of a slice, checked after each message."""
+
+
+def _stopped_clock() -> float:
+    return 0.0
+
+
+@final
+class TimeSlice:
+    """The current time slice, shared by all actors of a system.
+
+    A message loop starts a slice, processes messages until it is used up, and yields. An inline ask is charged to the
+    caller's slice. In `count` mode no clock is read, so runs on a virtual clock are reproducible.
+    """
+
+    __slots__ = ("clock", "end", "left", "messages", "seconds", "thread")
+
+    def __init__(self, by: Literal["time", "count"] = "time") -> None:
+        self.messages: int = MAX_MESSAGES
+        self.clock: Callable[[], float] = perf_counter if by == "time" else _stopped_clock
+        self.seconds: float = MAX_SECONDS if by == "time" else inf
+        self.thread: int = get_ident()
+        self.left: int = 0
+        self.end: float = 0.0
+
+    def renew(self) -> None:
+        """Start a new slice. Call this after yielding to the scheduler."""
+        self.left = self.messages
+        self.end = self.clock() + self.seconds
 
 
 @trio.lowlevel.enable_ki_protection

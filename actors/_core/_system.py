@@ -29,11 +29,11 @@ from ._current import current_cell
 from ._dead_letters import DeadLetters
 from ._deadline import can_read_deadlines
 from ._deadlock import owns_task
+from ._loop import TimeSlice
 from ._message import ControlTypes
 from ._namespace import ChildNamespace
 from ._reply import CancellationQueue
 from ._spawner import Spawner
-from ._time_slice import TimeSlice
 from ._timers import Timers
 
 if TYPE_CHECKING:

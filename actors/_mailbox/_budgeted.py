@@ -24,8 +24,8 @@ if TYPE_CHECKING:
     from typing import Protocol
 
     from actors._core._cell import Cell
+    from actors._core._loop import TimeSlice
     from actors._core._message import ControlTypes
-    from actors._core._time_slice import TimeSlice
     from lifecycle import Budget, BudgetRefusal
 
     from ._queue import BlockedSend, MessageEnvelope

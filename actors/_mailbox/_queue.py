@@ -26,9 +26,9 @@ if TYPE_CHECKING:
 
     from actors._core._cell import Cell
     from actors._core._deadlock import Edge
+    from actors._core._loop import TimeSlice
     from actors._core._message import ControlTypes, DeadReason
     from actors._core._reply import Ask
-    from actors._core._time_slice import TimeSlice
     from actors._core._timers import Timer
     from actors._telemetry._tracing import TracedMessage
     from lifecycle import Permit
