@@ -29,7 +29,7 @@ from actors._core._recovery import (
     wait_halted,
     wait_restarted,
 )
-from actors._core._spawn import await_ready, start_cell
+from actors._core._spawner import await_ready, start_cell
 from actors._errors import ChildEnded, RestartLimitExceeded, RestartOrdered
 
 from ._policy import Escalate, GiveUp, RemoveChild, Restart, Resume, SupervisionPolicy
