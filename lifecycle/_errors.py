@@ -6,6 +6,8 @@ No class is both. Validation messages name fields and rules but omit string valu
 
 from __future__ import annotations
 
+from lifecycle._util._error_classes import error_fields
+
 MEMORY_VARIABLE = "TENURE_PROCESS_MEMORY_LIMIT_BYTES"
 """The environment variable that overrides the memory limit, in bytes."""
 
@@ -25,12 +27,11 @@ class OperationalError(LifecycleError):
 # The runtime and task groups
 
 
+@error_fields
 class ConfigInvalid(ContractViolation):
     """A configuration is invalid. `mistakes` lists every problem, each naming its field."""
 
-    def __init__(self, mistakes: tuple[str, ...]) -> None:
-        super().__init__(mistakes)
-        self.mistakes = mistakes
+    mistakes: tuple[str, ...]
 
     def __str__(self) -> str:
         return "Invalid configuration: " + "; ".join(self.mistakes)
@@ -43,23 +44,21 @@ class AlreadyInTrio(ContractViolation):
         return "Cannot call Runtime.run() while Trio is running in this thread. Use open_runtime() instead."
 
 
+@error_fields
 class AlreadyRun(ContractViolation):
     """A runtime was run a second time. `runtime` is its name."""
 
-    def __init__(self, runtime: str) -> None:
-        super().__init__(runtime)
-        self.runtime = runtime
+    runtime: str
 
     def __str__(self) -> str:
         return f"Runtime {self.runtime!r} has already been run. Build a new one from the same plan."
 
 
+@error_fields
 class SignalsUnavailable(ContractViolation):
     """The runtime named `runtime` tried to handle signals outside the main thread."""
 
-    def __init__(self, runtime: str) -> None:
-        super().__init__(runtime)
-        self.runtime = runtime
+    runtime: str
 
     def __str__(self) -> str:
         return (
@@ -68,36 +67,33 @@ class SignalsUnavailable(ContractViolation):
         )
 
 
+@error_fields
 class NameBlank(ContractViolation):
     """A component name is blank. `parent` is the path of the parent component."""
 
-    def __init__(self, parent: str) -> None:
-        super().__init__(parent)
-        self.parent = parent
+    parent: str
 
     def __str__(self) -> str:
         return f"Cannot create a component under {self.parent!r}: the name must not be blank"
 
 
+@error_fields
 class GroupClosed(OperationalError):
     """A task group no longer accepts tasks. `group` is its path and `state` its state."""
 
-    def __init__(self, group: str, state: str) -> None:
-        super().__init__(group, state)
-        self.group = group
-        self.state = state
+    group: str
+    state: str
 
     def __str__(self) -> str:
         return f"Task group {self.group!r} is {self.state} and accepts no new tasks: its owner is shutting down"
 
 
+@error_fields
 class GroupPoisoned(OperationalError):
     """A task group no longer accepts tasks because one of its tasks raised the exception `cause`."""
 
-    def __init__(self, group: str, cause: BaseException | None) -> None:
-        super().__init__(group, cause)
-        self.group = group
-        self.cause = cause
+    group: str
+    cause: BaseException | None
 
     def __str__(self) -> str:
         kind = "an unhandled failure" if self.cause is None else f"an unhandled {type(self.cause).__name__}"
@@ -107,41 +103,38 @@ class GroupPoisoned(OperationalError):
         )
 
 
+@error_fields
 class TaskDidNotComplete(OperationalError):
     """A joined task was cancelled before it returned. `task` is its path and `outcome` its outcome."""
 
-    def __init__(self, task: str, outcome: str) -> None:
-        super().__init__(task, outcome)
-        self.task = task
-        self.outcome = outcome
+    task: str
+    outcome: str
 
     def __str__(self) -> str:
         return f"Task {self.task!r} was {self.outcome} before it returned a result. Its work may be incomplete."
 
 
+@error_fields
 class OperationClosed(OperationalError):
     """An operation no longer accepts tasks.
 
     `kind` is its label; `why` is "closed", "cancelled" or "past its deadline".
     """
 
-    def __init__(self, kind: str, why: str) -> None:
-        super().__init__(kind, why)
-        self.kind = kind
-        self.why = why
+    kind: str
+    why: str
 
     def __str__(self) -> str:
         return f"The operation ({self.kind}) is {self.why} and accepts no new tasks. Create a new Operation."
 
 
+@error_fields
 class OperationBound(ContractViolation):
     """An operation that belongs to group `owner` was used with `group`. `kind` is its label."""
 
-    def __init__(self, kind: str, owner: str, group: str) -> None:
-        super().__init__(kind, owner, group)
-        self.kind = kind
-        self.owner = owner
-        self.group = group
+    kind: str
+    owner: str
+    group: str
 
     def __str__(self) -> str:
         return (
@@ -150,27 +143,25 @@ class OperationBound(ContractViolation):
         )
 
 
+@error_fields
 class ObserverRefused(ContractViolation):
     """An operation was given a second observer, or one after its first task. `kind` is its label."""
 
-    def __init__(self, kind: str, taken: bool) -> None:
-        super().__init__(kind, taken)
-        self.kind = kind
-        self.taken = taken
+    kind: str
+    taken: bool
 
     def __str__(self) -> str:
         why = "already has an observer" if self.taken else "already has tasks"
         return f"The operation ({self.kind}) {why}. Call observe() once, before the first task."
 
 
+@error_fields
 class FormatTooNew(OperationalError):
     """Stored data was written by a newer version; nothing was changed. `found` and `supported` are format numbers."""
 
-    def __init__(self, what: str, found: int, supported: int) -> None:
-        super().__init__(what, found, supported)
-        self.what = what
-        self.found = found
-        self.supported = supported
+    what: str
+    found: int
+    supported: int
 
     def __str__(self) -> str:
         return (
@@ -179,12 +170,11 @@ class FormatTooNew(OperationalError):
         )
 
 
+@error_fields
 class ReportMalformed(OperationalError):
     """The input to `ShutdownReport.from_json` is not a valid report. `problem` gives the details."""
 
-    def __init__(self, problem: str) -> None:
-        super().__init__(problem)
-        self.problem = problem
+    problem: str
 
     def __str__(self) -> str:
         return f"Invalid shutdown report: {self.problem}"
@@ -193,16 +183,15 @@ class ReportMalformed(OperationalError):
 # Services and critical tasks
 
 
+@error_fields
 class TransitionRefused(OperationalError):
     """The method `call` is not allowed in the service's current `state`, and changed nothing.
 
     A correct program can get this error when it races with a shutdown.
     """
 
-    def __init__(self, state: str, call: str) -> None:
-        super().__init__(state, call)
-        self.state = state
-        self.call = call
+    state: str
+    call: str
 
     def __str__(self) -> str:
         what = f"{self.call}() was refused: the service is {self.state}"
@@ -211,47 +200,43 @@ class TransitionRefused(OperationalError):
         return f"{what}, which is irreversible"
 
 
+@error_fields
 class ServiceStarted(ContractViolation):
     """`ServiceLifecycle.start` was called twice. `component` is the path used by the first call."""
 
-    def __init__(self, component: str) -> None:
-        super().__init__(component)
-        self.component = component
+    component: str
 
     def __str__(self) -> str:
         return f"The service lifecycle was already started at {self.component!r}. Pass all servers to one start() call."
 
 
+@error_fields
 class ServiceObserverRefused(ContractViolation):
     """A service was given a second observer, or one after it had left `starting`. `state` is the state it is in."""
 
-    def __init__(self, state: str, taken: bool) -> None:
-        super().__init__(state, taken)
-        self.state = state
-        self.taken = taken
+    state: str
+    taken: bool
 
     def __str__(self) -> str:
         why = "already has an observer" if self.taken else f"is already {self.state}"
         return f"The service {why}. Call observe() once, before mark_ready()."
 
 
+@error_fields
 class DependenciesExhausted(OperationalError):
     """A service already tracks the maximum of `limit` degraded dependencies."""
 
-    def __init__(self, limit: int) -> None:
-        super().__init__(limit)
-        self.limit = limit
+    limit: int
 
     def __str__(self) -> str:
         return f"Too many degraded dependencies (limit {self.limit}). Use fewer names, such as one per store."
 
 
+@error_fields
 class MonitorMisplaced(ContractViolation):
     """A monitor and its critical tasks were placed in the same task group, `group`."""
 
-    def __init__(self, group: str) -> None:
-        super().__init__(group)
-        self.group = group
+    group: str
 
     def __str__(self) -> str:
         return (
@@ -260,12 +245,11 @@ class MonitorMisplaced(ContractViolation):
         )
 
 
+@error_fields
 class SubscribersExhausted(OperationalError):
     """A `CriticalFailures` already has the maximum of `limit` subscribers."""
 
-    def __init__(self, limit: int) -> None:
-        super().__init__(limit)
-        self.limit = limit
+    limit: int
 
     def __str__(self) -> str:
         return f"Too many subscribers to critical failures (limit {self.limit}). Close unused channels."
@@ -274,39 +258,36 @@ class SubscribersExhausted(OperationalError):
 # Schedules
 
 
+@error_fields
 class InvalidSchedule(ContractViolation):
     """A schedule setting is invalid, and nothing was changed.
 
     `what` is the object, such as `FixedRate`, and `mistake` names the field and rule.
     """
 
-    def __init__(self, what: str, mistake: str) -> None:
-        super().__init__(what, mistake)
-        self.what = what
-        self.mistake = mistake
+    what: str
+    mistake: str
 
     def __str__(self) -> str:
         return f"Invalid {self.what}: {self.mistake}"
 
 
+@error_fields
 class ScheduleInUse(ContractViolation):
     """The schedule named `schedule` is already running."""
 
-    def __init__(self, schedule: str) -> None:
-        super().__init__(schedule)
-        self.schedule = schedule
+    schedule: str
 
     def __str__(self) -> str:
         return f"Schedule {self.schedule!r} is already running. Create another Schedule to run the job twice."
 
 
+@error_fields
 class ScheduleNotRunning(OperationalError):
     """`run_now` was called on a schedule that is idle or stopping. `schedule` is its name."""
 
-    def __init__(self, schedule: str, state: str) -> None:
-        super().__init__(schedule, state)
-        self.schedule = schedule
-        self.state = state
+    schedule: str
+    state: str
 
     def __str__(self) -> str:
         return (
@@ -315,14 +296,13 @@ class ScheduleNotRunning(OperationalError):
         )
 
 
+@error_fields
 class SchedulesActive(OperationalError):
     """`clear_completed` was called while `count` schedules of `group` were active. `active` has the first few names."""
 
-    def __init__(self, group: str, active: tuple[str, ...], count: int) -> None:
-        super().__init__(group, active, count)
-        self.group = group
-        self.active = active
-        self.count = count
+    group: str
+    active: tuple[str, ...]
+    count: int
 
     def __str__(self) -> str:
         names = ", ".join(map(repr, self.active)) + (", ..." if self.count > len(self.active) else "")
@@ -332,13 +312,12 @@ class SchedulesActive(OperationalError):
         )
 
 
+@error_fields
 class TooManySchedules(OperationalError):
     """The schedule registry of `group` already has `capacity` schedules."""
 
-    def __init__(self, group: str, capacity: int) -> None:
-        super().__init__(group, capacity)
-        self.group = group
-        self.capacity = capacity
+    group: str
+    capacity: int
 
     def __str__(self) -> str:
         return (
@@ -357,12 +336,11 @@ class CronUnavailable(OperationalError):
 # Memory limits
 
 
+@error_fields
 class MemoryInvalid(ContractViolation):
     """A memory limit or policy is invalid. `mistakes` lists every problem."""
 
-    def __init__(self, mistakes: tuple[str, ...]) -> None:
-        super().__init__(mistakes)
-        self.mistakes = mistakes
+    mistakes: tuple[str, ...]
 
     def __str__(self) -> str:
         return "Invalid memory settings: " + "; ".join(self.mistakes)
@@ -383,16 +361,15 @@ class MemoryVariableInvalid(OperationalError):
         )
 
 
+@error_fields
 class MemoryUndetected(OperationalError):
     """The memory limit could not be detected.
 
     `path` is the unusable file, or None if no source was found. Any `OSError` is the `__cause__`.
     """
 
-    def __init__(self, path: str | None, problem: str) -> None:
-        super().__init__(path, problem)
-        self.path = path
-        self.problem = problem
+    path: str | None
+    problem: str
 
     def __str__(self) -> str:
         return (
@@ -401,14 +378,13 @@ class MemoryUndetected(OperationalError):
         )
 
 
+@error_fields
 class MemoryTooSmall(OperationalError):
     """A policy leaves no memory for budgets. `limit` and `headroom` are in bytes; `source` is the limit's origin."""
 
-    def __init__(self, limit: int, source: str, headroom: int) -> None:
-        super().__init__(limit, source, headroom)
-        self.limit = limit
-        self.source = source
-        self.headroom = headroom
+    limit: int
+    source: str
+    headroom: int
 
     def __str__(self) -> str:
         return (
@@ -420,12 +396,11 @@ class MemoryTooSmall(OperationalError):
 # Diagnostics and metrics
 
 
+@error_fields
 class DiagnosticsInvalid(ContractViolation):
     """Diagnostics options are invalid. `mistakes` has one message per invalid field."""
 
-    def __init__(self, mistakes: tuple[str, ...]) -> None:
-        super().__init__(mistakes)
-        self.mistakes = mistakes
+    mistakes: tuple[str, ...]
 
     def __str__(self) -> str:
         return "Invalid diagnostics options: " + "; ".join(self.mistakes)

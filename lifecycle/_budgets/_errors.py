@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Literal
 
 from lifecycle._errors import ContractViolation, OperationalError
+from lifecycle._util._error_classes import error_fields
 
 Dimension = Literal["count", "bytes", "rate"]
 """The kind of limit: concurrent count, concurrent bytes, or admissions per second."""
@@ -39,40 +40,37 @@ _RULES: dict[BudgetRule, str] = {
 }
 
 
+@error_fields
 class BudgetInvalid(ContractViolation):
     """The name or limits of budget `path` are invalid.
 
     `rule` is the violated rule. `dimension` is the affected limit, or None.
     """
 
-    def __init__(self, path: str, rule: BudgetRule, dimension: Dimension | None = None) -> None:
-        super().__init__(path, rule, dimension)
-        self.path = path
-        self.rule: BudgetRule = rule
-        self.dimension: Dimension | None = dimension
+    path: str
+    rule: BudgetRule
+    dimension: Dimension | None = None
 
     def __str__(self) -> str:
         return f"Invalid budget {self.path!r}: " + _RULES[self.rule].format(what=self.dimension or "max_age")
 
 
+@error_fields
 class AmountInvalid(ContractViolation):
     """A request to budget `path` had a count below 1 or a negative number of bytes."""
 
-    def __init__(self, path: str) -> None:
-        super().__init__(path)
-        self.path = path
+    path: str
 
     def __str__(self) -> str:
         return f"Invalid amount for budget {self.path!r}: count must be at least 1 and bytes at least 0"
 
 
+@error_fields
 class DifferentTree(ContractViolation):
     """A permit cannot move to `target`, which is in another budget tree. It remains charged to `path`."""
 
-    def __init__(self, path: str, target: str) -> None:
-        super().__init__(path, target)
-        self.path = path
-        self.target = target
+    path: str
+    target: str
 
     def __str__(self) -> str:
         return (
@@ -88,13 +86,12 @@ class PermitSpent(ContractViolation):
         return "The permit was already released or moved, or is too small to split. Reserve a new one."
 
 
+@error_fields
 class QueueInvalid(ContractViolation):
     """The queue on budget `path` was configured or used incorrectly. `problem` gives the details."""
 
-    def __init__(self, path: str, problem: str) -> None:
-        super().__init__(path, problem)
-        self.path = path
-        self.problem = problem
+    path: str
+    problem: str
 
     def __str__(self) -> str:
         return f"Invalid use of the queue on budget {self.path!r}: {self.problem}"
@@ -113,6 +110,7 @@ class BudgetRefusal(OperationalError):
         self.path = path
 
 
+@error_fields
 class BudgetExhausted(BudgetRefusal):
     """A budget has reached a limit.
 
@@ -120,14 +118,11 @@ class BudgetExhausted(BudgetRefusal):
     `never_fits` is true if the request would fail even on an empty budget. `policy` is the queue's overflow policy.
     """
 
-    def __init__(
-        self, path: str, exhausted: str, dimension: Dimension, never_fits: bool = False, policy: str = "reject"
-    ) -> None:
-        super().__init__(path, exhausted, dimension, never_fits, policy)
-        self.exhausted = exhausted
-        self.dimension: Dimension = dimension
-        self.never_fits = never_fits
-        self.policy = policy
+    path: str
+    exhausted: str
+    dimension: Dimension
+    never_fits: bool = False
+    policy: str = "reject"
 
     def __str__(self) -> str:
         who = f"Budget {self.exhausted!r}" + ("" if self.exhausted == self.path else f" (ancestor of {self.path!r})")
@@ -136,45 +131,45 @@ class BudgetExhausted(BudgetRefusal):
         return f"{who} has reached its {self.dimension} limit (policy {self.policy}). Shed load or retry later."
 
 
+@error_fields
 class BudgetClosed(BudgetRefusal):
     """A budget accepts no new reservations. `closed` is the closed key: `path` or one of its ancestors."""
 
-    def __init__(self, path: str, closed: str) -> None:
-        super().__init__(path, closed)
-        self.closed = closed
+    path: str
+    closed: str
 
     def __str__(self) -> str:
         return f"Cannot reserve from budget {self.path!r}: key {self.closed!r} is closed. Existing permits stay valid."
 
 
+@error_fields
 class BudgetKeyInUse(BudgetRefusal):
     """A budget key with this name already exists. `generation` identifies the existing key."""
 
-    def __init__(self, path: str, generation: int) -> None:
-        super().__init__(path, generation)
-        self.generation = generation
+    path: str
+    generation: int
 
     def __str__(self) -> str:
         return f"Budget key {self.path!r} is already registered (generation {self.generation}). Retire it first."
 
 
+@error_fields
 class BudgetKeysExhausted(BudgetRefusal):
     """Key `path` was rejected because the tree already has `capacity` keys."""
 
-    def __init__(self, path: str, capacity: int) -> None:
-        super().__init__(path, capacity)
-        self.capacity = capacity
+    path: str
+    capacity: int
 
     def __str__(self) -> str:
         return f"Cannot register budget key {self.path!r}: the limit is {self.capacity} keys. Retire idle keys first."
 
 
+@error_fields
 class QueueClosed(BudgetRefusal):
     """A queue is closed. `slow_consumer` is true if its `close_slow_consumer` policy closed it."""
 
-    def __init__(self, path: str, slow_consumer: bool = False) -> None:
-        super().__init__(path, slow_consumer)
-        self.slow_consumer = slow_consumer
+    path: str
+    slow_consumer: bool = False
 
     def __str__(self) -> str:
         why = "its consumer was too slow" if self.slow_consumer else "close() was called"

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Literal
 
 from lifecycle._errors import OperationalError
+from lifecycle._util._error_classes import error_fields
 
 PersistStep = Literal[
     "resolve",
@@ -23,6 +24,7 @@ Committed = Literal["no", "unknown"]
 """Whether a write that failed may have changed its target."""
 
 
+@error_fields
 class PersistFailed(OperationalError):
     """Replacing `target` failed at `step`. The underlying `OSError` is the `__cause__`.
 
@@ -30,11 +32,9 @@ class PersistFailed(OperationalError):
     complete new content, and a power loss may still change which.
     """
 
-    def __init__(self, target: Path, step: PersistStep, committed: Committed) -> None:
-        super().__init__(target, step, committed)
-        self.target = target
-        self.step: PersistStep = step
-        self.committed: Committed = committed
+    target: Path
+    step: PersistStep
+    committed: Committed
 
     @property
     def disk_full(self) -> bool:
@@ -61,23 +61,21 @@ class PersistFailed(OperationalError):
         )
 
 
+@error_fields
 class EnvelopeMissing(OperationalError):
     """The file `target` does not exist. The `FileNotFoundError` is the `__cause__`."""
 
-    def __init__(self, target: Path) -> None:
-        super().__init__(target)
-        self.target = target
+    target: Path
 
     def __str__(self) -> str:
         return f"File {str(self.target)!r} does not exist. It was never written, or the path is wrong."
 
 
+@error_fields
 class EnvelopeUnreadable(OperationalError):
     """The file `target` could not be read; its content may be intact. The `OSError` is the `__cause__`."""
 
-    def __init__(self, target: Path) -> None:
-        super().__init__(target)
-        self.target = target
+    target: Path
 
     def __str__(self) -> str:
         cause = self.__cause__
@@ -85,13 +83,12 @@ class EnvelopeUnreadable(OperationalError):
         return f"File {str(self.target)!r} could not be read{why}"
 
 
+@error_fields
 class EnvelopeCorrupt(OperationalError):
     """The file `target` is corrupt or is not an envelope. `problem` gives the details."""
 
-    def __init__(self, target: Path, problem: str) -> None:
-        super().__init__(target, problem)
-        self.target = target
-        self.problem = problem
+    target: Path
+    problem: str
 
     def __str__(self) -> str:
         return (
@@ -100,13 +97,12 @@ class EnvelopeCorrupt(OperationalError):
         )
 
 
+@error_fields
 class DirectoryInUse(OperationalError):
     """Another owner has locked `directory`. `holder` is the process ID in the lock file, or None."""
 
-    def __init__(self, directory: Path, holder: int | None) -> None:
-        super().__init__(directory, holder)
-        self.directory = directory
-        self.holder = holder
+    directory: Path
+    holder: int | None
 
     def __str__(self) -> str:
         who = "another owner" if self.holder is None else f"process {self.holder}"

@@ -3,38 +3,36 @@
 from __future__ import annotations
 
 from lifecycle._errors import ContractViolation, OperationalError
+from lifecycle._util._error_classes import error_fields
 from lifecycle._util._thread_limit import NO_THREAD
 
 
+@error_fields
 class LaneSettingsInvalid(ContractViolation):
     """Lane settings are invalid. `mistakes` lists every problem."""
 
-    def __init__(self, mistakes: tuple[str, ...]) -> None:
-        super().__init__(mistakes)
-        self.mistakes = mistakes
+    mistakes: tuple[str, ...]
 
     def __str__(self) -> str:
         return "Invalid lane settings: " + "; ".join(self.mistakes)
 
 
+@error_fields
 class LaneMisused(ContractViolation):
     """The lane named `lane` was used incorrectly. `problem` gives the details."""
 
-    def __init__(self, lane: str, problem: str) -> None:
-        super().__init__(lane, problem)
-        self.lane = lane
-        self.problem = problem
+    lane: str
+    problem: str
 
     def __str__(self) -> str:
         return f"Invalid use of lane {self.lane!r}: {self.problem}"
 
 
+@error_fields
 class LaneManaged(ContractViolation):
     """`stop_admission` was called on `lane`, which the whole runtime shares."""
 
-    def __init__(self, lane: str) -> None:
-        super().__init__(lane)
-        self.lane = lane
+    lane: str
 
     def __str__(self) -> str:
         return (
@@ -43,13 +41,12 @@ class LaneManaged(ContractViolation):
         )
 
 
+@error_fields
 class LongRunningRefused(ContractViolation):
     """A lane rejected a call with `kind="long_running"`. The function did not run."""
 
-    def __init__(self, lane: str, call: str) -> None:
-        super().__init__(lane, call)
-        self.lane = lane
-        self.call = call
+    lane: str
+    call: str
 
     def __str__(self) -> str:
         return (
@@ -82,12 +79,13 @@ class LaneFull(LaneRefusal):
         return f"Lane {self.lane!r} rejected {self.call!r}: {self._problem}."
 
 
+@error_fields
 class LaneClosed(LaneRefusal):
     """The task group at path `scope` has stopped. The function did not run."""
 
-    def __init__(self, lane: str, call: str, scope: str) -> None:
-        super().__init__(lane, call, scope)
-        self.scope = scope
+    lane: str
+    call: str
+    scope: str
 
     def __str__(self) -> str:
         return (
@@ -96,15 +94,16 @@ class LaneClosed(LaneRefusal):
         )
 
 
+@error_fields
 class LaneCallCancelled(LaneRefusal):
     """Task group `scope` was cancelled while a call from another thread was in flight.
 
     The outcome is unknown: the function may not have started, or may still be running.
     """
 
-    def __init__(self, lane: str, call: str, scope: str) -> None:
-        super().__init__(lane, call, scope)
-        self.scope = scope
+    lane: str
+    call: str
+    scope: str
 
     def __str__(self) -> str:
         return (
@@ -147,15 +146,18 @@ class LaneQueueTimedOut(LaneTimedOut):
         )
 
 
+@error_fields
 class LaneTaskTimedOut(LaneTimedOut):
     """A call timed out after it started, so its outcome is unknown.
 
     If `still_running` is true, the function had not returned and holds its slot until it does.
     """
 
-    def __init__(self, lane: str, call: str, waited: float, by_deadline: bool, still_running: bool = True) -> None:
-        super().__init__(lane, call, waited, by_deadline, still_running)
-        self.still_running = still_running
+    lane: str
+    call: str
+    waited: float
+    by_deadline: bool
+    still_running: bool = True
 
     def __str__(self) -> str:
         return (
@@ -164,12 +166,13 @@ class LaneTaskTimedOut(LaneTimedOut):
         )
 
 
+@error_fields
 class LeaseExhausted(LaneRefusal):
     """A drain lease has used all `allowance` calls. The function did not run."""
 
-    def __init__(self, lane: str, call: str, allowance: int) -> None:
-        super().__init__(lane, call, allowance)
-        self.allowance = allowance
+    lane: str
+    call: str
+    allowance: int
 
     def __str__(self) -> str:
         return (
@@ -185,13 +188,12 @@ class LeaseExpired(LaneRefusal):
         return f"Lane {self.lane!r} did not run {self.call!r}: the drain lease is past its deadline"
 
 
+@error_fields
 class WorkNotPortable(ContractViolation):
     """A function or its arguments cannot be serialized for process lane `lane`. `problem` gives the details."""
 
-    def __init__(self, lane: str, problem: str) -> None:
-        super().__init__(lane, problem)
-        self.lane = lane
-        self.problem = problem
+    lane: str
+    problem: str
 
     def __str__(self) -> str:
         return (
@@ -200,15 +202,16 @@ class WorkNotPortable(ContractViolation):
         )
 
 
+@error_fields
 class WorkerDied(LaneRefusal):
     """A worker process exited before replying, so the outcome is unknown.
 
     `status` is its exit status or negated signal number.
     """
 
-    def __init__(self, lane: str, call: str, status: int | None) -> None:
-        super().__init__(lane, call, status)
-        self.status = status
+    lane: str
+    call: str
+    status: int | None
 
     def __str__(self) -> str:
         return (
@@ -217,13 +220,14 @@ class WorkerDied(LaneRefusal):
         )
 
 
+@error_fields
 class AnswerTooLarge(LaneRefusal):
     """A call completed, but its result exceeded `limit` bytes. The result was discarded and the worker killed."""
 
-    def __init__(self, lane: str, call: str, size: int, limit: int) -> None:
-        super().__init__(lane, call, size, limit)
-        self.size = size
-        self.limit = limit
+    lane: str
+    call: str
+    size: int
+    limit: int
 
     def __str__(self) -> str:
         return (
@@ -232,16 +236,17 @@ class AnswerTooLarge(LaneRefusal):
         )
 
 
+@error_fields
 class WorkFailed(LaneRefusal):
     """A worker process raised an exception that cannot be transferred.
 
     `kind` is its type name and `text` its traceback.
     """
 
-    def __init__(self, lane: str, call: str, kind: str, text: str) -> None:
-        super().__init__(lane, call, kind, text)
-        self.kind = kind
-        self.text = text
+    lane: str
+    call: str
+    kind: str
+    text: str
 
     def __str__(self) -> str:
         return (
@@ -250,16 +255,15 @@ class WorkFailed(LaneRefusal):
         )
 
 
+@error_fields
 class DedicatedThreadsExhausted(OperationalError):
     """The thread named `thread` was not started.
 
     Either the runtime already has `limit` dedicated threads, or the operating system refused one and `limit` is 0.
     """
 
-    def __init__(self, thread: str, limit: int) -> None:
-        super().__init__(thread, limit)
-        self.thread = thread
-        self.limit = limit
+    thread: str
+    limit: int
 
     def __str__(self) -> str:
         if self.__cause__ is not None:

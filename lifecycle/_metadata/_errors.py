@@ -5,30 +5,29 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Literal
 
 from lifecycle._errors import ContractViolation, OperationalError
+from lifecycle._util._error_classes import error_fields
 
 if TYPE_CHECKING:
     from ._types import ConflictWhy
 
 
+@error_fields
 class MetadataRequestInvalid(ContractViolation):
     """A write to `resource` is invalid and was not accepted. `mistake` gives the details."""
 
-    def __init__(self, resource: str, mistake: str) -> None:
-        super().__init__(resource, mistake)
-        self.resource = resource
-        self.mistake = mistake
+    resource: str
+    mistake: str
 
     def __str__(self) -> str:
         return f"Invalid metadata write for {self.resource!r}: {self.mistake}"
 
 
+@error_fields
 class GenerationConflict(ContractViolation):
     """A generation was submitted again with different data. The first submission stands."""
 
-    def __init__(self, resource: str, generation: int) -> None:
-        super().__init__(resource, generation)
-        self.resource = resource
-        self.generation = generation
+    resource: str
+    generation: int
 
     def __str__(self) -> str:
         return (
@@ -37,13 +36,12 @@ class GenerationConflict(ContractViolation):
         )
 
 
+@error_fields
 class GenerationsExhausted(OperationalError):
     """The generation of `resource` has reached its maximum. Generations do not wrap around."""
 
-    def __init__(self, resource: str, last: int) -> None:
-        super().__init__(resource, last)
-        self.resource = resource
-        self.last = last
+    resource: str
+    last: int
 
     def __str__(self) -> str:
         return (
@@ -52,13 +50,12 @@ class GenerationsExhausted(OperationalError):
         )
 
 
+@error_fields
 class MetadataClosed(OperationalError):
     """The writer named `writer` has stopped accepting writes, either entirely or for `resource`."""
 
-    def __init__(self, writer: str, resource: str) -> None:
-        super().__init__(writer, resource)
-        self.writer = writer
-        self.resource = resource
+    writer: str
+    resource: str
 
     def __str__(self) -> str:
         return (
@@ -67,13 +64,12 @@ class MetadataClosed(OperationalError):
         )
 
 
+@error_fields
 class MetadataQueueFull(OperationalError):
     """A write was rejected because `limit` writes are already pending."""
 
-    def __init__(self, writer: str, limit: int) -> None:
-        super().__init__(writer, limit)
-        self.writer = writer
-        self.limit = limit
+    writer: str
+    limit: int
 
     def __str__(self) -> str:
         return (
@@ -82,14 +78,13 @@ class MetadataQueueFull(OperationalError):
         )
 
 
+@error_fields
 class MetadataBytesExceeded(OperationalError):
     """A write was rejected because it would raise the pending bytes to `requested`, above `limit`."""
 
-    def __init__(self, writer: str, requested: int, limit: int) -> None:
-        super().__init__(writer, requested, limit)
-        self.writer = writer
-        self.requested = requested
-        self.limit = limit
+    writer: str
+    requested: int
+    limit: int
 
     def __str__(self) -> str:
         return (
@@ -98,13 +93,12 @@ class MetadataBytesExceeded(OperationalError):
         )
 
 
+@error_fields
 class MetadataWaitersFull(OperationalError):
     """A wait was rejected because the writer already has `limit` waiters. The write continues."""
 
-    def __init__(self, writer: str, limit: int) -> None:
-        super().__init__(writer, limit)
-        self.writer = writer
-        self.limit = limit
+    writer: str
+    limit: int
 
     def __str__(self) -> str:
         return (
@@ -113,25 +107,23 @@ class MetadataWaitersFull(OperationalError):
         )
 
 
+@error_fields
 class MetadataDeadlineExceeded(OperationalError):
     """The method `operation` was called after its deadline and had no effect."""
 
-    def __init__(self, resource: str, operation: str) -> None:
-        super().__init__(resource, operation)
-        self.resource = resource
-        self.operation = operation
+    resource: str
+    operation: str
 
     def __str__(self) -> str:
         return f"{self.operation}() for {self.resource!r} was called after its deadline and had no effect"
 
 
+@error_fields
 class MetadataTargetsFull(OperationalError):
     """A new resource was rejected because the registry already has `capacity` resources."""
 
-    def __init__(self, resource: str, capacity: int) -> None:
-        super().__init__(resource, capacity)
-        self.resource = resource
-        self.capacity = capacity
+    resource: str
+    capacity: int
 
     def __str__(self) -> str:
         return (
@@ -140,36 +132,33 @@ class MetadataTargetsFull(OperationalError):
         )
 
 
+@error_fields
 class MetadataTargetTaken(OperationalError):
     """A read was rejected because the resource or its file is bound elsewhere. `why` gives the reason."""
 
-    def __init__(self, resource: str, why: ConflictWhy) -> None:
-        super().__init__(resource, why)
-        self.resource = resource
-        self.why: ConflictWhy = why
+    resource: str
+    why: ConflictWhy
 
     def __str__(self) -> str:
         return f"Cannot load metadata resource {self.resource!r}: {self.why}. Retire the unused resource first."
 
 
+@error_fields
 class MetadataAlreadyRunning(ContractViolation):
     """`start` or `run` was called on a writer that is already running. `writer` is its name."""
 
-    def __init__(self, writer: str) -> None:
-        super().__init__(writer)
-        self.writer = writer
+    writer: str
 
     def __str__(self) -> str:
         return f"Metadata writer {self.writer!r} is already running. Call start() or run() only once."
 
 
+@error_fields
 class MetadataFenced(OperationalError):
     """A resource rejects new writes because it is unknown whether `generation` was committed."""
 
-    def __init__(self, resource: str, generation: int) -> None:
-        super().__init__(resource, generation)
-        self.resource = resource
-        self.generation = generation
+    resource: str
+    generation: int
 
     def __str__(self) -> str:
         return (
@@ -178,13 +167,12 @@ class MetadataFenced(OperationalError):
         )
 
 
+@error_fields
 class MetadataUnreadable(OperationalError):
     """A write was refused because `load` could not read the file of `resource`. `problem` names its error."""
 
-    def __init__(self, resource: str, problem: str) -> None:
-        super().__init__(resource, problem)
-        self.resource = resource
-        self.problem = problem
+    resource: str
+    problem: str
 
     def __str__(self) -> str:
         return (
@@ -197,6 +185,7 @@ FenceReason = Literal["work in progress", "corrupt", "missing", "unexpected"]
 """The reason that `clear_fence` failed. See `FenceStands`."""
 
 
+@error_fields
 class FenceStands(OperationalError):
     """`clear_fence` could not reconcile the file, so the resource stays fenced.
 
@@ -204,12 +193,10 @@ class FenceStands(OperationalError):
     a state that no write leaves, or "unexpected" if it is valid but its generation `found` matches no known write.
     """
 
-    def __init__(self, resource: str, generation: int, why: FenceReason, found: int | None = None) -> None:
-        super().__init__(resource, generation, why, found)
-        self.resource = resource
-        self.generation = generation
-        self.why: FenceReason = why
-        self.found = found
+    resource: str
+    generation: int
+    why: FenceReason
+    found: int | None = None
 
     def __str__(self) -> str:
         holds = "" if self.found is None else f" (found generation {self.found})"
@@ -219,14 +206,13 @@ class FenceStands(OperationalError):
         )
 
 
+@error_fields
 class MetadataWriteFailed(OperationalError):
     """A write failed at `step` and left the file unchanged. See `__cause__`."""
 
-    def __init__(self, resource: str, generation: int, step: str) -> None:
-        super().__init__(resource, generation, step)
-        self.resource = resource
-        self.generation = generation
-        self.step = step
+    resource: str
+    generation: int
+    step: str
 
     def __str__(self) -> str:
         return (
@@ -235,14 +221,13 @@ class MetadataWriteFailed(OperationalError):
         )
 
 
+@error_fields
 class MetadataCommitUnknown(OperationalError):
     """A write failed at `step` and may or may not have been committed. See `__cause__`."""
 
-    def __init__(self, resource: str, generation: int, step: str) -> None:
-        super().__init__(resource, generation, step)
-        self.resource = resource
-        self.generation = generation
-        self.step = step
+    resource: str
+    generation: int
+    step: str
 
     def __str__(self) -> str:
         return (

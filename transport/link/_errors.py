@@ -5,6 +5,8 @@ from __future__ import annotations
 import enum
 from typing import ClassVar
 
+from lifecycle._util._error_classes import error_fields
+
 from .._errors import TransportError
 
 
@@ -26,36 +28,33 @@ class LinkError(TransportError):
     """Base class of link errors."""
 
 
+@error_fields
 class LinkSettingsInvalid(LinkError):
     """Link settings, an identity or an address are invalid. `mistakes` has one message for each problem."""
 
-    def __init__(self, mistakes: tuple[str, ...]) -> None:
-        super().__init__(mistakes)
-        self.mistakes = mistakes
+    mistakes: tuple[str, ...]
 
     def __str__(self) -> str:
         return "Invalid settings: " + "; ".join(self.mistakes)
 
 
+@error_fields
 class InsecureRefused(LinkError):
     """An address lacks required encryption or authentication, as described by `problem`."""
 
-    def __init__(self, address: str, problem: str) -> None:
-        super().__init__(address, problem)
-        self.address = address
-        self.problem = problem
+    address: str
+    problem: str
 
     def __str__(self) -> str:
         return f"Refusing an insecure link at {self.address}: {self.problem}"
 
 
+@error_fields
 class OutboxFull(LinkError):
     """The lane's send queue to `peer` is full, with `queued` bytes. Use `post_wait` for backpressure."""
 
-    def __init__(self, peer: str, queued: int) -> None:
-        super().__init__(peer, queued)
-        self.peer = peer
-        self.queued = queued
+    peer: str
+    queued: int
 
     def __str__(self) -> str:
         return f"Send queue for {self.peer} is full ({self.queued} bytes). Use post_wait() to wait for capacity."
@@ -74,14 +73,13 @@ class FrameTooLarge(LinkError):
         return f"Frame of {self.size} bytes exceeds the limit of {self.limit}. Split it, or raise {self._setting}."
 
 
+@error_fields
 class LinkLost(LinkError):
     """The link to `peer` is closed. `why` is the reason, and `detail` is human-readable."""
 
-    def __init__(self, peer: str, why: Why, detail: str = "") -> None:
-        super().__init__(peer, why, detail)
-        self.peer = peer
-        self.why = why
-        self.detail = detail
+    peer: str
+    why: Why
+    detail: str = ""
 
     def __str__(self) -> str:
         detail = f" ({self.detail})" if self.detail else ""
