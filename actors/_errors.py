@@ -246,7 +246,7 @@ class NameTaken(ActorError):
 
 
 @attrs.define(eq=False)
-class NameInvalid(ActorError):
+class NameInvalid(ActorError, ValueError):
     """The actor name is invalid. `mistake` gives the reason."""
 
     name: str
@@ -319,7 +319,7 @@ class EndedBeforeReady(ActorError):
 
 
 @attrs.define(eq=False)
-class NotABody(ActorError):
+class NotABody(ActorError, ValueError):
     """The object cannot be spawned as an actor. `what` is its repr, and `found` describes the problem."""
 
     what: str
@@ -480,7 +480,7 @@ class ExtraMissing(ActorError):
 
 
 @attrs.define(eq=False)
-class InvalidSetting(ActorError):
+class InvalidSetting(ActorError, ValueError):
     """A setting is invalid. `mistake` gives its name, the allowed values and the actual value."""
 
     mistake: str

@@ -28,7 +28,7 @@ class OperationalError(LifecycleError):
 
 
 @error_fields
-class ConfigInvalid(ContractViolation):
+class ConfigInvalid(ContractViolation, ValueError):
     """A configuration is invalid. `mistakes` lists every problem, each naming its field."""
 
     mistakes: tuple[str, ...]
@@ -68,7 +68,7 @@ class SignalsUnavailable(ContractViolation):
 
 
 @error_fields
-class NameBlank(ContractViolation):
+class NameBlank(ContractViolation, ValueError):
     """A component name is blank. `parent` is the path of the parent component."""
 
     parent: str
@@ -171,7 +171,7 @@ class FormatTooNew(OperationalError):
 
 
 @error_fields
-class ReportMalformed(OperationalError):
+class ReportMalformed(OperationalError, ValueError):
     """The input to `ShutdownReport.from_json` is not a valid report. `problem` gives the details."""
 
     problem: str
@@ -259,7 +259,7 @@ class SubscribersExhausted(OperationalError):
 
 
 @error_fields
-class InvalidSchedule(ContractViolation):
+class InvalidSchedule(ContractViolation, ValueError):
     """A schedule setting is invalid, and nothing was changed.
 
     `what` is the object, such as `FixedRate`, and `mistake` names the field and rule.
@@ -337,7 +337,7 @@ class CronUnavailable(OperationalError):
 
 
 @error_fields
-class MemoryInvalid(ContractViolation):
+class MemoryInvalid(ContractViolation, ValueError):
     """A memory limit or policy is invalid. `mistakes` lists every problem."""
 
     mistakes: tuple[str, ...]
@@ -346,7 +346,7 @@ class MemoryInvalid(ContractViolation):
         return "Invalid memory settings: " + "; ".join(self.mistakes)
 
 
-class MemoryVariableInvalid(OperationalError):
+class MemoryVariableInvalid(OperationalError, ValueError):
     """The environment variable `variable` is not a positive size."""
 
     def __init__(self, variable: str, problem: str = "expected a positive number of bytes") -> None:
@@ -397,7 +397,7 @@ class MemoryTooSmall(OperationalError):
 
 
 @error_fields
-class DiagnosticsInvalid(ContractViolation):
+class DiagnosticsInvalid(ContractViolation, ValueError):
     """Diagnostics options are invalid. `mistakes` has one message per invalid field."""
 
     mistakes: tuple[str, ...]

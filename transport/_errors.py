@@ -10,7 +10,7 @@ class TransportError(Exception):
 
 
 @error_fields
-class HttpSettingsInvalid(TransportError):
+class HttpSettingsInvalid(TransportError, ValueError):
     """HTTP server settings are invalid. `mistakes` has one message for each invalid field."""
 
     mistakes: tuple[str, ...]

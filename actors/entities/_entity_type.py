@@ -11,11 +11,13 @@ import msgspec
 
 from actors._core._handlers import check_complete, compile_handlers, message_annotations, message_classes
 from actors._core._message import Request
-from actors._errors import InvalidSetting, MessageRefused
+from actors._errors import InvalidSetting, MessageRefused, NameInvalid, NotABody
+from lifecycle import LifecycleError
 from lifecycle._util._annotations import base_arguments, evaluate, expand
 from lifecycle._util._callables import call_target, is_async, layers, name_of, synchronous
 from lifecycle._util._text import describe_error
 from lifecycle._util._validation import is_integer
+from transport import TransportError
 from transport.wire._values import Loaded, UnknownFields, ValueCodec, plain_value
 
 from ._entity import Entity
@@ -76,6 +78,8 @@ class EntityType:
         try:
             default = self.new_state()
             self.default_data: bytes = self._state_codec.encode(default)
+        except (InvalidSetting, NameInvalid, NotABody, LifecycleError, TransportError):
+            raise  # A default built one of Tenure's objects, whose own error is more specific.
         except (TypeError, ValueError) as error:
             raise InvalidSetting(
                 f"The state of {cls.__name__} needs a valid default for every field: {error}"

@@ -41,7 +41,7 @@ _RULES: dict[BudgetRule, str] = {
 
 
 @error_fields
-class BudgetInvalid(ContractViolation):
+class BudgetInvalid(ContractViolation, ValueError):
     """The name or limits of budget `path` are invalid.
 
     `rule` is the violated rule. `dimension` is the affected limit, or None.
@@ -56,7 +56,7 @@ class BudgetInvalid(ContractViolation):
 
 
 @error_fields
-class AmountInvalid(ContractViolation):
+class AmountInvalid(ContractViolation, ValueError):
     """A request to budget `path` had a count below 1 or a negative number of bytes."""
 
     path: str
@@ -66,7 +66,7 @@ class AmountInvalid(ContractViolation):
 
 
 @error_fields
-class DifferentTree(ContractViolation):
+class DifferentTree(ContractViolation, ValueError):
     """A permit cannot move to `target`, which is in another budget tree. It remains charged to `path`."""
 
     path: str
@@ -87,7 +87,7 @@ class PermitSpent(ContractViolation):
 
 
 @error_fields
-class QueueInvalid(ContractViolation):
+class QueueInvalid(ContractViolation, ValueError):
     """The queue on budget `path` was configured or used incorrectly. `problem` gives the details."""
 
     path: str

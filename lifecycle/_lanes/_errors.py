@@ -8,7 +8,7 @@ from lifecycle._util._thread_limit import NO_THREAD
 
 
 @error_fields
-class LaneSettingsInvalid(ContractViolation):
+class LaneSettingsInvalid(ContractViolation, ValueError):
     """Lane settings are invalid. `mistakes` lists every problem."""
 
     mistakes: tuple[str, ...]

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 @error_fields
-class MetadataRequestInvalid(ContractViolation):
+class MetadataRequestInvalid(ContractViolation, ValueError):
     """A write to `resource` is invalid and was not accepted. `mistake` gives the details."""
 
     resource: str

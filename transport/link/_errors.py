@@ -29,7 +29,7 @@ class LinkError(TransportError):
 
 
 @error_fields
-class LinkSettingsInvalid(LinkError):
+class LinkSettingsInvalid(LinkError, ValueError):
     """Link settings, an identity or an address are invalid. `mistakes` has one message for each problem."""
 
     mistakes: tuple[str, ...]
@@ -39,7 +39,7 @@ class LinkSettingsInvalid(LinkError):
 
 
 @error_fields
-class InsecureRefused(LinkError):
+class InsecureRefused(LinkError, ValueError):
     """An address lacks required encryption or authentication, as described by `problem`."""
 
     address: str
