@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Self, TypeVar, cast, overload
 
 import attrs
 
+from lifecycle._util._error_classes import export_errors
 from lifecycle._util._released_name import released_as
 from lifecycle._util._text import describe_error
 
@@ -580,3 +581,6 @@ def _class_of(message: object) -> str:
 def combine_failures(causes: list[Exception]) -> Exception:
     """Return the only failure, or an exception group if there are several."""
     return causes[0] if len(causes) == 1 else ExceptionGroup("multiple failures in an actor and its children", causes)
+
+
+export_errors("actors")

@@ -24,6 +24,8 @@ from sphinx.ext.napoleon import Config
 from sphinx.ext.napoleon.docstring import GoogleDocstring
 from sphinx.util.logging import getLogger
 
+from lifecycle._util._error_classes import defining_module
+
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -203,6 +205,9 @@ def _entry(package: str, name: str, value: object) -> Iterator[str]:
         yield f".. py:data:: {package}.{name}\n\n   The same as `{package}.{standard}`."
     elif inspect.isclass(value) and not isinstance(value, types.GenericAlias):
         kind = "autoexception" if issubclass(value, BaseException) else "autoclass"
+        for base in value.__mro__:  # Autodoc reads the docstrings of attributes from the source of `__module__`.
+            if defining_module(base) != base.__module__:
+                base.__module__ = defining_module(base)
         yield f".. {kind}:: {package}.{name}"
         yield from (f"   {line}" for line in MEMBERS.splitlines())
     else:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from lifecycle._util._error_classes import error_fields
+from lifecycle._util._error_classes import error_fields, export_errors
 
 if TYPE_CHECKING:
     from ._store._transaction import Answer
@@ -772,3 +772,6 @@ class NotSent(CallFailed):
         super().__init__(problem)
         self.problem = problem
         self.error = error
+
+
+export_errors("leases", private=(CallFailed, NotSent))

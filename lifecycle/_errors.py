@@ -6,7 +6,7 @@ No class is both. Validation messages name fields and rules but omit string valu
 
 from __future__ import annotations
 
-from lifecycle._util._error_classes import error_fields
+from lifecycle._util._error_classes import error_fields, export_errors
 
 MEMORY_VARIABLE = "TENURE_PROCESS_MEMORY_LIMIT_BYTES"
 """The environment variable that overrides the memory limit, in bytes."""
@@ -411,3 +411,6 @@ class MetricsUnavailable(OperationalError):
 
     def __str__(self) -> str:
         return "Metrics require prometheus-client. Install it with: pip install prometheus-client"
+
+
+export_errors("lifecycle")

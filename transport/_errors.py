@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from lifecycle._util._error_classes import error_fields
+from lifecycle._util._error_classes import error_fields, export_errors
 
 
 class TransportError(Exception):
@@ -78,3 +78,6 @@ class SocketClosed(TransportError):
 
     def __str__(self) -> str:
         return f"WebSocket closed with code {self.code}: {self.reason}"
+
+
+export_errors("transport")

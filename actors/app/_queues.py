@@ -17,6 +17,7 @@ from actors._errors import ActorError
 from actors.mq import ChannelError, ChannelSettings, ClientClosed, Outgoing, PayloadDamaged, PutInterrupted
 from actors.mq._channel._retry import REFUSALS, StoreRetry
 from leases import InstantStore, LeasesError, NewerFormat, StoreUnavailable
+from lifecycle._util._error_classes import exported_from
 from lifecycle._util._struct import Struct
 
 from ._definition import CRON_PREFIX, DEFAULT_CAPACITY
@@ -38,6 +39,7 @@ PERMANENT_ERRORS: Final = (*REFUSALS, NewerFormat)
 """Store errors that waiting does not fix."""
 
 
+@exported_from("actors.app")
 @attrs.define(eq=False)
 class EnqueueFailed(ActorError):
     """The store did not confirm a job named `job`, because of `problem`.

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 import attrs
 
+from lifecycle._util._error_classes import export_errors
 from lifecycle._util._text import describe_error
 
 if TYPE_CHECKING:
@@ -76,3 +77,6 @@ class WorkersCrashed(FileError):
 
     def __str__(self) -> str:
         return f"crashed its worker {self.tries} times ({describe_error(self.cause)})"
+
+
+export_errors("actors.demo", private=(FileError, NotAFile, FileChanged, WorkersCrashed))

@@ -8,6 +8,7 @@ import attrs
 
 from actors._errors import ActorCrashed, ActorError, MailboxFull
 from actors.node import NotDelivered, NotSerializable
+from lifecycle._util._error_classes import export_errors
 from lifecycle._util._text import describe_error
 
 from ._partition_map import decode_text
@@ -65,3 +66,6 @@ def rejected_by_store(entity: EntityId, cause: Exception) -> NotDelivered:
     error = NotDelivered(path_of(entity), str(cause))
     error.__cause__ = cause
     return error
+
+
+export_errors("actors.entities", private=(TurnFailed, UnserializableMessage, TooManyRequests))

@@ -6,6 +6,7 @@ from typing import Literal
 
 import attrs
 
+from lifecycle._util._error_classes import export_errors
 from lifecycle._util._released_name import released_as
 from lifecycle._util._text import describe_error
 
@@ -228,3 +229,6 @@ class NoMessage(ChannelError):
                 "`tenure channels URL CHANNEL --dead-letters`."
             )
         return f"No message is available in channel {self.channel}. Use `await get()` to wait for one."
+
+
+export_errors("actors.mq")

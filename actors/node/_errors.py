@@ -7,6 +7,7 @@ import signal
 import attrs
 
 from actors._errors import ActorError
+from lifecycle._util._error_classes import export_errors
 from lifecycle._util._released_name import released_as
 
 
@@ -157,3 +158,6 @@ def _signal_name(number: int) -> str:
         return signal.Signals(number).name
     except ValueError:
         return f"signal {number}"
+
+
+export_errors("actors.node")

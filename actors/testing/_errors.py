@@ -6,6 +6,8 @@ from typing import TYPE_CHECKING
 
 import attrs
 
+from lifecycle._util._error_classes import export_errors
+
 from ._assertions import assertion_in
 
 if TYPE_CHECKING:
@@ -128,3 +130,6 @@ class PowerCutFailed(AssertionError):
 
     def __str__(self) -> str:
         return "\n".join((self.problem, *self.state))
+
+
+export_errors("actors.testing")

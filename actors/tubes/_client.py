@@ -14,6 +14,7 @@ import trio
 
 from lifecycle._util._address import split_host_port
 from lifecycle._util._durations import to_whole_seconds
+from lifecycle._util._error_classes import exported_from
 from lifecycle._util._fork import close_in_child
 from lifecycle._util._parse import normalize_url
 from lifecycle._util._text import printable
@@ -35,6 +36,7 @@ _WITH_BODY = (b"RESERVED ", b"FOUND ", b"OK ")
 # ---------------------------------------------------------------- error replies
 
 
+@exported_from("actors.tubes")
 @attrs.define(eq=False)
 class TubeRefused(TubesError):
     """An error reply from the server. Replies that callers commonly handle have their own subclasses."""
@@ -53,42 +55,49 @@ class TubeRefused(TubesError):
         return f"The tube server replied {self.reply} to {command}"
 
 
+@exported_from("actors.tubes")
 class TubeNotFound(TubeRefused):
     """The job or tube does not exist, or the job is not in a state that allows this client's command."""
 
     word = "NOT_FOUND"
 
 
+@exported_from("actors.tubes")
 class TubeTimedOut(TubeRefused):
     """No job became ready before the reserve timeout."""
 
     word = "TIMED_OUT"
 
 
+@exported_from("actors.tubes")
 class TubeDeadlineSoon(TubeRefused):
     """No job is ready, and one of the client's reservations is about to expire. Touch or finish that job."""
 
     word = "DEADLINE_SOON"
 
 
+@exported_from("actors.tubes")
 class TubeNotIgnored(TubeRefused):
     """The client tried to ignore the only tube that it watches."""
 
     word = "NOT_IGNORED"
 
 
+@exported_from("actors.tubes")
 class TubeJobTooBig(TubeRefused):
     """The job body exceeds the server's maximum job size."""
 
     word = "JOB_TOO_BIG"
 
 
+@exported_from("actors.tubes")
 class TubeDraining(TubeRefused):
     """The server is in drain mode and refuses new jobs."""
 
     word = "DRAINING"
 
 
+@exported_from("actors.tubes")
 @attrs.define(eq=False)
 class TubeDisconnected(TubesError):
     """The server closed the connection before its reply was complete. The command may have been executed."""

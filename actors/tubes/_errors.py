@@ -7,6 +7,8 @@ from typing import TYPE_CHECKING
 
 import attrs
 
+from lifecycle._util._error_classes import export_errors
+
 if TYPE_CHECKING:
     from pathlib import Path
 
@@ -303,3 +305,8 @@ class LogFailed(TubesError):
 
     def __str__(self) -> str:
         return f"I/O error in the write-ahead log at {str(self.directory)!r}: {self.__cause__}"
+
+
+export_errors(
+    "actors.tubes", private=(TopologyRefused, HashBroken, DirectoryLost, ImportRefused, ImportStopped, JobIdsExhausted)
+)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Literal
 
 from lifecycle._errors import ContractViolation, OperationalError
-from lifecycle._util._error_classes import error_fields
+from lifecycle._util._error_classes import error_fields, export_errors
 
 Dimension = Literal["count", "bytes", "rate"]
 """The kind of limit: concurrent count, concurrent bytes, or admissions per second."""
@@ -181,3 +181,6 @@ class WaitExpired(BudgetRefusal):
 
     def __str__(self) -> str:
         return f"Timed out waiting for capacity in budget {self.path!r}. Shed load or use a later deadline."
+
+
+export_errors("lifecycle")

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Literal
 
 from lifecycle._errors import OperationalError
-from lifecycle._util._error_classes import error_fields
+from lifecycle._util._error_classes import error_fields, export_errors
 
 PersistStep = Literal[
     "resolve",
@@ -107,3 +107,6 @@ class DirectoryInUse(OperationalError):
     def __str__(self) -> str:
         who = "another owner" if self.holder is None else f"process {self.holder}"
         return f"Directory {str(self.directory)!r} is in use by {who}. Stop it or use another directory."
+
+
+export_errors("lifecycle")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from lifecycle._errors import ContractViolation, OperationalError
-from lifecycle._util._error_classes import error_fields
+from lifecycle._util._error_classes import error_fields, export_errors
 from lifecycle._util._thread_limit import NO_THREAD
 
 
@@ -272,3 +272,6 @@ class DedicatedThreadsExhausted(OperationalError):
             f"Cannot start thread {self.thread!r}: the limit is {self.limit} dedicated threads. Stop one or increase "
             "LaneSettings.dedicated_threads."
         )
+
+
+export_errors("lifecycle")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Literal
 
 from lifecycle._errors import ContractViolation, OperationalError
-from lifecycle._util._error_classes import error_fields
+from lifecycle._util._error_classes import error_fields, export_errors
 
 if TYPE_CHECKING:
     from ._types import ConflictWhy
@@ -234,3 +234,6 @@ class MetadataCommitUnknown(OperationalError):
             f"The outcome of writing generation {self.generation} of {self.resource!r} is unknown ({self.step}), so "
             "the resource is fenced. Call clear_fence() to check the file."
         )
+
+
+export_errors("lifecycle")

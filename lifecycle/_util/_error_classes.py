@@ -65,7 +65,8 @@ def error_fields(cls: type[E]) -> type[E]:
     defaults = tuple(vars(cls)[name] for name in optional)
     init = FunctionType(code, vars(sys.modules[cls.__module__]), "__init__", defaults or None, (CellType(cls),))
     init.__annotations__ = {**fields, "return": "None"}
-    target.__init__, target.__match_args__ = init, names
+    target.__init__ = init
+    target.__match_args__ = names  # type: ignore[misc]  # mypy allows this only in a class body
     # They now belong to the constructor. On the class, a name that is imported only for type checkers would break
     # `typing.get_type_hints` for every subclass.
     for name in ("__annotations__", *optional):
@@ -101,12 +102,13 @@ def exported_from(package: str) -> Callable[[type[E]], type[E]]:
 
 
 def export_errors(package: str, *, private: tuple[type[BaseException], ...] = ()) -> None:
-    """Apply `exported_from` to every exception that the calling module has defined so far, except the `private` ones."""
+    """Apply `exported_from` to each exception that the calling module has defined, except the `private` ones."""
     namespace = sys._getframe(1).f_globals  # pyright: ignore[reportPrivateUsage]  # documented despite the underscore
     export = exported_from(package)
     for value in namespace.values():
-        is_error = isinstance(value, type) and issubclass(value, BaseException)
-        if is_error and value.__module__ == namespace["__name__"] and value not in private:
+        if not (isinstance(value, type) and issubclass(value, BaseException)):
+            continue
+        if value.__module__ == namespace["__name__"] and value not in private:
             export(value)
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from lifecycle._util._error_classes import error_fields
+from lifecycle._util._error_classes import error_fields, export_errors
 from transport._errors import TransportError
 
 
@@ -128,3 +128,6 @@ class MessageUnfit(WireError):
 
     def __str__(self) -> str:
         return f"Cannot serialize message {self.name!r}: {self.problem}"
+
+
+export_errors("transport.wire")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import enum
 from typing import ClassVar
 
-from lifecycle._util._error_classes import error_fields
+from lifecycle._util._error_classes import error_fields, export_errors
 
 from .._errors import TransportError
 
@@ -202,3 +202,6 @@ REFUSALS: dict[str, type[HandshakeFailed]] = {
                  OwnNode, AlreadyLinked, StaleIncarnation, HandshakeTimedOut)
 }  # fmt: skip
 """The errors that a peer can report in a close frame, by code."""
+
+
+export_errors("transport.link")

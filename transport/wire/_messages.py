@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeVar, final
 
 import msgspec
 
+from lifecycle._util._error_classes import defining_module
 from transport._framing._errors import ClassNotAdded, ClassUnfit, ClassUnknown, MessageRefused, MessageUnfit
 from transport._framing._frame import LONGEST_NAME
 
@@ -86,7 +87,7 @@ class Messages:
         kind = unwrap(message)
         cls = class_of(kind)
         if name is None:
-            name = f"{(cls or message).__module__}.{(cls or message).__qualname__}"
+            name = f"{defining_module(cls or message)}.{(cls or message).__qualname__}"
         if cls is None:
             raise ClassUnfit(name, "", "the class is neither an attrs class, a dataclass nor a Pydantic model")
         is_further_variant = kind is not cls and cls in self._variants and kind not in self

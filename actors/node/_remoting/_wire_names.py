@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from actors._errors import NotABody
 from lifecycle._util._callables import call_target
+from lifecycle._util._error_classes import defining_module
 
 from ._released_names import RELEASED, RENAMED
 
@@ -46,7 +47,7 @@ def wire_name(definition: Any) -> str:
 
 def import_path(definition: Any) -> str:
     """Return the dotted path by which another process that runs this version can import a class or function."""
-    module = definition.__module__
+    module = defining_module(definition)
     if module == "__main__":
         program = sys.modules["__main__"]
         spec, file = getattr(program, "__spec__", None), getattr(program, "__file__", None)

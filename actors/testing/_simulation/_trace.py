@@ -8,6 +8,8 @@ from typing import TYPE_CHECKING, Final, final
 
 import attrs
 
+from lifecycle._util._error_classes import exported_from
+
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
@@ -30,6 +32,7 @@ class SimulationTrace:
     """A hash of the time and order of every task step. A replay has the same digest."""
 
 
+@exported_from("actors.testing")
 @attrs.define(eq=False)
 class SimulationFailed(AssertionError):
     """A simulated run failed. `__cause__` is the exception from the test or host."""

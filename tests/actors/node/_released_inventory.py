@@ -24,8 +24,14 @@ def definitions():
         value
         for module in modules
         for value in vars(module).values()
-        if isinstance(value, type) and value.__module__ == module.__name__
+        if isinstance(value, type) and is_defined_in(value, module.__name__)
     ]
+
+
+def is_defined_in(cls, module):
+    # The `__module__` of a public error is the package that exports it.
+    is_error = issubclass(cls, BaseException) and module.endswith("._errors")
+    return cls.__module__ == module or (is_error and cls.__module__ == module.removesuffix("._errors"))
 
 
 def field_names(cls):
