@@ -149,7 +149,7 @@ class ProcessOverran(NodeError):
     def __str__(self) -> str:
         return (
             f"Killed the process of actor {self.path}: it was still handling {self.message_type.__qualname__} "
-            f"{self.seconds:g} s after the request was canceled. Increase `overrun` to allow more time."
+            f"{self.seconds:g} s after the request was cancelled. Increase `overrun` to allow more time."
         )
 
 

@@ -61,10 +61,10 @@ class Deadlocked(AssertionError):
 
 @attrs.define(eq=False)
 class Endless(AssertionError):
-    """An explored schedule exceeded its turn limit, which suggests a livelock."""
+    """An explored schedule exceeded its step limit, which suggests a livelock."""
 
     turns: int
-    """The total number of turns that tasks ran."""
+    """The total number of steps that tasks ran."""
     time: float
     """The virtual time, in seconds."""
     tasks: tuple[str, ...]
@@ -73,7 +73,7 @@ class Endless(AssertionError):
     def __str__(self) -> str:
         lines = "".join(f"\n  {task}" for task in self.tasks)
         return (
-            f"The test is still running after {self.turns} turns (virtual time {self.time:g} s). Raise `longest`"
+            f"The test is still running after {self.turns} steps (virtual time {self.time:g} s). Raise `longest`"
             f" if it needs more:{lines}"
         )
 
@@ -83,11 +83,11 @@ class NotReplayed(AssertionError):
     """A test passed without following its `replay` schedule."""
 
     missed: tuple[tuple[str, int], ...]
-    """The `(task, turn)` pairs in `replay` that were never reached."""
+    """The `(task, step)` pairs in `replay` that were never reached."""
 
     def __str__(self) -> str:
-        turns = ", ".join(f"turn {turn} of {task}" for task, turn in self.missed)
-        return f"The replay is out of date: the test never reached {turns}. Remove `replay` and explore again."
+        steps = ", ".join(f"step {step} of {task}" for task, step in self.missed)
+        return f"The replay is out of date: the test never reached {steps}. Remove `replay` and explore again."
 
 
 @attrs.define(eq=False)

@@ -1,4 +1,4 @@
-"""Errors raised by lanes."""
+"""Errors raised by lanes, which are named thread and process pools."""
 
 from __future__ import annotations
 

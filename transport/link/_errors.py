@@ -51,7 +51,7 @@ class InsecureRefused(LinkError, ValueError):
 
 @error_fields
 class OutboxFull(LinkError):
-    """The lane's send queue to `peer` is full, with `queued` bytes. Use `post_wait` for backpressure."""
+    """A send queue to `peer` is full, with `queued` bytes. Use `post_wait` for backpressure."""
 
     peer: str
     queued: int
@@ -61,7 +61,7 @@ class OutboxFull(LinkError):
 
 
 class FrameTooLarge(LinkError):
-    """A frame of `size` bytes exceeds its lane's `limit`, which is the lower of the two nodes' for the bulk lane."""
+    """A frame of `size` bytes exceeds its priority's `limit`: for bulk frames, the lower of the two nodes'."""
 
     def __init__(self, size: int, limit: int, setting_: str = "the limit in LinkSettings") -> None:
         super().__init__(size, limit, setting_)

@@ -120,7 +120,7 @@ def test_the_first_step_that_differs_is_named() -> None:
 
 
 def test_outdated_replay_fails() -> None:
-    with pytest.raises(NotReplayed, match="turn 900 of /one"):
+    with pytest.raises(NotReplayed, match="step 900 of /one"):
         explore(lost_update, replay=[("/one", 900, -1)])
     explore(lost_update, replay=[])  # first come, first served
 
