@@ -96,7 +96,7 @@ async def serve(cell: Cell) -> None:
         data = box.data
         take = box.taker()
         while left:
-            if box.control:  # not cached: a handler may have just allocated the lane
+            if box.control:  # not cached: a handler may have just allocated the queue
                 item = box.control.popleft()
             elif data:
                 item = take()

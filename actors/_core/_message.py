@@ -34,7 +34,7 @@ class Request(Generic[R]):
     """Whether a running handler continues when the ask is cancelled."""
 
     control: ClassVar[bool] = False
-    """Whether the message uses the mailbox's control lane, which has priority over ordinary messages."""
+    """Whether the message uses the mailbox's control queue, which has priority over ordinary messages."""
 
     def _pair(self) -> tuple[Self, R]:
         raise NotImplementedError  # for type checkers only
@@ -97,7 +97,7 @@ class Lagged:
 
 
 def is_control(message_type: type[object]) -> bool:
-    """Return whether messages of this class use the control lane."""
+    """Return whether messages of this class use the control queue."""
     return getattr(message_type, "control", False) is True
 
 
@@ -114,7 +114,7 @@ class ControlTypes(dict[type[object], bool]):
     def __init__(self) -> None:
         super().__init__()
         self.data_types: set[type[object]] = set()
-        """The classes known to use the data lane. A set lookup is faster than one in a `dict` subclass."""
+        """The classes known to use the data queue. A set lookup is faster than one in a `dict` subclass."""
 
     def __missing__(self, message_type: type[object]) -> bool:
         if len(self) >= self.LIMIT:

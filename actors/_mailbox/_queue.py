@@ -1,7 +1,7 @@
-"""The mailbox implementation: bounded data and control lanes, an overflow policy and one waiting reader.
+"""The mailbox implementation: bounded data and control queues, an overflow policy and one waiting reader.
 
 It uses deques instead of a memory channel, so that the loop can process many messages per trip through the scheduler.
-The lanes are allocated on first use to keep idle actors small.
+The queues are allocated on first use to keep idle actors small.
 
 `Ref.tell` and `Ref.ask` append to `data` directly while it is shorter than `fast_path_limit`. Everything else goes
 through `MessageQueue.offer`. The limit is 0 if the mailbox is closed or unallocated, or its policy needs bookkeeping.
@@ -197,7 +197,7 @@ class MessageQueue:
 
     @property
     def has_space(self) -> bool:
-        """Whether the mailbox is open and its data lane is below the limit. Ignores the budget."""
+        """Whether the mailbox is open and its data queue is below the limit. Ignores the budget."""
         return not self.closed and self.depth - len(self.control) < self.spec.limit
 
     @property
@@ -239,7 +239,7 @@ class MessageQueue:
     # -- enqueuing
 
     def post(self, message: object, about: Cell | None = None) -> None:
-        """Queue a framework message in the control lane, ignoring its limit. Does nothing if the mailbox is closed."""
+        """Add a framework message to the control queue, ignoring its limit. Does nothing if the mailbox is closed."""
         if not self.closed:
             notice = SystemEnvelope((message, None, None))
             notice.about = about
@@ -320,7 +320,7 @@ class MessageQueue:
             raise MailboxFull(self.cell.path, limit, len(control))
 
     def free(self) -> int:
-        """Return the free space in the data lane, after removing stale and abandoned messages."""
+        """Return the free space in the data queue, after removing stale and abandoned messages."""
         if isinstance(self.spec.policy, DropStalePolicy) and self.times:
             self._drop_stale(self.spec.policy, trio.current_time())
         if self.abandoned_count:
@@ -362,7 +362,7 @@ class MessageQueue:
         return len(self.data) >= self.spec.limit
 
     def open(self) -> None:
-        """Allocate the data lane. Idempotent."""
+        """Allocate the data queue. Idempotent."""
         if self.data is not _NO_ITEMS:
             return
         self.data = deque()
@@ -374,10 +374,10 @@ class MessageQueue:
             self.fast_path_limit = self.spec.limit
 
     def _put_control(self, item: MessageEnvelope) -> None:
-        self._control_lane().append(item)
+        self._control_queue().append(item)
         self.wake()
 
-    def _control_lane(self) -> deque[MessageEnvelope]:
+    def _control_queue(self) -> deque[MessageEnvelope]:
         if self.control is _NO_ITEMS:
             self.control = deque()
         return self.control
@@ -442,11 +442,11 @@ class MessageQueue:
     # -- dequeuing
 
     def taker(self) -> Callable[[], MessageEnvelope | None]:
-        """Return the function that pops the data lane. Call it only while the lane is not empty."""
+        """Return the function that pops the data queue. Call it only while the queue is not empty."""
         return self.data.popleft if self.times is None else self._take_fresh
 
     def take(self) -> MessageEnvelope | None:
-        """Dequeue the next message, control lane first, and admit a blocked sender. Return None if empty."""
+        """Dequeue the next message, control queue first, and admit a blocked sender. Return None if empty."""
         if self.control:
             return self.control.popleft()
         if not self.data:
@@ -468,10 +468,10 @@ class MessageQueue:
 
     def put_first(self, item: MessageEnvelope) -> None:
         """Requeue the message that was just dequeued, so that it is next."""
-        self._control_lane().appendleft(item)
+        self._control_queue().appendleft(item)
 
     def put_back(self, items: list[MessageEnvelope]) -> None:
-        """Requeue messages at the front of their lanes, in order. Ignores limits and resets `drop_stale` ages."""
+        """Requeue messages at the front of their queues, in order. Ignores limits and resets `drop_stale` ages."""
         self.open()
         control: list[MessageEnvelope] = []
         data: list[MessageEnvelope] = []
@@ -481,7 +481,7 @@ class MessageQueue:
             message, _, _ = item
             (control if isinstance(item, SystemEnvelope) or self.is_control[type(message)] else data).append(item)
         if control:
-            self._control_lane().extendleft(reversed(control))
+            self._control_queue().extendleft(reversed(control))
         self.data.extendleft(reversed(data))
         if self.times is not None:
             self.times.extendleft([trio.current_time()] * len(data))
@@ -514,7 +514,7 @@ class MessageQueue:
         return parked
 
     def admit(self) -> None:
-        """Move blocked sends into the data lane, oldest first, while there is space."""
+        """Move blocked sends into the data queue, oldest first, while there is space."""
         waiting = self.waiting
         while waiting and len(self.data) < self.spec.limit:
             parked = waiting.popleft()
@@ -528,7 +528,7 @@ class MessageQueue:
             parked.wake()
 
     def _enqueue(self, item: MessageEnvelope) -> None:
-        """Append a message that has waited for space to the data lane."""
+        """Append a message that has waited for space to the data queue."""
         policy = self.spec.policy
         if isinstance(policy, CoalescePolicy):
             message, _, _ = item
@@ -623,9 +623,9 @@ class MessageQueue:
 
     def flush(self, reason: DeadReason) -> None:
         """Discard all queued messages in order. Asks fail, and tells become dead letters."""
-        for lane in (self.control, self.data):
-            while lane:
-                self.cell.discard(lane.popleft(), reason)
+        for queue in (self.control, self.data):
+            while queue:
+                self.cell.discard(queue.popleft(), reason)
         if self.times is not None:
             self.times.clear()
 

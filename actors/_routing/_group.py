@@ -146,7 +146,7 @@ class Router(Generic[M]):
             )
             if others and isinstance(self._route, RoundRobin):
                 usable = set(others)
-                while ref not in usable:  # rotate over all members, or the turns would become uneven
+                while ref not in usable:  # rotate over all members, or their shares would become uneven
                     ref = self._route.pick(msg, members)
             elif others:
                 ref = self._route.pick(msg, others)

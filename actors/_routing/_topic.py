@@ -101,7 +101,7 @@ class Topic(Generic[T]):
         if free >= 2:
             box.offer_quietly((lagged, sender, None))
         elif free == 1 and not box.data:
-            box.post(lagged)  # only one slot, so use the control lane; there is nothing to overtake
+            box.post(lagged)  # only one slot, so use the control queue; there is nothing to overtake
         else:
             return False
         subscriber.missed = 0

@@ -116,8 +116,8 @@ class AdminApp:
         sources = attrs.evolve(sources, service=service)
         if "/metrics" not in pages:
             pages = {**sources.metrics_routes_(system), **pages}
-        page = Child(MountedPage, attach, self._settings, sources, pages, name="admin-app")
-        await system.supervise(one_for_one(), page)
+        dashboard = Child(MountedPage, attach, self._settings, sources, pages, name="admin-app")
+        await system.supervise(one_for_one(), dashboard)
         return service
 
     def _surface(self) -> HttpServer | None:
@@ -216,7 +216,7 @@ def request_of(scope: Message) -> HttpRequest:
     if path.startswith(f"{root}/"):
         path = path.removeprefix(root)
     headers = tuple((name.lower(), value) for name, value in scope["headers"])
-    # The page has its own header for the admin token, because a proxy or middleware may need `Authorization`.
+    # The dashboard has its own header for the admin token, because a proxy or middleware may need `Authorization`.
     headers = (
         *((b"authorization", b"Bearer " + value) for name, value in headers if name == b"tenure-token"),
         *headers,

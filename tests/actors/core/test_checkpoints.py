@@ -75,19 +75,19 @@ async def test_ask_is_a_cancel_point_before_the_message_is_handled(system: Syste
 
 async def test_ask_is_a_schedule_point_once_per_slice(system: System) -> None:
     target = await system.spawn(Recorder, [])
-    turns = 0
+    passes = 0
 
     async def other() -> None:
-        nonlocal turns
+        nonlocal passes
         while True:
             await trio.lowlevel.checkpoint()
-            turns += 1
+            passes += 1
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(other)
         for n in range(10 * SLICE):
             await target.ask(Ask(n))
-        assert turns >= 8
+        assert passes >= 8
         nursery.cancel_scope.cancel()
 
 
@@ -108,11 +108,11 @@ def steps() -> Steps:
 
 @pytest.mark.parametrize("body", BODIES)
 async def test_a_busy_actor_lets_others_run_after_a_slice(system: System, body: Any, steps: Steps) -> None:
-    turns: Counter[int] = Counter()
+    passes: Counter[int] = Counter()
 
     class Noting(list[int]):
         def append(self, n: int) -> None:
-            turns[steps.count] += 1
+            passes[steps.count] += 1
 
     target = await system.spawn(body, Noting())
     for n in range(10 * SLICE):
@@ -120,7 +120,7 @@ async def test_a_busy_actor_lets_others_run_after_a_slice(system: System, body: 
     trio.lowlevel.add_instrument(steps)
     await wait_all_tasks_blocked()
     trio.lowlevel.remove_instrument(steps)
-    assert set(turns.values()) == {SLICE}
+    assert set(passes.values()) == {SLICE}
 
 
 @pytest.mark.parametrize("body", BODIES)
@@ -138,12 +138,12 @@ async def test_busy_actors_take_turns(system: System, body: Any) -> None:
 @pytest.mark.parametrize("body", BODIES)
 async def test_scheduling_slice_has_a_time_limit(system: System, body: Any, steps: Steps) -> None:
     now = 0.0
-    turns: Counter[int] = Counter()
+    passes: Counter[int] = Counter()
 
     class Slow(list[int]):
         def append(self, n: int) -> None:
             nonlocal now
-            turns[steps.count] += 1
+            passes[steps.count] += 1
             now += 20e-6
 
     system.slice.clock = lambda: now
@@ -154,7 +154,7 @@ async def test_scheduling_slice_has_a_time_limit(system: System, body: Any, step
     trio.lowlevel.add_instrument(steps)
     await wait_all_tasks_blocked()
     trio.lowlevel.remove_instrument(steps)
-    assert list(turns.values()) == [3] * 10  # a time slice ends with the message that exceeds 50 microseconds
+    assert list(passes.values()) == [3] * 10  # a time slice ends with the message that exceeds 50 microseconds
 
 
 @pytest.mark.parametrize("body", BODIES)

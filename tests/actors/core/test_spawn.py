@@ -124,19 +124,19 @@ async def test_failed_start_stops_spawned_children(actor_system: System) -> None
 
 
 async def test_spawn_is_a_cancel_point_and_once_per_slice_a_schedule_point(actor_system: System) -> None:
-    turns = 0
+    passes = 0
 
     async def other() -> None:
-        nonlocal turns
+        nonlocal passes
         while True:
-            turns += 1
+            passes += 1
             await trio.lowlevel.checkpoint()
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(other)
         for _ in range(200):
             await actor_system.spawn(Doer)
-        assert turns >= 200 // 64
+        assert passes >= 200 // 64
         nursery.cancel_scope.cancel()
     with trio.CancelScope() as scope:
         scope.cancel()

@@ -168,12 +168,12 @@ def test_fixed_rate_finds_the_first_tick_that_is_not_past(
 
 @given(first=st.floats(0, 1e6), period=st.floats(0.001, 10), steps=st.lists(st.floats(0, 3), max_size=50))
 def test_fixed_rate_accounts_for_every_tick(first: float, period: float, steps: list[float]) -> None:
-    turns, missed, number, now = 0, 0, 0, first
+    fired, missed, number, now = 0, 0, 0, first
     for step in steps:
         tick = fixed_rate(first, period, number, now + step)
         now = max(now + step, tick.due)
-        number, turns, missed = tick.number, turns + 1, missed + tick.missed
-    assert turns + missed == number
+        number, fired, missed = tick.number, fired + 1, missed + tick.missed
+    assert fired + missed == number
     # Rounding errors do not accumulate.
     assert abs(Fraction(first + number * period) - (Fraction(first) + number * Fraction(period))) < Fraction(1, 10**8)
 

@@ -96,7 +96,7 @@ async def test_reject_policy_raises_in_tell_send_and_ask(system: System) -> None
 
 
 @pytest.mark.parametrize("policy", ["wait", "reject", *DROPPING])
-async def test_control_lane_has_its_own_limit(system: System, policy: Any) -> None:
+async def test_control_queue_has_its_own_limit(system: System, policy: Any) -> None:
     log: list[int] = []
     target = await system.spawn(Recorder, log, mailbox=Mailbox(limit=1, policy=policy, control_limit=2))
     release = await busy(target)
