@@ -1,7 +1,34 @@
-"""The state of one actor that survives restarts, and the operations that other tasks perform on it.
+"""`Cell`: the identity and lifecycle of one actor, which survive its restarts.
 
-The cell owns the ref, the mailbox and the position in the tree. `_runner` runs its incarnations. The states and
-transitions are in `_cell_state`.
+The cell owns the ref, the mailbox, the position in the tree and the state machine of `_cell_state`. `_runner` runs its
+incarnations. Every other job has its own module and its own optional part of the cell: `children` (`_namespace`),
+`links` (`_links`), `deferred` (`_deferred`), `behaviors` (`_dispatch`), `recovery` (`_recovery`) and `waits`
+(`_deadlock`). The system's `Timers` tracks the actor's timers.
+
+Invariants:
+
+- A cell changes only in its system's thread, so code without a checkpoint is atomic and needs no lock.
+- Other tasks do not stop or restart the actor themselves. They record a request and wake its task, which acts on it.
+- `current` is the only message being processed. Whoever clears it must answer, requeue, set aside or dead-letter that
+  message, so that no caller waits forever.
+- A stop request can only become stronger: drain, stop, kill. Only one that the actor made itself is undone, by a
+  restart.
+- `exit` is set once, after the children have terminated.
+
+Design: A program may have 100,000 actors, and most use no watch, stash or child. So the parts are None until first use,
+and the ref and context are lazy too. What the message loop and an inline ask read for each message is a slot of the
+cell itself. A cell is the `TaskRecord` of its task, so actors and other tasks share one tree, one shutdown deadline and
+one report.
+
+Rejected:
+
+- A new cell for each incarnation. A restart would invalidate refs and watches, and lose the queued messages.
+- One state variable. Stop requests, supervisor decisions and failures arrive independently in any state, so it would
+  need a value for each combination.
+- One object for all optional state. An actor with a single timer or watch would allocate the containers of every
+  feature.
+- A `trio.Event` for each state change. It cannot be reset, and most changes have no waiter. `wait_change` allocates
+  only when a task waits.
 """
 
 from __future__ import annotations
@@ -292,7 +319,7 @@ class Cell(TaskRecord):
         """Wake every task in `wait_change`."""
         waiters = self._waiters
         if waiters is not None:
-            self._waiters = None
+            self._waiters = None  # A task that waits again joins a new list.
             for task in waiters:
                 reschedule(task)
 
@@ -386,6 +413,7 @@ class Cell(TaskRecord):
         """Record a stop request. Return the children's task group if the caller must close it immediately."""
         if self.exit is not None:
             return None
+        # An outside request that is no stronger still matters after the actor stopped itself: it rules out a restart.
         weaker = self.ending is not None and STOP_SEVERITY[mode] <= STOP_SEVERITY[self.ending]
         if weaker and (self.stop_requested or not explicit):
             return None
@@ -398,6 +426,7 @@ class Cell(TaskRecord):
             self.close_mailbox()
             if mode != "drain":
                 self.mailbox.flush("killed" if mode == "kill" else "stopped")
+            # A stop or drain lets a handler finish. A restarting actor's scope covers only its wait to restart.
             if self.scope is not None and (mode == "kill" or self.body.interrupt_on_stop or self.state == "restarting"):
                 self.signal = "leave"
                 self.scope.cancel()

@@ -1,8 +1,32 @@
-"""The message loop of class actors. This is the hot path.
+"""The message loop of class actors, and the time slices that make it yield. This is the hot path.
 
-The loop checks for cancellation only before it dequeues a message, so cancellation never loses one. No other task runs
-between dequeuing a message and the return of its synchronous handler. The loop yields once per time slice. It needs no
-stop check per message, because a stop request empties the mailbox.
+Invariants:
+
+- The loop's own checkpoints come before it dequeues a message, so cancellation never loses one between the mailbox and
+  its handler.
+- No other task runs between dequeuing a message and the return of its synchronous handler.
+- The loop parks, by setting `MessageQueue.waiter`, only when both queues are empty and no handler is running. Inline
+  dispatch relies on this.
+- An abandoned ask never reaches its handler, and an async handler always runs inside `Cell.scope`.
+
+Design: A trip through Trio's scheduler costs far more than a small handler, so the loop handles a slice of messages per
+trip. The count limit keeps runs on a virtual clock fair and reproducible. The time limit keeps slow handlers from
+delaying other actors for a whole batch.
+
+The loop needs no stop check per message, because a stop or kill empties the mailbox, and a drain ends when it is empty.
+It has no check for tracing or budgets either: `_dispatch` wraps the handlers. An exception simply leaves the loop, and
+`_runner` finds the message in `Cell.current`.
+
+An actor with only synchronous handlers needs no cancel scope. At the first async handler, the loop puts the message
+back and returns with `needs_scope`, and `_runner` calls it again inside a scope.
+
+Rejected:
+
+- A checkpoint per message. It would limit an actor to the speed of a memory channel.
+- A cancel scope per message. It costs several times as much as the dispatch. One scope serves until it is cancelled.
+- Walking the message's base classes at each dispatch. The lookup is by exact class, and `adopt_subclass` adds a
+  subclass to the table on its first miss.
+- Running class actors on `Inbox`, like function actors. That adds a coroutine per message.
 """
 
 from __future__ import annotations
@@ -84,7 +108,7 @@ async def serve(cell: Cell) -> None:
             cell.end_inbox()
             return
         else:
-            box.waiter = task
+            box.waiter = task  # `MessageQueue.park`, inlined to save a coroutine
             await wait_task_rescheduled(box.abort_park)
             if cell.inline_error is not None:
                 raise_inline_error(cell)
@@ -100,7 +124,7 @@ async def serve(cell: Cell) -> None:
                 item = box.control.popleft()
             elif data:
                 item = take()
-                if item is None:
+                if item is None:  # `drop_stale` has dropped the rest
                     break
                 if box.waiting:
                     box.admit()
@@ -132,7 +156,7 @@ async def serve(cell: Cell) -> None:
                 if handler is None:
                     if not adopt_subclass(cell, item):
                         cell.refuse(item)
-                    break
+                    break  # requeuing may have allocated the data queue, which `data` and `take` cache
                 if cell.scope is None:
                     cell.signal = "needs_scope"
                     cell.current = None

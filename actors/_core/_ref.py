@@ -1,4 +1,33 @@
-"""`Ref`: the typed handle for sending messages to an actor."""
+"""`Ref`: the typed handle for sending messages to an actor, and inline dispatch.
+
+An ask runs *inline* if the actor is idle and the handler is a `def`: the caller runs the handler on its own stack. That
+saves two task switches and the `Ask` object, which are most of the cost of a queued ask.
+
+Invariants:
+
+- An inline call happens only while the message loop is parked. The mailbox is then empty and no async handler is
+  running, so the call overtakes no queued message.
+- The inline checkpoint comes before the handler, never between the handler and the reply. If the handler ran and
+  returned a value, the caller gets it.
+- The handler sees the actor's context variables, not the caller's.
+- An exception from the handler crashes the actor in its own task, before its next message. The caller gets
+  `ActorCrashed`, as on the queued path.
+- `tell` never runs a handler.
+
+Design: A ref points to the mailbox, not the cell, because `tell` needs nothing else. The mailbox survives restarts, and
+a remote actor only has a different kind of mailbox, so one class serves for all actors. `MessageQueue.inline` is the
+handler table while inline calls are allowed and empty otherwise, so one lookup also rules out a closed, crashed or
+halted actor. Inline asks are charged to the caller's time slice, so a loop of them cannot starve other tasks.
+
+Rejected:
+
+- Running async handlers inline. The handler would await inside the caller's task and cancel scopes, where a kill or
+  restart of the actor could not cancel it alone.
+- Running `tell` inline. A sender could be reentered in the middle of its own handler.
+- One function for the inline call. It would add a call to the hottest path, so `try_ask_inline`, `actors.aio.ask` and
+  the inbound path of `actors.node` repeat these lines. Change them together.
+- A cancel scope for `timeout`. It costs about ten times as much as an inline ask.
+"""
 
 from __future__ import annotations
 
@@ -80,6 +109,7 @@ class Ref(Generic[M_contra]):
         """
         box = self.box_
         data = box.data
+        # The fast path: there is space, no bookkeeping, and the class is known not to be a control message.
         if len(data) < box.fast_path_limit and type(msg) in box.data_types and box.slice.thread == get_ident():
             waiter = box.waiter
             if waiter is not None:
@@ -165,7 +195,7 @@ class Ref(Generic[M_contra]):
                     except BaseException as exc:  # noqa: ASYNC103 (crashed_inline re-raises)
                         crashed_inline(cell, item, exc)
                     else:
-                        if cell.current is item:
+                        if cell.current is item:  # otherwise the handler has stashed or deferred the message
                             cell.current = None
                             cell.handled += 1
                             return value  # type: ignore[no-any-return]  # a cast is a call, and this is the hot path

@@ -1,10 +1,32 @@
 """The mailbox implementation: bounded data and control queues, an overflow policy and one waiting reader.
 
-It uses deques instead of a memory channel, so that the loop can process many messages per trip through the scheduler.
-The queues are allocated on first use to keep idle actors small.
+Invariants:
 
-`Ref.tell` and `Ref.ask` append to `data` directly while it is shorter than `fast_path_limit`. Everything else goes
-through `MessageQueue.offer`. The limit is 0 if the mailbox is closed or unallocated, or its policy needs bookkeeping.
+- An accepted message is handled or accounted for: a dropped ask fails, a dropped tell becomes a dead letter, and an
+  abandoned ask is counted.
+- The control queue is read first, and the overflow policy never drops from it.
+- Blocked sends are admitted oldest first, in the same step that frees their space, so a new send cannot take it.
+- `waiter` is set only while the reader is parked, and every enqueue wakes the reader.
+- Once allocated, `data` is changed only in place, because the message loop caches it.
+- Only framework messages (`post`) and requeued ones (`put_first`, `put_back`) may exceed the limits. Refusing them
+  would lose a termination notice or a message that was already accepted.
+
+Design: `Ref.tell` and `Ref.ask` append to `data` directly while it is shorter than `fast_path_limit`. Everything else
+goes through `offer`. The limit is 0 if the mailbox is closed, unallocated or traced, or needs bookkeeping for its
+policy or budget, so one comparison covers all of these. The queues are allocated on first use to keep idle actors
+small, and an ordinary envelope is a plain tuple.
+
+A cancelled send or abandoned ask is only marked and counted. It is removed when the reader reaches it, when its space
+is needed, or when half of the blocked sends may be cancelled, so a burst of timeouts does not cost a scan each.
+
+The queue does not change its cell. It hands the messages that it drops to `Cell.skip`, `discard` or `dead_letter`.
+
+Rejected:
+
+- A Trio memory channel. It has no priorities, cannot drop, replace or requeue a message, and `receive` is a checkpoint
+  for each message.
+- An unbounded mailbox. Overload would exhaust memory instead of causing backpressure or an error.
+- One queue for both kinds of message. A termination notice would wait behind the backlog.
 """
 
 from __future__ import annotations
@@ -51,6 +73,7 @@ NONE_INLINE: dict[type[object], Any] = {}
 """The inline handler table of a running actor that has inline dispatch disabled."""
 
 _NO_ITEMS: deque[MessageEnvelope] = deque(maxlen=0)
+"""Stands in for every unallocated queue, so that readers need no check for None."""
 
 
 @final
@@ -401,6 +424,7 @@ class MessageQueue:
     def _index_of(self, key: Hashable) -> int:
         """Return the index of the queued message with `key`, or a negative number if there is none."""
         assert self.keys is not None
+        # Sequence numbers, unlike indexes, stay valid when the reader pops, so popping needs no bookkeeping.
         number = self.keys.get(key)
         return -1 if number is None else number - (self.accepted - len(self.data))
 
@@ -468,7 +492,7 @@ class MessageQueue:
 
     def put_first(self, item: MessageEnvelope) -> None:
         """Requeue the message that was just dequeued, so that it is next."""
-        self._control_queue().appendleft(item)
+        self._control_queue().appendleft(item)  # Read first, and needs no bookkeeping for the policy.
 
     def put_back(self, items: list[MessageEnvelope]) -> None:
         """Requeue messages at the front of their queues, in order. Ignores limits and resets `drop_stale` ages."""

@@ -1,7 +1,32 @@
 """The supervisor actor, which executes the decisions of `SupervisionPolicy`.
 
-A child that goes down waits for the decision in its own task. It therefore keeps its ref and mailbox, and a busy
-supervisor can delay a restart but never miss one.
+Invariants:
+
+- A child that goes down waits for the decision in its own task. It keeps its ref and mailbox, and a busy supervisor can
+  delay a restart but never miss one.
+- Each exit is decided at most once. A `ChildDown` carries the child's generation, and is ignored if a group restart has
+  dealt with that child in the meantime.
+- A group restart halts the siblings in reverse start order. It then starts each child only after the previous one is
+  ready, or its failed start has been decided.
+- A shutdown asks the children to stop in reverse start order. A child that exceeds its share of the deadline keeps
+  running while the next one is stopped.
+
+Design: The supervisor is an ordinary actor, so it nests under another supervisor, and escalation is just its own crash.
+Its mailbox serializes the decisions. The policy has no I/O and no clock, so it can be tested on its own; this module
+only waits and signals, through `_core._recovery`.
+
+A supervisor that is stopping handles no messages, yet a child that crashes during a drain still has accepted messages
+to process. That child consults the policy from its own task (`while_draining`) and restarts without its siblings.
+
+Rejected:
+
+- Respawning a failed child. Refs, watches and group memberships would point to a terminated actor, and its queued
+  messages would be lost.
+- Redelivering the message that caused the crash. It would often repeat the crash until the restart limit is reached.
+- Sleeping through a backoff in the handler. The exits of other children would wait behind it, so a timer posts
+  `RestartDue` instead.
+- A fixed shutdown timeout for every child. Timeouts add up, but a service manager allows one grace period, so by
+  default the children share the time that is left.
 """
 
 from __future__ import annotations
@@ -151,6 +176,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
 
     def child_down(self, cell: Cell, exit_: Exit) -> None:
         """Queue a request for a decision about a child whose incarnation has ended."""
+        # `post` ignores the mailbox limit. Each child has to wait for its decision, which bounds these messages.
         self.context.cell_.mailbox.post(ChildDown(cell, cell.generation, exit_))
 
     def child_gone(self, cell: Cell) -> None:

@@ -1,5 +1,5 @@
-"""Actor statistics, metrics, logging, tracing and tree dumps.
+"""The public types for metrics, tracing and tree dumps.
 
-Unused features add no cost per message. Statistics and dumps read the counters that every cell already has. Tracing
-wraps handlers and mailboxes only in a system that has a tracer.
+Nothing here reads a `Cell`: `_core._inspection` takes the statistics and snapshots, and `_core._trace_hooks` calls the
+tracer. Unused features add no cost per message.
 """
