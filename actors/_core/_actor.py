@@ -25,6 +25,21 @@ class Actor(Generic[M_contra]):
     `Inbox`, so it can be spawned directly.
 
     Defining a subclass raises `HandlerMissing` if a declared message class has no handler.
+
+    Example::
+
+        class Increment(Request[int]): ...
+
+        class Counter(Actor[Increment]):
+            count = 0
+
+            @handles(Increment)
+            def increment(self, msg: Increment) -> int:
+                self.count += 1
+                return self.count
+
+        counter = await system.spawn(Counter)
+        assert await counter.ask(Increment()) == 1
     """
 
     mailbox: ClassVar[Mailbox] = Mailbox()

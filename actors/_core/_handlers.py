@@ -68,6 +68,19 @@ def handles(message_type: object, /) -> object:
     A `def` handler cannot suspend, so `ask` can run it inline when the actor is idle. An `async def` handler may await,
     and the next message waits until it returns. A handler for a `Request[R]` returns an `R` or `context.later(msg)`.
     Dispatch ignores the arguments of a generic class. Raises `TypeError` if `message_type` is not a class.
+
+    Example::
+
+        class Fetch(Request[str]): ...
+
+        class Fetcher(Actor[Fetch]):
+            @handles(Fetch)
+            async def fetch(self, msg: Fetch) -> str:
+                await trio.sleep(0.01)
+                return "done"
+
+        fetcher = await system.spawn(Fetcher)
+        assert await fetcher.ask(Fetch()) == "done"
     """
     members = union_members(message_type)
     if len(members) != 1 or runtime_class(members[0]) is None:

@@ -35,6 +35,21 @@ class Inbox(Generic[M_co]):
 
     There is a checkpoint at least once per time slice and whenever the mailbox is empty. It comes before a message is
     dequeued, so cancellation never loses one. A second concurrent reader gets `trio.BusyResourceError`.
+
+    Example::
+
+        class Total(Request[int]): ...
+
+        async def adder(inbox: Inbox[int | Total], total: int) -> None:
+            async for msg in inbox:
+                if isinstance(msg, Total):
+                    inbox.reply(msg, total)
+                else:
+                    total += msg
+
+        ref = await system.spawn(adder, 100)
+        ref.tell(5)
+        assert await ref.ask(Total()) == 105
     """
 
     __slots__ = ("_answered", "_cell", "_end", "_fresh", "_left", "_taken")

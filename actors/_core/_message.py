@@ -26,6 +26,19 @@ class Request(Generic[R]):
 
     Any object can be a message, but `ask` requires a `Request`. Sender and receiver share the object, so make messages
     immutable (`@attrs.frozen`). The class attributes below work on any message class.
+
+    Example::
+
+        @attrs.frozen
+        class Greet(Request[str]):
+            name: str
+
+        async def greeter(inbox: Inbox[Greet]) -> None:
+            async for msg in inbox:
+                inbox.reply(msg, f"Hello, {msg.name}!")
+
+        ref = await system.spawn(greeter)
+        assert await ref.ask(Greet("Ada")) == "Hello, Ada!"
     """
 
     __slots__ = ()
@@ -70,7 +83,25 @@ class Exit:
 
 @attrs.frozen(eq=False)
 class Terminated:
-    """Notification that a watched actor terminated. Delivered once per watch, ahead of ordinary messages."""
+    """Notification that a watched actor terminated. Delivered once per watch, ahead of ordinary messages.
+
+    Example::
+
+        async def worker(inbox: Inbox[str]) -> None:
+            async for msg in inbox:
+                print(msg)
+
+        async def monitor(inbox: Inbox[Terminated], ref: AnyRef, reasons: list[str]) -> None:
+            inbox.context.watch(ref)
+            reasons.append((await anext(inbox)).reason.kind)
+
+        reasons: list[str] = []
+        ref = await system.spawn(worker)
+        watcher = await system.spawn(monitor, ref, reasons)
+        await ref.kill()
+        await watcher.wait_stopped()
+        assert reasons == ["killed"]
+    """
 
     ref: AnyRef
     reason: Exit

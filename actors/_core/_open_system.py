@@ -114,6 +114,18 @@ async def open_system(
 
     Spawning during shutdown raises `SystemStopped`. If that exception leaves the block, it counts as a normal exit, so
     a signal during startup is not a failure.
+
+    Example::
+
+        async def collect(inbox: Inbox[str], seen: list[str]) -> None:
+            async for msg in inbox:
+                seen.append(msg)
+
+        seen: list[str] = []
+        async with open_system(shutdown_within=5) as system:
+            ref = await system.spawn(collect, seen)
+            ref.tell("hello")
+        assert seen == ["hello"]  # Leaving the block drained the mailbox.
     """
     shutdown_within = to_seconds(shutdown_within)
     require_trio("open_system")

@@ -66,6 +66,19 @@ class Ref(Generic[M_contra]):
 
     A ref stays valid across restarts, which `generation` counts. Use it only in its system's thread; other threads must
     go through `trio.from_thread`. Each actor has one ref, so refs compare by identity.
+
+    Example::
+
+        async def collect(inbox: Inbox[str], seen: list[str]) -> None:
+            async for msg in inbox:
+                seen.append(msg)
+
+        seen: list[str] = []
+        ref = await system.spawn(collect, seen)
+        ref.tell("a")  # never waits
+        await ref.send("b")  # waits if the mailbox is full
+        await ref.drain()
+        assert seen == ["a", "b"] and not ref.alive
     """
 
     __slots__ = ("__weakref__", "box_")

@@ -199,6 +199,21 @@ class DeferredReply(Generic[R]):
 
     The actor processes other messages in the meantime. If the `DeferredReply` is garbage collected without a reply, or
     the actor terminates, the ask raises `NoReply`. If the actor crashes and restarts, it raises `ActorCrashed`.
+
+    Example::
+
+        class Render(Request[str]): ...
+
+        async def render(reply: DeferredReply[str]) -> None:
+            await trio.sleep(0.01)  # Meanwhile, the actor takes other messages.
+            reply.set("done")
+
+        async def renderer(inbox: Inbox[Render]) -> None:
+            async for msg in inbox:
+                inbox.context.start_soon(render, inbox.context.later(msg))
+
+        ref = await system.spawn(renderer)
+        assert await ref.ask(Render()) == "done"
     """
 
     __slots__ = ("_ask",)

@@ -57,7 +57,18 @@ MAX_UNSEEN_FAILURES = 100
 
 @final
 class System(Spawner):
-    """An actor system, created by `open_system`. Actors spawned on it form the top level of its tree."""
+    """An actor system, created by `open_system`. Actors spawned on it form the top level of its tree.
+
+    Example::
+
+        async def worker(inbox: Inbox[str]) -> None:
+            async for msg in inbox:
+                print(msg)
+
+        ref = await system.spawn(worker, name="printer")
+        assert system.find("/printer", worker) is ref
+        assert [actor.path for actor in system.dump().actors] == ["/printer"]
+    """
 
     def __init__(
         self, service: ServiceContext, shutdown_within: float | timedelta, inline: bool,

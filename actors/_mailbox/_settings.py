@@ -75,6 +75,19 @@ class Mailbox:
 
     Only `wait` blocks. A dropped ask raises `MessageDropped`, and a dropped tell becomes a dead letter. Invalid
     settings raise `InvalidMailbox`.
+
+    Example::
+
+        async def collect(inbox: Inbox[str], seen: list[str]) -> None:
+            async for msg in inbox:
+                seen.append(msg)
+
+        seen: list[str] = []
+        ref = await system.spawn(collect, seen, mailbox=Mailbox(limit=2, policy="drop_oldest"))
+        for msg in ("a", "b", "c"):
+            ref.tell(msg)
+        await ref.drain()
+        assert seen == ["b", "c"]
     """
 
     limit: int = 1000

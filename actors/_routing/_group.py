@@ -45,6 +45,18 @@ class Group(Generic[M]):
 
     An actor can be in several groups, and can be remote. A member leaves automatically when it is asked to stop or
     terminates, but not when it restarts.
+
+    Example::
+
+        async def worker(inbox: Inbox[str]) -> None:
+            async for msg in inbox:
+                print(msg)
+
+        workers = Group[str]("workers")
+        for _ in range(3):
+            workers.join(await system.spawn(worker))
+        await workers.round_robin().send("to one member")
+        assert workers.broadcast("to all members") == 3
     """
 
     def __init__(self, name: str) -> None:
@@ -207,7 +219,21 @@ def _identity(ref: Ref[Any]) -> str:
 
 @final
 class Pool(Generic[M]):
-    """A worker pool, created by `System.pool`. Use it like a ref; the router picks a member for each message."""
+    """A worker pool, created by `System.pool`. Use it like a ref; the router picks a member for each message.
+
+    Example::
+
+        @attrs.frozen
+        class Square(Request[int]):
+            n: int
+
+        async def worker(inbox: Inbox[Square]) -> None:
+            async for msg in inbox:
+                inbox.reply(msg, msg.n**2)
+
+        pool = await system.pool(worker, size=4)
+        assert await pool.ask(Square(7)) == 49
+    """
 
     def __init__(self, name: str, supervision: Supervision, members: tuple[Ref[M], ...]) -> None:
         self.supervision = supervision

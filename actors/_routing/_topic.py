@@ -31,6 +31,20 @@ class Topic(Generic[T]):
 
     Any code with a reference to the topic can publish and subscribe. A subscription ends when its actor stops. Each
     subscriber's mailbox policy applies separately; messages that it does not accept are counted in `missed`.
+
+    Example::
+
+        async def collect(inbox: Inbox[str], seen: list[str]) -> None:
+            async for msg in inbox:
+                seen.append(msg)
+
+        seen: list[str] = []
+        ref = await system.spawn(collect, seen)
+        news = Topic[str]("news")
+        news.subscribe(ref)
+        assert news.publish("hello") == 1
+        await ref.drain()
+        assert seen == ["hello"]
     """
 
     def __init__(self, name: str) -> None:

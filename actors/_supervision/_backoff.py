@@ -21,6 +21,14 @@ class Backoff:
 
     With `jitter` (0 to 1), each delay is multiplied by a uniform random value between `1 - jitter` and `1 + jitter`,
     and is still capped at `max`. Invalid settings raise `InvalidBackoff`.
+
+    Example::
+
+        import random
+
+        backoff = Backoff(0.5, max=3)  # Use it as in one_for_one(backoff=backoff).
+        delays = [backoff.delay(attempt, random.Random()) for attempt in (1, 2, 3, 4)]
+        assert delays == [0.5, 1, 2, 3]
     """
 
     initial: float = attrs.field(converter=to_seconds)

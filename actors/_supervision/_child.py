@@ -34,6 +34,16 @@ class Child(Generic[M_contra]):
     to the previous one.
 
     Raises `InvalidStrategy`, `NameInvalid`, or `NotABody` for an `Actor` instance that is not temporary.
+
+    Example::
+
+        async def printer(inbox: Inbox[str], prefix: str) -> None:
+            async for msg in inbox:
+                print(prefix, msg)
+
+        child = Child(printer, "audit:", name="audit", restart="transient", shutdown=2)
+        supervision = await system.supervise(one_for_one(), child)
+        assert supervision.child("audit", printer).path == "/audit"
     """
 
     @overload

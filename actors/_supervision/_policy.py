@@ -83,6 +83,20 @@ def one_for_one(
     If more than `max_restarts` restarts would occur in any `within` seconds, the supervisor fails with
     `RestartLimitExceeded`; 0 allows none. `backoff` delays restarts. `on` maps exception classes to `"restart"`,
     `"stop"`, `"escalate"` or `"resume"`, and the most specific class wins.
+
+    Example::
+
+        async def parser(inbox: Inbox[str], numbers: list[int]) -> None:
+            async for text in inbox:
+                numbers.append(int(text))
+
+        numbers: list[int] = []
+        supervision = await system.supervise(one_for_one(max_restarts=3, within=5), Child(parser, numbers, name="p"))
+        ref = supervision.child("p", parser)
+        ref.tell("oops")  # crashes the actor, which restarts with the rest of its mailbox
+        ref.tell("42")
+        await ref.drain()
+        assert numbers == [42] and ref.generation == 2
     """
     return Strategy("one_for_one", max_restarts, within, backoff, on or {})
 

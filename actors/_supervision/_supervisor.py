@@ -112,6 +112,16 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
 
     Create one with `supervise`, or nest one with `Child(Supervisor, one_for_all(), Child(...), name="db")`. It fails
     with `RestartLimitExceeded` at the restart limit, or with a child's exception when it escalates.
+
+    Example::
+
+        async def worker(inbox: Inbox[str]) -> None:
+            async for msg in inbox:
+                print(msg)
+
+        reader, writer = Child(worker, name="reader"), Child(worker, name="writer")
+        await system.supervise(one_for_one(), Child(Supervisor, one_for_all(), reader, writer, name="db"))
+        assert system.find("/db/writer", worker).alive
     """
 
     interrupt_on_stop_: ClassVar[bool] = True

@@ -58,6 +58,24 @@ async def ask(
     This is faster than `call` for an idle actor with a `def` handler, which runs inline on the caller's stack. It is
     then outside any Trio task, so spawn the actor with `inline=False` if such a handler enters a cancel scope, calls
     `trio.lowlevel.current_task` or creates AnyIO objects. On Trio, this is `ref.ask(msg)`.
+
+    Example::
+
+        import asyncio
+        from actors import aio
+
+        class Ping(Request[str]): ...
+
+        async def responder(inbox: Inbox[Ping]) -> None:
+            async for msg in inbox:
+                inbox.reply(msg, "pong")
+
+        async def main() -> None:
+            async with aio.open_system() as system:
+                ref = await aio.call(system.spawn(responder))
+                assert await aio.ask(ref, Ping(), timeout=5) == "pong"
+
+        asyncio.run(main())
     """
     if request_id is not None:
         if isinstance(ref, Ref):

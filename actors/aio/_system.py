@@ -63,6 +63,21 @@ def lifespan(
     When the server shuts down, the actors drain first, so that they can still use what `setup` opened. Then `setup`
     resumes. Both steps share `shutdown_within`; if `setup` exceeds it, it is cancelled and `TimeoutError` is raised.
 
+    Example::
+
+        import asyncio, contextlib
+        from actors import aio
+
+        @contextlib.asynccontextmanager
+        async def setup(system: System):
+            yield {"system": system}  # Start actors before this line.
+
+        async def serve() -> None:  # what an ASGI server does with FastAPI(lifespan=aio.lifespan(setup))
+            async with aio.lifespan(setup, name="shop")(None) as state:
+                assert state["system"].name == "shop"
+
+        asyncio.run(serve())
+
     Args:
         setup: An `@asynccontextmanager` function that runs on Trio. It receives the system, starts actors, and yields.
             A mapping that it yields becomes `request.state`. An exception before the `yield` fails the server's start.

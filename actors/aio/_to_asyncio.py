@@ -34,6 +34,17 @@ async def call_asyncio(coroutine: Awaitable[T], /) -> T:
 
     Cancelling the caller cancels the task and waits for it. If the task completes anyway, its result is returned.
     Raises `RuntimeError` if something else cancels the task, and on a simulated host.
+
+    Example::
+
+        import asyncio
+        from actors import aio
+
+        async def fetch() -> str:  # asyncio code, such as a database driver
+            await asyncio.sleep(0.01)
+            return "row"
+
+        assert await aio.call_asyncio(fetch()) == "row"
     """
     check_awaitable(coroutine, "call_asyncio")
     if not trio.lowlevel.in_trio_task():

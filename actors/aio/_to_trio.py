@@ -80,6 +80,22 @@ async def call(coroutine: Awaitable[T], /) -> T:
 
     Cancelling the caller, for example with `asyncio.timeout`, cancels the coroutine and waits for its cleanup. If it
     completes anyway, its result is discarded; if it fails, its exception replaces `CancelledError`.
+
+    Example::
+
+        import asyncio
+        from actors import aio
+
+        async def worker(inbox: Inbox[str]) -> None:
+            async for msg in inbox:
+                print(msg)
+
+        async def main() -> None:
+            async with aio.open_system() as system:
+                ref = await aio.call(system.spawn(worker))
+                assert (await aio.call(ref.stop())).kind == "stopped"
+
+        asyncio.run(main())
     """
     check_awaitable(coroutine, "call")
     if in_trio_task():
