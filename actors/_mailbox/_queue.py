@@ -6,7 +6,7 @@ Invariants:
   abandoned ask is counted.
 - The control queue is read first, and the overflow policy never drops from it.
 - Blocked sends are admitted oldest first, in the same step that frees their space, so a new send cannot take it.
-- `waiter` is set only while the reader is parked, and every enqueue wakes the reader.
+- `waiter` is set only while the reader is parked, and the next message to arrive wakes it.
 - Once allocated, `data` is changed only in place, because the message loop caches it.
 - Only framework messages (`post`) and requeued ones (`put_first`, `put_back`) may exceed the limits. Refusing them
   would lose a termination notice or a message that was already accepted.
