@@ -7,7 +7,8 @@ Invariants:
 - `PartitionTable.valid_until` counts the TTL from before the renewal was sent, so it ends before others may evict this
   host. While a renewal is overdue, no turn starts, but none is cancelled.
 - A partition is taken only if it is free or its owner has expired. A live owner hands it over itself, after a drain.
-- A host evicts another only after a TTL of silence during which it could reach the store itself; see `observe`.
+- A host evicts another only after a TTL of silence. After an outage of its own it counts from zero, because the others
+  may have been locked out too; see `observe`.
 
 Design: Ownership is kept in the entity store, next to the data that it protects. A host that cannot reach the data
 therefore also loses its partitions. One store call renews this host, evicts expired ones, moves partitions, and returns
@@ -16,7 +17,7 @@ needs no recovery: the next result shows what happened.
 
 Hosts communicate through their `HostRecord`; links only make that faster. A host that cannot reach an owner lists the
 partition in `needs`, and the owner hands it over. This is slow but correct on any network. Two such hosts can wait for
-each other's partitions, so they also publish `waits`, and one turn of each cycle is rolled back.
+each other's partitions, so they also publish `waits`, and one host in each cycle rolls back its waiting turns.
 
 Balancing is optional work. A host gets a share only after `SETTLING_TIME`, so a short script moves no partitions for
 balance. A long turn postpones a drain, and a drain is called off when its reason disappears.

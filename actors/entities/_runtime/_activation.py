@@ -9,7 +9,7 @@ Invariants:
 - The serialized bytes are the state. Each turn gets a new state object, so an entity gives the same answers whether or
   not it left memory between two messages.
 - A turn starts only before `PartitionTable.valid_until`, while no other host can have taken the partition.
-- If a turn does not commit, the activation closes. It is never repaired; the next one loads from the store.
+- If the committer gives up on a turn, the activation closes. It is never repaired; the next one loads from the store.
 
 Design: The actor passes a finished turn to the `GroupCommitter` and starts the next without waiting, so many turns of
 one busy key share a commit. A handler that asks another entity could reveal uncommitted state, so that ask first calls

@@ -5,7 +5,7 @@ Invariants:
 - Higher priorities go first, producers alternate by weight, and each producer's messages stay in order. A failed
   message returns to its position, or waits for its nack delay.
 - A message is delivered only if its number is below its producer's stored high-water mark, `Offsets.handed`. So after a
-  crash, a message at or above the mark is known not to have been delivered.
+  crash, a message at or above the mark is known not to have been in flight.
 - A crash makes a dead letter only of a message that was running in isolation.
 
 Design: `Backlog` decides deliveries and settlements. Its `BatchIndex` knows the producers and their batches, its
@@ -231,7 +231,7 @@ class Backlog:
         """Finish a message in flight."""
         self.acked += 1
         self._done(item)
-        self._end_delivery(item)  # afterward, so that no commit ends a suspect's start without its ack
+        self._end_delivery(item)  # afterward, so that `is_written` of a suspect covers its ack
 
     def nack(
         self, item: UnackedMessage, now: float, delay: float = 0.0, error: str = "", *, is_final: bool = False

@@ -11,8 +11,8 @@ Invariants:
 
 Design: `OffsetWriter` has at most one offset transaction outstanding, and everything settled meanwhile joins the next.
 After a store error it sends the same transaction again. If the compare then fails and the freed counter has a new
-revision and the value that this transaction writes, an earlier attempt was applied. If the counter is unchanged, only
-the compares of a move have failed, and the changes return to the `SettlementLog` to be planned again.
+revision and the value that this transaction writes, an earlier attempt was applied. If the counter and the owner key
+are unchanged, a move's compares have failed, and the changes return to the `SettlementLog` to be planned again.
 
 `MovePlanner` adds the writes for messages that go to another consumer, or that wait for a retry in a new batch.
 `DeadLetterLimit` drops surplus dead letters afterward, in transactions of its own. All consumers of a channel share the
