@@ -29,7 +29,15 @@ async def test_full_channel_is_logged_every_30_seconds_while_a_put_waits(a, capl
             nursery.cancel_scope.cancel()
         await trio.sleep(100)
     assert len(warnings(caplog)) == 2
-    for part in ("'jobs'", "30 s", "is full", "capacity=2", "capacity_bytes=900", "ChannelClient.configure", "deadlock"):
+    for part in (
+        "'jobs'",
+        "30 s",
+        "is full",
+        "capacity=2",
+        "capacity_bytes=900",
+        "ChannelClient.configure",
+        "deadlock",
+    ):
         assert part in warning
 
 
