@@ -75,7 +75,7 @@ def is_used(page, name):
     blocks = [
         block for each in (TUTORIAL if page in TUTORIAL else [page]) for block in BLOCK.finditer(each.read_text())
     ]
-    stem = Path(name).stem
+    stem = Path(Path(name).parts[0]).stem  # a framework may load the modules of a package by convention
     used = re.compile(r"\bpytest\b" if stem.startswith("test_") or stem in ("conftest", "pytest") else rf"\b{stem}\b")
     return any(used.search(block["text"]) for block in blocks if name not in (block["before"] or ""))
 
