@@ -435,6 +435,10 @@ class RestartLimitExceeded(ActorError, ExceptionGroup[Exception]):
         self.within = within
         self.omitted = omitted
 
+    def __reduce__(self) -> tuple[object, ...]:
+        arguments = self.supervisor, self.max_restarts, self.within, self.exceptions, self.omitted
+        return type(self), arguments, vars(self)
+
     @classmethod
     def flat(cls, supervisor: str, max_restarts: int, within: float, causes: Iterable[Exception]) -> Self:
         """Create the error, replacing each cause that is or contains a `RestartLimitExceeded` with its members.

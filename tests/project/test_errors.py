@@ -66,6 +66,12 @@ def test_every_error_class_can_be_pickled_by_name():
     assert pickle.loads(pickle.dumps(errors)) == errors
 
 
+def test_restart_limit_error_can_be_pickled():
+    error = actors.RestartLimitExceeded("/workers", 3, 5.0, [KeyError("x")], 2)
+    copy = pickle.loads(pickle.dumps(error))
+    assert (repr(copy), vars(copy)) == (repr(error), vars(error))
+
+
 def test_traceback_has_the_public_path_of_an_error_that_was_never_imported():
     program = "from actors import Backoff; Backoff(initial=-1)"
     done = subprocess.run([sys.executable, "-c", program], cwd=ROOT, capture_output=True, text=True, check=False)
