@@ -43,18 +43,18 @@ class Tally:
         self.redelivered += message.deliveries > 1
 
 
-async def produce(kv: ChannelClient, name: str, count: int, tally: Tally) -> None:
+async def produce(client: ChannelClient, name: str, count: int, tally: Tally) -> None:
     """Put numbered messages."""
-    async with kv.producer("frames", ttl=TTL, retention=RETENTION) as frames:
+    async with client.producer("frames", ttl=TTL, retention=RETENTION) as frames:
         for number in range(count):
             payload = f"{name} {number}".encode()
             await frames.put(payload)
             tally.put.add(payload)
 
 
-async def consume(kv: ChannelClient, name: str, tally: Tally) -> None:
+async def consume(client: ChannelClient, name: str, tally: Tally) -> None:
     """Process messages until cancelled."""
-    async with kv.consumer("frames", ttl=TTL, retention=RETENTION) as frames:
+    async with client.consumer("frames", ttl=TTL, retention=RETENTION) as frames:
         async for message in frames:
             tally.record(name, message)
             await message.ack()
@@ -63,10 +63,10 @@ async def consume(kv: ChannelClient, name: str, tally: Tally) -> None:
 async def crash(store: MemoryStore, payloads: MemoryPayloads, tally: Tally, after: int) -> None:
     """Process `after` messages, then lose the connection with more in flight."""
     name = CONSUMERS[0]
-    client = store.client(name)
+    connection = store.client(name)
     async with (
-        open_channels(client, payload=payloads, instance=name) as kv,
-        kv.consumer("frames", ttl=TTL, retention=RETENTION) as frames,
+        open_channels(connection, payload=payloads, instance=name) as client,
+        client.consumer("frames", ttl=TTL, retention=RETENTION) as frames,
     ):
         while tally.by[name] < after:
             message = await frames.get()
@@ -74,7 +74,7 @@ async def crash(store: MemoryStore, payloads: MemoryPayloads, tally: Tally, afte
             await message.ack()
         await frames.flush()
         held = await frames.get_many(20)
-        client.partition()  # the store gets no further acks or lease renewals
+        connection.partition()  # the store gets no further acks or lease renewals
         print(f"{name} processed {tally.by[name]} messages, and died with {len(held)} in flight")
 
 
@@ -83,13 +83,13 @@ async def show(count: int) -> bool:
     tally = Tally()
     store, payloads = MemoryStore(), MemoryPayloads()
     print(f"{len(PRODUCERS)} producers put {count} messages each, {len(CONSUMERS)} consumers share them")
-    async with open_channels(store, payload=payloads, instance="main") as kv, trio.open_nursery() as nursery:
+    async with open_channels(store, payload=payloads, instance="main") as client, trio.open_nursery() as nursery:
         for name in CONSUMERS[1:]:
-            nursery.start_soon(consume, kv, name, tally)
+            nursery.start_soon(consume, client, name, tally)
         nursery.start_soon(crash, store, payloads, tally, count // 10)
         async with trio.open_nursery() as producing:
             for name in PRODUCERS:
-                producing.start_soon(produce, kv, name, count, tally)
+                producing.start_soon(produce, client, name, count, tally)
         while tally.done.keys() != tally.put:  # noqa: ASYNC110 (the consumers run until cancelled)
             await trio.sleep(0.05)
         nursery.cancel_scope.cancel()

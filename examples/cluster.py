@@ -39,9 +39,9 @@ FRAME_SIZE = 20_000
 # ---------------------------------------------------------------- the processes
 
 
-async def produce(kv: ChannelClient, name: str) -> None:
+async def produce(client: ChannelClient, name: str) -> None:
     """Put frames until cancelled, and print the id of each stored frame."""
-    async with kv.producer("frames", ttl=TTL, retention=RETENTION, capacity=200) as frames:
+    async with client.producer("frames", ttl=TTL, retention=RETENTION, capacity=200) as frames:
         number = 0
         while True:
             await frames.put(b"x" * FRAME_SIZE, headers={"id": f"{name}/{number}"})
@@ -50,9 +50,9 @@ async def produce(kv: ChannelClient, name: str) -> None:
             await trio.sleep(0.01)
 
 
-async def consume(kv: ChannelClient) -> None:
+async def consume(client: ChannelClient) -> None:
     """Process frames until cancelled, and print the id of each."""
-    async with kv.consumer("frames", ttl=TTL, retention=RETENTION, capacity=200) as frames:
+    async with client.consumer("frames", ttl=TTL, retention=RETENTION, capacity=200) as frames:
         async for message in frames:
             print("done", message.headers["id"], flush=True)
             await message.ack()
@@ -61,14 +61,14 @@ async def consume(kv: ChannelClient) -> None:
 async def work(options: argparse.Namespace) -> None:
     """Run a worker process until SIGTERM."""
     async with (
-        open_channels(options.store, payload=options.payload, instance=options.name, limits=LIMITS) as kv,
+        open_channels(options.store, payload=options.payload, instance=options.name, limits=LIMITS) as client,
         trio.open_nursery() as nursery,
     ):
         with trio.open_signal_receiver(signal.SIGTERM) as signals:
             if options.role == "producer":
-                nursery.start_soon(produce, kv, options.name)
+                nursery.start_soon(produce, client, options.name)
             else:
-                nursery.start_soon(consume, kv)
+                nursery.start_soon(consume, client)
             async for _ in signals:
                 nursery.cancel_scope.cancel()
                 break
@@ -132,13 +132,13 @@ class Worker:
 # ---------------------------------------------------------------- the scenario
 
 
-async def table(kv: ChannelClient, frames: Frames) -> None:
+async def table(client: ChannelClient, frames: Frames) -> None:
     """Print the channel's status every second."""
     print(f"{'s':>5}  {'producers':<14}{'consumers':<14}{'waiting':>8}{'unacked':>9}{'put':>8}{'done':>8}")
     began = trio.current_time()
     while True:
         with suppress(ChannelNotFound):  # no worker has created it yet
-            seen = await kv.channel("frames")
+            seen = await client.channel("frames")
             print(
                 f"{trio.current_time() - began:5.1f}  {_row(seen)}{len(frames.put):>8}{len(frames.done):>8}", flush=True
             )
@@ -155,10 +155,10 @@ async def run_scenario(urls: tuple[str, str], count: int) -> bool:
     """Kill and replace a consumer and a producer. Return True if no frame was lost."""
     frames = Frames()
     async with (
-        open_channels(urls[0], payload=urls[1], instance="table", limits=LIMITS) as kv,
+        open_channels(urls[0], payload=urls[1], instance="table", limits=LIMITS) as client,
         trio.open_nursery() as nursery,
     ):
-        nursery.start_soon(table, kv, frames)
+        nursery.start_soon(table, client, frames)
         names = iter(f"{letter}{number}" for number in range(1, 100) for letter in "pc")
         workers = [
             await Worker.start(nursery, next(names), role, urls, frames) for role in ("producer", "consumer") * 2
@@ -175,7 +175,7 @@ async def run_scenario(urls: tuple[str, str], count: int) -> bool:
             if worker.role == "producer" and worker.process.poll() is None:
                 worker.process.terminate()
         with trio.move_on_after(30):
-            while frames.put - frames.done or (await kv.channel("frames")).messages:  # noqa: ASYNC110 (as above)
+            while frames.put - frames.done or (await client.channel("frames")).messages:  # noqa: ASYNC110 (as above)
                 await trio.sleep(0.2)
         nursery.cancel_scope.cancel()
     lost = frames.put - frames.done

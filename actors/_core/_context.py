@@ -190,12 +190,12 @@ class ActorContext(Spawner, Generic[M_contra]):
         actor, `MessageRefused`) if this actor does not accept the message.
         """
         self.cell_.check_thread()
-        links_of(self.cell_).watch(ref.box_.cell, as_)
+        links_of(self.cell_).watch(ref.mailbox_.cell, as_)
 
     def unwatch(self, ref: AnyRef, /) -> None:
         """Stop watching `ref`, and discard its termination message if that is already queued."""
         self.cell_.check_thread()
-        links_of(self.cell_).unwatch(ref.box_.cell)
+        links_of(self.cell_).unwatch(ref.mailbox_.cell)
 
     @overload
     def send_after(self, delay: float | timedelta, msg: M_contra, /) -> Timer: ...
@@ -208,7 +208,7 @@ class ActorContext(Spawner, Generic[M_contra]):
         Raises `TimerInvalid` for a negative delay, and `TooManyTimers` at the limit of 10,000 per actor.
         """
         cell = self.cell_
-        return cell.system.timers.start(cell, cell if to is None else to.box_.cell, msg, delay)
+        return cell.system.timers.start(cell, cell if to is None else to.mailbox_.cell, msg, delay)
 
     @overload
     def send_every(
@@ -251,7 +251,7 @@ class ActorContext(Spawner, Generic[M_contra]):
         first = to_optional_seconds(first)
         cell = self.cell_
         delay = period if first is None else first
-        return cell.system.timers.start(cell, cell if to is None else to.box_.cell, msg, delay, period, mode)
+        return cell.system.timers.start(cell, cell if to is None else to.mailbox_.cell, msg, delay, period, mode)
 
     def start_soon(
         self, fn: Callable[[*Ts], Awaitable[object]], /, *args: *Ts, name: str | None = None

@@ -56,13 +56,13 @@ class DeadLetters:
         """
         if ref.alive and ref not in self._subscribers:
             self._subscribers[ref] = None
-            links_of(ref.box_.cell).exit_callbacks.append(self._remove)
+            links_of(ref.mailbox_.cell).exit_callbacks.append(self._remove)
 
     def unsubscribe(self, ref: Ref[DeadLetter], /) -> None:
         """Stop sending dead letters to `ref`."""
         if ref in self._subscribers:
             del self._subscribers[ref]
-            links_of(ref.box_.cell).exit_callbacks.remove(self._remove)
+            links_of(ref.mailbox_.cell).exit_callbacks.remove(self._remove)
 
     def _remove(self, cell: Cell) -> None:
         self._subscribers.pop(cell.ref, None)
@@ -79,8 +79,8 @@ class DeadLetters:
         if isinstance(message, DeadLetter):
             return  # avoid an infinite loop
         for ref in tuple(self._subscribers):
-            if ref.box_.cell is not recipient:
-                ref.box_.offer_quietly((letter, None, None))
+            if ref.mailbox_.cell is not recipient:
+                ref.mailbox_.offer_quietly((letter, None, None))
 
     def _warn(self, path: str, message_type: type[object]) -> None:
         """Log a refused message, which indicates a programming error, once per message class."""

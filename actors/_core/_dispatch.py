@@ -139,7 +139,7 @@ def try_ask_inline(ref: Ref[M], msg: Asked[M, R]) -> R | None:
     Call this in the system's thread, for a handler that neither stashes nor defers. The caller is responsible for
     yielding to the scheduler. Raises `ActorCrashed`.
     """
-    box = ref.box_
+    box = ref.mailbox_
     handler = None if box.waiter is None else box.inline.get(type(msg))
     if handler is None:
         return None

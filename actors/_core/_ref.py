@@ -81,10 +81,10 @@ class Ref(Generic[M_contra]):
         assert seen == ["a", "b"] and not ref.alive
     """
 
-    __slots__ = ("__weakref__", "box_")
+    __slots__ = ("__weakref__", "mailbox_")
 
     def __init__(self, box: MessageQueue, /) -> None:
-        self.box_: MessageQueue = box
+        self.mailbox_: MessageQueue = box
 
     def __repr__(self) -> str:
         return f"<Ref {self.path}>"
@@ -92,27 +92,27 @@ class Ref(Generic[M_contra]):
     @property
     def name(self) -> str:
         """The actor's name, unique among its siblings."""
-        return self.box_.cell.name
+        return self.mailbox_.cell.name
 
     @property
     def path(self) -> str:
         """The actor's absolute path, such as `/bank/alice`."""
-        return self.box_.cell.path
+        return self.mailbox_.cell.path
 
     @property
     def generation(self) -> int:
         """The incarnation number: 1 after the first start, incremented by each restart."""
-        return self.box_.cell.generation
+        return self.mailbox_.cell.generation
 
     @property
     def alive(self) -> bool:
         """Whether the actor has not terminated. True during a restart."""
-        return self.box_.cell.exit is None
+        return self.mailbox_.cell.exit is None
 
     @property
     def depth(self) -> int:
         """The number of messages in the actor's mailbox."""
-        return self.box_.depth
+        return self.mailbox_.depth
 
     def tell(self, msg: M_contra, /) -> None:
         """Send `msg` without waiting (fire and forget). Never blocks and never runs the handler.
@@ -120,7 +120,7 @@ class Ref(Generic[M_contra]):
         If the actor is stopping or has terminated, the message becomes a dead letter. Raises `MailboxFull` if the
         mailbox is full and its policy does not drop a message, and `WrongThread` outside the system's thread.
         """
-        box = self.box_
+        box = self.mailbox_
         data = box.data
         # The fast path: there is space, no bookkeeping, and the class is known not to be a control message.
         if len(data) < box.fast_path_limit and type(msg) in box.data_types and box.slice.thread == get_ident():
@@ -134,7 +134,7 @@ class Ref(Generic[M_contra]):
 
     def tell_quietly_(self, msg: M_contra, /) -> bool:
         """Like `tell`, but return False if the mailbox is full or closed."""
-        return self.box_.offer_quietly((msg, current_cell(), None))
+        return self.mailbox_.offer_quietly((msg, current_cell(), None))
 
     async def send(self, msg: M_contra, /) -> None:
         """Send `msg` with backpressure: under the `wait` policy, block until the mailbox has space.
@@ -145,7 +145,7 @@ class Ref(Generic[M_contra]):
         Raises `ActorStopped` if the actor is stopping or stops during the wait, `MailboxFull` under the `reject`
         policy, and `AskCycle` if the mailbox is full and the receiver is waiting for the sender.
         """
-        await self.box_.send((msg, current_cell(), None))
+        await self.mailbox_.send((msg, current_cell(), None))
 
     async def ask(self, msg: Asked[M_contra, R], /, *, timeout: float | timedelta | None = None) -> R:  # noqa: ASYNC109
         """Send a request and return the reply.
@@ -172,7 +172,7 @@ class Ref(Generic[M_contra]):
         - `NoReply`: the actor finished with it without replying.
         - `AskCycle`: waiting would deadlock.
         """
-        box = self.box_
+        box = self.mailbox_
         cell = box.cell
         if timeout is None:
             expires_at = inf
@@ -244,7 +244,7 @@ class Ref(Generic[M_contra]):
 
     async def _ask_deferred(self) -> Any:
         """Wait for the reply to a message that an inline handler stashed or deferred."""
-        ask = take_inline_ask(self.box_.cell)
+        ask = take_inline_ask(self.mailbox_.cell)
         asks = begin_ask(ask.sender, ask, False) if ask.sender is not None else None
         try:
             return await ask.wait()
@@ -254,7 +254,7 @@ class Ref(Generic[M_contra]):
 
     def _enqueue(self, ask: Ask) -> None:
         item = (ask.message, ask.sender, ask)
-        box = self.box_
+        box = self.mailbox_
         if len(box.data) < box.fast_path_limit and type(ask.message) in box.data_types:
             waiter = box.waiter
             if waiter is not None:
@@ -295,7 +295,7 @@ class Ref(Generic[M_contra]):
         return exit_
 
     async def _wait_ended(self, operation: str) -> Exit:
-        cell = self.box_.cell
+        cell = self.mailbox_.cell
         try:
             with TrackedWait(lambda: stop_edges(cell)):
                 return await cell.wait_ended()
@@ -305,20 +305,20 @@ class Ref(Generic[M_contra]):
     async def _end(self, mode: Any) -> Exit:
         operation = f"{mode}()"
         self._refuse_deadlock(operation)
-        cell = self.box_.cell
+        cell = self.mailbox_.cell
         cell.end(mode)
         # Only an actor can be part of a deadlock.
         exit_ = await (cell.wait_ended() if current_cell() is None else self._wait_ended(operation))
-        self.box_.slice.renew()
+        self.mailbox_.slice.renew()
         return exit_
 
     def _refuse_deadlock(self, operation: str) -> None:
         if self.alive:
-            self.box_.cell.check_thread()
+            self.mailbox_.cell.check_thread()
         here: Cell | None = current_cell()
         if here is None or not owns_task(here, current_task()):
             return
-        if here is self.box_.cell or _is_below(here, self.box_.cell):
+        if here is self.mailbox_.cell or _is_below(here, self.mailbox_.cell):
             raise WouldDeadlock(self.path, operation)
 
 

@@ -213,7 +213,7 @@ def _begin_early(cell: Cell, needs: Iterable[AnyRef], group: TaskGroup) -> None:
 
 def _enter_tree(cell: Cell, needs: Iterable[AnyRef], group: TaskGroup) -> None:
     if needs:
-        declare_needs(cell, tuple(ref.box_.cell for ref in needs))
+        declare_needs(cell, tuple(ref.mailbox_.cell for ref in needs))
     cell.namespace.take(cell)
     group.adopt(cell, run, cell)
     if cell.generation and cell.system.census is not None:

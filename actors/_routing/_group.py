@@ -70,17 +70,17 @@ class Group(Generic[M]):
 
     def join(self, ref: Ref[M], /) -> None:
         """Add `ref` to the group. Does nothing if it is already a member or is stopping."""
-        if ref not in self._joined and not ref.box_.cell.is_leaving:
+        if ref not in self._joined and not ref.mailbox_.cell.is_leaving:
             self._joined[ref] = None
             self._members = None
-            links_of(ref.box_.cell).groups.append(self.left_)
+            links_of(ref.mailbox_.cell).groups.append(self.left_)
             self.backpressure_.wake()
 
     def leave(self, ref: Ref[M], /) -> bool:
         """Remove `ref` from the group. Return False if it was not a member."""
         if ref not in self._joined:
             return False
-        links_of(ref.box_.cell).groups.remove(self.left_)
+        links_of(ref.mailbox_.cell).groups.remove(self.left_)
         self.left_(ref)
         return True
 
@@ -147,14 +147,14 @@ class Router(Generic[M]):
         if not members:
             raise NoMembers(self.group.name)
         ref = self._route.pick(msg, members)
-        return ref if ref.box_.is_available and not ref.box_.closed else self._pick_alternative(ref, msg)
+        return ref if ref.mailbox_.is_available and not ref.mailbox_.closed else self._pick_alternative(ref, msg)
 
     def _pick_alternative(self, ref: Ref[M], msg: object) -> Ref[M]:
         """Return the best replacement for the unavailable member `ref`, or `ref` if there is none."""
         members = self.group.members
-        if self._may_skip and not ref.box_.is_available:
-            others = tuple(member for member in members if member.box_.is_available) or tuple(
-                member for member in members if member.box_.has_space
+        if self._may_skip and not ref.mailbox_.is_available:
+            others = tuple(member for member in members if member.mailbox_.is_available) or tuple(
+                member for member in members if member.mailbox_.has_space
             )
             if others and isinstance(self._route, RoundRobin):
                 usable = set(others)
@@ -162,8 +162,8 @@ class Router(Generic[M]):
                     ref = self._route.pick(msg, members)
             elif others:
                 ref = self._route.pick(msg, others)
-        if ref.box_.closed:  # it stopped itself and is about to restart
-            others = tuple(member for member in members if not member.box_.closed)
+        if ref.mailbox_.closed:  # it stopped itself and is about to restart
+            others = tuple(member for member in members if not member.mailbox_.closed)
             if others:
                 ref = self._route.pick(msg, others)
         return ref
@@ -179,16 +179,16 @@ class Router(Generic[M]):
         if not members:
             raise NoMembers(self.group.name)
         ref = self._route.pick(msg, members)
-        if not ref.box_.is_available or ref.box_.closed:
+        if not ref.mailbox_.is_available or ref.mailbox_.closed:
             ref = self._pick_alternative(ref, msg)
-            if not ref.box_.is_available and self._should_wait(ref, msg):
+            if not ref.mailbox_.is_available and self._should_wait(ref, msg):
                 ref = await self.group.backpressure_.wait_for_member() or ref
-        await ref.box_.send((msg, current_cell(), None))  # `Ref.send`, inlined to save a coroutine
+        await ref.mailbox_.send((msg, current_cell(), None))  # `Ref.send`, inlined to save a coroutine
 
     async def ask(self, msg: Asked[M, R], /, *, timeout: float | timedelta | None = None) -> R:  # noqa: ASYNC109
         """See `Ref.ask`. `timeout` includes the wait for an available member."""
         ref = self.pick(msg)
-        if not ref.box_.is_available and self._should_wait(ref, msg):
+        if not ref.mailbox_.is_available and self._should_wait(ref, msg):
             with trio.move_on_after(inf if timeout is None else check_timeout(timeout)) as scope:
                 ref = await self.group.backpressure_.wait_for_member() or ref
             if scope.cancelled_caught:
@@ -197,22 +197,22 @@ class Router(Generic[M]):
         return await ref.ask(msg, timeout=timeout)
 
     def _should_wait(self, picked: Ref[M], msg: object) -> bool:
-        box = picked.box_
+        box = picked.mailbox_
         if not self._may_skip or box.spec.policy != "wait" or box.is_control[type(msg)]:
             return False
         box.cell.check_thread()
         if box.has_space or box.closed:
-            return any(member.box_.is_running for member in self.group.members)
+            return any(member.mailbox_.is_running for member in self.group.members)
         return True
 
 
 def _load(ref: Ref[Any]) -> int:
-    return ref.box_.cell.load()
+    return ref.mailbox_.cell.load()
 
 
 def _identity(ref: Ref[Any]) -> str:
     """Return the node-qualified path, which is the same in every process."""
-    cell = ref.box_.cell
+    cell = ref.mailbox_.cell
     path, node = cell.path, cell.system.node_id
     return path if not node or path.startswith("//") else f"//{node}{path}"
 
@@ -304,11 +304,11 @@ class GroupBackpressure:
         retries = 0
         while members := self._group.members:
             for ref in members:
-                if ref.box_.is_available:
+                if ref.mailbox_.is_available:
                     return ref
             for ref in members:
                 if ref not in self._watched:
-                    if retries >= MAX_RETRIES and ref.box_.is_running:
+                    if retries >= MAX_RETRIES and ref.mailbox_.is_running:
                         return ref
                     self._watch(ref)
             self._changed = trio.Event()
@@ -322,13 +322,13 @@ class GroupBackpressure:
             self.wake()
 
         self._watched.add(ref)
-        ref.box_.watch_space(notify)
+        ref.mailbox_.watch_space(notify)
 
     def _edges(self) -> list[Edge]:
         members = self._group.members
-        if not members or any(ref.box_.is_available for ref in members):
+        if not members or any(ref.mailbox_.is_available for ref in members):
             return []
-        return [tuple(ref.box_.cell for ref in members)]
+        return [tuple(ref.mailbox_.cell for ref in members)]
 
 
 class Route(Protocol[M_contra, T]):

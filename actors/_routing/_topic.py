@@ -65,19 +65,19 @@ class Topic(Generic[T]):
             subscriber.report_lag = True
 
     def _subscribe(self, ref: Ref[Any]) -> _Subscriber | None:
-        if ref.box_.cell.is_leaving:
+        if ref.mailbox_.cell.is_leaving:
             return None
         subscriber = self._subscribers.get(ref)
         if subscriber is None:
             subscriber = self._subscribers[ref] = _Subscriber()
-            links_of(ref.box_.cell).groups.append(self._forget)
+            links_of(ref.mailbox_.cell).groups.append(self._forget)
         return subscriber
 
     def unsubscribe(self, ref: Ref[T], /) -> bool:
         """Unsubscribe `ref`. Return False if it was not subscribed."""
         if ref not in self._subscribers:
             return False
-        links_of(ref.box_.cell).groups.remove(self._forget)
+        links_of(ref.mailbox_.cell).groups.remove(self._forget)
         self._forget(ref)
         return True
 
@@ -99,7 +99,7 @@ class Topic(Generic[T]):
         accepted = 0
         sender = current_cell()
         for ref, subscriber in tuple(self._subscribers.items()):
-            box = ref.box_
+            box = ref.mailbox_
             caught_up = not (subscriber.missed and subscriber.report_lag) or self._report_lag(box, subscriber, sender)
             if caught_up and box.offer_quietly((msg, sender, None)):
                 accepted += 1

@@ -83,9 +83,9 @@ async def ask(
         return await call(ref.ask(msg, request_id=request_id, timeout=timeout))
     if in_trio_task():
         return await ref.ask(msg, timeout=timeout)
-    if type(ref) is not Ref or ref.box_.slice.thread != get_ident() or current_cell() is not None:
+    if type(ref) is not Ref or ref.mailbox_.slice.thread != get_ident() or current_cell() is not None:
         return await call(ref.ask(msg, timeout=timeout))
-    box = ref.box_
+    box = ref.mailbox_
     cell = box.cell
     seconds = inf if timeout is None else check_timeout(timeout)
     expires_at = cell.system.clock_() + seconds

@@ -112,7 +112,7 @@ class BridgedRef(Ref[M]):
     __slots__ = ("_bridge", "_ref")
 
     def __init__(self, ref: Ref[M], bridge: Bridge, /) -> None:
-        super().__init__(ref.box_)
+        super().__init__(ref.mailbox_)
         self._ref = ref
         self._bridge = bridge
 

@@ -129,5 +129,5 @@ class EntityHost(Actor[Never]):
 
 async def _require(child: AnyRef) -> None:
     """Crash the host, so that it is restarted, if someone else stops `child`."""
-    exit_ = await child.box_.cell.wait_ended()
+    exit_ = await child.mailbox_.cell.wait_ended()
     raise ActorStopped(child.path, exit_)

@@ -92,7 +92,7 @@ class ChannelClient:
         self.figures: ClientCounters = ClientCounters()
         """The counters of its producers and consumers, for `ChannelMetrics`."""
         self._inspector: ChannelInspector = ChannelInspector(stores.control, stores.cluster, stores.clock.now)
-        self._system = supervision.ref.box_.cell.system
+        self._system = supervision.ref.mailbox_.cell.system
         self._subscribers: WeakSet[ConsumerEngine] = WeakSet()
         self.workers_: EndpointRegistry = EndpointRegistry(stores.instance)  # drained before the consumers close
         supervision.before_stop_(self._outlast_users)

@@ -74,7 +74,7 @@ class ChannelDiffers(ChannelError):
     def __str__(self) -> str:
         change = f"{self.setting}={self.asked!r}"
         remedy = (
-            f"change it with `await kv.configure(channel, {change})` or "
+            f"change it with `await client.configure(channel, {change})` or "
             f"`tenure channels URL CHANNEL --set {self.setting}={self.asked}`"
         )
         if self.setting in ("kind", "scope"):
@@ -225,7 +225,7 @@ class NoMessage(ChannelError):
         if self.id is not None:
             return (
                 f"Channel {self.channel} has no dead letter with id {self.id!r}; it may have been redriven, deleted or "
-                "dropped. List them with `await kv.dead_letters(channel)` or "
+                "dropped. List them with `await client.dead_letters(channel)` or "
                 "`tenure channels URL CHANNEL --dead-letters`."
             )
         return f"No message is available in channel {self.channel}. Use `await get()` to wait for one."

@@ -149,7 +149,7 @@ class Node:
         `takes` restricts the message classes that peers may send. By default, they may send any that the actor accepts.
         Raises `NameExported` if the name is in use.
         """
-        body = ref.box_.cell.body
+        body = ref.mailbox_.cell.body
         self._types.learn(body.factory, body.implementation)
         if takes is not None:
             takes = self._types.add(takes)
@@ -161,8 +161,8 @@ class Node:
         By default, they can only reply to its requests. Call this before the actor sends its first remote message.
         """
         takes = self._types.add(takes)
-        if ref.box_.cell.exit is None:
-            self._local.export_table.open(ref.box_.cell, takes)
+        if ref.mailbox_.cell.exit is None:
+            self._local.export_table.open(ref.mailbox_.cell, takes)
 
     def allow(self, body: Callable[..., object]) -> None:
         """Let peers with the `spawn` grant start actors of the type `body`.

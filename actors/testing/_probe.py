@@ -151,7 +151,7 @@ class Probe(Generic[M]):
 
     def watch(self, ref: AnyRef, /) -> None:
         """Watch `ref`, for a later call of `expect_terminated`."""
-        links_of(self.context.cell_).watch(ref.box_.cell, None)
+        links_of(self.context.cell_).watch(ref.mailbox_.cell, None)
 
     async def expect_terminated(self, ref: AnyRef, /, *, within: float | timedelta = DEFAULT_TIMEOUT) -> Exit:
         """Wait for the actor to terminate, and return its `Exit`. Calls `watch` if needed."""

@@ -173,7 +173,7 @@ async def busy(ref: Ref[Any]) -> trio.Event:
 
 def cell_of(ref: Ref[Any]) -> Cell:
     """Return the actor's internal state."""
-    return ref.box_.cell
+    return ref.mailbox_.cell
 
 
 async def outcome_of(call: Any, *args: Any) -> Any:

@@ -283,7 +283,7 @@ def test_simulated_accepts_a_decorated_test(kind):
 async def test_partials_keep_the_name_mailbox_and_message_classes():
     async with open_test_system() as system:
         actor = await system.spawn(nested_partial(Doubler))
-        assert (actor.path, actor.box_.cell.mailbox.spec.limit) == ("/Doubler-1", 7)
+        assert (actor.path, actor.mailbox_.cell.mailbox.spec.limit) == ("/Doubler-1", 7)
         for wrap in nested_partial, without_wraps:
             with pytest.raises(MessageRefused):
                 await (await system.spawn(wrap(doubler))).ask(Request())

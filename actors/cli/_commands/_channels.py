@@ -16,7 +16,7 @@ from lifecycle._util._parse import normalize_url
 if TYPE_CHECKING:
     from actors.mq import ChannelSnapshot
 
-EMBEDDED = "an embedded store is private to its process; inspect it there with `await kv.channels()`"
+EMBEDDED = "an embedded store is private to its process; inspect it there with `await client.channels()`"
 
 
 DESCRIPTION = """\
@@ -209,8 +209,8 @@ async def _list_dead_letters(
 
     from ._channels_dead_letters import DEFAULT_LIMIT, print_dead_letters
 
-    async with open_channels(url, payload=payload, cluster=cluster) as kv:
-        await print_dead_letters(kv, channel, limit or (_LARGEST if as_json else DEFAULT_LIMIT), as_json)
+    async with open_channels(url, payload=payload, cluster=cluster) as client:
+        await print_dead_letters(client, channel, limit or (_LARGEST if as_json else DEFAULT_LIMIT), as_json)
     return 0
 
 
@@ -226,26 +226,26 @@ async def _change(
     """Apply one action to a channel, print the result and return the exit status."""
     from actors.mq import open_channels
 
-    async with open_channels(url, payload=payload, cluster=cluster) as kv:
+    async with open_channels(url, payload=payload, cluster=cluster) as client:
         if action == "delete":
-            await kv.delete(channel)
+            await client.delete(channel)
             print(f"Deleted channel {channel}.")
         elif action == "set":
-            await kv.configure(channel, **settings)
+            await client.configure(channel, **settings)
             print(f"Channel {channel} now has {', '.join(f'{name}={value}' for name, value in settings.items())}.")
         elif action == "retention":
-            async with kv.producer(channel, **settings):
+            async with client.producer(channel, **settings):
                 print(f"Channel {channel} now has a retention of at least {settings['retention']:.0f} s.")
         elif action == "redrive":
-            letters = (await kv.channel(channel)).dead_letters.messages if letter_id is None else 1
-            moved = await kv.redrive(channel, id=letter_id)
+            letters = (await client.channel(channel)).dead_letters.messages if letter_id is None else 1
+            moved = await client.redrive(channel, id=letter_id)
             print(f"Dead letters moved back into channel {channel}: {moved}.")
             if moved < letters:
                 return fail(
                     "channels", f"{letters - moved} were not moved: the channel is full, or they are corrupt", 1
                 )
         else:
-            count = await kv.purge(channel, dead_letters=action != "purge", id=letter_id)
+            count = await client.purge(channel, dead_letters=action != "purge", id=letter_id)
             print(f"{'Messages' if action == 'purge' else 'Dead letters'} deleted from channel {channel}: {count}.")
     return 0
 

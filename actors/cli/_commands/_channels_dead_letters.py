@@ -18,10 +18,10 @@ DEFAULT_LIMIT: Final = 100
 _PAGE: Final = 1000
 
 
-async def print_dead_letters(kv: ChannelClient, channel: int, limit: int, as_json: bool) -> None:
+async def print_dead_letters(client: ChannelClient, channel: int, limit: int, as_json: bool) -> None:
     """Print the oldest `limit` dead letters, one page at a time so that memory is bounded."""
     count, last = 0, None
-    while count < limit and (page := await kv.dead_letters(channel, limit=min(_PAGE, limit - count), after=last)):
+    while count < limit and (page := await client.dead_letters(channel, limit=min(_PAGE, limit - count), after=last)):
         for letter in page:
             if as_json:
                 print(",\n " if count else "[\n ", json.dumps(_as_json(letter)), end="")
@@ -33,7 +33,7 @@ async def print_dead_letters(kv: ChannelClient, channel: int, limit: int, as_jso
         print("\n]" if count else "[]")
     elif not count:
         print("No dead letters found.")
-    elif count == limit and await kv.dead_letters(channel, limit=1, after=last):
+    elif count == limit and await client.dead_letters(channel, limit=1, after=last):
         print(f"\nShowing the oldest {count:,} dead letters; raise --limit to see more.")
 
 

@@ -41,8 +41,8 @@ class JobsCommand:
 
     async def run(self) -> int:
         """Print the result and return the exit status. Raises `UsageError`, and channel and store errors."""
-        async with open_channels(self.url, cluster=self.app.name) as kv:
-            monitor = JobMonitor(kv, self.app.registry_.jobs)
+        async with open_channels(self.url, cluster=self.app.name) as client:
+            monitor = JobMonitor(client, self.app.registry_.jobs)
             known = await monitor.jobs()
             jobs = [job for job in known if self.name in (None, job.name)]
             if self.name is not None and not jobs:

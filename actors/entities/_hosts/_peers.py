@@ -109,7 +109,7 @@ class Peer:
 
     @property
     def is_linked(self) -> bool:
-        return self._gateway is not None and self._gateway.box_.is_running
+        return self._gateway is not None and self._gateway.mailbox_.is_running
 
     def is_unreachable(self) -> bool:
         now = trio.current_time()
@@ -131,7 +131,7 @@ class Peer:
                         pass  # One of the nodes is restarting.
                     else:
                         router.flush()
-                        await gateway.box_.cell.wait_ended()
+                        await gateway.mailbox_.cell.wait_ended()
                     await trio.sleep(LOOKUP_RETRY_DELAY)
         finally:
             self._gateway = None
@@ -140,10 +140,10 @@ class Peer:
 
     def tell(self, hint: object) -> None:
         if self._gateway is not None and self.is_linked:
-            self._gateway.box_.offer((hint, None, None))
+            self._gateway.mailbox_.offer((hint, None, None))
 
     def submit(self, call: Call, /) -> str | Exception | None:
-        if self._gateway is None or not self._gateway.box_.is_running:
+        if self._gateway is None or not self._gateway.mailbox_.is_running:
             return f"its owner, node {self.record.node!r}, is unreachable"
         attempt = self._context.new_id()
         if call.request_id is None:  # With an ID, the call can be retried even if the link breaks before the reply.
@@ -161,7 +161,7 @@ class Peer:
             attempt,
             next(reversed(self.in_flight.get(call.entity, ())), b""),
         )
-        box = self._gateway.box_
+        box = self._gateway.mailbox_
         ask = _ForwardedCall(invoke, box.cell, call, self)
         try:
             if not box.offer((invoke, None, ask)):

@@ -85,7 +85,7 @@ class ChannelEndpoint:
             try:
                 await self._prepare_close()
             finally:  # closing continues even if the caller is cancelled
-                self._actor.box_.cell.end("stop")
+                self._actor.mailbox_.cell.end("stop")
                 self._engine.shut("it was closed")
             await self._actor.stop()
         async with self._closing:

@@ -117,6 +117,6 @@ class Producer(ChannelEndpoint):
 
     async def _prepare_close(self) -> None:
         """Give the messages that `ref` has accepted some time to reach the channel."""
-        if self._actor is not None and self._actor.box_.cell.load():
+        if self._actor is not None and self._actor.mailbox_.cell.load():
             with trio.move_on_after(DRAIN_WITHIN):
                 await self._actor.drain()

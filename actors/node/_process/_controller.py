@@ -73,7 +73,7 @@ class ProcessController(Actor[End | AwaitCancellation | GetReport]):
         supervisor = await self._inside.supervise(one_for_one())
         child = Child[Any](spec.body, *args, name=name, restart="temporary", mailbox=Mailbox(limit=100_000))
         ref = await supervisor.start(child)
-        self._actor = ref.box_.cell
+        self._actor = ref.mailbox_.cell
         self.actor_started.set()
         return ref
 

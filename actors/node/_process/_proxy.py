@@ -206,7 +206,7 @@ class ProcessProxy(ProxyActor):
     def abandoned(self, forwarded: ForwardedMessage) -> None:
         assert self._remote is not None
         parked = forwarded.parked
-        self._remote.box_.cell.on_ask_abandoned(forwarded)
+        self._remote.mailbox_.cell.on_ask_abandoned(forwarded)
         if parked:
             forwarded.end()  # The request was never sent.
         else:
@@ -234,7 +234,7 @@ class ProcessProxy(ProxyActor):
         assert self._controller is not None
         assert self._remote is not None
         # Share the position in the bulk queue, so that this query cannot overtake the request.
-        cast("RemoteQueue", self._controller.box_).bulk = cast("RemoteQueue", self._remote.box_).bulk
+        cast("RemoteQueue", self._controller.mailbox_).bulk = cast("RemoteQueue", self._remote.mailbox_).bulk
         try:
             return await self._controller.ask(AwaitCancellation(forwarded.serial))
         except ActorError:

@@ -306,7 +306,7 @@ class ProxyActor(Actor[Any]):
                         self._requested_stop = "kill"
                     await self.close_remote()  # noqa: ASYNC102 (shielded, and ends in bounded time)
         finally:
-            failure = self._mirror_exit(None if remote_actor is None else remote_actor.box_.cell.exit, failure)
+            failure = self._mirror_exit(None if remote_actor is None else remote_actor.mailbox_.cell.exit, failure)
         if failure is not None:
             raise failure
 
@@ -323,14 +323,14 @@ class ProxyActor(Actor[Any]):
                 if ask is not None and ask.abandoned:
                     cell.skip(item)
                 else:
-                    self._forward(remote_actor, in_flight.begin(item, remote_actor.box_.cell))
+                    self._forward(remote_actor, in_flight.begin(item, remote_actor.mailbox_.cell))
             if mode is not None and mode != self._requested_stop and (mode != "drain" or not box.depth):
                 self._requested_stop = mode
                 self.request_stop(mode)
             await box.park()
 
     def _forward(self, remote_actor: Ref[Any], forwarded: ForwardedMessage) -> None:
-        box = remote_actor.box_
+        box = remote_actor.mailbox_
         item = (forwarded.message, forwarded.sender, forwarded)
         try:
             if not box.offer(item):

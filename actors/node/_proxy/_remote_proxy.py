@@ -67,25 +67,25 @@ class RemoteProxy(ProxyActor):
     async def _watch(self, remote_actor: Ref[Any]) -> None:
         with self._watching:
             while remote_actor.alive:
-                await remote_actor.box_.cell.wait_change()
+                await remote_actor.mailbox_.cell.wait_change()
             self.remote_stopped = True
             self._ended.set()
             self.cell.mailbox.wake()
 
     def request_stop(self, mode: StopMode) -> None:
         assert self._remote is not None
-        self._remote.box_.cell.end(mode)
+        self._remote.mailbox_.cell.end(mode)
 
     async def close_remote(self) -> None:
         if self._remote is not None and not self.remote_stopped:
-            self._remote.box_.cell.end("kill")
+            self._remote.mailbox_.cell.end("kill")
             with trio.CancelScope(shield=True, deadline=self.cleanup_deadline()):
                 await self._ended.wait()
         self._watching.cancel()
 
     def abandoned(self, forwarded: ForwardedMessage) -> None:
         assert self._remote is not None
-        self._remote.box_.cell.on_ask_abandoned(forwarded)
+        self._remote.mailbox_.cell.on_ask_abandoned(forwarded)
         forwarded.end()
 
     def on_possible_exit(self, forwarded: ForwardedMessage, error: Exception) -> None:

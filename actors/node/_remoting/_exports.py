@@ -62,7 +62,7 @@ class ExportTable:
 
     def export(self, ref: Ref[Any], name: str, takes: Iterable[type[object]] | None) -> None:
         """Export an actor, unless it has stopped. Raises `NameExported` if the name is in use."""
-        cell = ref.box_.cell
+        cell = ref.mailbox_.cell
         earlier = self._names.get(name)
         if earlier is not None and earlier.cell is not cell:
             raise NameExported(name, earlier.cell.path)

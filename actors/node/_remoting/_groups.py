@@ -60,7 +60,7 @@ class NodeGroup(Group[M]):
 
         Raises `ActorTypeMismatch` for another actor type, and `InvalidSetting` for a remote actor.
         """
-        cell = ref.box_.cell
+        cell = ref.mailbox_.cell
         if isinstance(cell, RemoteCell):
             raise InvalidSetting(f"Actor {cell.path} is remote. Add it to group {self.name!r} on its own node.")
         check_actor_type(cell, self.specimen)
@@ -75,8 +75,8 @@ class NodeGroup(Group[M]):
 
     def left_(self, ref: Ref[Any]) -> None:
         super().left_(ref)
-        if not isinstance(ref.box_.cell, RemoteCell):
-            self._groups.on_left(self.name, ref.box_.cell)
+        if not isinstance(ref.mailbox_.cell, RemoteCell):
+            self._groups.on_left(self.name, ref.mailbox_.cell)
 
 
 @final
@@ -172,7 +172,7 @@ class GroupRegistry:
         session.memberships.begin()
         for group in self._groups.values():
             for ref in group.members:
-                cell = ref.box_.cell
+                cell = ref.mailbox_.cell
                 if not isinstance(cell, RemoteCell):
                     self._announce(session, self._membership(group.name, cell))
         self._announce(session, GroupMembership(""))

@@ -167,7 +167,7 @@ class LocalNode:
             assert self.spawner is not None
             with trio.CancelScope(deadline=frame.deadline):
                 ref: Ref[Any] = await self.spawner(spec, args, asked.name)
-                entry = self.export_table.open(ref.box_.cell)
+                entry = self.export_table.open(ref.mailbox_.cell)
                 session.add_spawned(ref)
                 session.announced.add(entry.address)
                 send_found(session, frame.id, Found(entry.address, ref.generation))

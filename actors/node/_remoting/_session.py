@@ -158,7 +158,7 @@ class PeerSession:
         self._resume_requests(self._sender)
         # An actor may have exited while there was no link. The peer then answers the watch with that exit.
         for address, ref in list(self._refs.items()):
-            box: Any = ref.box_
+            box: Any = ref.mailbox_
             if box.cell.exit is None:
                 box.reset_link(self._sender)
                 self._sender.send_control(Operation.WATCH, about=address)
@@ -190,7 +190,7 @@ class PeerSession:
             self.disconnects += 1
             outbound, self._sender, self.inbound = self._sender, None, None
             for ref in list(self._refs.values()):
-                box: Any = ref.box_
+                box: Any = ref.mailbox_
                 box.reset_link(None)
             if outbound is not None:
                 outbound.settle_unsent(resend=clean)
@@ -217,7 +217,7 @@ class PeerSession:
             spawned.end("stop")
         exit_ = Exit("lost", self.lost)
         for ref in list(self._refs.values()):
-            cell: Any = ref.box_.cell
+            cell: Any = ref.mailbox_.cell
             cell.has_ended(exit_)
         if outbound is not None and outbound.link.lost is not None:
             outbound.settle_unsent()
@@ -249,15 +249,15 @@ class PeerSession:
     def admit(self) -> None:
         """Retry blocked sends after the link regains capacity."""
         for ref in list(self._refs.values()):
-            if ref.box_.waiting:
-                ref.box_.admit()
+            if ref.mailbox_.waiting:
+                ref.mailbox_.admit()
 
     # -- remote actors
 
     def known(self, address: str) -> RemoteCell | None:
         """Return the existing cell for a remote actor, or None."""
         ref = self._refs.get(address)
-        return None if ref is None else cast("RemoteCell", ref.box_.cell)
+        return None if ref is None else cast("RemoteCell", ref.mailbox_.cell)
 
     def cell(self, address: str, generation: int = 1) -> RemoteCell:
         """Return the cell for a remote actor, creating it if necessary. It stays unique while it is referenced."""
@@ -330,9 +330,9 @@ class PeerSession:
 
     def add_spawned(self, ref: Ref[Any]) -> None:
         """Record that the peer spawned this actor."""
-        self._spawned[ref.box_.cell] = None
+        self._spawned[ref.mailbox_.cell] = None
         if self.lost is not None:
-            ref.box_.cell.end("stop")
+            ref.mailbox_.cell.end("stop")
 
     def has_spawned(self, cell: Cell) -> bool:
         """Return whether the peer spawned the actor, and so may stop it without a grant."""

@@ -209,7 +209,7 @@ SECRET = "hunter2"
     [
         (["etcd://127.0.0.1:1/"], 1, "Connection refused"),
         (["redis://127.0.0.1:1/"], 2, "'etcd://HOST:PORT'"),
-        (["embedded:"], 2, "await kv.channels()"),
+        (["embedded:"], 2, "await client.channels()"),
         ([f"etcd://me:{SECRET}@127.0.0.1/"], 2, "password-file="),
         ([f"etcdd://me:{SECRET}@127.0.0.1/"], 2, "'etcd://HOST:PORT'"),
     ],

@@ -102,7 +102,7 @@ async def test_viewer_does_not_delay_shutdown() -> None:
                         left.append((await next_update(socket))["head"]["left"])
                 assert raised.value.said == (1001, "server shutting down")
                 assert trio.current_time() - began < 4
-            assert slow.box_.cell.exit is not None
+            assert slow.mailbox_.cell.exit is not None
     assert page.system.report is not None
     assert page.system.report.is_healthy()
 
@@ -122,7 +122,7 @@ async def test_dashboard_with_siblings_stops_in_normal_order() -> None:
                 with pytest.raises(Closed):
                     while True:
                         await next_update(socket)
-                assert slow.box_.cell.exit is None
+                assert slow.mailbox_.cell.exit is None
             assert supervision.ref
             release.set()
 

@@ -224,7 +224,7 @@ async def test_two_failures_at_once_restart_a_group_once(actor_system: System) -
         supervision.child(name, Member).tell(raises())
     await settled()
     assert [ref.alive for ref in supervision.children()] == [True] * 3
-    assert [ref.box_.cell.generation for ref in supervision.children()] == [2, 2, 2]
+    assert [ref.mailbox_.cell.generation for ref in supervision.children()] == [2, 2, 2]
 
 
 @pytest.mark.actor_system(unread_failures=True)

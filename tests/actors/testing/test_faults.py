@@ -312,7 +312,7 @@ async def test_framework_messages_get_no_faults(actor_system: System) -> None:
     ended: list[str] = []
     watching = await actor_system.spawn(FaultPlan(1, drop=1.0).wrap(Watching), ended)
     other = await open_probe(actor_system, Note)
-    watching.box_.cell.context.watch(other.ref)
+    watching.mailbox_.cell.context.watch(other.ref)
     await other.ref.stop()
     await trio.sleep(1)
     assert ended == ["stopped"]

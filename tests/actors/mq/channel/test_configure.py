@@ -81,7 +81,7 @@ async def test_worker_logs_a_differing_capacity_and_continues(a, b, caplog):
         await producer.put(b"job")
         await trio.sleep(1)
         assert (calls, (await stored(a)).capacity) == ([b"job"], 5)
-    assert "kv.configure(channel, capacity=9)" in caplog.text
+    assert "client.configure(channel, capacity=9)" in caplog.text
 
 
 @pytest.mark.parametrize("settings", [{"kind": "mpsc"}, {"scope": "sub-channel"}])
