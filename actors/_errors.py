@@ -466,9 +466,10 @@ class RestartLimitExceeded(ActorError, ExceptionGroup[Exception]):
 
 
 class DoNotRetry(ActorError):
-    """Raise this in the handler of a `ChannelWorker` or `TubeWorker` to fail a job without further attempts.
+    """Raise this in an `App` job, a `ChannelWorker` or a `TubeWorker` to fail the job without further attempts.
 
-    The job becomes a dead letter, or is buried. Give the reason as the argument, or raise it `from` another exception.
+    The job is kept as a failed job or a dead letter, or is buried. Give the reason as the argument, or raise it `from`
+    another exception.
     """
 
 

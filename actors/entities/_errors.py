@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import attrs
 
 from actors._errors import ActorCrashed, ActorError, MailboxFull
-from actors.node import NotDelivered, NotSerializable
+from actors.node import NotDelivered, NotSerializable, RemoteFailure
 from lifecycle._util._error_classes import export_errors
 from lifecycle._util._text import describe_error
 
@@ -41,7 +41,10 @@ class TurnFailed(ActorCrashed):
     """`ActorCrashed`, with a message that reflects the rollback."""
 
     def __str__(self) -> str:
-        return f"Entity {self.path} raised {describe_error(self.cause).removesuffix('.')}. The turn was rolled back."
+        cause = self.cause
+        # The traceback of a remote cause is shown with that cause.
+        what = f"{cause.kind}: {cause.text}" if isinstance(cause, RemoteFailure) else describe_error(cause)
+        return f"Entity {self.path} raised {what.removesuffix(': ').removesuffix('.')}. The turn was rolled back."
 
 
 class UnserializableMessage(NotSerializable):

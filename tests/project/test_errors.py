@@ -69,7 +69,7 @@ def test_every_error_class_can_be_pickled_by_name():
 def test_restart_limit_error_can_be_pickled():
     error = actors.RestartLimitExceeded("/workers", 3, 5.0, [KeyError("x")], 2)
     copy = pickle.loads(pickle.dumps(error))
-    assert (repr(copy), vars(copy)) == (repr(error), vars(error))
+    assert (str(copy), repr(copy.exceptions), vars(copy)) == (str(error), repr(error.exceptions), vars(error))
 
 
 def test_traceback_has_the_public_path_of_an_error_that_was_never_imported():

@@ -125,7 +125,14 @@ class EntityContext:
     def store_failed(self, action: str, error: StoreError) -> None:
         """Count and log an error of the entity store. Raises it if it is fatal."""
         self.counters.store_errors += 1
-        self.store_problem = str(error)
+        # The advice in these errors is about one store call, and would be wrong for a request that times out.
+        match error:
+            case StoreUnavailable() | OutcomeUnknown():
+                self.store_problem = f"{error.store} is unavailable: {error.problem}"
+            case StoreBusy():
+                self.store_problem = f"{error.store} is overloaded"
+            case _:
+                self.store_problem = str(error)
         if isinstance(error, FATAL_ERRORS):
             self.store_error = error
             raise error

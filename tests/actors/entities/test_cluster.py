@@ -39,6 +39,7 @@ async def test_errors_and_cancellation_cross_nodes(simulation):
     errors = await a.ask_all(Script(write="x", fail=True))
     assert all(isinstance(error, ActorCrashed) and "scripted failure" in str(error) for error in errors)
     assert {type(error.cause) for error in errors} == {LookupError, RemoteFailure}
+    assert len({str(error).replace(error.path, "") for error in errors}) == 1  # wherever the entity ran
     assert all("Deadlock" in str(error) for error in await a.ask_all(Script(ask=("loop", "loop"))))
     assert {type(error) for error in await a.ask_all(Write("x" * 999_988))} == {InvalidState}
     await a.run(cancel_all)

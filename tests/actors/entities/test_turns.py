@@ -180,8 +180,10 @@ async def test_requests_wait_out_an_outage_in_order(autojump_clock, serve, fault
 async def test_timeout_names_the_store_error(autojump_clock, serve, faults):
     faults.errors["renew"] = [DOWN] * 1000
     async with serve() as entities:
-        with pytest.raises(trio.TooSlowError, match="connection refused"):
+        with pytest.raises(trio.TooSlowError, match="connection refused") as timeout:
             await read(entities, "a")
+        assert "may have been applied" in str(timeout.value)
+        assert "had no effect" not in str(timeout.value)
         assert entities.snapshot().in_flight == 0
 
 
