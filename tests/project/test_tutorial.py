@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 import sys
 from functools import cache
@@ -11,6 +12,7 @@ import pytest
 
 from tests._ports import free_port
 from tests.project.tutorial_runner import DATABASE_URL, PORTS, TASKS, TUTORIAL, follow, write_files
+from tools.conformance import ROOT
 
 
 def test_tutorial_pages_are_collected() -> None:
@@ -35,3 +37,20 @@ def test_page_commands_print_the_documented_output(page, ports, tmp_path, reques
     server = request.getfixturevalue("postgres") if DATABASE_URL.search(page.read_text()) else None
     database = cache(lambda _name: server.create_database())
     follow(page, tmp_path, ports, Path(sys.executable).parent, ends=page in TUTORIAL, database=database)
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+@pytest.mark.skipif(not os.environ.get("CI"), reason="downloads packages; set CI=true to run it")
+def test_pages_install_all_that_they_need(ports, tmp_path, postgres, monkeypatch) -> None:
+    """The other test skips install commands. This one runs them in a new environment, in the order of the manual."""
+    monkeypatch.setenv("PIP_COMPILE", "false")
+    monkeypatch.delenv("PYTHONPATH", raising=False)
+    programs, database = tmp_path / ".venv/bin", cache(lambda _name: postgres.create_database())
+    install = ROOT / "docs/tutorial/install.md"
+    for page in install, *TUTORIAL:
+        follow(page, tmp_path, ports, programs, installs=True)
+    for page in TASKS:
+        if page != install and "$ pip install" in page.read_text():
+            (folder := tmp_path / page.stem).mkdir()
+            follow(page, folder, ports, programs, installs=True, ends=False, database=database)

@@ -5,19 +5,14 @@ transcript with `$ command` lines, expected output, `^C` for SIGINT and `^\\` fo
 unless the preceding line names another. A block without a command continues that terminal's output. `...` matches any
 text or lines, and a decimal number matches any decimal number. A block after `<!-- test: NAME -->` is left to
 that test.
-
-`python -m tests.project.tutorial_runner --bin VENV/bin` runs the whole tutorial in another environment, including its
-install commands.
 """
 
 from __future__ import annotations
 
-import argparse
 import os
 import re
 import signal
 import subprocess
-import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -113,6 +108,7 @@ def follow(
 
     def localize(text: str) -> str:
         text = re.sub(rf"\b(?:{'|'.join(PORTS)})\b", lambda match: ports[match[0]], text)
+        text = text.replace("path/to/tenure", str(ROOT))
         return text if database is None else DATABASE_URL.sub(lambda match: database(match[1]), text)
 
     inner = {**environment(), **_etcd(ports), "PATH": f"{programs}:{os.environ['PATH']}", "PYTHONUNBUFFERED": "1"}
@@ -172,6 +168,8 @@ class Terminal:
             elif installs or not INSTALL.fullmatch(command):
                 self.start(command)
                 self.wait_for_server(command, ports)
+                if INSTALL.fullmatch(command):
+                    assert self._process.wait(5 * TIMEOUT) == 0, self.unread
         self.expect(expected)
 
     def start(self, command: str) -> None:
@@ -242,19 +240,3 @@ def pattern(lines: Sequence[str]) -> str:
 def _reset_signals() -> None:
     for key in KEYS.values():
         signal.signal(key, signal.SIG_DFL)
-
-
-def main() -> None:
-    parser = argparse.ArgumentParser(prog="python -m tests.project.tutorial_runner", description="Follow the tutorial.")
-    add = parser.add_argument
-    add("--bin", type=Path, default=Path(sys.executable).parent, help="where python, pip and tenure are")
-    add("--folder", type=Path, help="an empty directory (default: a temporary one)")
-    options = parser.parse_args()
-    folder = options.folder or Path(tempfile.mkdtemp(prefix="tenure-tutorial-"))
-    for page in TUTORIAL:
-        follow(page, folder, {port: port for port in PORTS}, options.bin.absolute(), installs=True)
-        print("done:", page.name, flush=True)
-
-
-if __name__ == "__main__":
-    main()
