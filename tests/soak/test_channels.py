@@ -33,9 +33,9 @@ async def assume_applied(sender: CommitTracker, write_batch: WriteBatch) -> None
 
 def put_last(queue: ReadyQueue, item: UnackedMessage) -> None:
     """Inject a bug: requeue at the back instead of in order."""
-    lane = queue._lane(item)
-    lane.ready.append(item)
-    lane.queue()
+    producer = queue._queue_of(item)
+    producer.ready.append(item)
+    producer.schedule()
 
 
 @pytest.mark.parametrize(
