@@ -41,10 +41,11 @@ class TurnFailed(ActorCrashed):
     """`ActorCrashed`, with a message that reflects the rollback."""
 
     def __str__(self) -> str:
-        cause = self.cause
-        # The traceback of a remote cause is shown with that cause.
-        what = f"{cause.kind}: {cause.text}" if isinstance(cause, RemoteFailure) else describe_error(cause)
-        return f"Entity {self.path} raised {what.removesuffix(': ').removesuffix('.')}. The turn was rolled back."
+        if isinstance(self.cause, RemoteFailure):  # Its traceback is shown with the cause itself.
+            what = describe_error(attrs.evolve(self.cause, trace="")).removeprefix("RemoteFailure: ")
+        else:
+            what = describe_error(self.cause)
+        return f"Entity {self.path} raised {what.removesuffix('.')}. The turn was rolled back."
 
 
 class UnserializableMessage(NotSerializable):

@@ -20,6 +20,7 @@ import actors.mq
 import actors.node
 import leases
 import lifecycle
+from actors.entities._errors import TurnFailed
 from actors.node._remoting._wire_names import resolve, wire_name
 from lifecycle._util._error_classes import defining_module, error_fields
 from tools.conformance import ROOT
@@ -70,6 +71,14 @@ def test_restart_limit_error_can_be_pickled():
     error = actors.RestartLimitExceeded("/workers", 3, 5.0, [KeyError("x")], 2)
     copy = pickle.loads(pickle.dumps(error))
     assert (str(copy), repr(copy.exceptions), vars(copy)) == (str(error), repr(error.exceptions), vars(error))
+
+
+def test_entity_failure_with_a_remote_cause_is_one_short_line():
+    cause = actors.node.RemoteFailure("KeyError", "a\nb\x1b" + "x" * 5000, "the traceback")
+    text = str(TurnFailed("Cart['a']", None, cause))
+    assert text.startswith("Entity Cart['a'] raised KeyError: a b\\x1bxxx")
+    assert text.isprintable()
+    assert len(text) < 300
 
 
 def test_traceback_has_the_public_path_of_an_error_that_was_never_imported():
