@@ -9,8 +9,8 @@ Invariants:
 
 - A cell changes only in its system's thread, so code without a checkpoint is atomic and needs no lock.
 - Other tasks do not stop or restart the actor themselves. They record a request and wake its task, which acts on it.
-- `current` is the only message being processed. Whoever clears it must answer, requeue, set aside or dead-letter that
-  message, so that no caller waits forever.
+- `current` is the only message being processed. Code that clears it must reply to that message, or requeue, stash,
+  defer or dead-letter it, so that no caller waits forever.
 - A stop request can only become stronger: drain, stop, kill. Only one that the actor made itself is undone, by a
   restart.
 - `exit` is set once, after the children have terminated.

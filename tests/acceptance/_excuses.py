@@ -1,4 +1,4 @@
-"""What a fault excuses, and for how long. Each excuse names the test of that behavior.
+"""The repeats and failures that each fault permits, with their durations and the tests of that behavior.
 
 Starts, SIGTERM, scripts, deploys and passivation are not faults. They excuse no repeat and no failed call.
 """

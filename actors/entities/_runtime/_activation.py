@@ -11,8 +11,8 @@ Invariants:
 - A turn starts only before `PartitionTable.valid_until`, while no other host can have taken the partition.
 - If the committer gives up on a turn, the activation closes. It is never repaired; the next one loads from the store.
 
-Design: The actor passes a finished turn to the `GroupCommitter` and starts the next without waiting, so many turns of
-one busy key share a commit. A handler that asks another entity could reveal uncommitted state, so that ask first calls
+Design: The actor passes a finished turn to the `GroupCommitter` and starts the next without waiting. The turns of one
+busy key thus share a commit. A handler that asks another entity could reveal uncommitted state, so that ask first calls
 `wait_committed`. A failed turn needs no undo log: its effects are dropped and the instance is built again from the last
 accepted bytes. A turn writes its state only if the bytes have changed.
 

@@ -37,7 +37,7 @@ class SettlementLog:
         self.held: list[UnackedMessage] = []
         """The messages that wait for their high-water mark, and are not part of a commit yet."""
         self.stored: int = 0
-        """How many settlements have been written; see `position`."""
+        """The number of settlements written; see `position`."""
         self.freed: Total = Total()
         """All finished messages, as of the next commit."""
         self.finished_batches: int = 0
@@ -52,7 +52,7 @@ class SettlementLog:
 
     @property
     def position(self) -> int:
-        """How many settlements there have been. They are all written when `stored` reaches this number."""
+        """The number of settlements so far. All of them are written when `stored` reaches it."""
         return self._planned + len(self.settled)
 
     def unplanned(self) -> list[UnackedMessage]:

@@ -22,7 +22,7 @@ class Schedulable(Protocol):
 
     @property
     def weight(self) -> int:
-        """How often it is chosen for each time that a source of weight 1 is. It may change at any time."""
+        """The scheduling weight, relative to the other sources. It may change at any time."""
         ...
 
 

@@ -11,7 +11,7 @@ Invariants:
     - A compacted segment is deleted only after the group with its `FLOOR` record is fsynced, under every policy.
 
 Design: A group is whatever was recorded while the previous one was being written. A single client therefore waits for
-one write, and groups grow with the load, so many clients share one fsync. With an fsync interval, a second task fsyncs
+one write, and groups grow with the load, which lets clients share fsyncs. With an fsync interval, a second task fsyncs
 while the writer continues, and a slow fsync does not hold up the replies. Compaction runs in the writer's loop in
 bounded steps. It reads the store's live jobs in the owner's thread, so it needs neither a lock nor a snapshot.
 
