@@ -13,6 +13,7 @@ from actors._mailbox._queue import INLINE
 from lifecycle import ServiceContext
 from lifecycle._util._callables import name_of
 from lifecycle._util._durations import to_optional_seconds, to_seconds
+from lifecycle._util._exceptions import split_failure
 
 from ._current import CURRENT
 from ._deferred import deferred_of, sender_of
@@ -300,10 +301,11 @@ async def _helper(cell: Cell, fn: Callable[..., Awaitable[object]], args: tuple[
     except trio.Cancelled as cancelled:
         cell.system.count_interrupted_(cell, cancelled)
         raise
-    except BaseExceptionGroup as group:
-        cell.system.count_interrupted_(cell, group)
-        failures, rest = group.split(Exception)
-        if failures is not None:
-            task_failed(cell, failures)
-        assert rest is not None, "a group of only Exceptions is caught above"
-        raise rest from None
+    except (KeyboardInterrupt, SystemExit, BaseExceptionGroup) as exc:
+        cell.system.count_interrupted_(cell, exc)
+        failure, rest = split_failure(exc)
+        if failure is None:
+            raise
+        task_failed(cell, failure)
+        if rest is not None:
+            raise rest from None

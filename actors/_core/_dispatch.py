@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, final
 from actors._errors import ActorCrashed, InvalidSetting
 from actors._mailbox._queue import INLINE, NO_HANDLERS, NONE_INLINE, uncharge
 from lifecycle._util._error_observers import report_received
+from lifecycle._util._exceptions import with_ordinary_errors
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -165,7 +166,7 @@ def crashed_inline(cell: Cell, item: MessageEnvelope, exc: BaseException) -> Non
     """
     stashed = cell.current is not item
     cell.current = None
-    if not isinstance(exc, Exception):
+    if not isinstance(exc := with_ordinary_errors(exc), Exception):
         raise exc
     cell.mailbox.inline = NO_HANDLERS
     cell.inline_error = exc

@@ -16,7 +16,7 @@ from actors._errors import ActorCrashed, EndedBeforeReady, NoReply
 from actors._mailbox._queue import INLINE, NO_HANDLERS, uncharge
 from actors._telemetry._tracing import clear_trace_context
 from lifecycle._util._callables import resolved
-from lifecycle._util._exceptions import child_failure
+from lifecycle._util._exceptions import split_failure, with_ordinary_errors
 
 from ._current import CURRENT
 from ._dispatch import bind, raise_inline_error
@@ -131,16 +131,14 @@ async def _run_incarnation(cell: Cell, fresh: bool) -> Exit:
                 cell.current = None
     except Exception as exc:
         return crashed(cell, exc)
-    except (KeyboardInterrupt, SystemExit) as exc:
-        if (failure := child_failure(exc)) is None:
+    except (KeyboardInterrupt, SystemExit, BaseExceptionGroup) as exc:
+        failure, rest = split_failure(exc)
+        if failure is None:
             raise
-        return crashed(cell, failure)  # noqa: ASYNC104
-    except BaseExceptionGroup as group:
-        failures, rest = group.split(Exception)
-        if failures is not None:
-            crashed(cell, failures)
-        assert rest is not None, "a group of only Exceptions is caught above"
-        raise rest from None
+        exit_ = crashed(cell, failure)
+        if rest is not None:
+            raise rest from None
+        return exit_
     finally:
         cell.scope = None
         if cell.inline_error is not None:  # an inline handler raised, and the loop was cancelled before it saw that
@@ -391,9 +389,11 @@ async def _call_hook(cell: Cell, instance: Actor[Any], name: str, argument: obje
             except (trio.Cancelled, BaseExceptionGroup) as raised:
                 cell.system.count_interrupted_(cell, raised)
                 raise
-    except Exception as exc:
+    except BaseException as exc:
+        if not isinstance(exc := with_ordinary_errors(exc), Exception):
+            raise
         cell.system.count_crash(cell, exc)
-        return exc
+        return exc  # noqa: ASYNC104
     if scope.cancelled_caught:
         cleanup_timed_out(cell, name)
     return None

@@ -9,7 +9,7 @@ import trio
 
 from actors._errors import DoNotRetry
 from lifecycle import leaves
-from lifecycle._util._exceptions import child_failure
+from lifecycle._util._exceptions import with_ordinary_errors
 from lifecycle._util._text import describe_error, printable
 
 MAX_ERROR_LENGTH: Final = 1000
@@ -19,7 +19,7 @@ def is_interruption(error: BaseException) -> bool:
     """Return whether an exception stops the current task from outside, as opposed to being a failure of its job."""
     if isinstance(error, trio.Cancelled):  # one that no scope would catch was kept and raised again by the handler
         return trio.current_effective_deadline() == -inf
-    return isinstance(error, (KeyboardInterrupt, GeneratorExit)) and child_failure(error) is None
+    return isinstance(error, (KeyboardInterrupt, GeneratorExit)) and with_ordinary_errors(error) is error
 
 
 def is_permanent(error: BaseException) -> bool:

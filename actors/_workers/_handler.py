@@ -15,6 +15,7 @@ from actors._errors import WrongThread
 from lifecycle._util._background import running
 from lifecycle._util._callables import name_of, wraps_async
 from lifecycle._util._environment import simulated_environment
+from lifecycle._util._exceptions import with_ordinary_errors
 from lifecycle._util._thread_limit import NO_THREAD, is_thread_limit
 
 from ._failures import is_interruption
@@ -171,12 +172,9 @@ class _Call:
         except GeneratorExit as error:  # raised by the handler; the interpreter calls `close` instead
             raise RuntimeError("the handler raised GeneratorExit") from error
         except BaseExceptionGroup as group:
-            exits, others = group.split(GeneratorExit)
-            if exits is None:
+            if group.subgroup(GeneratorExit) is None:
                 raise
-            failure = RuntimeError("the handler raised GeneratorExit; an async generator must not yield in a nursery")
-            failure.__cause__ = exits
-            raise BaseExceptionGroup(group.message, [failure, *([others] if others else [])]) from None
+            raise with_ordinary_errors(group) from None
         finally:
             del value  # it may hold a cancellation, whose traceback refers to this frame
             self.longest_step = max(self.longest_step, trio.current_time() - began)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, final
 import trio
 
 from lifecycle._util._error_observers import report_caught
-from lifecycle._util._exceptions import child_failure, clear_locals, interrupted_error, split_cancelled
+from lifecycle._util._exceptions import clear_locals, interrupted_error, split_cancelled, with_ordinary_errors
 from lifecycle._util._logs import current_trace_id, get_logger
 
 if TYPE_CHECKING:
@@ -81,8 +81,8 @@ class ScheduledRun:
         except Exception as exc:
             self._failed(exc)
         except BaseException as exc:
-            if (failure := child_failure(exc)) is not None:
-                self._failed(failure)
+            if isinstance(exc := with_ordinary_errors(exc), Exception):
+                self._failed(exc)
                 return  # noqa: ASYNC104
             cancelled, rest = split_cancelled(exc)
             if cancelled is not None and isinstance(rest, Exception):

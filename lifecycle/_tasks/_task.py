@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Generic, Literal, TypeVar, TypeVarTuple, final
 import trio
 
 from lifecycle._errors import ContractViolation, TaskDidNotComplete
-from lifecycle._util._exceptions import child_failure, split_cancelled
+from lifecycle._util._exceptions import split_cancelled, with_ordinary_errors
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator
@@ -117,8 +117,8 @@ class GroupTask(TaskRecord):
         except Exception as exc:
             outcome = self._panicked(exc)
         except BaseException as exc:
-            if (failure := child_failure(exc)) is not None:
-                outcome = self._panicked(failure)
+            if isinstance(exc := with_ordinary_errors(exc), Exception):
+                outcome = self._panicked(exc)
                 return  # noqa: ASYNC104
             if not issubclass(type(self), TaskHandle):  # a handle has done this inside its own cancel scope
                 group.tree.task_cancelled(self, exc)

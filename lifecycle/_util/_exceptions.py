@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import operator
 from traceback import walk_tb
 from types import FrameType, FunctionType, TracebackType
 from typing import TYPE_CHECKING, cast
@@ -79,16 +80,37 @@ def _stub() -> Iterator[None]:
     yield
 
 
-def child_failure(exc: BaseException) -> Exception | None:
-    """Return an ordinary error for a `KeyboardInterrupt` or `SystemExit` that a process pool has passed on, or None.
+def with_ordinary_errors(exc: BaseException, *, in_group: bool = False) -> BaseException:
+    """Return `exc` with an `Exception` in place of each part that only looks like a request to stop the program.
 
-    `ProcessPoolExecutor` raises its worker's exception in the parent, which it must not stop.
+    `ProcessPoolExecutor` raises its worker's `KeyboardInterrupt` or `SystemExit` in the parent. A nursery wraps the
+    `GeneratorExit` of an async generator that yielded inside it. If there is no such part, the result is `exc` itself.
     """
-    if not isinstance(exc, (KeyboardInterrupt, SystemExit)) or type(exc.__cause__).__name__ != "_RemoteTraceback":
-        return None
-    failure = ChildProcessError(f"A worker process raised {type(exc).__name__}")
-    failure.__cause__ = exc
-    return failure.with_traceback(exc.__traceback__)
+    result: BaseException
+    if isinstance(exc, BaseExceptionGroup):
+        group = cast("BaseExceptionGroup[BaseException]", exc)
+        members = [with_ordinary_errors(member, in_group=True) for member in group.exceptions]
+        if all(map(operator.is_, members, group.exceptions)):
+            return group
+        return group.derive(members).with_traceback(group.__traceback__)
+    if in_group and isinstance(exc, GeneratorExit):
+        result = RuntimeError("A nursery caught GeneratorExit: an async generator must not yield inside a nursery.")
+    elif isinstance(exc, (KeyboardInterrupt, SystemExit)) and type(exc.__cause__).__name__ == "_RemoteTraceback":
+        result = ChildProcessError(f"A worker process raised {type(exc).__name__}")
+    else:
+        return exc
+    result.__cause__ = exc
+    return result.with_traceback(exc.__traceback__)
+
+
+def split_failure(exc: BaseException) -> tuple[Exception | None, BaseException | None]:
+    """Split an exception into its ordinary errors, as `with_ordinary_errors` defines them, and the rest."""
+    exc = with_ordinary_errors(exc)
+    if isinstance(exc, Exception):
+        return exc, None
+    if isinstance(exc, BaseExceptionGroup):
+        return cast("BaseExceptionGroup[BaseException]", exc).split(Exception)
+    return None, exc
 
 
 def interrupted_error(cancelled: BaseException) -> Exception | None:

@@ -48,7 +48,7 @@ from actors.entities._errors import InvalidState, TurnFailed, path_of, rejected_
 from actors.entities._partition_map import decode_text
 from actors.entities._stores._protocol import StoredReply, StoredState
 from lifecycle._util._callables import refuse_coroutine
-from lifecycle._util._exceptions import child_failure, clear_locals
+from lifecycle._util._exceptions import clear_locals, with_ordinary_errors
 from lifecycle._util._text import describe_error
 
 from ._attempts import failed
@@ -251,10 +251,11 @@ class Activation:
         except Exception as error:
             call.has_started = True
             self._fail(call, turn, error)
-        except (KeyboardInterrupt, SystemExit) as error:
-            if (failure := child_failure(error)) is None:
-                text = "Entity %s raised %r while handling %s, which stops the system"
-                self._table.context.log.warning("exit", text, path_of(self.entity), error, call.message_type)
+        except (KeyboardInterrupt, SystemExit, BaseExceptionGroup) as error:
+            if not isinstance(failure := with_ordinary_errors(error), Exception):
+                if not isinstance(failure, BaseExceptionGroup):
+                    text = "Entity %s raised %r while handling %s, which stops the system"
+                    self._table.context.log.warning("exit", text, path_of(self.entity), error, call.message_type)
                 raise
             self._fail(call, turn, failure)
         self._commit(turn)
@@ -270,12 +271,12 @@ class Activation:
         try:
             message_type, instance, message = self._begin(call)
             self._succeed(turn, message_type, instance, message_type.handler(instance, message))
-        except Exception as error:
+        except BaseException as error:
+            if not isinstance(error := with_ordinary_errors(error), Exception):  # Ctrl-C goes to the caller.
+                self._roll_back()
+                self._give_back()
+                raise
             self._fail(call, turn, error)
-        except BaseException:  # Such as KeyboardInterrupt, which goes to the caller.
-            self._roll_back()
-            self._give_back()
-            raise
         self._commit(turn)
 
     def _fail(self, call: Call, turn: Turn, error: Exception) -> None:
