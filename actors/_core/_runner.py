@@ -389,7 +389,7 @@ async def _call_hook(cell: Cell, instance: Actor[Any], name: str, argument: obje
             except (trio.Cancelled, BaseExceptionGroup) as raised:
                 cell.system.count_interrupted_(cell, raised)
                 raise
-    except BaseException as exc:
+    except BaseException as exc:  # noqa: ASYNC103 (a cancellation is no Exception)
         if not isinstance(exc := with_ordinary_errors(exc), Exception):
             raise
         cell.system.count_crash(cell, exc)

@@ -271,7 +271,7 @@ class Activation:
         try:
             message_type, instance, message = self._begin(call)
             self._succeed(turn, message_type, instance, message_type.handler(instance, message))
-        except BaseException as error:
+        except BaseException as error:  # noqa: ASYNC103 (a cancellation is no Exception)
             if not isinstance(error := with_ordinary_errors(error), Exception):  # Ctrl-C goes to the caller.
                 self._roll_back()
                 self._give_back()
