@@ -8,14 +8,14 @@ from typing import TYPE_CHECKING, Any, Final, Literal
 import attrs
 import trio
 
-from leases import Compacted, LeaseNotFound, LeasesError, ManagerClosed, RevisionNotReached, StoreClosed
+from leases import Compacted, HoldingError, LeaseNotFound, LeasesError, ManagerClosed, RevisionNotReached, StoreClosed
 from lifecycle._util._logs import get_logger
 from lifecycle._util._struct import replace
 
 from ._keys import DEAD
 from ._records import Meta, read
 from ._retention import ensure_lease, renew_lease, revoke_lease
-from ._retry import StoreRetry
+from ._retry import REFUSALS, StoreRetry
 from ._settings import CAPACITY_SETTINGS, WORKER_SETTINGS
 
 if TYPE_CHECKING:
@@ -63,6 +63,7 @@ class ChannelMembership:
     meta: Meta = attrs.field(init=False)  # the settings in effect
     dead_letters: int = 0  # how many this member has written
     orphans: list[str] = attrs.field(factory=list[str])  # payloads still to be deleted
+    is_refused: bool = False  # whether the store refused the last attempt to recover the member lease
 
     def __attrs_post_init__(self) -> None:
         self.adopt(self.stored)
@@ -118,11 +119,20 @@ class ChannelMembership:
                 nursery.start_soon(self.keep_alive, "channel")
                 nursery.start_soon(self.keep_alive, "payloads")
 
-    async def keep_alive(self, name: LeaseName) -> None:
+    def awaits_lease(self) -> bool:
+        """Return whether the member lease is overdue, and `keep_alive` can expect to learn whether it still exists."""
+        try:
+            self.handles["member"].check()
+        except (KeyError, HoldingError):
+            return not self.is_refused
+        return False
+
+    async def keep_alive(self, name: LeaseName, on_attempt: Callable[[], None] = lambda: None) -> None:
         """Return when the store confirms that a lease is gone, or the client is closed.
 
         The lease manager gives a lease up after one TTL without a renewal. The lease often survives that (etcd restarts
-        all TTLs after an outage, and retention makes them longer), so it is registered again.
+        all TTLs after an outage, and retention makes them longer), so it is registered again. `on_attempt` is called
+        after each attempt that does not end this call.
         """
         stores, retry = self.stores, self.retry(f"renew the {name} lease")
         store = stores.payloads if name == "payloads" else stores.control
@@ -139,12 +149,18 @@ class ChannelMembership:
             except LeasesError as error:
                 if isinstance(error, LeaseNotFound) and name != "payloads":
                     return
+                if name == "member":
+                    self.is_refused = isinstance(error, REFUSALS)
+                on_attempt()
                 await retry.wait(error)
             else:
+                if name == "member":
+                    self.is_refused = False
                 retry.reset()
                 lost.release()
                 if name in self.handles:
                     self.handles[name] = handle
+                    on_attempt()
                 else:
                     handle.release()
 

@@ -87,7 +87,9 @@ class CommitTracker:
     # ---------------------------------------------------------------- transactions
 
     def prepare(self, now: float, reservation: CapacityReservation) -> WriteBatch | None:
-        """Plan this producer's part of the next transaction, or return None if nothing fits."""
+        """Plan this producer's part of the next transaction, or return None if it can send nothing now."""
+        if self._membership.awaits_lease():
+            return None
         self._in_flight = self._buffer.plan(now, reservation)
         return self._in_flight
 

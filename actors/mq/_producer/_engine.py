@@ -253,9 +253,13 @@ class ProducerEngine(EndpointEngine):
     async def _serve(self) -> None:
         membership, stores = self.membership, self._stores
 
+        def resume() -> None:
+            if self._sender is not None:
+                self._sender.wake()
+
         async def keep_member_lease() -> None:
             # The store fences every put, so the session can outlast an outage for as long as the lease does.
-            await membership.keep_alive("member")
+            await membership.keep_alive("member", resume)
             self.interrupt("its member lease has expired")
 
         async with stores.hub.view(membership.keys.roster) as view, running(keep_member_lease):

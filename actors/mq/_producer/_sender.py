@@ -6,6 +6,9 @@ Invariants:
   known to be applied, so a failed put leaves no gap.
 - A write that was not applied returns to the front of the queue, so later messages do not overtake it.
 - After a lost reply, nothing more is sent until the `CommitTracker` has fenced that write and read its outcome.
+- Nothing is sent while the member lease is overdue, as after a process pause. The session is then likely to end during
+  the write, and the outcome of a departed member's write cannot always be read. Queued puts move to the next session.
+  If the store refuses this client, puts are sent anyway, so that they raise its error.
 - A cancelled put reports "not put" only if none of its messages can have been stored, and none is sent afterward.
 
 Design: A put only queues its messages and sleeps. The loop does the store calls, so cancelling one put cannot interrupt
@@ -186,7 +189,7 @@ class MessageSender:
         while self.closed is None:
             if await self._send_next():
                 continue
-            if self._buffer.waiting and self._buffer.has_target:
+            if self._buffer.waiting and self._buffer.has_target and not self._membership.awaits_lease():
                 return
             await self._wait_for_work(inf)
 

@@ -379,3 +379,31 @@ async def test_no_accepted_job_is_lost_under_random_faults(simulation):
     assert accepted <= done
     assert ticks.count("02:45") == 1
     assert await failed_jobs(SIMULATED, "work") == ()
+
+
+@pytest.mark.tenure_simulation(seeds=8)
+@pytest.mark.parametrize("event", ["pause", "store outage"])
+async def test_jobs_that_are_enqueued_with_an_overdue_lease_run_once(simulation, event):
+    app, ran = App("shop", store=SIMULATED), []
+
+    @app.job
+    async def record(number: int):
+        ran.append(number)
+
+    async def enqueue():
+        await record.enqueue(0)
+        await trio.sleep(23)  # ends late in the event
+        async with trio.open_nursery() as nursery:
+            for number in range(1, 6):
+                nursery.start_soon(record.enqueue, number)
+
+    await start(simulation, "worker", app)
+    web = await start(simulation, "web", app, enqueue)
+    await until(lambda: ran)
+    await trio.sleep(1)
+    begin, end = (web.pause, web.resume) if event == "pause" else (simulation.stop_store, simulation.start_store)
+    begin()
+    await trio.sleep(25)
+    end()
+    await trio.sleep(30)
+    assert sorted(ran) == [*range(6)]

@@ -34,6 +34,15 @@ async def test_refused_put_raises_the_store_error_and_the_producer_stays_usable(
         assert (await a.kv.channel("jobs")).messages == 1
 
 
+async def test_put_raises_a_refusal_that_outlasts_the_lease(a):
+    async with a.kv.producer("jobs", ttl=10, retention=1000) as producer:
+        a.store.faults.next("any", "error", error=PermissionRefused("store", "app", "call"), times=10_000)
+        await trio.sleep(30)
+        with trio.fail_after(10), pytest.raises(PermissionRefused):
+            await producer.put(b"refused")
+        a.store.faults.clear()
+
+
 @main_payload_modes
 async def test_members_of_a_retained_channel_rejoin_and_keep_the_order(a):
     async with a.kv.producer("jobs", retention=1000) as producer, a.kv.consumer("jobs") as consumer:
