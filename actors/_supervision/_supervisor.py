@@ -67,7 +67,7 @@ if TYPE_CHECKING:
     from actors._core._message import Exit
     from actors._core._ref import Ref
     from actors._core._timer_queue import TimerEntry
-    from lifecycle import StopMode
+    from lifecycle import StopMode, TaskHandle
 
     from ._child import AnyChild
     from ._policy import Decision, RestartKind, Strategy
@@ -137,6 +137,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         self.is_draining_: bool = False
         """Whether the supervisor is draining its children, which then carry out their own restarts."""
         self._scheduled: dict[Cell, RestartDue] = {}
+        self._manual_restarts: dict[Cell, TaskHandle[object]] = {}
         self._expiry_scheduled = False
         # In a group restart: the children still to be started, with the cause, and the one that failed to start.
         self._pending_starts: OrderedDict[Cell, Exception] = OrderedDict()
@@ -315,12 +316,19 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
     @handles(RestartWanted)
     async def on_restart_wanted(self, msg: RestartWanted) -> None:
         """Restart one child immediately, regardless of the strategy. This does not count toward the restart limit."""
-        cell = msg.cell
+        if msg.cell not in self._manual_restarts:  # In a task, so that a slow child delays no other child's restart.
+            self._manual_restarts[msg.cell] = self.context.start_soon(self._restart_manually, msg.cell)
+        await self._start_pending()
+
+    async def _restart_manually(self, cell: Cell) -> None:
+        """Restart a child after its current message. A group restart or a shutdown cancels this and takes over."""
+        await trio.lowlevel.checkpoint_if_cancelled()
         if self.can_restart(cell):
             cause = RestartOrdered(cell.path)
             await self._halt_child(cell, cause)
+            await trio.lowlevel.checkpoint_if_cancelled()
             decide(cell, "restart", cause)
-        await self._start_pending()
+        del self._manual_restarts[cell]
 
     def restart_of(self, cell: Cell) -> RestartKind | None:
         """Return the child's restart setting, or None if `cell` is not a live child."""
@@ -347,6 +355,8 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
     def _unschedule(self, cell: Cell) -> None:
         """Cancel the pending restart of this child only. The rest of its group stays scheduled."""
         self._pending_starts.pop(cell, None)
+        if (manual := self._manual_restarts.pop(cell, None)) is not None:
+            manual.cancel()
         due = self._scheduled.pop(cell, None)
         if due is not None:
             del due.cells[cell]
@@ -407,6 +417,8 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
     async def end_children_(self) -> None:
         """Stop the children in reverse start order. One that times out keeps running while the next is stopped."""
         stopping: list[Cell] = []
+        for manual in self._manual_restarts.values():
+            manual.cancel()
         if self._mode == "drain":
             self.is_draining_ = True
             for cell in self._children:

@@ -6,8 +6,9 @@ from pathlib import Path
 
 import pytest
 import trio
+from trio.testing import wait_all_tasks_blocked
 
-from actors import Child, StartFailed, one_for_all, one_for_one
+from actors import Child, StartFailed, one_for_all, one_for_one, rest_for_one
 from actors.page import LivePage, PageSettings, PageSources
 from actors.testing import eventually
 from lifecycle import ServiceLifecycle, open_runtime
@@ -140,6 +141,58 @@ async def test_restart_preserves_mailbox_and_siblings(tmp_path: Path) -> None:
         assert journal == ["started a", "started b", "restarting a", "started a", "queued"]
         assert (ref.generation, supervision.child("b", Member).generation) == (2, 1)
         page.system.stop()
+
+
+@pytest.mark.parametrize("strategy", [one_for_one, rest_for_one])
+async def test_restart_of_a_busy_actor_does_not_delay_a_sibling(tmp_path, strategy):
+    async with served(PageSettings(admin_token_file=write_token(tmp_path))) as page:
+        supervision = await page.system.supervise(strategy(), *(Child(Doer, name=name, shutdown=600) for name in "ab"))
+        busy, other, until = supervision.child("a", Doer), supervision.child("b", Doer), trio.Event()
+        busy.tell(Do(lambda _: until.wait()))
+        for _ in range(2):
+            assert (await page.post("/actor/restart", {"path": "/a"})).status == 200
+        other.tell(DoNow(lambda _: 1 / 0))
+        try:
+            await eventually(lambda: other.generation == 2)
+            assert busy.generation == 1
+        finally:
+            until.set()
+        assert await busy.ask(DoNow(lambda _: busy.generation)) == 2
+
+
+async def test_group_restart_takes_over_a_manual_restart(tmp_path):
+    journal, until = [], trio.Event()
+    async with served(PageSettings(admin_token_file=write_token(tmp_path))) as page:
+        supervision = await page.system.supervise(one_for_all(), *(Child(Member, journal, name=name) for name in "ab"))
+        first, busy = supervision.child("a", Member), supervision.child("b", Member)
+        busy.tell(Do(lambda _: until.wait()))
+        assert (await page.post("/actor/restart", {"path": "/b"})).status == 200
+        await wait_all_tasks_blocked()
+        first.tell(DoNow(lambda _: 1 / 0))
+        await wait_all_tasks_blocked()
+        until.set()
+        assert await busy.ask(DoNow(lambda _: busy.generation)) == 2
+        assert [line for line in journal if line.startswith("started")] == ["started a", "started b"] * 2
+
+
+async def test_drain_during_a_manual_restart_handles_every_message(tmp_path):
+    journal = []
+
+    async def slow(actor):
+        await actor.context.system.stopping.wait()
+        await trio.sleep(0.05)
+        journal.append("current")
+
+    async with served(PageSettings(admin_token_file=write_token(tmp_path))) as page:
+        busy = (await page.system.supervise(one_for_one(), Child(Doer, name="a"))).child("a", Doer)
+        busy.tell(Do(slow))
+        busy.tell(DoNow(lambda _: journal.append("queued")))
+        assert (await page.post("/actor/restart", {"path": "/a"})).status == 200
+        await wait_all_tasks_blocked()
+        page.system.drain()
+        await page.system.wait_stopped()
+    assert journal == ["current", "queued"]
+    assert page.system.report.is_healthy()
 
 
 async def test_restart_of_unsupervised_or_temporary_actor_returns_409(tmp_path: Path) -> None:
