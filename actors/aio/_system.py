@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import signal
 import threading
@@ -95,7 +96,9 @@ def lifespan(
                 serving = True
                 yield state
                 serving = False
-        except Exception as error:
+        except (asyncio.CancelledError, GeneratorExit):  # The server is ending the lifespan.
+            raise
+        except BaseException as error:  # Servers catch even a `SystemExit` from a lifespan, and keep running.
             if serving:
                 _on_early_exit(error, stop_server)
             raise
@@ -129,7 +132,7 @@ async def open_application(
             raise TimeoutError(f"Shutdown of system {system.name!r} exceeded shutdown_within={system.within_:g} s")
 
 
-def _on_early_exit(error: Exception | None, stop_server: bool) -> None:
+def _on_early_exit(error: BaseException | None, stop_server: bool) -> None:
     level = logging.WARNING if error is None else logging.CRITICAL
     _log.log(level, "The actor system stopped while the ASGI server was running", exc_info=error)
     if stop_server and threading.current_thread() is threading.main_thread():

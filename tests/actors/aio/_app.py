@@ -19,6 +19,8 @@ class Hang(Request[None]):
 class Worker(Actor[int | Hang]):
     @handles(int)
     async def job(self, number):
+        if number == -2:
+            raise SystemExit("fatal job")
         if number < 0:
             raise ValueError("negative job")
         await trio.sleep(0.01)

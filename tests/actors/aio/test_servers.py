@@ -105,7 +105,9 @@ def test_sigterm_under_load_finishes_every_accepted_message(start):
         assert "Traceback" not in server.log()
 
 
-@pytest.mark.parametrize(("path", "logged"), [("/jobs/-1", "negative job"), ("/admin/drainz", "system stopped")])
+@pytest.mark.parametrize(
+    ("path", "logged"), [("/jobs/-1", "negative job"), ("/jobs/-2", "fatal job"), ("/admin/drainz", "system stopped")]
+)
 def test_server_exits_when_its_actor_system_stops(start, path, logged):
     with start() as server:
         with contextlib.suppress(httpx2.TransportError):
