@@ -301,7 +301,7 @@ async def _helper(cell: Cell, fn: Callable[..., Awaitable[object]], args: tuple[
     except trio.Cancelled as cancelled:
         cell.system.count_interrupted_(cell, cancelled)
         raise
-    except (KeyboardInterrupt, SystemExit, BaseExceptionGroup) as exc:
+    except BaseException as exc:
         cell.system.count_interrupted_(cell, exc)
         failure, rest = split_failure(exc)
         if failure is None:

@@ -87,7 +87,7 @@ def begin(cell: Cell) -> None:
 
 
 async def _run_incarnation(cell: Cell, fresh: bool) -> Exit:
-    """Run the body and return its exit. Only exceptions that are not an `Exception` propagate."""
+    """Run the body and return its exit. Only cancellations and requests to stop the program propagate."""
     if cell.supervision == "decided":
         cell.supervision = "undecided"
     if cell.state == "restarting":
@@ -131,7 +131,9 @@ async def _run_incarnation(cell: Cell, fresh: bool) -> Exit:
                 cell.current = None
     except Exception as exc:
         return crashed(cell, exc)
-    except (KeyboardInterrupt, SystemExit, BaseExceptionGroup) as exc:
+    except trio.Cancelled:
+        raise
+    except BaseException as exc:
         failure, rest = split_failure(exc)
         if failure is None:
             raise

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import operator
+import sys
 from traceback import walk_tb
 from types import FrameType, FunctionType, TracebackType
 from typing import TYPE_CHECKING, cast
@@ -84,7 +85,8 @@ def with_ordinary_errors(exc: BaseException, *, in_group: bool = False) -> BaseE
     """Return `exc` with an `Exception` in place of each part that only looks like a request to stop the program.
 
     `ProcessPoolExecutor` raises its worker's `KeyboardInterrupt` or `SystemExit` in the parent. A nursery wraps the
-    `GeneratorExit` of an async generator that yielded inside it. If there is no such part, the result is `exc` itself.
+    `GeneratorExit` of an async generator that yielded inside it. `asyncio.CancelledError` cancels no Trio task. If
+    there is no such part, the result is `exc` itself.
     """
     result: BaseException
     if isinstance(exc, BaseExceptionGroup):
@@ -97,6 +99,8 @@ def with_ordinary_errors(exc: BaseException, *, in_group: bool = False) -> BaseE
         result = RuntimeError("A nursery caught GeneratorExit: an async generator must not yield inside a nursery.")
     elif isinstance(exc, (KeyboardInterrupt, SystemExit)) and type(exc.__cause__).__name__ == "_RemoteTraceback":
         result = ChildProcessError(f"A worker process raised {type(exc).__name__}")
+    elif isinstance(exc, getattr(sys.modules.get("asyncio"), "CancelledError", ())):  # importing asyncio is slow
+        result = RuntimeError("Code that runs on Trio raised asyncio.CancelledError. Catch it where it calls asyncio.")
     else:
         return exc
     result.__cause__ = exc

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import multiprocessing
 import re
 import signal
@@ -24,7 +25,7 @@ from ._systems import Do, Doer, DoNow, supervised
 
 RELAYED = []
 FAULT = []
-EXPLAINED = "A worker process raised|must not yield inside a nursery"
+EXPLAINED = "A worker process raised|must not yield inside a nursery|raised asyncio.CancelledError"
 INTERRUPTIBLE = signal.SIGINT, signal.default_int_handler  # A background shell job ignores SIGINT.
 
 
@@ -52,7 +53,16 @@ async def close_generator():
         await anext(generator)
 
 
+async def run_cancelled_asyncio_code():
+    async def main():
+        asyncio.current_task().cancel()
+        await asyncio.sleep(1)
+
+    asyncio.run(main())
+
+
 FAULTS = {
+    "asyncio": (run_cancelled_asyncio_code, int),
     "interrupt": (use_pool, signal.raise_signal, signal.SIGINT),
     "exit": (use_pool, sys.exit, 3),
     "exit in a nursery": (use_pool_in_nursery, sys.exit, 3),
@@ -71,7 +81,7 @@ async def fail(*_):
 
 
 async def caught():
-    with pytest.raises((KeyboardInterrupt, SystemExit, BaseExceptionGroup)) as raised:
+    with pytest.raises((KeyboardInterrupt, SystemExit, BaseExceptionGroup, asyncio.CancelledError)) as raised:
         await fail()
     return raised.value
 

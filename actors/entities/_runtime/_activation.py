@@ -251,9 +251,11 @@ class Activation:
         except Exception as error:
             call.has_started = True
             self._fail(call, turn, error)
-        except (KeyboardInterrupt, SystemExit, BaseExceptionGroup) as error:
+        except trio.Cancelled:
+            raise
+        except BaseException as error:
             if not isinstance(failure := with_ordinary_errors(error), Exception):
-                if not isinstance(failure, BaseExceptionGroup):
+                if isinstance(failure, (KeyboardInterrupt, SystemExit)):
                     text = "Entity %s raised %r while handling %s, which stops the system"
                     self._table.context.log.warning("exit", text, path_of(self.entity), error, call.message_type)
                 raise
