@@ -14,6 +14,7 @@ import attrs
 import trio
 
 from actors._core._inbox import Inbox
+from actors._core._recovery import record_crash
 from actors._core._ref import Ref
 from actors._errors import ActorStopped, StartFailed, SystemStopped
 from actors._supervision._backoff import Backoff
@@ -187,7 +188,9 @@ class Singleton:
                 return
             except (LeasesError, StartFailed) as error:  # The lock is free again, so another process can try.
                 text = "Singleton %s is not running in this process, which will try again: %s"
-                self._warnings.warning(type(error).__name__, text, self._child.name, error)
+                cause = error.__cause__ if isinstance(error, StartFailed) else None
+                self._warnings.warning(type(error).__name__, text, self._child.name, error, exc_info=cause)
+                record_crash(context.cell_, cause or error)
                 failures = 1 if trio.current_time() - began > _STABLE_AFTER else failures + 1
                 with trio.move_on_after(_RETRY.delay(failures, context.system.random)):
                     await self._stopping.wait()

@@ -31,7 +31,9 @@ class RateLimitedLog:
         self._logged_at: dict[str, float] = {}
         self._suppressed: dict[str, int] = {}
 
-    def warning(self, cause: str, message: str, *args: object, **extra: object) -> None:
+    def warning(
+        self, cause: str, message: str, *args: object, exc_info: BaseException | None = None, **extra: object
+    ) -> None:
         """Log a warning unless one with the same `cause` was logged recently."""
         now = trio.current_time()
         if now < self._logged_at.get(cause, -INTERVAL) + INTERVAL:
@@ -42,7 +44,8 @@ class RateLimitedLog:
             self._suppressed.clear()
         self._logged_at[cause] = now
         suppressed = self._suppressed.pop(cause, 0)
-        self._log.warning(message, *args, extra={**self._context, "cause": cause, "suppressed": suppressed, **extra})
+        extra = {**self._context, "cause": cause, "suppressed": suppressed, **extra}
+        self._log.warning(message, *args, exc_info=exc_info, extra=extra)
 
     def info(self, message: str, *args: object, **extra: object) -> None:
         """Log at INFO level, without rate limiting."""

@@ -229,8 +229,8 @@ async def test_a_singleton_runs_in_one_process_at_a_time(simulation, event, with
     assert len(set(beats[handover:])) == 1
 
 
-async def test_a_singleton_that_cannot_start_is_tried_again(autojump_clock):
-    app, active, failures = App("shop", store="embedded:"), [], [OSError(), OSError()]
+async def test_a_singleton_that_cannot_start_is_tried_again(autojump_clock, caplog):
+    app, active, failures = App("shop", store="embedded:"), [], [OSError("feed is down") for _ in range(2)]
 
     class Flaky(Reader):
         async def started(self):
@@ -242,6 +242,8 @@ async def test_a_singleton_that_cannot_start_is_tried_again(autojump_clock):
     async with app.open():
         await until(lambda: active, within=5)
         system = app.system
+        assert "OSError: feed is down" in str(system.dump())
+    assert "in started" in caplog.text
     assert not active
     assert system.report.is_healthy()
 
