@@ -160,6 +160,7 @@ async def test_urls_are_trimmed(form, tmp_path):
     assert RedisUrl.parse(form.format("REDIS://h/3")).db == 3
     assert address_of(form.format("TCP://h:1")) == TcpAddress("h", 1)
     assert DashboardClient(form.format(":9100")).url == "http://127.0.0.1:9100"
+    assert DashboardClient(form.format("9100/admin")).url == "http://127.0.0.1:9100/admin"
     async with open_store(form.format(f"SQLite:{tmp_path}/A.db")), open_payloads(form.format("embedded:")):
         assert (tmp_path / "A.db").is_file()
 

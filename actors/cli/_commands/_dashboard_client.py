@@ -96,7 +96,7 @@ T = TypeVar("T")
 
 
 class DashboardClient:
-    """A client for the dashboard at `url`: PORT (on loopback), HOST:PORT or a full URL.
+    """A client for the dashboard at `url`: PORT (on loopback), HOST:PORT or a full URL, each with an optional path.
 
     Raises `InvalidDashboardRequest` for an invalid URL or token file.
     """
@@ -104,7 +104,7 @@ class DashboardClient:
     def __init__(self, url: str, token_file: Path | None = None) -> None:
         url = normalize_url(url)
         bare = url.removeprefix(":").rstrip("/")
-        address = f"127.0.0.1:{bare}" if bare.isascii() and bare.isdigit() else url
+        address = f"127.0.0.1:{bare}" if re.fullmatch(r"[0-9]+([/?#].*)?", bare) else url
         self.url = address if "://" in address else f"http://{address}"
         redacted = repr(PASSWORD.sub(r"\1...@", self.url))
         try:
