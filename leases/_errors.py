@@ -14,6 +14,11 @@ if TYPE_CHECKING:
     from ._store._transaction import Answer
 
 
+def _end(problem: str) -> str:
+    """End a sentence with `problem`, which may be another error's message and have its own punctuation."""
+    return problem if problem.endswith((".", "?")) else f"{problem}."
+
+
 class LeasesError(Exception):
     """Base class of all errors in this package."""
 
@@ -279,7 +284,7 @@ class StoreUnavailable(StoreError):
     def __str__(self) -> str:
         tried = f" (tried {', '.join(self.endpoints)})" if self.endpoints else ""
         return (
-            f"{self.store} is unavailable for {self.operation}{tried}: {self.problem}. The request had no effect "
+            f"{self.store} is unavailable for {self.operation}{tried}: {_end(self.problem)} The request had no effect "
             "and can be retried."
         )
 
@@ -294,7 +299,7 @@ class OutcomeUnknown(StoreError):
 
     def __str__(self) -> str:
         return (
-            f"The outcome of {self.operation} on {self.store} is unknown: {self.problem}. It may still take "
+            f"The outcome of {self.operation} on {self.store} is unknown: {_end(self.problem)} It may still take "
             "effect. Read the result back, or retry only with a compare."
         )
 
@@ -338,7 +343,9 @@ class LoginRefused(StoreError):
 
     def __str__(self) -> str:
         who = "an anonymous client" if self.user is None else f"user {self.user!r}"
-        return f"Authentication to {self.store} failed for {who}: {self.problem}. Check the user name and password."
+        return (
+            f"Authentication to {self.store} failed for {who}: {_end(self.problem)} Check the user name and password."
+        )
 
 
 @error_fields
@@ -368,7 +375,7 @@ class CertificateRefused(StoreError):
 
     def __str__(self) -> str:
         return (
-            f"TLS connection to {self.endpoint} failed: {self.problem}. Check ca=, cert=, key= and the server's "
+            f"TLS connection to {self.endpoint} failed: {_end(self.problem)} Check ca=, cert=, key= and the server's "
             "certificate."
         )
 
@@ -421,7 +428,7 @@ class WatchLost(StoreError):
 
     def __str__(self) -> str:
         return (
-            f"Lost the watch of {self.prefix!r} on {self.store}: {self.problem}. Reopen it after the last "
+            f"Lost the watch of {self.prefix!r} on {self.store}: {_end(self.problem)} Reopen it after the last "
             "revision received."
         )
 
@@ -742,7 +749,7 @@ class StoreSilent(StoreUnavailable):
 
     def __str__(self) -> str:
         return (
-            f"{self.store} did not confirm {self.operation}: {self.problem}. The request may have taken effect "
+            f"{self.store} did not confirm {self.operation}: {_end(self.problem)} The request may have taken effect "
             "and is safe to retry."
         )
 

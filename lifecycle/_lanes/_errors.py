@@ -162,7 +162,7 @@ class LaneTaskTimedOut(LaneTimedOut):
     def __str__(self) -> str:
         return (
             f"Call {self.call!r} in lane {self.lane!r} was still running when {self._by} after {self.waited:.3f} s. "
-            "Its outcome is unknown, and it holds its slot until it finishes."
+            "Its outcome is unknown. A thread keeps running and holds its slot; a worker process is killed."
         )
 
 

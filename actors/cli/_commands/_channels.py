@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import json
 import logging
+import sys
 from collections.abc import Callable, Sequence
 from math import inf
 from typing import TYPE_CHECKING, Any
@@ -182,6 +183,8 @@ def _execute(
         print(_to_json(found))
     elif channel is None:
         print(table(found))
+        if not found:
+            print(f"Searched cluster {cluster!r}. For an app's jobs, add --cluster APP_NAME.", file=sys.stderr)
     else:
         print("\n\n".join(map(channel_details, found)))
     return 1 if any(one.damaged for one in found) else 0

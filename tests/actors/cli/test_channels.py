@@ -100,6 +100,7 @@ async def test_list_and_detail_output(
 
         other = await tenure_channels(capsys, url, "--cluster", "other")
         assert (other.status, other.output) == (0, "No channels found.\n")
+        assert "add --cluster" in other.errors
 
 
 async def test_unreadable_record_is_listed_and_exits_1(
