@@ -14,9 +14,9 @@ if TYPE_CHECKING:
     from ._store._transaction import Answer
 
 
-def _end(problem: str) -> str:
-    """End a sentence with `problem`, which may be another error's message and have its own punctuation."""
-    return problem if problem.endswith((".", "?")) else f"{problem}."
+def _clause(problem: str) -> str:
+    """Remove the final punctuation of `problem`, which may be another error's message."""
+    return problem.rstrip(".?")
 
 
 class LeasesError(Exception):
@@ -284,8 +284,8 @@ class StoreUnavailable(StoreError):
     def __str__(self) -> str:
         tried = f" (tried {', '.join(self.endpoints)})" if self.endpoints else ""
         return (
-            f"{self.store} is unavailable for {self.operation}{tried}: {_end(self.problem)} The request had no effect "
-            "and can be retried."
+            f"{self.store} is unavailable for {self.operation}{tried}: {_clause(self.problem)}. The request had "
+            "no effect and can be retried."
         )
 
 
@@ -299,7 +299,7 @@ class OutcomeUnknown(StoreError):
 
     def __str__(self) -> str:
         return (
-            f"The outcome of {self.operation} on {self.store} is unknown: {_end(self.problem)} It may still take "
+            f"The outcome of {self.operation} on {self.store} is unknown: {_clause(self.problem)}. It may still take "
             "effect. Read the result back, or retry only with a compare."
         )
 
@@ -343,9 +343,8 @@ class LoginRefused(StoreError):
 
     def __str__(self) -> str:
         who = "an anonymous client" if self.user is None else f"user {self.user!r}"
-        return (
-            f"Authentication to {self.store} failed for {who}: {_end(self.problem)} Check the user name and password."
-        )
+        problem = _clause(self.problem)
+        return f"Authentication to {self.store} failed for {who}: {problem}. Check the user name and password."
 
 
 @error_fields
@@ -375,8 +374,8 @@ class CertificateRefused(StoreError):
 
     def __str__(self) -> str:
         return (
-            f"TLS connection to {self.endpoint} failed: {_end(self.problem)} Check ca=, cert=, key= and the server's "
-            "certificate."
+            f"TLS connection to {self.endpoint} failed: {_clause(self.problem)}. Check ca=, cert=, key= and the "
+            "server's certificate."
         )
 
 
@@ -428,7 +427,7 @@ class WatchLost(StoreError):
 
     def __str__(self) -> str:
         return (
-            f"Lost the watch of {self.prefix!r} on {self.store}: {_end(self.problem)} Reopen it after the last "
+            f"Lost the watch of {self.prefix!r} on {self.store}: {_clause(self.problem)}. Reopen it after the last "
             "revision received."
         )
 
@@ -749,8 +748,8 @@ class StoreSilent(StoreUnavailable):
 
     def __str__(self) -> str:
         return (
-            f"{self.store} did not confirm {self.operation}: {_end(self.problem)} The request may have taken effect "
-            "and is safe to retry."
+            f"{self.store} did not confirm {self.operation}: {_clause(self.problem)}. The request may have taken "
+            "effect and is safe to retry."
         )
 
 
