@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import multiprocessing
-import re
 import signal
 import sys
 from concurrent.futures import ProcessPoolExecutor
@@ -25,7 +24,6 @@ from ._systems import Do, Doer, DoNow, supervised
 
 RELAYED = []
 FAULT = []
-EXPLAINED = "A worker process raised|must not yield inside a nursery|raised asyncio.CancelledError"
 INTERRUPTIBLE = signal.SIGINT, signal.default_int_handler  # A background shell job ignores SIGINT.
 
 
@@ -61,19 +59,33 @@ async def run_cancelled_asyncio_code():
     asyncio.run(main())
 
 
+@dataclass
+class Fault:
+    run: object
+    in_worker: tuple = (int,)
+    kind: type = ChildProcessError
+    text: str = "A worker process raised"
+    is_group: bool = False
+
+    @property
+    def summary(self):
+        return "Exceptions from Trio nursery" if self.is_group else self.text
+
+
 FAULTS = {
-    "asyncio": (run_cancelled_asyncio_code, int),
-    "interrupt": (use_pool, signal.raise_signal, signal.SIGINT),
-    "exit": (use_pool, sys.exit, 3),
-    "exit in a nursery": (use_pool_in_nursery, sys.exit, 3),
-    "closed generator": (close_generator, int),
+    "asyncio": Fault(run_cancelled_asyncio_code, kind=RuntimeError, text="raised asyncio.CancelledError"),
+    "interrupt": Fault(use_pool, (signal.raise_signal, signal.SIGINT)),
+    "exit": Fault(use_pool, (sys.exit, 3)),
+    "exit in a nursery": Fault(use_pool_in_nursery, (sys.exit, 3), is_group=True),
+    "closed generator": Fault(close_generator, kind=RuntimeError, text="must not yield inside", is_group=True),
 }
 
 
 @pytest.fixture(params=FAULTS.values(), ids=[*FAULTS], autouse=True)
 def fault(request, executor):
-    FAULT[:], call = request.param[:1], request.param[1:]
-    RELAYED[:] = [executor.submit(*call).exception()]
+    FAULT[:] = [request.param.run]
+    RELAYED[:] = [executor.submit(*request.param.in_worker).exception()]
+    return request.param
 
 
 async def fail(*_):
@@ -90,12 +102,12 @@ def throw(error):
     raise error
 
 
-async def test_actor_crashes_and_restarts(actor_system, caplog):
+async def test_actor_crashes_and_restarts(actor_system, caplog, fault):
     ref = await supervised(actor_system, Doer)
-    with pytest.raises(ActorCrashed):
+    with pytest.raises(ActorCrashed, match=fault.summary):
         await ref.ask(Do(fail))
     await eventually(lambda: ref.generation == 2)
-    assert re.search(EXPLAINED, caplog.text)
+    assert fault.text in caplog.text
 
 
 async def test_plain_handler_crashes_its_actor(actor_system):
@@ -113,7 +125,7 @@ async def test_background_task_crashes_its_actor(actor_system):
     await eventually(lambda: ref.generation == 2)
 
 
-async def test_hook_fails_only_its_actor(actor_system, caplog):
+async def test_hook_fails_only_its_actor(actor_system, caplog, fault):
     class Closer(Doer):
         async def restarting(self, cause):
             await fail()
@@ -122,7 +134,7 @@ async def test_hook_fails_only_its_actor(actor_system, caplog):
     with pytest.raises(ActorCrashed):
         await ref.ask(DoNow(lambda _: throw(ValueError())))
     await eventually(lambda: ref.generation == 2)
-    assert re.search(EXPLAINED, caplog.text)
+    assert fault.text in caplog.text
 
 
 async def fail_when_cancelled(*_):
@@ -145,8 +157,8 @@ async def test_failure_during_cancellation_leaves_the_system_running(actor_syste
     assert await ref.ask(DoNow(lambda _: "running")) == "running"
 
 
-async def test_task_fails():
-    with pytest.RaisesGroup(pytest.RaisesExc(match=EXPLAINED), flatten_subgroups=True):
+async def test_task_fails(fault):
+    with pytest.RaisesGroup(pytest.RaisesExc(fault.kind, match=fault.text), flatten_subgroups=fault.is_group):
         async with open_runtime(RuntimeConfig(signals=False)) as context:
             context.group.spawn(fail)
 
@@ -185,11 +197,11 @@ class Album(Entity[Convert | Resize, int]):
         await (fail_when_cancelled() if msg.waits else fail())
 
 
-async def test_entity_turn_fails(autojump_clock, caplog):
+async def test_entity_turn_fails(autojump_clock, caplog, fault):
     async with open_system() as system, open_entities(system, Album, store="embedded:") as entities:
-        with pytest.raises(ActorCrashed):
+        with pytest.raises(ActorCrashed, match=fault.summary):
             await entities.ref(Album, "holiday").ask(Convert())
-    assert re.search(EXPLAINED, caplog.text)
+    assert fault.text in caplog.text
 
 
 async def test_plain_entity_handler_fails(autojump_clock):

@@ -90,7 +90,8 @@ async def test_data_privileges_suffice_after_migrate(tenure, postgres, postgres_
 async def test_migrate_accepts_only_stores_with_tables(tenure, tmp_path):
     url = f"sqlite:{tmp_path}/shop.db"
     await tenure("migrate", url)
-    assert (await tenure("channels", url)).startswith("No channels found.\n")
+    hint = "Searched cluster 'default'. For an app's jobs, add --cluster APP_NAME.\n"
+    assert await tenure("channels", url) == "No channels found.\n" + hint
     await tenure("entities", "list", url)
     for arguments in [], [url, "--sql"], ["embedded:"], ["etcd://root:secret@localhost"]:
         assert "secret" not in await tenure("migrate", *arguments, status=2)
