@@ -52,7 +52,7 @@ class Deadlocked(AssertionError):
     """All tasks are blocked on the virtual clock, and no timer or timeout can wake one."""
 
     tasks: tuple[str, ...]
-    """The name and source location of each blocked task."""
+    """The name of each blocked task, and the line of application code at which it waits, or else Tenure's."""
 
     def __str__(self) -> str:
         lines = "".join(f"\n  {task}" for task in self.tasks)
@@ -68,7 +68,7 @@ class Endless(AssertionError):
     time: float
     """The virtual time, in seconds."""
     tasks: tuple[str, ...]
-    """The name and source location of each task."""
+    """The name and source location of each task, as in `Deadlocked`."""
 
     def __str__(self) -> str:
         lines = "".join(f"\n  {task}" for task in self.tasks)

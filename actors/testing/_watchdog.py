@@ -4,27 +4,18 @@ from __future__ import annotations
 
 from math import inf
 from time import perf_counter
-from typing import TYPE_CHECKING, final
+from typing import final
 
 import trio
 
 from ._errors import Deadlocked, Endless
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
+from ._locations import task_locations
 
 CHECK_EVERY = 1024
 """Iterations of Trio's loop between deadlock checks."""
 
 GRACE = 2.0
 """Seconds of real time without activity before a deadlock is reported."""
-
-MAX_TASKS = 50
-"""The maximum number of tasks listed in an error."""
-
-_KIT = __name__.rpartition(".")[0]
-_FRAMEWORK_MODULES = ("actors._", "lifecycle._")
-"""Module prefixes of the framework frames that appear in every actor's stack."""
 
 
 @final
@@ -46,7 +37,7 @@ class Watchdog(trio.abc.Instrument):
         if self.found is not None:
             return
         if self._steps > self._longest:
-            self._end(Endless(self._steps - 1, trio.current_time(), tuple(_task_locations())))
+            self._end(Endless(self._steps - 1, trio.current_time(), task_locations()))
         elif self._steps % self._check_every == 0:
             self._check_deadlock()
 
@@ -56,7 +47,7 @@ class Watchdog(trio.abc.Instrument):
         elif self._quiet_since is None:
             self._quiet_since = perf_counter()
         elif perf_counter() - self._quiet_since > self._grace:
-            self._end(Deadlocked(tuple(_task_locations())))
+            self._end(Deadlocked(task_locations()))
 
     def _end(self, found: Deadlocked | Endless) -> None:
         self.found = found
@@ -74,31 +65,3 @@ def _all_blocked() -> bool:
     if readers > 1 or writers:
         return False
     return trio.to_thread.current_default_thread_limiter().borrowed_tokens == 0
-
-
-def _task_locations() -> Iterator[str]:
-    root = trio.lowlevel.current_root_task()
-    todo = [] if root is None else [root]
-    shown = 0
-    while todo and shown < MAX_TASKS:
-        task = todo.pop()
-        todo.extend(child for nursery in task.child_nurseries for child in nursery.child_tasks)
-        place = task_location(task)
-        if place:
-            shown += 1
-            yield f"{task.name}: {place}"
-
-
-def task_location(task: trio.lowlevel.Task, *, in_actors: bool = True) -> str:
-    """Describe the task's innermost frame outside Trio and the test kit, or return an empty string.
-
-    If `in_actors` is false, also skip the framework's frames.
-    """
-    place = ""
-    for frame, line in task.iter_await_frames():
-        module = str(frame.f_globals.get("__name__", ""))
-        if module.partition(".")[0] in ("trio", "outcome", "contextlib") or module.startswith(_KIT):
-            continue
-        if in_actors or not module.startswith(_FRAMEWORK_MODULES):
-            place = f"{frame.f_code.co_qualname} ({frame.f_code.co_filename}:{line})"
-    return place

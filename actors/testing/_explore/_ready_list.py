@@ -16,7 +16,7 @@ import trio
 
 from actors._core._current import CURRENT
 from actors._core._runner import run as run_actor
-from actors.testing._watchdog import task_location
+from actors.testing._locations import task_location
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Generator, MutableSequence
@@ -89,7 +89,7 @@ def _kind(task: Task) -> str:
 
 def _where(task: Task) -> str:
     """Describe the line where the task resumes, or the message that its actor receives next."""
-    place = task_location(task, in_actors=False)
+    place = task_location(task, skip=("actors._", "lifecycle._"))  # these appear in every actor's stack
     cell = task.context.get(CURRENT)
     if place:
         return f"at {place}"

@@ -19,9 +19,9 @@ from actors import InvalidSetting
 from actors.testing._assertions import TEST, UnseenAssertions
 from actors.testing._errors import UNSEEN_ASSERTION
 from actors.testing._explore._ready_list import ready_list
+from actors.testing._locations import task_location
 from actors.testing._open import unshield
 from actors.testing._scheduler import seeded_scheduler
-from actors.testing._watchdog import task_location
 from lifecycle import leaves
 from lifecycle._util._callables import name_of
 from lifecycle._util._durations import to_seconds

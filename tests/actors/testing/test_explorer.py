@@ -155,6 +155,21 @@ def test_endless_schedule_is_aborted() -> None:
     assert any("test_explorer.py" in task for task in error.tasks)
 
 
+def test_endless_report_shows_the_line_that_called_the_framework() -> None:
+    async def test(system: System) -> None:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(tick)
+            await system.wait_stopped()
+
+    async def tick() -> None:
+        while True:  # noqa: ASYNC110 (nothing will ever come)
+            await trio.sleep(1)
+
+    error, _, _ = failure_of(lambda: explore(test, longest=500))
+    assert isinstance(error, Endless)
+    assert re.search(r"<locals>\.test \(.*test_explorer\.py:\d+\)", str(error))
+
+
 def test_spinning_task_does_not_starve_others() -> None:
     async def test(_: System) -> None:
         done = False

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import linecache
 import random
+import re
 from typing import Any
 
 import attrs
@@ -149,6 +151,48 @@ def test_virtual_clock_deadlock_fails_and_lists_blocked_tasks(monkeypatch: pytes
     with pytest.raises(Deadlocked, match=r"waiting \(.*test_scheduler\.py:\d+\)") as caught:
         run_virtual(main)
     assert any("waiting" in task for task in caught.value.tasks)
+
+
+def test_deadlock_report_shows_the_application_lines_first(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("actors.testing._watchdog.GRACE", 0.01)
+
+    class Waiter(Actor[Ref[Any]]):
+        @handles(Ref)
+        async def wait(self, other: Ref[Any]) -> None:
+            await other.wait_stopped()
+
+    async def main() -> None:
+        async with open_test_system() as system:
+            idle = [await system.spawn(Waiter) for _ in range(100)]  # more than the report lists
+            waiter = await system.spawn(Waiter, name="waiter")
+            waiter.tell(idle[0])
+            await waiter.wait_stopped()
+
+    with pytest.raises(Deadlocked) as caught:
+        run_virtual(main)
+    found = re.findall(r"^  (\S+): \S+ \(.*test_scheduler\.py:(\d+)\)$", str(caught.value), re.MULTILINE)
+    assert [(name, linecache.getline(__file__, int(line)).strip()) for name, line in found] == [
+        ("/waiter", "await other.wait_stopped()"),
+        ("test", "await waiter.wait_stopped()"),
+    ]
+    assert all("test_scheduler.py" in task for task in caught.value.tasks[:2])
+
+
+def test_deadlock_report_prefers_the_application_to_an_installed_package(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("actors.testing._watchdog.GRACE", 0.01)
+    package: dict[str, Any] = {"__name__": "client", "trio": trio}
+    exec(compile("async def receive(): await trio.sleep_forever()", "site-packages/client.py", "exec"), package)
+
+    async def main() -> None:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(package["receive"])
+            await package["receive"]()
+
+    with pytest.raises(Deadlocked) as caught:
+        run_virtual(main)
+    alone, test = caught.value.tasks
+    assert alone == "client.receive: receive (site-packages/client.py:1)"
+    assert "test_scheduler.py" in test
 
 
 def test_running_thread_is_not_a_deadlock(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -12,6 +12,7 @@ import sys
 import pytest
 import trio
 
+from actors import open_system
 from actors.testing import SimulationFailed, run_simulation
 from lifecycle import LocalFiles
 from tests._scale import scaled
@@ -49,6 +50,15 @@ def test_a_hang_fails_at_the_time_limit_even_if_shielded():
             await trio.sleep_forever()
 
     with pytest.raises(SimulationFailed, match=r"time_limit=5 .*hangs"):
+        run_simulation(hangs, time_limit=5)
+
+
+def test_a_hang_inside_the_framework_shows_the_line_of_the_test():
+    async def hangs(simulation):
+        async with open_system() as system:
+            await system.wait_stopped()
+
+    with pytest.raises(SimulationFailed, match=r"time_limit=5 .*hangs \(.*test_reports\.py:\d+\)"):
         run_simulation(hangs, time_limit=5)
 
 

@@ -1,0 +1,76 @@
+"""Describe where suspended tasks wait, for the test kit's reports."""
+
+from __future__ import annotations
+
+from pathlib import PurePath
+from typing import TYPE_CHECKING, Final
+
+import trio
+
+from actors._core._current import CURRENT
+
+from ._source import KIT, TENURE, is_library, module_of
+
+if TYPE_CHECKING:
+    from types import FrameType
+
+    from trio.lowlevel import Task
+
+MAX_TASKS: Final = 50
+"""The maximum number of tasks listed in an error."""
+
+_PACKAGE_FOLDERS: Final = frozenset({"site-packages", "dist-packages"})
+
+
+def task_locations() -> tuple[str, ...]:
+    """Return the name and location of the tasks of this Trio run. Those in application code come first."""
+    root = trio.lowlevel.current_root_task()
+    tasks = [] if root is None else [root]
+    for task in tasks:  # grows as it is read
+        tasks.extend(child for nursery in task.child_nurseries for child in nursery.child_tasks)
+    found = sorted(
+        (not _application_location(task), f"{_name(task)}: {place}") for task in tasks if (place := task_location(task))
+    )
+    return tuple(line for _, line in found[:MAX_TASKS])
+
+
+def task_location(task: Task, *, skip: tuple[str, ...] = ()) -> str:
+    """Describe where the application's code waits in `task`, or else Tenure's. Empty if neither runs in it.
+
+    `skip` lists prefixes of Tenure's modules to leave out.
+    """
+    if place := _application_location(task):
+        return place
+    frames = [(frame, line) for frame, line in task.iter_await_frames() if _is_tenure(frame, skip)]
+    return _describe(*frames[-1]) if frames else ""
+
+
+def _application_location(task: Task) -> str:
+    """Describe the innermost line of application code in `task`, or return an empty string.
+
+    An installed package counts only if the task runs nothing else, because the application may be installed too.
+    """
+    frames = [(frame, line) for frame, line in task.iter_await_frames() if not is_library(frame)]
+    local = [(frame, line) for frame, line in frames if not _is_installed(frame)]
+    return _describe(*(local or frames)[-1]) if frames else ""
+
+
+def _name(task: Task) -> str:
+    """Return the path of the actor that runs in `task`, or the task's name."""
+    cell = task.context.get(CURRENT)
+    if cell is not None and cell.task is task:
+        return cell.path
+    return "test" if task.name.startswith(KIT) else task.name
+
+
+def _is_tenure(frame: FrameType, skip: tuple[str, ...]) -> bool:
+    module = module_of(frame)
+    return module.partition(".")[0] in TENURE and not module.startswith((KIT, *skip))
+
+
+def _is_installed(frame: FrameType) -> bool:
+    return not _PACKAGE_FOLDERS.isdisjoint(PurePath(frame.f_code.co_filename).parts)
+
+
+def _describe(frame: FrameType, line: int) -> str:
+    return f"{frame.f_code.co_qualname} ({frame.f_code.co_filename}:{line})"
