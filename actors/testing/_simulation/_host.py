@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 import signal
 from contextlib import suppress
 from contextvars import copy_context
@@ -17,6 +16,7 @@ from actors.testing._assertions import assertion_in
 from lifecycle import leaves
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._environment import ENVIRONMENT
+from lifecycle._util._validation import is_number
 from lifecycle._util._wall_clock import RESYNC_INTERVAL
 
 from ._disk import HostDisk
@@ -137,7 +137,7 @@ class SimulatedHost:
     def set_clock_skew(self, seconds: float | timedelta) -> None:
         """Set how far the wall clock is ahead (or behind, if negative). Raises `InvalidSetting` unless it is finite."""
         seconds = to_seconds(seconds)
-        if not math.isfinite(seconds):
+        if not is_number(seconds):
             raise InvalidSetting(f"Clock skew must be a finite number of seconds (got {seconds!r})")
         self._world.record(f"clock skew {seconds:+g} s", self._name)
         self._world.skew[self._name] = seconds

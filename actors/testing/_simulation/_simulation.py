@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from datetime import timedelta
 from itertools import combinations, count, permutations, product
-from math import inf
-from typing import TYPE_CHECKING, Final, TypeVarTuple, final
+from typing import TYPE_CHECKING, Final, TypeVarTuple, cast, final
 
 import trio
 from trio.testing import wait_all_tasks_blocked
@@ -13,13 +13,14 @@ from trio.testing import wait_all_tasks_blocked
 from actors import InvalidSetting
 from actors.testing._assertions import TEST
 from lifecycle._util._durations import to_seconds
+from lifecycle._util._validation import is_number
 
 from ._host import SimulatedHost
 from ._network import SERVERS, STORE
 from ._random_faults import KINDS, FaultInjector, draw_faults
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterable
+    from collections.abc import Awaitable, Callable
 
     from ._random_faults import FaultKind
     from ._world import World
@@ -64,10 +65,14 @@ class Simulation:
         `restart_on`: then `main` runs again after one second, as under a service manager. A failed assertion matches
         only if `restart_on` names `AssertionError`. Cancellation interrupts only the wait.
         """
+        if not isinstance(name, str):  # pyright: ignore[reportUnnecessaryIsInstance]
+            raise InvalidSetting(f"The first argument of start_host must be a host name (got {name!r})")
         if name in self._hosts or name in _RESERVED:
             raise InvalidSetting(f"The host name {name!r} is reserved or already in use")
-        self._world.add_address(name)
         errors = restart_on if isinstance(restart_on, tuple) else (restart_on,)
+        if not all(isinstance(each, type) and issubclass(each, BaseException) for each in _listed(errors)):
+            raise InvalidSetting(f"restart_on must be an exception class or a tuple of them (got {restart_on!r})")
+        self._world.add_address(name)
         host = self._hosts[name] = SimulatedHost(self._world, name, lambda: main(*args), errors)
         await wait_all_tasks_blocked()
         return host
@@ -79,8 +84,7 @@ class Simulation:
         `"store:etcd"`, `"store:redis"` and `"store:postgresql"`. Hosts in no group are unaffected. With `one_way`, only
         traffic from an earlier group to a later one is blocked.
         """
-        lists = [[group] if isinstance(group, SimulatedHost | str) else group for group in groups]
-        names = [[each if isinstance(each, str) else each.name for each in group] for group in lists]
+        names = [_host_names(group, "A partition group") for group in groups]
         members = [[each for name in group for each in (SERVERS if name == STORE else [name])] for group in names]
         listed = [name for group in members for name in group]
         if unknown := [name for name in listed if name not in (*self._hosts, *SERVERS, TEST)]:
@@ -101,8 +105,8 @@ class Simulation:
         """Set the range of the one-way network delay, initially 0.0002 to 0.002. `maximum` defaults to `minimum`."""
         minimum = to_seconds(minimum)
         maximum = minimum if maximum is None else to_seconds(maximum)
-        if not 0 <= minimum <= maximum < inf:
-            raise InvalidSetting(f"Latency must be finite, with 0 <= minimum <= maximum (got {minimum}, {maximum})")
+        if not (is_number(minimum) and is_number(maximum) and 0 <= minimum <= maximum):
+            raise InvalidSetting(f"Latency must be finite, with 0 <= minimum <= maximum (got {minimum!r}, {maximum!r})")
         self._world.network.latency = minimum, maximum
         self.log(f"latency {minimum:g} to {maximum:g} s")
 
@@ -121,7 +125,7 @@ class Simulation:
 
         With a quarter of that probability, a PostgreSQL request instead takes effect up to 5 seconds after its timeout.
         """
-        if not 0 <= probability <= 1:
+        if not (is_number(probability) and 0 <= probability <= 1):
             raise InvalidSetting(f"probability must be from 0 to 1 (got {probability!r})")
         self._world.stores.reply_loss = probability
         self._world.record(f"loses {probability:.0%} of replies", STORE)
@@ -130,26 +134,32 @@ class Simulation:
         self,
         duration: float | timedelta,
         *,
-        hosts: Iterable[SimulatedHost] | None = None,
-        kinds: Iterable[FaultKind] | None = None,
+        hosts: Iterable[SimulatedHost | str] | SimulatedHost | None = None,
+        kinds: Iterable[FaultKind] | FaultKind | None = None,
         interval: float | timedelta = 8.0,
     ) -> None:
         """Inject faults drawn from the seed for `duration` seconds. All are repaired on return or cancellation.
 
-        Faults begin every `interval` seconds on average, last up to 40 seconds and may overlap. `hosts` defaults to all
-        hosts. `kinds` defaults to all of `"partition"`, `"one_way_partition"`, `"latency"`, `"reset"`, `"crash"`,
-        `"kill"`, `"pause"`, `"clock_skew"`, `"store_outage"` and `"lost_replies"`. Half of the crashes, kills and
-        pauses wait for one of the host's next store, disk or socket operations.
+        Faults begin every `interval` seconds on average, last up to 40 seconds and may overlap. `hosts` is one or more
+        hosts or their names, and defaults to all. `kinds` is one or more of `"partition"`, `"one_way_partition"`,
+        `"latency"`, `"reset"`, `"crash"`, `"kill"`, `"pause"`, `"clock_skew"`, `"store_outage"` and `"lost_replies"`,
+        and defaults to all. Half of the crashes, kills and pauses wait for one of the host's next store, disk or socket
+        operations.
         """
         duration, interval = to_seconds(duration), to_seconds(interval)
-        targets = sorted(self._hosts.values() if hosts is None else hosts, key=lambda host: host.name)
-        chosen = KINDS if kinds is None else tuple(sorted(kinds))
-        if not (0 < duration < inf and 0 < interval < inf):
-            raise InvalidSetting(f"duration and interval must be positive and finite (got {duration}, {interval})")
-        if not chosen or not set(chosen) <= set(KINDS):
-            raise InvalidSetting(f"kinds must be a nonempty list of {', '.join(KINDS)} (got {kinds!r})")
-        if not targets:
+        names = sorted(self._hosts if hosts is None else _host_names(hosts, "hosts"))
+        wanted = KINDS if kinds is None else _listed(kinds)
+        for argument, seconds in (("duration", duration), ("interval", interval)):
+            if not (is_number(seconds) and seconds > 0):
+                raise InvalidSetting(f"{argument} must be a positive, finite number of seconds (got {seconds!r})")
+        if not wanted or any(kind not in KINDS for kind in wanted):
+            raise InvalidSetting(f"kinds must be one or more of {', '.join(KINDS)} (got {kinds!r})")
+        if unknown := [name for name in names if name not in self._hosts]:
+            raise InvalidSetting(f"Unknown hosts in inject_faults: {unknown}. The started hosts are {[*self._hosts]}.")
+        if not names:
             raise InvalidSetting("inject_faults needs at least one host")
+        targets = [self._hosts[name] for name in names]
+        chosen = KINDS if kinds is None else sorted(cast("list[FaultKind]", wanted))
         async with trio.open_nursery() as nursery:
             for fault in draw_faults(self._fault_random, duration, interval, chosen, targets, list(self._hosts)):
                 nursery.start_soon(self._injector.inject, next(self._fault_numbers), fault, duration)
@@ -162,3 +172,18 @@ class Simulation:
     def log(self, text: str) -> None:
         """Add a line to the timeline, with the time and the calling host."""
         self._world.record(text)
+
+
+def _listed(given: object) -> list[object]:
+    """Return the items of an argument that is one value or several."""
+    return (
+        list(cast("Iterable[object]", given)) if isinstance(given, Iterable) and not isinstance(given, str) else [given]
+    )
+
+
+def _host_names(hosts: object, argument: str) -> list[str]:
+    """Return the names of one or more hosts, each given as an object or by name."""
+    names = [each.name if isinstance(each, SimulatedHost) else each for each in _listed(hosts)]
+    if not all(isinstance(name, str) for name in names):
+        raise InvalidSetting(f"{argument} must be one or more hosts from start_host, or their names (got {hosts!r})")
+    return cast("list[str]", names)

@@ -209,6 +209,47 @@ async def test_invalid_arguments_are_rejected(simulation):
         await simulation.inject_faults(1, kinds=["typo"])
 
 
+@pytest.mark.parametrize(
+    ("call", "message"),
+    [
+        (lambda simulation: simulation.inject_faults(1, hosts=["typo"]), r"Unknown hosts .*'typo'.* \['a'\]"),
+        (lambda simulation: simulation.inject_faults(1, hosts=["store"]), "Unknown hosts"),
+        (lambda simulation: simulation.inject_faults(1, hosts=[1]), r"hosts must be .*\(got \[1\]\)"),
+        (lambda simulation: simulation.inject_faults(1, hosts=[]), "at least one host"),
+        (lambda simulation: simulation.inject_faults(1, kinds=["kill", None]), "kinds must be"),
+        (lambda simulation: simulation.inject_faults(1, kinds=3), "kinds must be"),
+        (lambda simulation: simulation.inject_faults("1"), r"duration must be .*\(got '1'\)"),
+        (lambda simulation: simulation.inject_faults(1, interval=None), "interval must be"),
+        (lambda simulation: simulation.partition(["a"], [None]), "partition group must be"),
+        (lambda simulation: simulation.partition("a", 1), "partition group must be"),
+        (lambda simulation: simulation.set_latency("1"), "Latency must be"),
+        (lambda simulation: simulation.lose_store_replies(None), "probability must be"),
+        (lambda simulation: simulation.start_host(echo, []), "must be a host name"),
+        (lambda simulation: simulation.start_host("b", echo, [], restart_on=[OSError]), "restart_on must be"),
+    ],
+)
+async def test_an_argument_of_the_wrong_type_is_named(simulation, call, message):
+    await simulation.start_host("a", trio.sleep_forever)
+    with pytest.raises(InvalidSetting, match=message):
+        await call(simulation)
+
+
+def test_hosts_can_be_given_by_name_and_without_a_list():
+    def faults(choose, kinds):
+        async def test(simulation):
+            await simulation.start_host("spared", trio.sleep_forever)
+            target = await simulation.start_host("target", trio.sleep_forever)
+            await simulation.inject_faults(60, hosts=choose(target), kinds=kinds, interval=2)
+
+        return list(run_simulation(test, seeds=1, check_replay=False)[0].faults.values())
+
+    expected = faults(lambda host: [host], ["kill"])
+    assert expected
+    assert all("kill target" in fault for fault in expected)
+    for choose in (lambda host: [host.name], lambda host: host.name, lambda host: host):
+        assert faults(choose, "kill") == expected
+
+
 async def test_a_host_can_lose_one_store(simulation):
     async with open_store("etcd://store") as etcd, open_payloads("redis://store") as redis:
         simulation.partition("test", "store:redis")
