@@ -189,7 +189,11 @@ class ProducerActor(EndpointActor[PutMessages]):
 
 class ConsumerActor(EndpointActor[GetMessage]):
     """The actor behind a `Consumer`. It is restarted after a crash. When it stops, it writes pending acknowledgments
-    and leaves the channel, and other consumers take over immediately."""
+    and leaves the channel, and other consumers take over immediately.
+
+    If the system's shutdown stops it while messages are in flight, it stays a member until the `Consumer` or its client
+    closes, because their handlers may still be running.
+    """
 
     interrupt_on_stop_: ClassVar[bool] = True  # a GetMessage may wait forever
 
@@ -202,7 +206,11 @@ class ConsumerActor(EndpointActor[GetMessage]):
     async def stopping(self, reason: Exit) -> None:
         if not reason.failed:
             self.subscriber.drain("it was closed")
-        await self.subscriber.close("it was closed")
+        system = self.context.system
+        if system.stopping.is_set() and self.subscriber.closed is None and self.subscriber.has_deliveries:
+            self.subscriber.defer_close(system.deadline)
+        else:
+            await self.subscriber.close("it was closed")
 
     @handles(GetMessage)
     def get(self, msg: GetMessage) -> DeferredReply[Message]:

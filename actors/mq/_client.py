@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from contextlib import asynccontextmanager
 from datetime import timedelta
+from math import inf
 from typing import TYPE_CHECKING, Final, TypedDict, TypeVar, Unpack
 from weakref import WeakSet
 
@@ -12,6 +13,7 @@ import trio
 from actors._core._current import current_cell
 from actors._core._shutdown_order import SHUTDOWN_POLL_INTERVAL, wait_for_other_actors
 from actors._supervision._child import Child
+from lifecycle import scope_until
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._released_name import released_as
 
@@ -46,7 +48,7 @@ if TYPE_CHECKING:
 M = TypeVar("M")
 
 CLOSE_MARGIN: Final = 0.25
-"""Seconds before the shutdown deadline at which the client stops waiting for handlers."""
+"""Seconds before the shutdown deadline at which the client's actors stop. Messages in flight stay reserved."""
 
 
 class ChannelOptions(TypedDict, total=False):
@@ -364,9 +366,28 @@ class ChannelClient:
         """
         if self._system.stopping.is_set() and current_cell() is None:
             await self._wait_for_actors()
+            await self._wait_for_handlers()
         await self.workers_.close(self._close_within)
         await self._children.close(self._close_within)
         await self._supervision.stop()
+
+    async def release_messages_(self) -> None:
+        """After the client's actors have stopped, close the consumers that a shutdown left with messages in flight."""
+        if self._system.stopping.is_set():
+            if current_cell() is None:  # an actor would wait for itself
+                with scope_until(self._system.deadline, lambda: self._system.deadline.end):
+                    await self._wait_for_handlers()
+            async with trio.open_nursery() as nursery:
+                for subscriber in sorted(self._subscribers, key=lambda one: one.membership.created):
+                    nursery.start_soon(subscriber.close_deferred)
+
+    async def _wait_for_handlers(self) -> None:
+        """Wait while messages are in flight and an actor is left that may be handling one."""
+
+        def has_deliveries() -> bool:
+            return any(one.has_deliveries for one in self._subscribers)
+
+        await wait_for_other_actors(self._system, has_deliveries, lambda: inf, rank=1)
 
     async def _outlast_users(self) -> None:
         """During a system shutdown, keep the client's actors running until their users have finished."""

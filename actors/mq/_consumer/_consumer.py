@@ -128,6 +128,7 @@ class Consumer(ChannelEndpoint):
         if error is not None and any(_is_failure(one) for one in leaves(error)):
             self._subscriber.has_failed = True
         self._subscriber.drain("it was closed")
+        await self._subscriber.close_deferred()
 
 
 def _is_failure(error: BaseException) -> bool:

@@ -13,6 +13,7 @@ from actors.mq._channel._members import ChannelMembers
 from actors.mq._channel._records import encode_json
 from actors.mq._errors import ChannelClosed
 from actors.mq._stats._local import consumer_snapshot
+from lifecycle import scope_until
 from lifecycle._util._background import running
 
 from ._maintenance import ChannelMaintenance
@@ -30,6 +31,7 @@ if TYPE_CHECKING:
     from actors.mq._channel._settings import ChannelSettings
     from actors.mq._stats._local import ConsumerSnapshot
     from leases import LeasesError, PrefixView
+    from lifecycle import ShutdownDeadline
 
     from ._receiver import ConsumerOptions
 
@@ -60,6 +62,8 @@ class ConsumerEngine(EndpointEngine):
         """Whether the application is closing it because of an exception."""
         self.set_aside: Mapping[str, LeasesError] = {}
         """Sub-channels with unreadable offsets, and their errors."""
+        self._deferred_until: ShutdownDeadline | None = None
+        self._closing: trio.Lock = trio.Lock()
 
     def snapshot(self) -> ConsumerSnapshot:
         """Return the consumer's counters."""
@@ -75,6 +79,19 @@ class ConsumerEngine(EndpointEngine):
         if self.receiver.closed is None and self._membership is not None:
             self.is_draining = True
             self.receiver.close(ChannelClosed(self.membership.name, "consumer", reason))
+
+    def defer_close(self, deadline: ShutdownDeadline) -> None:
+        """Keep the messages in flight after the actor has stopped, until `close_deferred`."""
+        self.drain("the actor system is shutting down")
+        self._deferred_until = deadline
+
+    async def close_deferred(self) -> None:
+        """Close if `defer_close` was called. Shielded until the end of the shutdown; after that the lease expires."""
+        if (deadline := self._deferred_until) is not None:
+            with trio.CancelScope(shield=True), scope_until(deadline, lambda: deadline.end):
+                async with self._closing:
+                    if not self.is_closed:
+                        await self.close("it was closed")
 
     def shut(self, reason: str) -> None:
         super().shut(reason)

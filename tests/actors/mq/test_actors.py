@@ -208,6 +208,82 @@ async def test_running_handler_finishes_during_shutdown(virtual_time, style, mai
     assert [one.messages for one in await channels(store)] == [2, 1]
 
 
+@pytest.mark.parametrize("holder", ["worker", "actor", "recipient", "task"])
+@pytest.mark.parametrize("ending", ["stop and wait", "stop and leave", "kill"])
+@pytest.mark.parametrize("cleanup", [0, 0.3])
+async def test_shutdown_returns_a_message_only_after_its_handler_has_ended(a, holder, ending, cleanup):
+    events = []
+
+    async def handle(message):
+        try:
+            await trio.sleep_forever()
+        finally:
+            with trio.CancelScope(shield=True):
+                await trio.sleep(cleanup)
+            events.append("handler ended")
+
+    async def consume_forever(inbox=None):
+        async with client.consumer("jobs") as consumer:
+            if inbox is not None:
+                inbox.ready()
+            await handle(await consumer.get())
+
+    async def recipient(inbox):
+        async for message in inbox:
+            await handle(message)
+
+    async def take_over():
+        await trio.sleep(2)
+        async with a.kv.consumer("jobs") as consumer:
+            await consumer.get()
+            events.append("redelivered")
+
+    # A return that counted as a failure would make the message a dead letter, and nobody would take it over.
+    async with a.kv.producer("jobs", max_deliveries=1) as jobs, trio.open_nursery() as outside:
+        await jobs.put(b"job")
+        outside.start_soon(take_over)
+        async with (
+            open_system(shutdown_within=10) as system,
+            open_kv_client(a.kv.stores.control, payload=a.kv.stores.payloads, system=system) as client,
+            trio.open_nursery() as nursery,
+        ):
+            if holder == "task":
+                nursery.start_soon(consume_forever)
+            elif holder == "recipient":
+                consumer = await client.open_consumer("jobs")
+                (await system.spawn(recipient)).tell(await consumer.get())
+            else:
+                body = consume_forever if holder == "actor" else ChannelWorker(client, "jobs", handle)
+                await system.supervise(one_for_one(), Child(body))
+            await trio.sleep(5)
+            system.kill() if ending == "kill" else system.stop()
+            await (system.stopping.wait() if ending == "stop and leave" else system.wait_stopped())
+        outside.cancel_scope.deadline = trio.current_time() + 1  # long before the lease would expire
+    assert events == ["handler ended", "redelivered"]
+
+
+async def test_ack_just_before_the_shutdown_deadline_is_stored(a):
+    async def finish_late(inbox):
+        async with client.consumer("jobs") as consumer:
+            inbox.ready()
+            async for message in consumer:
+                await system.stopping.wait()
+                await trio.sleep_until(system.deadline.work - 0.1)
+                await message.ack()
+
+    async with a.kv.producer("jobs") as jobs:
+        await jobs.put(b"job")
+        async with (
+            open_system() as system,
+            open_kv_client(a.kv.stores.control, payload=a.kv.stores.payloads, system=system) as client,
+        ):
+            await system.supervise(one_for_one(), Child(finish_late))
+            await trio.sleep(1)
+            system.stop()
+        assert (await a.kv.channel("jobs")).messages == 0
+    assert (system.report.is_healthy(), system.crashes) == (True, 0)
+
+
 async def test_worker_retries_with_backoff_and_then_dead_letters(virtual_time, caplog):
     attempts = []
 
