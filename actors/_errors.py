@@ -13,7 +13,8 @@ import attrs
 
 from lifecycle._util._error_classes import export_errors
 from lifecycle._util._released_name import released_as
-from lifecycle._util._text import describe_error
+from lifecycle._util._text import describe_error, error_text, printable
+from lifecycle._util._tracebacks import application_line
 
 if TYPE_CHECKING:
     from lifecycle import ShutdownReport
@@ -138,7 +139,7 @@ class ActorCrashed(ActorError):
     def __str__(self) -> str:
         return (
             f"Actor {self.path} crashed while handling {_class_of(self.message)} ({describe_error(self.cause)})."
-            " The request may be partly applied; retry only if it is idempotent."
+            f" The request may be partly applied; retry only if it is idempotent.{raised_at(self.cause)}"
         )
 
 
@@ -303,7 +304,8 @@ class StartFailed(ActorError):
         self.__cause__: BaseException | None = self.cause
 
     def __str__(self) -> str:
-        return f"Actor {self.path} failed to start: {describe_error(self.cause)}"
+        text, place = f"Actor {self.path} failed to start: {describe_error(self.cause)}", raised_at(self.cause)
+        return f"{text.removesuffix('.')}.{place}" if place else text
 
 
 @attrs.define(eq=False)
@@ -581,6 +583,15 @@ def _named(cls: type[object]) -> str:
 
 def _class_of(message: object) -> str:
     return _named(type(message))
+
+
+def raised_at(cause: BaseException) -> str:
+    """Return a sentence to append to a message, which gives the application's line that raised `cause`, if known."""
+    if (line := application_line(cause)) is not None:
+        return f" Raised at {line}."
+    # A `RemoteFailure` has no traceback, but its text ends with this sentence.
+    last = error_text(cause).rpartition("\n")[2]
+    return f" {printable(last)}" if last.startswith("Raised at ") else ""
 
 
 def combine_failures(causes: list[Exception]) -> Exception:

@@ -16,6 +16,7 @@ from lifecycle._util._background import running
 from lifecycle._util._callables import name_of, wraps_async
 from lifecycle._util._environment import simulated_environment
 from lifecycle._util._exceptions import with_ordinary_errors
+from lifecycle._util._text import error_text
 from lifecycle._util._thread_limit import NO_THREAD, is_thread_limit
 
 from ._failures import is_interruption
@@ -189,7 +190,7 @@ class _Call:
 
 
 def _needs_event_loop(error: BaseException | None) -> bool:
-    return isinstance(error, WrongThread) or (type(error) is RuntimeError and "async context" in str(error))
+    return isinstance(error, WrongThread) or (type(error) is RuntimeError and "async context" in error_text(error))
 
 
 async def _hold_virtual_clock() -> None:

@@ -190,7 +190,7 @@ class Singleton:
                 text = "Singleton %s is not running in this process, which will try again: %s"
                 cause = error.__cause__ if isinstance(error, StartFailed) else None
                 self._warnings.warning(type(error).__name__, text, self._child.name, error, exc_info=cause)
-                record_crash(context.cell_, cause or error)
+                record_crash(context.cell_, error if cause is None else cause)
                 failures = 1 if trio.current_time() - began > _STABLE_AFTER else failures + 1
                 with trio.move_on_after(_RETRY.delay(failures, context.system.random)):
                     await self._stopping.wait()

@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, cast, final
 import trio
 
 from actors import ActorStopped, SystemStopped, aio
-from actors._workers._failures import describe_failure
 from actors.mq import ChannelNotFound, PayloadDamaged
 from actors.mq._worker import ChannelWorker
 from lifecycle import leaves
 from lifecycle._util._background import running
 from lifecycle._util._callables import wraps_async
+from lifecycle._util._text import MAX_DESCRIPTION, describe_error, error_text
 from transport.wire._values import UnknownFields
 
 from ._job import JobAttempt, call_as
@@ -125,7 +125,7 @@ class JobWorker(ChannelWorker):
         )
         if is_cut_short and run.context.system.stopping.is_set() and message.is_in_flight:
             assert attempt.error is not None
-            cause = describe_failure(attempt.error)
+            cause = describe_error(attempt.error, MAX_DESCRIPTION)
             text = f"was cut short by the shutdown, so the job returns to its queue. Cause: {cause}"
             self._warn(run, message, "interrupted", text)
             message.put_back()
@@ -160,7 +160,7 @@ class JobWorker(ChannelWorker):
             await (aio.call_asyncio(coroutine) if self._job.loop == "asyncio" else coroutine)
         except Exception as error:
             signs, advice = _WRONG_LOOP[self._job.loop]
-            texts = [str(one) for one in leaves(error) if type(one) in (RuntimeError, TypeError)]
+            texts = [error_text(one) for one in leaves(error) if type(one) in (RuntimeError, TypeError)]
             if any(sign in text for text in texts for sign in signs):
                 raise RuntimeError(f"Job {self._job.name} {advice}") from error
             raise

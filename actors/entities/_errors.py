@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import attrs
 
-from actors._errors import ActorCrashed, ActorError, MailboxFull
+from actors._errors import ActorCrashed, ActorError, MailboxFull, raised_at
 from actors.node import NotDelivered, NotSerializable, RemoteFailure
 from lifecycle._util._error_classes import export_errors
 from lifecycle._util._text import describe_error
@@ -45,7 +45,11 @@ class TurnFailed(ActorCrashed):
             what = describe_error(attrs.evolve(self.cause, trace="")).removeprefix("RemoteFailure: ")
         else:
             what = describe_error(self.cause)
-        return f"Entity {self.path} raised {what.removesuffix('.')}. The turn was rolled back."
+        handling = "" if self.message is None else f" for {type(self.message).__qualname__}"
+        return (
+            f"Entity {self.path} raised {what.removesuffix('.')}. The turn{handling} was rolled back."
+            f"{raised_at(self.cause)}"
+        )
 
 
 class UnserializableMessage(NotSerializable):

@@ -56,7 +56,7 @@ def log_overrun(runtime: str, paths: list[str], late: float) -> None:
 
 def end_process(status: int) -> NoReturn:
     """Flush logs and standard streams, then exit immediately without cleanup."""
-    for handler in logging.getLogger().handlers + _log.handlers:
+    for handler in logging.getLogger().handlers + _log.logger.handlers:
         with suppress(Exception):
             handler.flush()
     for stream in (sys.stdout, sys.stderr):

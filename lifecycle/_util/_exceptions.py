@@ -10,8 +10,14 @@ from typing import TYPE_CHECKING, cast
 
 import trio
 
+from ._exception_tree import leaves as leaves, related as related
+from ._text import describe_error
+
 if TYPE_CHECKING:
     from collections.abc import Iterator
+
+_TEST_TOOLS = ("_pytest.", "hypothesis.", "actors.testing.")
+"""The packages that end a test with a `BaseException`. A supervisor that absorbed one would let the test pass."""
 
 
 def split_cancelled(exc: BaseException) -> tuple[BaseException | None, BaseException | None]:
@@ -21,33 +27,6 @@ def split_cancelled(exc: BaseException) -> tuple[BaseException | None, BaseExcep
     if isinstance(exc, BaseExceptionGroup):
         return cast("BaseExceptionGroup[BaseException]", exc).split(trio.Cancelled)
     return None, exc
-
-
-def leaves(exc: BaseException) -> list[BaseException]:
-    """Flatten nested exception groups in order. A plain exception gives a one-element list."""
-    found: list[BaseException] = []
-    todo = [exc]
-    while todo:
-        item = todo.pop()
-        if isinstance(item, BaseExceptionGroup):
-            todo.extend(reversed(cast("BaseExceptionGroup[BaseException]", item).exceptions))
-        else:
-            found.append(item)
-    return found
-
-
-def related(exc: BaseException) -> list[BaseException]:
-    """Return an exception with its causes, contexts and group members at any depth, each once."""
-    found: dict[int, BaseException] = {}
-    todo: list[BaseException | None] = [exc]
-    while todo:
-        item = todo.pop()
-        if item is not None and id(item) not in found:
-            found[id(item)] = item
-            todo += [item.__context__, item.__cause__]
-            if isinstance(item, BaseExceptionGroup):
-                todo += cast("BaseExceptionGroup[BaseException]", item).exceptions
-    return [*found.values()]
 
 
 def clear_locals(exc: BaseException) -> None:
@@ -85,8 +64,10 @@ def with_ordinary_errors(exc: BaseException, *, in_group: bool = False) -> BaseE
     """Return `exc` with an `Exception` in place of each part that only looks like a request to stop the program.
 
     `ProcessPoolExecutor` raises its worker's `KeyboardInterrupt` or `SystemExit` in the parent. A nursery wraps the
-    `GeneratorExit` of an async generator that yielded inside it. `asyncio.CancelledError` cancels no Trio task. If
-    there is no such part, the result is `exc` itself.
+    `GeneratorExit` of an async generator that yielded inside it. `asyncio.CancelledError` cancels no Trio task, and
+    neither does another library's `BaseException`. If there is no such part, the result is `exc` itself.
+
+    Call this in the frame that has caught `exc`, or a `GeneratorExit` that closes that frame looks like a raised one.
     """
     result: BaseException
     if isinstance(exc, BaseExceptionGroup):
@@ -101,10 +82,21 @@ def with_ordinary_errors(exc: BaseException, *, in_group: bool = False) -> BaseE
         result = ChildProcessError(f"A worker process raised {type(exc).__name__}")
     elif isinstance(exc, getattr(sys.modules.get("asyncio"), "CancelledError", ())):  # importing asyncio is slow
         result = RuntimeError("Code that runs on Trio raised asyncio.CancelledError. Catch it where it calls asyncio.")
-    else:
+    elif _must_propagate(exc):
         return exc
+    else:
+        result = RuntimeError(f"Code raised a BaseException that is not an Exception ({describe_error(exc)})")
     result.__cause__ = exc
     return result.with_traceback(exc.__traceback__)
+
+
+def _must_propagate(exc: BaseException) -> bool:
+    if isinstance(exc, GeneratorExit):
+        # Closing a coroutine raises a new one in each frame, so only one that was raised crosses several frames.
+        return len({frame for frame, _ in walk_tb(exc.__traceback__)}) <= 1
+    if isinstance(exc, (Exception, trio.Cancelled, KeyboardInterrupt, SystemExit)):
+        return True
+    return any(cls.__module__.startswith(_TEST_TOOLS) for cls in type(exc).__mro__)
 
 
 def split_failure(exc: BaseException) -> tuple[Exception | None, BaseException | None]:

@@ -7,10 +7,11 @@ import sys
 import traceback
 from typing import TYPE_CHECKING, Any, Literal
 
-from ._text import MAX_LINE, printable_lines
+from ._text import MAX_LINE, describe_error, printable_lines, try_format
+from ._tracebacks import formattable
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Mapping, MutableMapping
 
 Level = Literal["debug", "info", "warning", "error", "critical"]
 
@@ -23,27 +24,59 @@ LEVELS: dict[Level, int] = {
 }
 
 
-def get_logger(name: str) -> logging.Logger:
-    """Return a standard logger whose records are printable and bounded, so that no handler fails on their text."""
+if TYPE_CHECKING:
+    _Adapter = logging.LoggerAdapter[logging.Logger]
+else:
+    _Adapter = logging.LoggerAdapter
+
+
+class GuardedLogger(_Adapter):
+    """A standard logger that takes any exception as `exc_info`. `logging` tests its truth value before any filter."""
+
+    def process(self, msg: object, kwargs: MutableMapping[str, Any]) -> tuple[object, MutableMapping[str, Any]]:
+        if isinstance(error := kwargs.get("exc_info"), BaseException):
+            kwargs["exc_info"] = type(error), error, error.__traceback__
+        return msg, kwargs
+
+
+def get_logger(name: str) -> GuardedLogger:
+    """Return a logger whose records are printable and bounded, so that neither a call nor a handler fails on them."""
     logger = logging.getLogger(name)
     logger.addFilter(_make_printable)
-    return logger
+    return GuardedLogger(logger)
 
 
 def _make_printable(record: logging.LogRecord) -> bool:
     """Rewrite the message and traceback only if necessary, because handlers may use their parts."""
-    try:
-        message = record.getMessage()
-    except Exception:  # an argument's `__str__` or `__repr__` failed
+    message = try_format(logging.LogRecord.getMessage, record)
+    if message is None and isinstance(record.args, tuple):
+        record.args = tuple(map(_formattable_argument, record.args))
+        message = try_format(logging.LogRecord.getMessage, record)
+    if message is None:
         message = record.msg = f"{record.msg} (its arguments cannot be formatted)"
         record.args = ()
     if (len(message) > MAX_LINE or not message.isprintable()) and (shown := printable_lines(message)) != message:
         record.msg, record.args = shown, ()
     if record.exc_info and record.exc_info[1] is not None:
+        if (error := formattable(record.exc_info[1])) is not record.exc_info[1]:
+            record.exc_info = type(error), error, record.exc_info[2]
         text = "".join(traceback.format_exception(*record.exc_info)).removesuffix("\n")
         if (shown := printable_lines(text)) != text:
             record.exc_text = shown  # formatters use this cache
     return True
+
+
+class _Placeholder(str):
+    """Text that `%r` shows without quotes."""
+
+    __slots__ = ()
+    __repr__ = str.__str__
+
+
+def _formattable_argument(value: object) -> object:
+    if try_format(str, value) is not None and try_format(repr, value) is not None:
+        return value
+    return _Placeholder(describe_error(value) if isinstance(value, BaseException) else object.__repr__(value))
 
 
 def current_trace_id() -> str | None:
@@ -103,12 +136,12 @@ class EventLog:
         structlog: Any = sys.modules.get("structlog")
         where = self.where_()
         if structlog is not None and structlog.is_configured():
-            more = {} if error is None else {"exc_info": error}
+            more = {} if error is None else {"exc_info": formattable(error)}
             getattr(structlog.get_logger("tenure.events"), level)(event, **{**fields, **where, **more})
             return
         log = get_logger("tenure.events")
         if log.isEnabledFor(LEVELS[level]):
-            shown = "".join(f" {name}={value!r}" for name, value in fields.items())
+            shown = "".join(f" {name}={_formattable_argument(value)!r}" for name, value in fields.items())
             extra = {**where, "event": event, "fields": dict(fields)}
             log.log(
                 LEVELS[level],

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import logging
 from typing import final
 
 import trio
 
-from ._logs import get_logger
+from ._logs import GuardedLogger, get_logger
 
 INTERVAL = 30.0
 """Minimum seconds between two warnings with the same cause."""
@@ -25,7 +24,7 @@ class RateLimitedLog:
 
     __slots__ = ("_context", "_log", "_logged_at", "_suppressed")
 
-    def __init__(self, logger: str | logging.Logger, **context: object) -> None:
+    def __init__(self, logger: str | GuardedLogger, **context: object) -> None:
         self._log = get_logger(logger) if isinstance(logger, str) else logger
         self._context = context
         self._logged_at: dict[str, float] = {}

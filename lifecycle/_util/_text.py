@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
+from ._exception_tree import members
+
 TYPE_CHECKING = False  # importing typing would delay `tenure tubes`
 if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
     from typing import Any, Final
 
 MAX_LINE: Final = 2000
 MAX_TEXT: Final = 100_000
 """Default limits in characters: of one line, and of a text with several lines."""
+
+MAX_DESCRIPTION: Final = 1000
+MAX_DESCRIBED_MEMBERS: Final = 10
 
 
 def encodable(text: str, limit: int = MAX_LINE) -> str:
@@ -42,19 +48,48 @@ def printable_lines(text: str, limit: int = MAX_TEXT) -> str:
     return "\n".join(printable(line.expandtabs(4)) for line in lines.split("\n"))
 
 
+def try_format(formatter: Callable[[Any], str], value: object) -> str | None:
+    """Return `formatter(value)`, or None if the application's `__str__`, `__repr__` or the like fails."""
+    try:
+        return formatter(value)
+    except KeyboardInterrupt:
+        raise
+    except BaseException:  # noqa: ASYNC103 (nothing is awaited)
+        return None
+
+
 def error_text(error: BaseException) -> str:
     """Return `str(error)`, or a placeholder if the exception's `__str__` fails. The result is not yet printable."""
-    try:
-        return str(error)
-    except Exception:
-        return "<str() failed>"
+    text = try_format(str, error)
+    return "<str() failed>" if text is None else text
 
 
 def describe_error(error: BaseException, limit: int = 200) -> str:
-    """Return the exception's class name and up to `limit` characters of its message, as one `printable` line."""
-    lines = (line.strip() for line in error_text(error)[:MAX_TEXT].splitlines())
-    text = printable(" ".join(filter(None, lines)), limit)
-    return f"{type(error).__qualname__}: {text}" if text else type(error).__qualname__
+    """Describe a failure as one `printable` line. Use this wherever an application's exception becomes text.
+
+    The line has the class name and up to `limit` characters of the message, then the same for the direct cause. An
+    exception group is replaced by its members, unless it has a class of its own, such as `RestartLimitExceeded`.
+    """
+    return _truncated(_described([error], limit, with_causes=True), max(limit, MAX_DESCRIPTION))
+
+
+def _described(errors: Sequence[BaseException], limit: int, *, with_causes: bool) -> str:
+    texts: list[str] = []
+    todo = [*reversed(errors)]
+    while todo and len(texts) < MAX_DESCRIBED_MEMBERS:
+        error = todo.pop()
+        if type(error) in (ExceptionGroup, BaseExceptionGroup):
+            todo.extend(reversed(members(error)))
+            continue
+        lines = (line.strip() for line in error_text(error)[:MAX_TEXT].splitlines())
+        message = " ".join(filter(None, lines))
+        text = type(error).__qualname__ + (f": {printable(message, limit)}" if message else "")
+        causes = members(error) or [each for each in [error.__cause__] if each is not None]
+        # Many wrappers, such as `ActorCrashed`, quote their cause.
+        if with_causes and (cause := _described(causes, limit, with_causes=False)) not in message:
+            text += f" (caused by {cause})"
+        texts.append(text)
+    return "; ".join(texts)
 
 
 def _truncated(text: str, limit: int) -> str:

@@ -67,10 +67,6 @@ class Fault:
     text: str = "A worker process raised"
     is_group: bool = False
 
-    @property
-    def summary(self):
-        return "Exceptions from Trio nursery" if self.is_group else self.text
-
 
 FAULTS = {
     "asyncio": Fault(run_cancelled_asyncio_code, kind=RuntimeError, text="raised asyncio.CancelledError"),
@@ -104,7 +100,7 @@ def throw(error):
 
 async def test_actor_crashes_and_restarts(actor_system, caplog, fault):
     ref = await supervised(actor_system, Doer)
-    with pytest.raises(ActorCrashed, match=fault.summary):
+    with pytest.raises(ActorCrashed, match=fault.text):
         await ref.ask(Do(fail))
     await eventually(lambda: ref.generation == 2)
     assert fault.text in caplog.text
@@ -199,7 +195,7 @@ class Album(Entity[Convert | Resize, int]):
 
 async def test_entity_turn_fails(autojump_clock, caplog, fault):
     async with open_system() as system, open_entities(system, Album, store="embedded:") as entities:
-        with pytest.raises(ActorCrashed, match=fault.summary):
+        with pytest.raises(ActorCrashed, match=fault.text):
             await entities.ref(Album, "holiday").ask(Convert())
     assert fault.text in caplog.text
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import traceback
 from typing import TYPE_CHECKING, Final
 
 import attrs
@@ -12,7 +11,8 @@ from actors._core._message import Request
 from actors._errors import MailboxFull, MessageRefused
 from actors.entities._errors import InvalidState, TooManyRequests, TurnFailed, path_of
 from actors.node import DeliveryUnknown, NotDelivered, RemoteFailure
-from lifecycle._util._text import describe_error, encodable
+from actors.node._remoting._error_codec import remote_failure
+from lifecycle._util._text import encodable
 
 if TYPE_CHECKING:
     from actors.entities._runtime._call import Call, Result
@@ -82,8 +82,8 @@ def encode_result(call: Call, result: Result | str) -> Response:
 def _encode_error(error: Exception | str) -> tuple[str, ...]:
     match error:
         case TurnFailed(cause=cause):
-            kind, _, text = describe_error(cause).partition(": ")
-            return "failed", kind, text, "".join(traceback.format_tb(cause.__traceback__, limit=-4))
+            failure = remote_failure(cause)
+            return "failed", failure.kind, failure.text, failure.trace
         case InvalidState():
             return "invalid_state", error.problem
         case MessageRefused():

@@ -288,7 +288,7 @@ class Activation:
         if isinstance(error, _Rejected):
             error = error.error
         else:
-            context.system.count_crash(self.cell, error)
+            context.system.count_crash(self.cell, error, f"crashed while handling {call.message_type}")
             record_crash(self.cell, error)
             clear_locals(error)
             if not (isinstance(error, InvalidState) and error.path == path):

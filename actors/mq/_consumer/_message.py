@@ -8,11 +8,12 @@ from typing import TYPE_CHECKING, TypeVar
 import trio
 from trio.lowlevel import current_task, in_trio_run
 
-from actors._workers._failures import describe_failure, is_permanent
+from actors._workers._failures import is_permanent
 from actors.mq._channel._keys import producer_of
 from actors.mq._errors import DeliveryEnded
 from actors.mq._payload._typed import decode_as
 from lifecycle._util._durations import to_seconds
+from lifecycle._util._text import MAX_DESCRIPTION, describe_error
 
 if TYPE_CHECKING:
     from actors.mq._channel._records import DeadLetterInfo
@@ -121,7 +122,7 @@ class Message:
         `DoNotRetry`, it becomes one immediately.
         """
         feed, item = self._current_delivery()
-        text, is_final = ("", False) if error is None else (describe_failure(error), is_permanent(error))
+        text, is_final = ("", False) if error is None else (describe_error(error, MAX_DESCRIPTION), is_permanent(error))
         feed.nack(item, float(to_seconds(delay)), text, is_final=is_final)
         self.is_settled_ = True
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import traceback
 from typing import TYPE_CHECKING, Any, Final, cast
 
 import attrs
@@ -23,10 +22,13 @@ from actors._errors import (
     StartFailed,
     StashFull,
     SystemStopped,
+    raised_at,
 )
 from actors.node._errors import NotExported, NotGranted, NotSerializable, RemoteFailure
+from lifecycle._util._exception_tree import members
 from lifecycle._util._struct import Struct
-from lifecycle._util._text import encodable, error_text
+from lifecycle._util._text import describe_error, encodable, error_text
+from lifecycle._util._tracebacks import frames_of
 from transport.link import FrameTooLarge
 from transport.wire import Refused, WireError
 
@@ -171,9 +173,17 @@ def decode_exit(encoded: EncodedExit) -> Exit:
 def _encode_cause(cause: BaseException | None, code: str, exit_: str = "") -> EncodedError:
     if cause is None:
         return EncodedError(code, exit=exit_)
+    failure = remote_failure(cause)
+    return EncodedError(code, (), failure.kind, failure.text, failure.trace, exit_)
+
+
+def remote_failure(cause: BaseException) -> RemoteFailure:
+    """Return an exception as another process sees it. The text of a group describes its members."""
     if isinstance(cause, RemoteFailure):  # Relay a third node's failure unchanged.
-        return EncodedError(code, (), cause.kind, cause.text, cause.trace, exit_)
-    text = encodable(error_text(cause), MAX_TEXT_LENGTH)
-    frames = traceback.extract_tb(cause.__traceback__)[-8:]
-    trace = "".join(f"  {frame.filename}:{frame.lineno} in {frame.name}\n" for frame in frames)[-MAX_TEXT_LENGTH:]
-    return EncodedError(code, (), type(cause).__qualname__, text, encodable(trace, MAX_TEXT_LENGTH), exit_)
+        return cause
+    name = type(cause).__qualname__
+    text = describe_error(cause, MAX_TEXT_LENGTH).removeprefix(f"{name}: ") if members(cause) else error_text(cause)
+    frames = [(frame.f_code, line) for frame, line in frames_of(cause)[-8:]]
+    trace = "".join(f"  {code.co_filename}:{line} in {code.co_name}\n" for code, line in frames)
+    trace = (trace + raised_at(cause).lstrip())[-MAX_TEXT_LENGTH:]
+    return RemoteFailure(name, encodable(text, MAX_TEXT_LENGTH), encodable(trace, MAX_TEXT_LENGTH))

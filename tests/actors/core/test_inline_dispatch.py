@@ -295,8 +295,8 @@ async def test_inline_and_queued_asks_behave_identically(autojump_clock: trio.te
     assert seen[0] == seen[1]
 
 
-async def test_base_exception_propagates_to_the_caller(system: System) -> None:
-    class Abort(BaseException):
+async def test_request_to_exit_propagates_to_the_caller(system: System) -> None:
+    class Abort(SystemExit):
         pass
 
     class Fatal(Actor[Ask]):
