@@ -14,6 +14,8 @@ from typing import TYPE_CHECKING, Final, final
 from actors._core._current import CURRENT
 from lifecycle._util._environment import simulated_environment
 from lifecycle._util._error_observers import ERROR_OBSERVERS
+from lifecycle._util._exception_tree import members
+from lifecycle._util._text import MAX_LINE, describe_error, encodable, error_text
 
 from ._source import related_errors, skipped_assertion
 
@@ -98,4 +100,6 @@ class UnseenAssertions:
 
 
 def _has_text(error: BaseException, text: str) -> bool:
-    return str(error).encode(errors="backslashreplace").decode().startswith(text)
+    if members(error):
+        return describe_error(error, MAX_LINE).endswith(text)
+    return encodable(error_text(error)).startswith(text)

@@ -13,6 +13,7 @@ import trio
 
 from actors.testing._assertions import TEST
 from lifecycle._util._environment import simulated_environment
+from lifecycle._util._text import try_format
 
 from ._escapes import Escape
 from ._io_points import IoPoints
@@ -123,5 +124,5 @@ class TimelineHandler(logging.Handler):
     def emit(self, record: logging.LogRecord) -> None:
         if trio.lowlevel.in_trio_run() or isinstance(simulated_environment(), Process):
             summary = record.getMessage().partition("\n")[0]
-            cause = f" ({record.exc_info[1]!r})" if record.exc_info else ""
+            cause = f" ({try_format(repr, record.exc_info[1])})" if record.exc_info else ""
             self._world.record(f"{record.levelname} {summary}{cause}")
