@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import contextmanager
 from datetime import timedelta
 from math import inf
 from typing import TYPE_CHECKING, Generic, TypeVar, TypeVarTuple, final, overload
@@ -12,6 +11,7 @@ import trio
 from actors._mailbox._queue import INLINE
 from lifecycle import ServiceContext
 from lifecycle._util._callables import name_of
+from lifecycle._util._context_manager import contextmanager
 from lifecycle._util._durations import to_optional_seconds, to_seconds
 from lifecycle._util._exceptions import split_failure
 

@@ -16,6 +16,7 @@ import trio
 
 from actors._errors import ActorCrashed, combine_failures
 from actors._mailbox._queue import NO_HANDLERS, SystemEnvelope, uncharge
+from lifecycle._util._exception_tree import members
 from lifecycle._util._exceptions import clear_locals
 from lifecycle._util._text import describe_error
 
@@ -106,8 +107,8 @@ def exit_with_failures(cell: Cell, exit_: Exit) -> Exit:
     cause = exit_.cause
     if not failures or (cause is failures[0] and len(failures) == 1):
         return exit_
-    known: object = getattr(cause, "exceptions", ())
-    return exit_ if known == tuple(failures) else Exit("failed", combine_failures(failures))
+    known = () if cause is None else members(cause)
+    return exit_ if [*map(id, known)] == [*map(id, failures)] else Exit("failed", combine_failures(failures))
 
 
 def cleanup_timed_out(cell: Cell, name: str) -> None:

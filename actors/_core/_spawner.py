@@ -14,6 +14,7 @@ import trio
 
 from actors._errors import ActorStopped, InvalidSetting, NoSuchActor, NotABody, StartFailed, SystemStopped
 from lifecycle._util._error_observers import report_received
+from lifecycle._util._exceptions import with_ordinary_errors
 from lifecycle._util._validation import is_integer
 
 from ._actor import is_actor
@@ -202,7 +203,9 @@ def _begin_early(cell: Cell, needs: Iterable[AnyRef], group: TaskGroup) -> None:
     CURRENT.set(cell)
     try:
         begin(cell)
-    except Exception as exc:
+    except BaseException as exc:
+        if not isinstance(exc := with_ordinary_errors(exc), Exception):
+            raise
         cell.system.count_crash(cell, exc)
         report_received(exc)
         raise StartFailed(cell.path, exc) from exc

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from contextlib import contextmanager
 from math import inf
 from typing import TYPE_CHECKING, final
 
 import trio
 
+from lifecycle._util._context_manager import contextmanager
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._exceptions import interrupted_error
 from lifecycle._util._logs import get_logger, place
