@@ -43,7 +43,7 @@ import trio
 from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
 
 from actors._errors import ActorStopped, MessageRefused, WrongThread
-from actors._mailbox._queue import NO_ITEM, MessageQueue, SystemEnvelope, is_abandoned, timer_of, uncharge
+from actors._mailbox._queue import NO_ITEM, MessageQueue, SystemEnvelope, needs_processing, uncharge
 from lifecycle import TaskRecord
 
 from ._cell_state import STOP_SEVERITY, TRANSITIONS
@@ -274,12 +274,10 @@ class Cell(TaskRecord):
         return chain(self.mailbox.control, self.mailbox.data, () if self.deferred is None else self.deferred.stashed)
 
     def backlog(self) -> int:
-        """Count the unread messages that a drain must process: all but notices, timer ticks and abandoned asks."""
+        """Count the unread messages that a drain must process."""
         if self.deferred is None and not self.mailbox.depth:
             return 0
-        return sum(
-            not (isinstance(item, SystemEnvelope) or timer_of(item) or is_abandoned(item)) for item in self.unread()
-        )
+        return sum(map(needs_processing, self.unread()))
 
     def check_thread(self) -> None:
         """Raise `WrongThread` unless the caller runs in the thread of the actor's system."""
@@ -384,10 +382,18 @@ class Cell(TaskRecord):
         self.abandoned += 1
         uncharge(item)
 
-    def discard(self, item: MessageEnvelope, reason: DeadReason) -> None:
-        """Discard an accepted message. An ask fails with `ActorStopped`; a tell becomes a dead letter."""
+    def discard(self, item: MessageEnvelope, reason: DeadReason, *, is_late: bool = False) -> None:
+        """Discard an accepted message. An ask fails with `ActorStopped`; a tell becomes a dead letter.
+
+        `is_late` means that the mailbox closed before the message got in.
+        """
         uncharge(item)
         message, sender, ask = item
+        if self.system.is_shutting_down_ and needs_processing(item):
+            what = f"messages to {self.path} dropped"
+            if is_late and sender is not None:
+                what += f" because it stopped before their sender {sender.path} (order them with needs=)"
+            self.system.note_dropped_(what)
         if ask is not None:
             ask.fail(ActorStopped(self.path, self.exit))
             if ask.abandoned:

@@ -186,9 +186,11 @@ class ActorContext(Spawner, Generic[M_contra]):
     def watch(self, ref: AnyRef, /, *, as_: object = None) -> None:
         """Monitor another actor: receive `Terminated(ref, reason)`, or the message `as_`, when it terminates.
 
-        The message is delivered exactly once, even if the actor has already terminated. A restart does not trigger it.
-        Watching is idempotent, and ends when this actor stops or restarts. Raises `HandlerMissing` (in a function
-        actor, `MessageRefused`) if this actor does not accept the message.
+        The message is delivered exactly once, even if the actor has already terminated, and after all that the actor
+        sent to this one. A restart does not trigger it. The watch ends when this actor stops or restarts. Watching
+        again changes nothing, and logs a warning if the message differs; call `unwatch` first.
+
+        Raises `HandlerMissing` (in a function actor, `MessageRefused`) if this actor does not accept the message.
         """
         self.cell_.check_thread()
         links_of(self.cell_).watch(ref.mailbox_.cell, as_)
@@ -205,8 +207,9 @@ class ActorContext(Spawner, Generic[M_contra]):
     def send_after(self, delay: float | timedelta, msg: object, /, to: AnyRef | None = None) -> Timer:
         """Send `msg` after `delay` seconds to `to`, which defaults to this actor.
 
-        The timer is cancelled when this actor stops or restarts. If the mailbox is full, the message waits for space.
-        Raises `TimerInvalid` for a negative delay, and `TooManyTimers` at the limit of 10,000 per actor.
+        The timer is cancelled when this actor stops or restarts, and a restart also removes its message from this
+        actor's mailbox. If the mailbox is full, the message waits for space. Raises `TimerInvalid` for a negative
+        delay, and `TooManyTimers` at the limit of 10,000 per actor.
         """
         cell = self.cell_
         return cell.system.timers.start(cell, cell if to is None else to.mailbox_.cell, msg, delay)

@@ -6,6 +6,7 @@ and no live actor accumulates references to terminated ones.
 
 from __future__ import annotations
 
+import logging
 from math import inf
 from typing import TYPE_CHECKING, Any, final
 
@@ -29,8 +30,8 @@ class Links:
     """The ties of one actor, local or remote."""
 
     __slots__ = (
-        "_cell", "_postpone_timer_set", "_postponed", "dependents", "exit_callbacks", "groups", "needs", "watchers",
-        "watching",
+        "_cell", "_has_warned", "_postpone_timer_set", "_postponed", "dependents", "exit_callbacks", "groups", "needs",
+        "stands_for", "watchers", "watching",
     )  # fmt: skip
 
     def __init__(self, cell: Cell) -> None:
@@ -38,6 +39,8 @@ class Links:
         self.watchers: dict[Cell, object] = {}
         """The actors that watch this one, each with its notification, or None for `Terminated`."""
         self.watching: set[Cell] = set()
+        self.stands_for: tuple[Cell, ...] = ()
+        """The senders whose messages count as this actor's, so that they arrive before its termination notice."""
         self.groups: list[Callable[[Ref[Any]], None]] = []
         """The functions that remove this actor from its groups and topics."""
         self.exit_callbacks: list[Callable[[Cell], None]] = []
@@ -46,6 +49,7 @@ class Links:
         self.dependents: set[Cell] = set()
         self._postponed: tuple[StopMode, bool] | None = None
         self._postpone_timer_set = False
+        self._has_warned = False
 
     # -- watches
 
@@ -58,9 +62,13 @@ class Links:
         if other.exit is not None:
             if not cell.mailbox.has_notice(other):
                 cell.mailbox.post(_notice(other, message), other)
-        elif cell not in links_of(other).watchers:
-            links_of(other).watchers[cell] = message
+        elif cell not in (watchers := links_of(other).watchers):
+            watchers[cell] = message
             self.watching.add(other)
+        elif not self._has_warned and not _is_same(watchers[cell], message):
+            self._has_warned = True
+            text = "already watches %s with another message, which stays in effect. Call unwatch() before watch()."
+            cell.system.log_(cell, logging.WARNING, text, other.path)
 
     def _check_accepts(self, told: type[object]) -> None:
         cell = self._cell
@@ -147,6 +155,13 @@ def links_of(cell: Cell) -> Links:
     if cell.links is None:
         cell.links = Links(cell)
     return cell.links
+
+
+def _is_same(one: object, other: object) -> bool:
+    try:
+        return one is other or bool(one == other)
+    except Exception:
+        return False
 
 
 def _notice(ended: Cell, message: object) -> object:

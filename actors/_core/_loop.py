@@ -126,8 +126,8 @@ async def serve(cell: Cell) -> None:
                 item = take()
                 if item is None:  # `drop_stale` has dropped the rest
                     break
-                if box.waiting:
-                    box.admit()
+                if box.waiting or box.held:
+                    box.taken(item)
             else:
                 break
             left -= 1

@@ -83,7 +83,9 @@ class Exit:
 
 @attrs.frozen(eq=False)
 class Terminated:
-    """Notification that a watched actor terminated. Delivered once per watch, ahead of ordinary messages.
+    """Notification that a watched actor terminated. Delivered once per watch.
+
+    It comes after the messages that the terminated actor sent to the watcher, and otherwise ahead of ordinary messages.
 
     Example::
 

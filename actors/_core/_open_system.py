@@ -30,7 +30,7 @@ class _BlockExit:
     """
 
     def __init__(self, system: System) -> None:
-        self._system = system
+        self.system = system
         self._held: Exception | None = None
         self.ended_by: BaseException | None = None
         """The exception that left the block, unless the system's own runtime absorbs it."""
@@ -39,12 +39,12 @@ class _BlockExit:
         return self
 
     def __exit__(self, _: object, exc: BaseException | None, __: object) -> bool:
-        failed = self._system.has_failed_
-        if not failed and self._system.refused_(exc):
-            self._system.leave_(None)
+        failed = self.system.has_failed_
+        if not failed and self.system.refused_(exc):
+            self.system.leave_(None)
             self.ended_by = exc
             return True
-        self._system.leave_(exc)
+        self.system.leave_(exc)
         if failed and isinstance(exc, Exception):
             self._held = exc
             return True
@@ -54,7 +54,7 @@ class _BlockExit:
         """Return the exception that `open_system` raises, given `stray`, the one that escaped the block."""
         if isinstance(stray, GeneratorExit):
             return stray
-        return self._system.failure_([exc for exc in (self._held, stray) if exc is not None])
+        return self.system.failure_([exc for exc in (self._held, stray) if exc is not None])
 
 
 @final
@@ -163,6 +163,7 @@ async def open_system(
             stray = exc
         host.end()
     if leaving is not None:
+        leaving.system.log_dropped_()
         stray = leaving.failure(stray)
         if stray is None:
             report_interrupted(leaving.ended_by)

@@ -309,18 +309,25 @@ async def _clear(cell: Cell, exit_: Exit) -> Exit:
     cause = recovery_of(cell).cause if exit_.cause is None else exit_.cause
     if cell.deferred is not None:
         cell.deferred.fail_replies(cause)
-    cell.system.timers.cancel_all(cell)
-    if cell.links is not None:
-        cell.links.unwatch_all()
-    cell.behaviors = None
-    if cell.deferred is not None:
-        cell.deferred.unstash_all()
-    cell.mailbox.take_notices()  # after unstashing, which may have requeued some
+    _cancel_timers_and_watches(cell)
     if instance is not None and cell.has_instance:
         await _call_hook(cell, instance, "restarting", cause)
+        _cancel_timers_and_watches(cell)  # the hook may have started some
+    cell.behaviors = None
     cell.instance = "discarded"
     cell.target = None
     return exit_
+
+
+def _cancel_timers_and_watches(cell: Cell) -> None:
+    """Leave nothing in the mailbox, now or later, that only the old instance expects."""
+    cell.system.timers.cancel_all(cell)
+    if cell.links is not None:
+        cell.links.unwatch_all()
+    if cell.deferred is not None:
+        cell.deferred.unstash_all()  # first, because the stash may hold ticks and notices
+    cell.mailbox.take_notices()
+    cell.mailbox.remove_own_ticks()
 
 
 def _reopen(cell: Cell) -> None:

@@ -197,6 +197,21 @@ class System(Spawner):
         if mode != "drain" or not self._owns_runtime:
             self.group.close(mode)
 
+    @property
+    def is_shutting_down_(self) -> bool:
+        """Whether a shutdown was requested, even if it has not reached the actors yet."""
+        return self.group.stop_requested or self._asked.is_set()
+
+    def note_dropped_(self, what: str, count: int = 1) -> None:
+        """Count accepted work that the shutdown gives up, for its report and `log_dropped_`. `what` is a phrase."""
+        self.group.ended.note_dropped(what, count)
+
+    def log_dropped_(self) -> None:
+        """Log one warning for all the work that the shutdown gave up."""
+        if dropped := self.group.ended.annotations():
+            text = "The shutdown of system %r did not finish all accepted work: %s"
+            _log.warning(text, self.name, "; ".join(dropped), extra={"system": self.name})
+
     def child_failed(self, causes: list[Exception]) -> None:
         """Kill the system and cancel its block, because an unsupervised top-level actor failed."""
         self._failures.extend(causes)

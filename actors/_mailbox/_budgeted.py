@@ -73,7 +73,7 @@ class BudgetedMessageQueue(MessageQueue):
         message, _, _ = item
         if self.is_control[type(message)]:
             self._check_control_limit()
-            self._put_control(self._charge(item, control=True))
+            self.put_control(self._charge(item, control=True))
             return True
         self.open()
         if self.abandoned_count and len(self.data) >= self.spec.limit:
@@ -145,7 +145,7 @@ class BudgetedMessageQueue(MessageQueue):
         permit = self._budget.offer_(nbytes, control=False, instead_of=permits[:number])
         assert isinstance(permit, Permit), "fits_() just confirmed the capacity"
         for _ in range(number):
-            self._displace(self.data.popleft(), "displaced")
+            self._displace_oldest("displaced")
         return _charged(item, permit)
 
     def _coalesce(self, policy: CoalescePolicy, item: MessageEnvelope) -> None:
@@ -160,8 +160,7 @@ class BudgetedMessageQueue(MessageQueue):
         permit = self._budget.offer_(self._bytes(item), control=False, instead_of=(old.permit,))
         if not isinstance(permit, Permit):
             raise self._budget_error(permit)
-        self.data[place] = _charged(item, permit)
-        self._displace(old, "displaced")
+        self._replace(place, _charged(item, permit))
 
     def _put_timed(self, policy: DropStalePolicy, item: MessageEnvelope) -> None:
         assert self.times is not None
@@ -291,6 +290,8 @@ class BudgetedMessageQueue(MessageQueue):
         else:  # a remote tell or a timer tick: no task to raise in
             self.cell.dead_letter(message, sender, "full")
         parked.wake()
+        if self.held is not None:
+            self.held.recheck()
         self.admit()
 
     def on_sender_cancelled(self) -> None:

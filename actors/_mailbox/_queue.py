@@ -5,6 +5,8 @@ Invariants:
 - An accepted message is handled or accounted for: a dropped ask fails, a dropped tell becomes a dead letter, and an
   abandoned ask is counted.
 - The control queue is read first, and the overflow policy never drops from it.
+- A termination notice never overtakes a message of the terminated actor. Code that removes a message from `data`, or
+  reorders it, tells `held`.
 - Blocked sends are admitted oldest first, in the same step that frees their space, so a new send cannot take it.
 - `waiter` is set only while the reader is parked, and the next message to arrive wakes it.
 - Once allocated, `data` is changed only in place, because the message loop caches it.
@@ -41,6 +43,7 @@ from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
 from actors._core._deadlock import TrackedWait, must_await
 from actors._errors import ActorStopped, MailboxFull, MessageDropped, WrongThread
 
+from ._notices import HeldNotices
 from ._settings import CoalescePolicy, DropStalePolicy
 
 if TYPE_CHECKING:
@@ -120,6 +123,11 @@ def is_abandoned(item: MessageEnvelope) -> bool:
     return ask is not None and ask.abandoned
 
 
+def needs_processing(item: MessageEnvelope) -> bool:
+    """Return whether discarding this message loses work: it is not a notice, a timer tick or an abandoned ask."""
+    return not (isinstance(item, SystemEnvelope) or timer_of(item) or is_abandoned(item))
+
+
 def uncharge(item: MessageEnvelope) -> None:
     """Release the message's budget permit, unless it is stashed."""
     if isinstance(item, BudgetedEnvelope) and not item.stashed:
@@ -180,6 +188,7 @@ class MessageQueue:
         "data_types",
         "dropped",
         "fast_path_limit",
+        "held",
         "inline",
         "is_control",
         "keys",
@@ -202,6 +211,7 @@ class MessageQueue:
         self.waiter: trio.lowlevel.Task | None = None
         self.inline: dict[type[object], Any] = NO_HANDLERS
         self.waiting: deque[BlockedSend] | None = None
+        self.held: HeldNotices | None = None
         self.cancelled_count: int = 0
         """An upper bound for the number of cancelled sends in `waiting`."""
         self.abandoned_count: int = 0
@@ -262,11 +272,23 @@ class MessageQueue:
     # -- enqueuing
 
     def post(self, message: object, about: Cell | None = None) -> None:
-        """Add a framework message to the control queue, ignoring its limit. Does nothing if the mailbox is closed."""
+        """Add a framework message to the control queue, ignoring its limit. Does nothing if the mailbox is closed.
+
+        A termination notice, which has `about`, first waits for the messages of that actor.
+        """
         if not self.closed:
             notice = SystemEnvelope((message, None, None))
             notice.about = about
-            self._put_control(notice)
+            if about is not None and self.abandoned_count:
+                self._reclaim()
+            self._put_notice(notice)
+
+    def _put_notice(self, notice: SystemEnvelope) -> None:
+        if notice.about is None or not (self.data or self.waiting):
+            self.put_control(notice)
+        else:
+            self.held = self.held or HeldNotices(self)
+            self.held.add(notice)
 
     def offer(self, item: MessageEnvelope) -> bool:
         """Try to enqueue without blocking. Return False if the sender must wait for space.
@@ -282,7 +304,7 @@ class MessageQueue:
         message, _, _ = item
         if self.is_control[type(message)]:
             self._check_control_limit()
-            self._put_control(item)
+            self.put_control(item)
             return True
         if self.data is _NO_ITEMS:
             self.open()
@@ -303,7 +325,7 @@ class MessageQueue:
         elif policy == "drop_newest":
             self._displace(item, "displaced")
         else:
-            self._displace(self.data.popleft(), "displaced")
+            self._displace_oldest("displaced")
             self.data.append(item)
         return True
 
@@ -396,7 +418,8 @@ class MessageQueue:
         else:
             self.fast_path_limit = self.spec.limit
 
-    def _put_control(self, item: MessageEnvelope) -> None:
+    def put_control(self, item: MessageEnvelope) -> None:
+        """Append to the control queue, ignoring its limit."""
         self._control_queue().append(item)
         self.wake()
 
@@ -413,13 +436,17 @@ class MessageQueue:
         key = key_of(policy, message)
         place = self._index_of(key)
         if place >= 0:
-            old = self.data[place]
-            self.data[place] = item
-            self._displace(old, "displaced")
+            self._replace(place, item)
             return
         if len(self.data) >= self.spec.limit:
             raise self.full()
         self._put_keyed(key, item)
+
+    def _replace(self, place: int, item: MessageEnvelope) -> None:
+        old, self.data[place] = self.data[place], item
+        if self.held is not None:
+            self.held.replaced(place, old, item)
+        self._displace(old, "displaced")
 
     def _index_of(self, key: Hashable) -> int:
         """Return the index of the queued message with `key`, or a negative number if there is none."""
@@ -439,7 +466,9 @@ class MessageQueue:
         self.wake()
 
     def _reindex(self) -> None:
-        """Rebuild the `coalesce` index. Each key maps to its newest message."""
+        """Rebuild what depends on the positions of messages. Each `coalesce` key maps to its newest message."""
+        if self.held is not None:
+            self.held.recount()
         policy = self.spec.policy
         if isinstance(policy, CoalescePolicy):
             self.keys = {key_of(policy, message): number for number, (message, _, _) in enumerate(self.data)}
@@ -459,7 +488,7 @@ class MessageQueue:
         assert self.times is not None
         while self.times and now - self.times[0] > policy.age:
             self.times.popleft()
-            self._displace(self.data.popleft(), "stale")
+            self._displace_oldest("stale")
         if self.waiting:
             self.admit()
 
@@ -476,9 +505,16 @@ class MessageQueue:
         if not self.data:
             return None
         item = self.taker()()
-        if item is not None and self.waiting:
-            self.admit()
+        if item is not None and (self.waiting or self.held):
+            self.taken(item)
         return item
+
+    def taken(self, item: MessageEnvelope) -> None:
+        """Release what waited for the reader to pop `item` from the data queue: notices, and a blocked sender."""
+        if self.held is not None:
+            self.held.popped(item)
+        if self.waiting:
+            self.admit()
 
     def _take_fresh(self) -> MessageEnvelope | None:
         assert self.times is not None
@@ -510,18 +546,47 @@ class MessageQueue:
         if self.times is not None:
             self.times.extendleft([trio.current_time()] * len(data))
         self._reindex()
+        if data:  # The notices that are ready may be about the senders of these messages.
+            for notice in self._pop_notices():
+                self._put_notice(notice)
         self.wake()
 
     def has_notice(self, about: Cell) -> bool:
-        """Return whether a termination notice for `about` is queued."""
+        """Return whether a termination notice for `about` is queued or held."""
+        if self.held is not None and self.held.has(about):
+            return True
         return any(isinstance(item, SystemEnvelope) and item.about is about for item in self.control)
 
     def take_notices(self, about: Cell | None = None) -> None:
-        """Remove the queued termination notices for `about`, or all of them if it is None."""
-        for place in range(len(self.control) - 1, -1, -1):
-            item = self.control[place]
+        """Remove the queued and held termination notices for `about`, or all of them if it is None."""
+        self._pop_notices(about)
+        if about is None:
+            self.held = None
+        elif self.held is not None:
+            self.held.remove(about)
+
+    def _pop_notices(self, about: Cell | None = None) -> list[SystemEnvelope]:
+        notices: list[SystemEnvelope] = []
+        for _ in range(len(self.control)):
+            item = self.control.popleft()
             if isinstance(item, SystemEnvelope) and item.about is not None and about in (None, item.about):
-                del self.control[place]
+                notices.append(item)
+            else:
+                self.control.append(item)
+        return notices
+
+    def remove_own_ticks(self) -> None:
+        """Remove the queued messages of this actor's own timers."""
+
+        def is_own(item: MessageEnvelope) -> bool:
+            return timer_of(item) is not None and item[1] is self.cell
+
+        self._remove(is_own, uncharge)
+        for item in [self.control.popleft() for _ in range(len(self.control))]:
+            if is_own(item):
+                uncharge(item)
+            else:
+                self.control.append(item)
 
     # -- backpressure
 
@@ -581,6 +646,8 @@ class MessageQueue:
                 else:
                     waiting.append(parked)
             self.waiting = waiting
+        if self.held is not None:
+            self.held.recheck()
 
     def forget(self, ask: Ask) -> None:
         """Count an abandoned ask that is not being processed, so that its space can be reclaimed."""
@@ -590,19 +657,24 @@ class MessageQueue:
             self.abandoned_count += 1
 
     def _reclaim(self) -> None:
-        """Remove abandoned asks and admit blocked sends. Works in place, because the loop caches the deque."""
+        """Remove abandoned asks."""
         self.abandoned_count = 0
+        self._remove(is_abandoned, self.cell.skip)
+
+    def _remove(self, matches: Callable[[MessageEnvelope], bool], release: Callable[[MessageEnvelope], None]) -> None:
+        """Remove messages from the data queue and admit blocked sends. Works in place: the loop caches the deque."""
         kept: list[MessageEnvelope] = []
+        removed: list[MessageEnvelope] = []
         times: list[float] = []
         since = iter(self.times or ())
         for item in self.data:
             time = next(since, 0.0)
-            if is_abandoned(item):
-                self.cell.skip(item)
+            if matches(item):
+                removed.append(item)
             else:
                 kept.append(item)
                 times.append(time)
-        if len(kept) == len(self.data):
+        if not removed:
             return
         self.data.clear()
         self.data.extend(kept)
@@ -610,6 +682,8 @@ class MessageQueue:
             self.times.clear()
             self.times.extend(times)
         self._reindex()
+        for item in removed:  # Only now, because a released permit can admit a blocked send.
+            release(item)
         self.admit()
 
     def _discard_cancelled(self, parked: BlockedSend) -> None:
@@ -628,16 +702,18 @@ class MessageQueue:
         self.inline = NO_HANDLERS
         waiting, self.waiting = self.waiting, None
         for parked in waiting or ():
-            message, sender, ask = parked.item
+            _, _, ask = parked.item
             if ask is not None:
                 self.cell.discard(parked.item, "stopped")
             elif parked.task is not None:
                 parked.error = ActorStopped(self.cell.path, self.cell.exit)
                 parked.wake()
             elif not parked.cancelled:
-                self.cell.dead_letter(message, sender, "stopped")
+                self.cell.discard(parked.item, "stopped", is_late=True)
             if parked.notify_on_close:
                 parked.wake()
+        if self.held is not None:
+            self.held.recheck()
 
     def reopen(self) -> None:
         """Accept messages again."""
@@ -647,6 +723,7 @@ class MessageQueue:
 
     def flush(self, reason: DeadReason) -> None:
         """Discard all queued messages in order. Asks fail, and tells become dead letters."""
+        self.held = None
         for queue in (self.control, self.data):
             while queue:
                 self.cell.discard(queue.popleft(), reason)
@@ -654,10 +731,16 @@ class MessageQueue:
             self.times.clear()
 
     def _refuse_closed(self, item: MessageEnvelope) -> None:
-        message, sender, ask = item
+        _, _, ask = item
         if ask is not None:
             raise ActorStopped(self.cell.path, self.cell.exit)
-        self.cell.dead_letter(message, sender, "stopped")
+        self.cell.discard(item, "stopped", is_late=True)
+
+    def _displace_oldest(self, reason: DeadReason) -> None:
+        item = self.data.popleft()
+        if self.held is not None:
+            self.held.popped(item)
+        self._displace(item, reason)
 
     def _displace(self, item: MessageEnvelope, reason: DeadReason) -> None:
         message, sender, ask = item
@@ -670,7 +753,9 @@ class MessageQueue:
             and not isinstance(self.spec.policy, CoalescePolicy)
             and len(self.control) < self.spec.control_limit // 2  # the other half stays free for control messages
         ):
-            self._put_control(item)  # sustained load would otherwise shed every tick
+            notices = [] if sender is None or sender.exit is None else self._pop_notices(sender)
+            for each in (item, *notices):  # sustained load would otherwise shed every tick
+                self.put_control(each)
             return
         self.dropped += 1
         if ask is not None:

@@ -20,17 +20,32 @@ if TYPE_CHECKING:
 MAX_NOTES = 256
 """Maximum finished children listed in a report. The rest appear only in the totals."""
 
+MAX_DROPPED = 20
+"""Maximum kinds of dropped work that a group lists. The rest are counted together."""
+
 
 @final
 class CompletionHistory:
     """The finished work of one group. While the group is open, only totals and a bounded list of failures are kept."""
 
-    __slots__ = ("counts", "notes", "omitted")
+    __slots__ = ("_dropped", "counts", "notes", "omitted")
 
     def __init__(self) -> None:
         self.counts: OutcomeCounts = OutcomeCounts()
         self.notes: list[ShutdownReport] = []
         self.omitted: int = 0
+        self._dropped: dict[str, int] | None = None
+
+    def note_dropped(self, what: str, count: int) -> None:
+        """Count accepted work that a shutdown gave up. It appears in the report, but does not make it unhealthy."""
+        dropped = self._dropped = self._dropped or {}
+        if what not in dropped and len(dropped) >= MAX_DROPPED:
+            what = "other work dropped"
+        dropped[what] = dropped.get(what, 0) + count
+
+    def annotations(self) -> tuple[str, ...]:
+        """Return one line for each kind of dropped work."""
+        return tuple(f"{what}: {count}" for what, count in self._dropped.items()) if self._dropped else ()
 
     def outcomes(self) -> Outcomes:
         """Return the totals, including those of the report entries."""
@@ -86,6 +101,7 @@ class CompletionHistory:
                 outcomes=counts.snapshot(),
                 children=tuple(ended.notes) if ended is not None else (),
                 children_omitted=ended.omitted if ended is not None else 0,
+                annotations=ended.annotations() if ended is not None else (),
             )
         )
 
@@ -117,6 +133,7 @@ def _node(group: TaskGroup, below: list[ShutdownReport], reason: str | None) -> 
         children_omitted=group.ended.omitted + max(0, len(children) - 2 * MAX_NOTES),
         remaining=tuple(_remaining(record) for record in itertools.islice(group.scan_tasks(), MAX_REMAINING)),
         remaining_omitted=max(0, running - MAX_REMAINING),
+        annotations=group.ended.annotations(),
     )
 
 
