@@ -3,6 +3,8 @@
 An actor is blocked while its handler waits for a reply, for mailbox space, or for another actor to start or stop. Each
 new wait is checked before it begins, and the one that would complete a deadlock raises `AskCycle`.
 
+A request to a local entity is a wait for the actor that runs its turns.
+
 An edge is a tuple of alternatives: the wait can end as soon as any one of those actors makes progress. Only a send
 through a router has more than one. An actor with several edges needs all of them to end.
 """
@@ -26,6 +28,15 @@ if TYPE_CHECKING:
     from ._reply import Ask
 
 Edge: TypeAlias = "tuple[Cell, ...]"
+
+
+class PubliclyNamed:
+    """Base class of an internal actor that applications know by another name than its path, such as an entity."""
+
+    @property
+    def public_name_(self) -> str:
+        """The name to show in `AskCycle`."""
+        raise NotImplementedError
 
 
 @final
@@ -80,7 +91,8 @@ class TrackedWait:
     def __enter__(self) -> None:
         waiter = current_cell()
         if waiter is not None and must_await(waiter, current_task()):
-            check_wait(waiter, list(self.edges()))
+            if edges := list(self.edges()):
+                check_wait(waiter, edges)
             waits = waiter.waits = waiter.waits or BlockingWaits()
             self._tracked_in = waits.tracked = waits.tracked or {}
             self._tracked_in[self] = None
@@ -150,7 +162,11 @@ def check_wait(waiter: Cell, edges: list[Edge]) -> None:
         path = [waiter, came_from[waiter]]
         while path[-1] is not waiter:
             path.append(came_from[path[-1]])
-        raise AskCycle(tuple(cell.path for cell in reversed(path)))
+        raise AskCycle(tuple(map(_name_of, reversed(path))))
+
+
+def _name_of(cell: Cell) -> str:
+    return cell.target.public_name_ if isinstance(cell.target, PubliclyNamed) else cell.path
 
 
 def _edges_of(cell: Cell) -> list[Edge]:

@@ -10,11 +10,13 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar, final
 import trio
 
 from actors._core._current import current_cell
+from actors._core._deadlock import TrackedWait
 from actors._core._reply import check_timeout
 from actors._errors import ActorStopped, AskCycle, WrongThread
 from actors._telemetry._tracing import TracedMessage
 from actors.node import DeliveryUnknown
 
+from ._call_chain import waiting_turn
 from ._errors import path_of
 from ._partition_map import MAX_KEY_BYTES, MAX_NAME_BYTES, decode_text, encode_text, partition_of
 from ._runtime._activation import EntityActor
@@ -26,6 +28,7 @@ if TYPE_CHECKING:
 
     from ._entity import Entity
     from ._entity_type import EntityType
+    from ._runtime._activation import Activation
     from ._runtime._context import Bridge, EntityContext
     from ._runtime._router import Router
     from ._snapshot import EntitiesSnapshot
@@ -154,12 +157,13 @@ class EntityRef(Generic[M_contra]):
             trio.TooSlowError: The timeout expired. The outcome is unknown; retry with the same `request_id`.
             DeliveryUnknown: The outcome is unknown for another reason. After all other errors, nothing was applied.
             ActorCrashed: The handler raised the exception in `cause`, which is a `RemoteFailure` across processes.
+                It is also raised for a request that has blocked or killed two owners of the entity.
             InvalidState: The state cannot be loaded or saved.
             NotDelivered: The store rejected the request, for example because the disk is full.
             MailboxFull: `EntitySettings.max_queued` was reached.
             actors.MessageRefused: The entity has no handler for `msg`.
             NotSerializable: `msg` is not serializable, or exceeds 1 MB.
-            AskCycle: The entity is waiting for the caller.
+            AskCycle: The entity is waiting for the caller, directly or through other entities and actors.
             ActorStopped: The entities are shutting down.
             ValueError: `timeout` or `request_id` is invalid, or the ID was used for another message class.
         """
@@ -193,22 +197,29 @@ class EntityRef(Generic[M_contra]):
             if not request_id:  # A missing header must not turn different requests into duplicates.
                 raise ValueError("request_id must not be empty; pass None for a request without one")
         asker = current_cell()
-        if asker is not None and isinstance(asker.target, EntityActor):
-            await self._prepare_nested(call, asker.target)
-            partition = asker.target.activation.partition
-            partition.asking += 1
-            try:
-                reply = await self._route(call, asker)
-            finally:
-                partition.asking -= 1
+        if asker is not None:
+            with TrackedWait(partial(self._router.wait_edges, call)):
+                reply = await self._route_from_actor(call, asker)
         elif self._router.is_draining:
             raise ActorStopped(path_of(entity))
         else:
-            reply = await self._route(call, asker)
+            reply = await self._route(call, None)
         try:
             return message_type.reply_codec.decode(reply)
         except ValueError as error:
             raise DeliveryUnknown(path_of(entity), f"it was applied, but its reply is unreadable: {error}") from error
+
+    async def _route_from_actor(self, call: Call, asker: Cell) -> bytes:
+        if (turn := waiting_turn(asker)) is None:
+            if self._router.is_draining:
+                raise ActorStopped(path_of(call.entity))
+            return await self._route(call, asker)
+        await self._prepare_nested(call, turn)
+        turn.partition.asking += 1
+        try:
+            return await self._route(call, asker)
+        finally:
+            turn.partition.asking -= 1
 
     async def _route(self, call: Call, asker: Cell | None) -> bytes:
         tracer, request = self._context.system.tracer, self._router.request(call)
@@ -226,11 +237,11 @@ class EntityRef(Generic[M_contra]):
         # An automatic retry after the window could apply the request twice.
         return trio.current_time() + min(seconds, settings.request_window)
 
-    async def _prepare_nested(self, call: Call, asker: EntityActor) -> None:
+    async def _prepare_nested(self, call: Call, turn: Activation) -> None:
         """Check an ask from a handler for deadlock, and hold it until the state that it may reveal is committed."""
-        call.callers, call.is_awaited = asker.activation.call_chain(), True
+        call.callers, call.is_awaited = turn.call_chain(), True
         if call.entity in call.callers:
             cycle = (call.callers[-1], *call.callers[call.callers.index(call.entity) :])
             raise AskCycle(tuple(map(path_of, cycle)))
         with trio.fail_at(call.deadline):
-            await asker.activation.wait_committed()
+            await turn.wait_committed()

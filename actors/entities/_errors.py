@@ -52,6 +52,22 @@ class TurnFailed(ActorCrashed):
         )
 
 
+class OwnersLost(ActorCrashed):
+    """`ActorCrashed` for a request that is not run again, because it has blocked or killed two owners."""
+
+    def __str__(self) -> str:
+        return (
+            f"Entity {self.path} did not apply the request: {self.cause}. Check whether its handler blocks the event "
+            "loop or ends the process, and run blocking code in a thread."
+        )
+
+
+def owners_lost(entity: EntityId, message: object, message_type: str) -> OwnersLost:
+    """Return the error for such a request. `message` is None outside the process that made it."""
+    cause = RuntimeError(f"two owners died or were blocked past their TTL while {message_type} was in flight")
+    return OwnersLost(path_of(entity), message, cause)
+
+
 class UnserializableMessage(NotSerializable):
     """`NotSerializable`, with a message that also fits a local entity."""
 
@@ -76,4 +92,4 @@ def rejected_by_store(entity: EntityId, cause: Exception) -> NotDelivered:
     return error
 
 
-export_errors("actors.entities", private=(TurnFailed, UnserializableMessage, TooManyRequests))
+export_errors("actors.entities", private=(TurnFailed, OwnersLost, UnserializableMessage, TooManyRequests))

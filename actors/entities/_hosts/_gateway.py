@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import OrderedDict
+from functools import partial
 from typing import TYPE_CHECKING, ClassVar, Final, final
 from weakref import WeakSet
 
@@ -18,7 +19,7 @@ from actors.entities._runtime._call import Call
 from actors.entities._runtime._router import TOTAL_LIMIT_FACTOR
 from actors.node._remoting._remote_cell import RemoteAsk
 
-from ._protocol import Invoke, MessagesDue, PartitionsMoved, Response, encode_result
+from ._protocol import Invoke, MessagesDue, PartitionsMoved, Response, Starting, encode_result
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -33,7 +34,7 @@ MAX_REMEMBERED: Final = 10_000
 
 
 @final
-class Gateway(Actor[Invoke | MessagesDue | PartitionsMoved]):
+class Gateway(Actor[Invoke | Starting | MessagesDue | PartitionsMoved]):
     """The source of forwarded calls. It never holds one: a call that cannot run here goes back to its sender."""
 
     inline: ClassVar[bool] = False
@@ -72,7 +73,11 @@ class Gateway(Actor[Invoke | MessagesDue | PartitionsMoved]):
             callers=msg.callers,
             is_awaited=msg.is_awaited,
             trace=trace_of(item),
+            lost_owners=msg.lost_owners,
         )
+        if msg.lost_owners:
+            notice = Starting(msg.kind, msg.key, msg.attempt)
+            call.announce_start = partial(self._peers.announce_start, ask.session.node, notice)
 
         def abandon() -> None:
             if ask.session.is_up:
@@ -124,6 +129,10 @@ class Gateway(Actor[Invoke | MessagesDue | PartitionsMoved]):
     def retry(self, call: Call, reason: str, /) -> None:
         self._accepted.pop(self._pending[call][2], None)
         self.finish(call, reason)
+
+    @handles(Starting)
+    def starting(self, msg: Starting) -> None:
+        self._peers.note_start(msg)
 
     @handles(MessagesDue)
     def messages_due(self, msg: MessagesDue) -> None:

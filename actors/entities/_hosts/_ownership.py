@@ -177,10 +177,11 @@ class Ownership:
         else:
             # The others may have been locked out for as long as this host was.
             elapsed = None if partitions.failures else min(trio.current_time() - self._renewed_at, 1.5 * self._interval)
+            was_blocked = partitions.was_blocked
             if partitions.failures:
                 context.store_problem, partitions.failures = "", 0
             self._renewed_at, partitions.valid_until = trio.current_time(), self._sent_at + self._record.ttl
-            self._apply(renewal, owners, elapsed)
+            self._apply(renewal, owners, elapsed, was_blocked)
         partitions.renewed.unpark_all()
         return not partitions.failures
 
@@ -191,7 +192,7 @@ class Ownership:
                 return await self._context.store.renew(renewal)
             return await self._context.store.renew(renewal)
 
-    def _apply(self, renewal: Renewal, owners: Owners, elapsed: float | None) -> None:
+    def _apply(self, renewal: Renewal, owners: Owners, elapsed: float | None, was_blocked: bool) -> None:
         context, partitions, me = self._context, self._partitions, self._context.host_id
         context.store_error = None
         before, self._others = self._others, observe(self._others, owners, elapsed)
@@ -203,7 +204,8 @@ class Ownership:
         if not self._peers.update(self._others) and owners.partitions == self._owners and not renewal.moves:
             return
         self._owners = owners.partitions
-        partitions.lose([each for name, each in partitions.open.items() if self._owners.get(name) != (each.epoch, me)])
+        lost = [each for name, each in partitions.open.items() if self._owners.get(name) != (each.epoch, me)]
+        partitions.lose(lost, was_blocked=was_blocked)
         for name, (expected, successor) in renewal.moves.items():
             epoch, owner = self._owners.get(name, (0, ""))
             # An unchanged epoch means that the move was not applied, and old commits could still use that epoch.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from math import inf
 from typing import TYPE_CHECKING, Any, Final, cast, final
 
@@ -13,7 +14,7 @@ from actors._errors import ActorError
 from actors.entities._errors import path_of
 from actors.node import NotDelivered, NotSerializable
 
-from ._protocol import Invoke, MessagesDue, PartitionsMoved, Response, decode_result
+from ._protocol import Invoke, MessagesDue, PartitionsMoved, Response, Starting, decode_result
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -33,6 +34,7 @@ _ANY_ACTOR: Final = cast("type[Actor[Any]]", Actor)
 """Looking a gateway up by its base class keeps its private module path out of the wire format."""
 
 LOOKUP_RETRY_DELAY: Final = 0.25
+NOTICE_RETRY_DELAY: Final = 0.05
 LINK_TIMEOUT: Final = 1.0
 """Seconds without a link after which a host counts as unreachable."""
 LAST_REPLY_TIMEOUT: Final = 0.5
@@ -61,10 +63,12 @@ class Peers:
         for host_id, peer in before.items():
             if host_id not in others or others[host_id].record.address != peer.record.address:
                 self._peers.pop(host_id).scope.relative_deadline = LAST_REPLY_TIMEOUT
+                peer.is_lost = not peer.is_responsive  # A host that leaves renews until it does.
         for host in others.values():
             if host.id not in self._peers:
                 self._peers[host.id] = peer = Peer(self._context, host)
                 self._nursery.start_soon(peer.run, self._links, self._router, self._is_new)
+            self._peers[host.id].is_responsive = host.is_responsive
         self._is_new = False
         return before != self._peers
 
@@ -75,6 +79,20 @@ class Peers:
 
     def has_node(self, name: str) -> bool:
         return any(peer.record.node == name for peer in self._peers.values())
+
+    async def announce_start(self, node: str, notice: Starting) -> None:
+        """Wait until `node` knows that a handler starts. Without its answer, this start is merely not counted."""
+        with trio.move_on_after(LINK_TIMEOUT):
+            while True:
+                for peer in [peer for peer in self._peers.values() if peer.record.node == node]:
+                    if await peer.notify(notice):
+                        return
+                await trio.sleep(NOTICE_RETRY_DELAY)
+
+    def note_start(self, notice: Starting) -> None:
+        for peer in self._peers.values():
+            if (ask := peer.in_flight.get((notice.kind, notice.key), {}).get(notice.attempt)) is not None:
+                ask.call.has_restarted = True
 
     def linked(self) -> set[str]:
         return {host_id for host_id, peer in self._peers.items() if peer.is_linked}
@@ -102,6 +120,8 @@ class Peer:
         self._id = host.id
         self.record: HostRecord = host.record
         self.scope = trio.CancelScope()
+        self.is_responsive = True
+        self.is_lost = False
         self._gateway: Ref[Any] | None = None
         self._unreachable_at = inf
         self.in_flight: dict[EntityId, dict[bytes, _ForwardedCall]] = {}
@@ -142,6 +162,17 @@ class Peer:
         if self._gateway is not None and self.is_linked:
             self._gateway.mailbox_.offer((hint, None, None))
 
+    async def notify(self, notice: Starting) -> bool:
+        """Return whether the host has received `notice`."""
+        if self._gateway is not None and self.is_linked:
+            with suppress(ActorError):
+                await self._gateway.ask(notice)
+                return True
+        return False
+
+    def blocker_of(self, _call: Call, /) -> None:
+        return None
+
     def submit(self, call: Call, /) -> str | Exception | None:
         if self._gateway is None or not self._gateway.mailbox_.is_running:
             return f"its owner, node {self.record.node!r}, is unreachable"
@@ -160,6 +191,7 @@ class Peer:
             call.deadline - trio.current_time(),
             attempt,
             next(reversed(self.in_flight.get(call.entity, ())), b""),
+            call.lost_owners,
         )
         box = self._gateway.mailbox_
         ask = _ForwardedCall(invoke, box.cell, call, self)
@@ -169,7 +201,7 @@ class Peer:
         except NotSerializable as error:
             return NotDelivered(path_of(call.entity), error.problem)
         self.in_flight.setdefault(call.entity, {})[attempt] = ask
-        call.interrupt = ask.cancel
+        call.interrupt, call.has_restarted, call.unanswered_by = ask.cancel, False, None
         return None
 
 
@@ -177,41 +209,46 @@ class Peer:
 class _ForwardedCall(Ask):
     """An ask that no task waits for. Sending it is synchronous, which keeps the calls of a key in order."""
 
-    __slots__ = ("_attempt", "_call", "_peer")
+    __slots__ = ("_attempt", "_peer", "call")
 
     def __init__(self, invoke: Invoke, cell: Cell, call: Call, peer: Peer) -> None:
         super().__init__(invoke, None, cell)
         self._attempt = invoke.attempt
-        self._call = call
+        self.call = call
         self._peer = peer
         if call.trace is not None:
             self.trace = call.trace
 
     def settle(self, value: object) -> None:
         assert isinstance(value, Response)
-        self._end(decode_result(self._call, value), value.may_be_applied)
+        if not self.done:
+            self.call.lost_owners = max(self.call.lost_owners, value.lost_owners)
+        self._end(decode_result(self.call, value), value.may_be_applied)
 
     def fail(self, error: BaseException) -> None:
         if isinstance(error, NotSerializable):  # It is over the peer's size limit.
-            self._end(NotDelivered(path_of(self._call.entity), error.problem), False)
+            self._end(NotDelivered(path_of(self.call.entity), error.problem), False)
         else:
-            self._end(str(error), not isinstance(error, NotDelivered))
+            is_sent = not isinstance(error, NotDelivered)
+            self._end(str(error), is_sent, is_unanswered=is_sent)
 
     def cancel(self, reason: str = "the request was cancelled") -> None:
         self.abandoned = True
         self.cell.on_ask_abandoned(self)
-        self._end(reason, True)
+        self._end(reason, True, is_unanswered=True)
 
-    def _end(self, result: Result | str, may_be_applied: bool) -> None:
+    def _end(self, result: Result | str, may_be_applied: bool, *, is_unanswered: bool = False) -> None:
         if self.done:
             return
         self.done = True
-        call, in_flight = self._call, self._peer.in_flight
+        call, in_flight = self.call, self._peer.in_flight
         del in_flight[call.entity][self._attempt]
         if not in_flight[call.entity]:
             del in_flight[call.entity]
         call.interrupt = None
         call.may_be_applied |= may_be_applied
+        if is_unanswered:
+            call.unanswered_by = self._peer
         if isinstance(result, str):
             call.source.retry(call, result)
         else:

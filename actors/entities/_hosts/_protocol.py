@@ -9,7 +9,7 @@ import trio
 
 from actors._core._message import Request
 from actors._errors import MailboxFull, MessageRefused
-from actors.entities._errors import InvalidState, TooManyRequests, TurnFailed, path_of
+from actors.entities._errors import InvalidState, OwnersLost, TooManyRequests, TurnFailed, owners_lost, path_of
 from actors.node import DeliveryUnknown, NotDelivered, RemoteFailure
 from actors.node._remoting._error_codec import remote_failure
 from lifecycle._util._text import encodable
@@ -29,6 +29,7 @@ class Response:
     code: str = "ok"
     details: tuple[str, ...] = ()
     may_be_applied: bool = False
+    lost_owners: int = 0
 
 
 @attrs.frozen
@@ -51,6 +52,16 @@ class Invoke(Request[Response]):
     timeout: float
     attempt: bytes
     after: bytes
+    lost_owners: int = 0
+
+
+@attrs.frozen
+class Starting(Request[None]):
+    """Tells the sender of an `Invoke` with `lost_owners` that its handler is about to start."""
+
+    kind: str
+    key: bytes
+    attempt: bytes
 
 
 @attrs.frozen
@@ -66,6 +77,7 @@ class PartitionsMoved:
 def register_messages(messages: Messages) -> None:
     if Invoke not in messages:
         messages.add(Invoke, name="tenure.entities.Invoke", answer=Response)
+        messages.add(Starting, name="tenure.entities.Starting")
         messages.add(MessagesDue, name="tenure.entities.MessagesDue")
         messages.add(PartitionsMoved, name="tenure.entities.PartitionsMoved")
 
@@ -76,7 +88,8 @@ def encode_result(call: Call, result: Result | str) -> Response:
         return Response(result)
     code, *details = _encode_error(result)
     texts = tuple(encodable(text, MAX_TEXT_LENGTH) for text in details)
-    return Response(b"", code, texts, call.may_be_applied or isinstance(result, DeliveryUnknown | trio.TooSlowError))
+    may_be_applied = call.may_be_applied or isinstance(result, DeliveryUnknown | trio.TooSlowError)
+    return Response(b"", code, texts, may_be_applied, call.lost_owners)
 
 
 def _encode_error(error: Exception | str) -> tuple[str, ...]:
@@ -84,6 +97,8 @@ def _encode_error(error: Exception | str) -> tuple[str, ...]:
         case TurnFailed(cause=cause):
             failure = remote_failure(cause)
             return "failed", failure.kind, failure.text, failure.trace
+        case OwnersLost():
+            return ("owners_lost",)
         case InvalidState():
             return "invalid_state", error.problem
         case MessageRefused():
@@ -110,6 +125,8 @@ def decode_result(call: Call, response: Response) -> Result | str:
             return TurnFailed(path, call.message, RemoteFailure(kind, text, trace))
         case "invalid_state", (problem, *_):
             return InvalidState(path, problem)
+        case "owners_lost", _:
+            return owners_lost(call.entity, call.message, call.message_type)
         case "refused", _:
             return MessageRefused(path, type(call.message))
         case "full", (limit, *_) if limit.isdecimal():

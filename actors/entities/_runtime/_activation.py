@@ -40,11 +40,12 @@ import attrs
 import trio
 
 from actors._core._actor import Actor
+from actors._core._deadlock import PubliclyNamed
 from actors._core._handlers import PLAIN_HANDLER, handles
 from actors._core._message import is_shielded
 from actors._core._recovery import record_crash
 from actors._errors import MessageRefused
-from actors.entities._errors import InvalidState, TurnFailed, path_of, rejected_by_store
+from actors.entities._errors import InvalidState, TurnFailed, owners_lost, path_of, rejected_by_store
 from actors.entities._partition_map import decode_text
 from actors.entities._stores._protocol import StoredReply, StoredState
 from lifecycle._util._callables import refuse_coroutine
@@ -55,6 +56,7 @@ from ._attempts import failed
 from ._call import Call
 from ._committer import Turn
 from ._effects import TurnEffects
+from ._isolation import MAX_LOST_OWNERS
 from ._replies import Replies
 
 if TYPE_CHECKING:
@@ -74,11 +76,15 @@ GENERATED_ID_MARGIN: Final = 60.0
 """Seconds to keep the reply for a generated request ID after the request's deadline, when retries have stopped."""
 
 
-class EntityActor(Actor[Call]):
+class EntityActor(Actor[Call], PubliclyNamed):
     """The supervised actor of one activation. Its mailbox orders the turns."""
 
     def __init__(self, activation: Activation) -> None:
         self.activation = activation
+
+    @property
+    def public_name_(self) -> str:
+        return path_of(self.activation.entity)
 
     @handles(Call)
     async def run_turn(self, call: Call) -> None:
@@ -174,7 +180,13 @@ class Activation:
     def _give_back(self) -> None:
         call = self.queued.popleft()
         self._call_ended(call)
-        call.source.retry(call, "the partition is moving")
+        self._retry(call, "the partition is moving")
+
+    def _retry(self, call: Call, reason: str) -> None:
+        if self.partition.was_lost_while_blocked and call.has_started:
+            call.owner_lost()
+        call.has_restarted = False
+        call.source.retry(call, reason)
 
     def _turn_ended(self, turn: Turn, failure: StoreError | str | None) -> None:
         call, result = turn.call, turn.result
@@ -196,13 +208,15 @@ class Activation:
                 counters.failures += 1
             call.source.finish(call, result)
         elif isinstance(failure, str):
-            call.source.retry(call, failure)
+            self._retry(call, failure)
         else:
             call.source.finish(call, rejected_by_store(call.entity, failure))
 
     def _call_ended(self, call: Call) -> None:
         if call.request_id is not None:
             self.replies.release(call.request_id)
+        if call.lost_owners:
+            self._table.isolation.leave(call)
         if not self.queued and not self._uncommitted:
             self._table.became_idle(self)
         self._table.partitions.call_ended(self.partition)
@@ -210,6 +224,11 @@ class Activation:
     def call_chain(self) -> tuple[EntityId, ...]:
         """Return the entities that wait for the running turn, followed by this one."""
         return () if self._current is None else (*self._current.callers, self.entity)
+
+    def blocker_of(self, call: Call) -> Cell | None:
+        """Return the actor, if `call` cannot end before the running handler does. A committing turn needs no actor."""
+        current = self._current
+        return self.cell if current is not None and (current is call or not call.has_started) else None
 
     async def wait_committed(self) -> None:
         """Wait until all earlier turns are durable. If one is discarded, the actor is killed instead."""
@@ -228,6 +247,8 @@ class Activation:
         try:
             if not call.is_abandoned and (not self._is_loaded or call.request_id is not None):
                 await self._load(call)
+            if call.lost_owners:
+                await self._isolate(call)
             while committer.is_full:
                 await committer.wait_for_commit()
             if (now := trio.current_time()) >= partitions.valid_until and not partitions.failures:
@@ -317,6 +338,23 @@ class Activation:
             self._is_loaded = True
         if call.request_id is not None:
             await self._wait(self.replies[call.request_id])
+
+    async def _isolate(self, call: Call) -> None:
+        """Fail or isolate a request that was in flight on a lost owner, unless that owner has applied it."""
+        if call.is_abandoned or (call.request_id is not None and self.replies[call.request_id].reply is not None):
+            return
+        if call.lost_owners >= MAX_LOST_OWNERS:
+            error = owners_lost(call.entity, call.message, call.message_type)
+            cause = f"owners lost: {call.entity[0]} {call.message_type}"
+            self._table.context.log.warning(cause, "%s", error)
+            raise _Rejected(error)
+        call.has_restarted, call.unanswered_by = False, None
+        # Like a long turn, the wait postpones rebalancing, after which it would start again on another host.
+        self.partition.running[self] = trio.current_time()
+        try:
+            await self._table.isolation.enter(call)
+        finally:
+            del self.partition.running[self]
 
     async def _wait(self, lookup: Lookup) -> Lookup:
         if not lookup.is_done:
@@ -420,7 +458,8 @@ class Activation:
         # A generated ID only guards against this call's own retries, and a turn without effects is safe to repeat.
         if not call.has_generated_id:
             keep_for = self._table.context.settings.request_window
-        elif turn.has_effects or call.may_be_applied:  # In the second case, an earlier attempt may still arrive.
+        elif turn.has_effects or call.may_be_applied or call.lost_owners:
+            # An earlier attempt may still arrive, and a reply that is lost with this owner must not count as its cause.
             keep_for = max(0.0, call.deadline - trio.current_time()) + GENERATED_ID_MARGIN
         else:
             return

@@ -15,10 +15,12 @@ from actors._supervision._child import Child
 from actors.entities._errors import TooManyRequests, path_of
 
 from ._activation import Activation, EntityActor
+from ._isolation import Isolation
 from ._replies import RequestIndex
 from ._wakeup import Wakeup
 
 if TYPE_CHECKING:
+    from actors._core._cell import Cell
     from actors._supervision._child import AnyChild
     from actors._supervision._handle import Supervision
     from actors.entities._stores._protocol import EntityId
@@ -54,6 +56,7 @@ class ActivationTable:
         self.loader = loader
         self.request_index = RequestIndex(context)
         self.committer = committer
+        self.isolation = Isolation()
         self._supervision = supervision
         supervision.on_child_gone_(self._actor_ended)
         # An entity must not inherit the context variables of the request that activates it.
@@ -92,6 +95,10 @@ class ActivationTable:
             self._try_start(activation)
         activation.submit(call)
         return None
+
+    def blocker_of(self, call: Call, /) -> Cell | None:
+        activation = self._activations.get(call.entity)
+        return None if activation is None else activation.blocker_of(call)
 
     def became_idle(self, activation: Activation) -> None:
         if activation.is_closed:

@@ -7,8 +7,9 @@ from typing import TYPE_CHECKING, Protocol, TypeAlias
 from lifecycle._util._struct import Struct
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Awaitable, Callable
 
+    from actors._core._cell import Cell
     from actors._telemetry._tracing import TracedMessage
     from actors.entities._stores._protocol import EntityId, StoredMessage
 
@@ -46,11 +47,32 @@ class Call(Struct, eq=False):
     is_abandoned: bool = False
     interrupt: Callable[[], None] | None = None
     """Cancels the current attempt, if it can be cancelled."""
+    lost_owners: int = 0
+    """The owners that died or were blocked past the TTL while it was in flight. See `_isolation`."""
+    has_restarted: bool = False
+    """Whether the handler of the latest attempt has started. Known only after a lost owner."""
+    announce_start: Callable[[], Awaitable[None]] | None = None
+    """Sets `has_restarted` in the process that forwarded the call."""
+    unanswered_by: Owner | None = None
+    """The host that did not answer the latest attempt. Whether it was lost shows only when its TTL has passed."""
+
+    def owner_lost(self) -> None:
+        """Count the loss of the owner of the latest attempt, if this call may have caused it."""
+        if self.has_restarted or not self.lost_owners:
+            self.lost_owners += 1
+        self.has_restarted, self.unanswered_by = False, None
 
     def abandon(self) -> None:
         self.is_abandoned = True
         if self.interrupt is not None:
             self.interrupt()
+
+
+class Owner(Protocol):
+    """Another host."""
+
+    is_lost: bool
+    """Whether it has stopped renewing its partitions without leaving."""
 
 
 class CallSource(Protocol):
@@ -73,4 +95,8 @@ class Destination(Protocol):
 
         This never calls the source. After it has returned a call, it starts no later one of that source and key.
         """
+        ...
+
+    def blocker_of(self, call: Call, /) -> Cell | None:
+        """Return the local actor whose running handler must return before `call` can end, if there is one."""
         ...

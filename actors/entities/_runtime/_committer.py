@@ -210,7 +210,8 @@ class GroupCommitter:
             if not stale:
                 self._committed(batch, trio.current_time() - started)
                 return
-            self._partitions.lose({turn.partition: None for turn in self._writing if turn.partition.name in stale})
+            lost = {turn.partition: None for turn in self._writing if turn.partition.name in stale}
+            self._partitions.lose(lost, was_blocked=self._partitions.was_blocked)
 
     def _drop_closed(self, is_unknown: bool) -> bool:
         """Discard the turns that may depend on lost writes. Return whether any turns remain."""

@@ -25,13 +25,14 @@ class Partition:
     name: str
     epoch: int
     is_closed: bool = False
+    was_lost_while_blocked: bool = False
     draining_since: float = inf
     calls: int = 0
     """The accepted calls and deliveries that have not ended."""
     has_served: bool = False
     """Whether a turn has run. Handing the partition over sooner could starve all hosts that compete for it."""
     running: dict[object, float] = attrs.field(factory=dict)
-    """The start time of each async handler, oldest first."""
+    """The start time of each async handler and each wait for isolation, oldest first."""
     asking: int = 0
     """The asks of its handlers that wait for other entities."""
     activations: dict[Activation, None] = attrs.field(factory=dict)
@@ -75,6 +76,11 @@ class PartitionTable:
     @property
     def has_lost_store(self) -> bool:
         return self.failures > 0 and self.is_overdue
+
+    @property
+    def was_blocked(self) -> bool:
+        """Whether the renewal is overdue although the store has not failed."""
+        return not self.failures and self.is_overdue
 
     @property
     def is_idle(self) -> bool:
@@ -121,7 +127,7 @@ class PartitionTable:
             self.on_close(activation)
         self.must_renew.set()
 
-    def lose(self, partitions: Collection[Partition]) -> None:
+    def lose(self, partitions: Collection[Partition], *, was_blocked: bool) -> None:
         """Close partitions whose epoch the store no longer accepts."""
         if lost := [partition for partition in partitions if not partition.is_closed]:
             self._context.counters.fenced += len(lost)
@@ -131,6 +137,7 @@ class PartitionTable:
             )
             self._context.log.warning("fenced", text, len(lost), lost[0].name)
         for partition in lost:
+            partition.was_lost_while_blocked = was_blocked
             self.close(partition)
 
     def close_all(self) -> None:

@@ -21,6 +21,7 @@ from lifecycle._util._struct import Struct
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from actors._core._deadlock import Edge
     from actors.entities._stores._protocol import EntityId
 
     from ._call import Call, Destination, Result
@@ -114,6 +115,12 @@ class Router:
             raise result
         finally:
             del result  # Avoid a reference cycle between the frame and the exception.
+
+    def wait_edges(self, call: Call) -> list[Edge]:
+        """Return what the caller of `call` waits for, in the wait-for graph of local actors."""
+        destination = None if call.is_abandoned else self._placement.get(call.partition)
+        blocker = None if destination is None else destination.blocker_of(call)
+        return [] if blocker is None else [(blocker,)]
 
     def _submit(self, call: Call, deliver: Callable[[Result], None]) -> None:
         """Accept a call, and pass its result to `deliver` later. Raises `ActorStopped` or `MailboxFull`."""
@@ -236,6 +243,8 @@ class Router:
         destination, error = self._placement.get(call.partition), self._context.store_error
         if route.in_flight and destination is not route.destination:
             return "the partition is moving"
+        if call.unanswered_by is not None and call.unanswered_by.is_lost:
+            call.owner_lost()
         refusal = "its partition has no owner yet" if destination is None else destination.submit(call)
         if error is not None and isinstance(refusal, str):
             return rejected_by_store(call.entity, error)

@@ -1,0 +1,35 @@
+"""Connect requests to entities with the asks of actors, so that a cycle through both raises `AskCycle`.
+
+Actor asks carry nothing for this. Each one knows its sender, so the chain is followed backward when an actor asks an
+entity.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from trio.lowlevel import current_task
+
+from actors._core._deadlock import must_await
+
+from ._runtime._activation import EntityActor
+
+if TYPE_CHECKING:
+    from actors._core._cell import Cell
+
+    from ._runtime._activation import Activation
+
+
+def waiting_turn(asker: Cell) -> Activation | None:
+    """Return the entity whose turn waits for the current task of `asker`, directly or through the asks of actors."""
+    cell = asker
+    while not isinstance(cell.target, EntityActor):  # The wait-for graph has no cycles, so this ends.
+        ask = None if cell.current is None else cell.current[2]
+        if ask is None or ask.done or ask.abandoned or (sender := ask.sender) is None:
+            return None
+        if cell is asker and not must_await(cell, current_task()):
+            return None
+        if not isinstance(sender.target, EntityActor) and (sender.waits is None or ask not in sender.waits.asks):
+            return None  # A background task made the ask.
+        cell = sender
+    return cell.target.activation
