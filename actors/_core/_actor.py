@@ -17,6 +17,20 @@ if TYPE_CHECKING:
 M_contra = TypeVar("M_contra", contravariant=True)
 
 
+class _NoContext:
+    """The value of `Actor.context` until the system gives the instance its own."""
+
+    def __get__(self, actor: object, owner: type[object]) -> object:
+        if actor is None:
+            return self
+        raise AttributeError(
+            f"{owner.__qualname__} has no context yet. self.context is not available in __init__() or before the actor"
+            " is spawned. Use it in started() or later.",
+            name="context",
+            obj=actor,
+        )
+
+
 class Actor(Generic[M_contra]):
     """Base class for actors. Subclass `Actor[A | B | ...]` and write a `@handles` method for each message class.
 
@@ -57,6 +71,8 @@ class Actor(Generic[M_contra]):
 
     context: ActorContext[M_contra]
     """The actor's interface to the system. Available in `started` and later, but not in `__init__`."""
+    if not TYPE_CHECKING:
+        context = _NoContext()
 
     def __init_subclass__(cls, **kwargs: object) -> None:
         super().__init_subclass__(**kwargs)
@@ -70,7 +86,7 @@ class Actor(Generic[M_contra]):
     async def started(self) -> None:
         """Initialize the actor. Called at every start and restart, before the first message.
 
-        `spawn` waits for this hook. If it raises, the start fails.
+        `spawn` waits for this hook. If it raises, the start fails. Open resources with `context.enter`.
         """
 
     async def stopping(self, reason: Exit) -> None:

@@ -27,12 +27,12 @@ from ._dispatch import bind
 from ._inbox import Inbox
 from ._loop import serve
 from ._message import is_shielded
+from ._open_scopes import ScopeGuard
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from actors._telemetry._tracing import Tracer
-    from lifecycle import StopMode, TaskGroup
 
     from ._cell import Cell
 
@@ -84,14 +84,6 @@ class Body:
         """Return whether the incarnation that just failed can continue with the next message."""
         return False
 
-    async def end_children(self, cell: Cell, child_group: TaskGroup, mode: StopMode) -> None:
-        """Ask all children to stop concurrently."""
-        child_group.close(mode)
-
-    def escalate_child_stop(self, cell: Cell) -> bool:
-        """Handle a stronger stop request while children are stopping. Return True if the caller must forward it."""
-        return True
-
     @property
     def implementation(self) -> object:
         """The actor's class, if that is known, or else its function."""
@@ -113,7 +105,8 @@ class FunctionBody(Body):
 
     async def run(self, cell: Cell, fresh: bool) -> None:
         cell.accepts = cell.system.accepted_by(self.factory)
-        await _call_with_inbox(cell, True, self.factory, self.args)
+        async with ScopeGuard(cell, "The function"):
+            await _call_with_inbox(cell, True, self.factory, self.args)
 
 
 def _call_with_inbox(
@@ -175,13 +168,9 @@ class ClassBody(Body):
         bind(cell, target)
 
     def _make(self) -> object:
-        """Call the factory, adding a hint to two common errors."""
+        """Call the factory, adding a hint to a common error."""
         try:
             return self.factory(*self.args)
-        except AttributeError as error:
-            if error.name == "context" and is_actor(error.obj):
-                error.add_note("self.context is not available in __init__(). Use it in started() or later.")
-            raise
         except TypeError as error:
             trace = error.__traceback__
             # No deeper frame: the arguments did not match the signature.
@@ -193,10 +182,12 @@ class ClassBody(Body):
         target = cell.target
         assert target is not None
         if "__call__" in target.hooks_:
-            await _call_with_inbox(cell, fresh, target, ())
+            async with ScopeGuard(cell, "__call__()"):
+                await _call_with_inbox(cell, fresh, target, ())
             return
         if fresh and "started" in target.hooks_:
-            await resolved(target.started())
+            async with ScopeGuard(cell, "started()"):
+                await resolved(target.started())
         if cell.state == "starting":
             cell.ready()
         await serve(cell)
@@ -220,22 +211,8 @@ class ClassBody(Body):
     def can_resume(self, cell: Cell) -> bool:
         # A custom `__call__` keeps state in its frame, which the exception has unwound.
         made = cell.original_instance
-        return made is not None and cell.has_instance and "__call__" not in made.hooks_
-
-    async def end_children(self, cell: Cell, child_group: TaskGroup, mode: StopMode) -> None:
-        end = getattr(cell.target, "end_children_", None)
-        if end is None or mode == "kill":
-            child_group.close(mode)
-        else:
-            await end()
-            child_group.close("kill")
-
-    def escalate_child_stop(self, cell: Cell) -> bool:
-        harder = getattr(cell.target, "escalate_child_stop_", None)
-        if harder is None:
-            return True
-        harder()
-        return False
+        is_intact = cell.has_instance and (cell.resources is None or not cell.resources.has_failed)
+        return made is not None and is_intact and "__call__" not in made.hooks_
 
     @property
     def implementation(self) -> object:

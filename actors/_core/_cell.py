@@ -2,8 +2,8 @@
 
 The cell owns the ref, the mailbox, the position in the tree and the state machine of `_cell_state`. `_runner` runs its
 incarnations. Every other job has its own module and its own optional part of the cell: `children` (`_namespace`),
-`links` (`_links`), `deferred` (`_deferred`), `behaviors` (`_dispatch`), `recovery` (`_recovery`) and `waits`
-(`_deadlock`). The system's `Timers` tracks the actor's timers.
+`links` (`_links`), `deferred` (`_deferred`), `behaviors` (`_dispatch`), `recovery` (`_recovery`), `resources`
+(`_resources`) and `waits` (`_deadlock`). The system's `Timers` tracks the actor's timers.
 
 Invariants:
 
@@ -73,6 +73,7 @@ if TYPE_CHECKING:
     from ._namespace import ChildNamespace
     from ._recovery import Recovery
     from ._reply import Ask
+    from ._resources import Resources
     from ._system import System
 
 UNAVAILABLE_LOAD = 1_000_000
@@ -86,8 +87,8 @@ class Cell(TaskRecord):
         "__weakref__", "_context", "_ref", "_waiters", "abandoned", "accepts", "async_handlers", "awaited", "behaviors",
         "body", "children", "current", "deferred", "ending", "exit", "failures", "generation", "handled",
         "inline_error", "inline_expires_at", "instance", "links", "mailbox", "namespace", "outer_nurseries", "recovery",
-        "scope", "signal", "since", "state", "stop_origin", "supervision", "supervisor", "sync_handlers", "system",
-        "target", "vars", "waits",
+        "resources", "scope", "signal", "since", "state", "stop_origin", "supervision", "supervisor", "sync_handlers",
+        "system", "target", "vars", "waits",
     )  # fmt: skip
 
     kind: TaskKind = "actor"
@@ -150,6 +151,7 @@ class Cell(TaskRecord):
         self.deferred: DeferredMessages | None = None
         self.behaviors: Behaviors | None = None
         self.recovery: Recovery | None = None
+        self.resources: Resources | None = None
         self.waits: BlockingWaits | None = None
 
     # -- state machine
@@ -226,6 +228,11 @@ class Cell(TaskRecord):
     def child_group(self) -> TaskGroup | None:
         """The task group of the current incarnation's children and background tasks, if it has started any."""
         return None if self.children is None else self.children.task_group
+
+    @property
+    def as_supervisor(self) -> Supervisor | None:
+        """The instance that supervises this actor's children, if it is a supervisor. See `ChildNamespace`."""
+        return None if self.children is None else self.children.supervisor
 
     def load(self) -> int:
         """Return the number of queued and in-flight messages, plus a penalty if the actor is not running."""
@@ -442,8 +449,10 @@ class Cell(TaskRecord):
         self.mailbox.wake()
         if mode == "kill":
             return self.child_group
-        if self.state == "stopping" and not weaker and self.body.escalate_child_stop(self):
-            return self.child_group
+        if self.state == "stopping" and not weaker:
+            if self.as_supervisor is None:
+                return self.child_group
+            self.as_supervisor.escalate_child_stop_()
         return None
 
     @property

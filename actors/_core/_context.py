@@ -20,12 +20,14 @@ from ._deferred import deferred_of, sender_of
 from ._dispatch import become, unbecome
 from ._links import links_of
 from ._namespace import children_of
+from ._open_scopes import ScopeGuard
 from ._recovery import cleanup_timed_out, task_failed
+from ._resources import enter
 from ._spawner import Spawner
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Generator
-    from contextlib import AbstractContextManager
+    from contextlib import AbstractAsyncContextManager, AbstractContextManager
 
     from lifecycle import TaskHandle
 
@@ -47,7 +49,7 @@ Ts = TypeVarTuple("Ts")
 
 @final
 class ActorContext(Spawner, Generic[M_contra]):
-    """An actor's interface for spawning children, timers, watches and deferred replies.
+    """An actor's interface for children, resources, timers, watches and deferred replies.
 
     Use `self.context` in a class actor and `inbox.context` in a function actor. It is valid only inside that actor.
     """
@@ -277,6 +279,42 @@ class ActorContext(Spawner, Generic[M_contra]):
         """
         return self.children_().group().spawn_service(_helper, self.cell_, fn, args, name=name or name_of(fn))
 
+    @overload
+    async def enter(self, manager: AbstractAsyncContextManager[R], /) -> R: ...
+    @overload
+    async def enter(self, manager: AbstractContextManager[R], /) -> R: ...
+    async def enter(self, manager: object, /) -> object:
+        """Enter a context manager for the life of this instance, and return its value.
+
+        Managers exit in reverse order at a stop, a crash, a restart and a failed start, after the children and the
+        `stopping` or `restarting` hook. They see the actor's exception, or `ActorStopped` after a kill, and cannot
+        suppress it. Like the hooks, they may await until the shutdown deadline.
+
+        Each is held in a task of its own, so it may contain a nursery, and context variables that it sets are not
+        visible to the actor. If it fails or cancels its block, the actor crashes. The tasks of a bare
+        `trio.open_nursery()` are cancelled at its exit.
+
+        Raises what the manager raises on entry, `TypeError` for any other object, `ActorStopped` after the instance has
+        ended, and `lifecycle.ContractViolation` past 10,000 managers. This is a checkpoint; if it is cancelled, the
+        manager is not left open.
+
+        Example::
+
+            from tempfile import TemporaryDirectory
+            from pathlib import Path
+
+            async def builder(inbox: Inbox[str], paths: list[Path]) -> None:
+                paths.append(Path(await inbox.context.enter(TemporaryDirectory())))
+                async for name in inbox:
+                    await trio.Path(paths[0] / name).touch()
+
+            paths: list[Path] = []
+            ref = await system.spawn(builder, paths)
+            await ref.stop()
+            assert not paths[0].exists()
+        """
+        return await enter(self.cell_, manager)
+
     def cleanup(self, within: float | timedelta | None = None) -> AbstractContextManager[trio.CancelScope]:
         """Return a shielded cancel scope for async cleanup, such as in a function actor's `finally` block.
 
@@ -298,7 +336,8 @@ def _cleanup(cell: Cell, within: float | None) -> Generator[trio.CancelScope]:
 async def _helper(cell: Cell, fn: Callable[..., Awaitable[object]], args: tuple[object, ...]) -> None:
     CURRENT.set(cell)
     try:
-        await fn(*args)
+        async with ScopeGuard(cell, "A background task"):
+            await fn(*args)
     except Exception as exc:
         task_failed(cell, exc)
     except trio.Cancelled as cancelled:

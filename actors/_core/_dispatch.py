@@ -14,6 +14,8 @@ from actors._mailbox._queue import INLINE, NO_HANDLERS, NONE_INLINE, uncharge
 from lifecycle._util._error_observers import report_received
 from lifecycle._util._exceptions import with_ordinary_errors
 
+from ._recovery import recovery_of
+
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -170,6 +172,7 @@ def crashed_inline(cell: Cell, item: MessageEnvelope, exc: BaseException) -> Non
         raise exc
     cell.mailbox.inline = NO_HANDLERS
     cell.inline_error = exc
+    recovery_of(cell).inline_type = type(item[0])
     cell.mailbox.wake()
     if not stashed:
         message, sender, _ = item

@@ -9,10 +9,12 @@ from trio.lowlevel import checkpoint
 
 from actors._errors import AlreadyReplied, NoReply, NotCurrentMessage
 from actors._mailbox._queue import NO_ITEM, BudgetedEnvelope, uncharge
+from lifecycle._util._callables import resolved
 
 from ._deferred import deferred_of
 from ._dispatch import bind
 from ._loop import serve
+from ._open_scopes import ScopeGuard
 from ._reply import DeferredReply
 
 if TYPE_CHECKING:
@@ -186,7 +188,8 @@ class Inbox(Generic[M_co]):
         cell = self._cell
         bind(cell, actor)
         if self._fresh and "started" in actor.hooks_:
-            await actor.started()
+            async with ScopeGuard(cell, "started()"):
+                await resolved(actor.started())
         if cell.state == "starting":
             cell.ready()
         await serve(cell)

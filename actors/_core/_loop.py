@@ -39,10 +39,12 @@ from typing import TYPE_CHECKING, Literal, final
 import trio
 from trio.lowlevel import checkpoint, current_task, wait_task_rescheduled
 
+from actors._mailbox._queue import NO_ITEM
 from lifecycle._util._callables import refuse_coroutine
 
 from ._dispatch import adopt_subclass, dispatch_inline, raise_inline_error
 from ._handlers import COROUTINE, PLAIN_HANDLER
+from ._open_scopes import close_open_scopes, handler_of, innermost_scope
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -101,76 +103,86 @@ async def serve(cell: Cell) -> None:
     assert cell.task is not None
     cell.outer_nurseries = len(cell.task.child_nurseries)
     dispatch_inline(cell)
-    while cell.signal != "leave":
-        if box.data or box.control:
-            await checkpoint()
-        elif cell.ending is not None:
-            cell.end_inbox()
-            return
-        else:
-            box.waiter = task  # `MessageQueue.park`, inlined to save a coroutine
-            await wait_task_rescheduled(box.abort_park)
-            if cell.inline_error is not None:
-                raise_inline_error(cell)
-        # Other tasks ran during the wait, which the type checkers do not know.
-        if cell.signal == "leave":  # type: ignore[comparison-overlap]  # pyright: ignore[reportUnnecessaryComparison]
-            return
-        slice_.left = left = slice_.messages
-        slice_.end = end = clock() + slice_.seconds
-        data = box.data
-        take = box.taker()
-        while left:
-            if box.control:  # not cached: a handler may have just allocated the queue
-                item = box.control.popleft()
-            elif data:
-                item = take()
-                if item is None:  # `drop_stale` has dropped the rest
-                    break
-                if box.waiting or box.held:
-                    box.taken(item)
+    scope = innermost_scope(task)
+    try:
+        while cell.signal != "leave":
+            if box.data or box.control:
+                await checkpoint()
+            elif cell.ending is not None:
+                cell.end_inbox()
+                return
             else:
-                break
-            left -= 1
-            cell.current = item
-            message, _, ask = item
-            handler = cell.sync_handlers.get(type(message))
-            if handler is not None:  # synchronous: no other task runs until it returns
-                if ask is None:
-                    if (value := handler(cell.target, message)) is not None:
-                        refuse_coroutine(value, handler, PLAIN_HANDLER)
-                elif not ask.abandoned:
-                    value = handler(cell.target, message)
-                    if type(value) is COROUTINE:
-                        refuse_coroutine(value, handler, PLAIN_HANDLER)
-                    # A handler that stashes or defers the message clears `current`, and must not reply here.
-                    if cell.current is item:
-                        ask.settle(value)
+                box.waiter = task  # `MessageQueue.park`, inlined to save a coroutine
+                await wait_task_rescheduled(box.abort_park)
+                if cell.inline_error is not None:
+                    raise_inline_error(cell)
+            # Other tasks ran during the wait, which the type checkers do not know.
+            if cell.signal == "leave":  # type: ignore[comparison-overlap]  # pyright: ignore[reportUnnecessaryComparison]
+                return
+            slice_.left = left = slice_.messages
+            slice_.end = end = clock() + slice_.seconds
+            data = box.data
+            take = box.taker()
+            while left:
+                if box.control:  # not cached: a handler may have just allocated the queue
+                    item = box.control.popleft()
+                elif data:
+                    item = take()
+                    if item is None:  # `drop_stale` has dropped the rest
+                        break
+                    if box.waiting or box.held:
+                        box.taken(item)
                 else:
-                    cell.skip(item)
-                    continue
-            else:
-                if ask is not None and ask.abandoned:
-                    cell.skip(item)
-                    continue
-                handler = cell.async_handlers.get(type(message))
-                if handler is None:
-                    if not adopt_subclass(cell, item):
-                        cell.refuse(item)
-                    break  # requeuing may have allocated the data queue, which `data` and `take` cache
-                if cell.scope is None:
-                    cell.signal = "needs_scope"
-                    cell.current = None
-                    box.put_first(item)
-                    return
-                cell.mark_handler_start()
-                value = await handler(cell.target, message)
-                if ask is not None and cell.current is item:
-                    ask.settle(value)
-                if cell.signal is not None:  # halted, interrupted or stopped during the await
-                    cell.handled += 1
                     break
-            cell.handled += 1
-            if clock() >= end:
-                break
-        # Drop these references before parking, so that the message and an unused `DeferredReply` can be collected.
-        cell.current = item = message = ask = value = None
+                left -= 1
+                cell.current = item
+                message, _, ask = item
+                handler = cell.sync_handlers.get(type(message))
+                if handler is not None:  # synchronous: no other task runs until it returns
+                    if ask is None:
+                        if (value := handler(cell.target, message)) is not None:
+                            refuse_coroutine(value, handler, PLAIN_HANDLER)
+                    elif not ask.abandoned:
+                        value = handler(cell.target, message)
+                        if type(value) is COROUTINE:
+                            refuse_coroutine(value, handler, PLAIN_HANDLER)
+                        # A handler that stashes or defers the message clears `current`, and must not reply here.
+                        if cell.current is item:
+                            ask.settle(value)
+                    else:
+                        cell.skip(item)
+                        continue
+                else:
+                    if ask is not None and ask.abandoned:
+                        cell.skip(item)
+                        continue
+                    handler = cell.async_handlers.get(type(message))
+                    if handler is None:
+                        if not adopt_subclass(cell, item):
+                            cell.refuse(item)
+                        break  # requeuing may have allocated the data queue, which `data` and `take` cache
+                    if cell.scope is None:
+                        cell.signal = "needs_scope"
+                        cell.current = None
+                        box.put_first(item)
+                        return
+                    cell.mark_handler_start()
+                    value = await handler(cell.target, message)
+                    if innermost_scope(task) is not scope:
+                        await close_open_scopes(cell, scope, handler_of(message))
+                    if ask is not None and cell.current is item:
+                        ask.settle(value)
+                    if cell.signal is not None:  # halted, interrupted or stopped during the await
+                        cell.handled += 1
+                        break
+                cell.handled += 1
+                if clock() >= end:
+                    break
+            # Drop these references before parking, so that the message and an unused `DeferredReply` can be collected.
+            cell.current = item = message = ask = value = None
+            if innermost_scope(task) is not scope:  # Synchronous handlers are checked only once per slice.
+                await close_open_scopes(cell, scope, handler_of(None))
+    except BaseException as raised:
+        if innermost_scope(task) is not scope and current_task() is task:
+            await close_open_scopes(cell, scope, handler_of((cell.current or NO_ITEM)[0]), raised)  # noqa: ASYNC102
+        raise

@@ -9,6 +9,7 @@ from actors._errors import ActorStopped, NameInvalid, NameTaken, SystemStopped, 
 from lifecycle import GroupClosed, GroupPoisoned
 
 if TYPE_CHECKING:
+    from actors._supervision._supervisor import Supervisor
     from lifecycle import TaskGroup
 
     from ._cell import Cell
@@ -24,7 +25,7 @@ class ChildNamespace:
     An unnamed supervisor has a *transparent* namespace: its children register their names in the parent's.
     """
 
-    __slots__ = ("_serial", "cell", "names", "system", "task_group", "transparent")
+    __slots__ = ("_serial", "cell", "names", "supervisor", "system", "task_group", "transparent")
 
     def __init__(self, system: System, cell: Cell | None, *, transparent: bool = False) -> None:
         self.system: System = system
@@ -33,6 +34,8 @@ class ChildNamespace:
         self.names: dict[str, Cell] = {}
         self.task_group: TaskGroup | None = None
         """The children and background tasks of the actor's current incarnation. See `group`."""
+        self.supervisor: Supervisor | None = None
+        """For a supervisor, its latest instance that has begun to start. It keeps the children during a restart."""
         self._serial = 0
 
     @property

@@ -40,7 +40,7 @@ class CrashSummary:
 class Recovery:
     """The last failure of an actor and the progress of its restart."""
 
-    __slots__ = ("cause", "crash", "decision", "restart_at", "restart_waiters", "shortfall")
+    __slots__ = ("cause", "crash", "decision", "inline_type", "restart_at", "restart_waiters", "shortfall")
 
     def __init__(self) -> None:
         self.crash: CrashSummary | None = None
@@ -48,6 +48,8 @@ class Recovery:
         self.cause: Exception | None = None
         """The reason for the pending restart."""
         self.decision: SupervisorDecision | None = None
+        self.inline_type: type[object] | None = None
+        """The class of the message whose handler raised `Cell.inline_error`."""
         self.restart_at: float = -inf
         """The end of the latest restart backoff, on Trio's clock."""
         self.restart_waiters: int = 0
@@ -73,7 +75,9 @@ def record_crash(cell: Cell, cause: BaseException) -> None:
 def crashed(cell: Cell, exc: Exception) -> Exit:
     """Count an unhandled exception and fail the incarnation with it."""
     cell.failures = [exc, *(cell.failures or ())]
-    cell.system.count_crash(cell, exc)
+    recovery = recovery_of(cell)
+    handling, recovery.inline_type = recovery.inline_type if cell.current is None else type(cell.current[0]), None
+    cell.system.count_crash(cell, exc, handling=handling)
     return fail_incarnation(cell)
 
 
@@ -145,6 +149,14 @@ def decide(cell: Cell, decision: SupervisorDecision, cause: Exception | None = N
         if cause is not None:
             recovery.cause = cause
         cell.changed()
+
+
+def restart(cell: Cell, cause: Exception) -> None:
+    """Deliver the decision to restart, also to an actor that is still discarding its instance."""
+    recovery = recovery_of(cell)
+    if cell.state == "restarting" and recovery.decision == "clear":
+        recovery.decision = "restart"
+    decide(cell, "restart", cause)
 
 
 def halt(cell: Cell, cause: Exception) -> None:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 import trio
 from trio.lowlevel import current_task
 
-from actors._errors import ActorCrashed, EndedBeforeReady, NoReply
+from actors._errors import ActorCrashed, ActorStopped, EndedBeforeReady, NoReply
 from actors._mailbox._queue import INLINE, NO_HANDLERS, uncharge
 from actors._telemetry._tracing import clear_trace_context
 from lifecycle._util._callables import resolved
@@ -21,6 +21,7 @@ from lifecycle._util._exceptions import split_failure, with_ordinary_errors
 from ._current import CURRENT
 from ._dispatch import bind, raise_inline_error
 from ._message import Exit
+from ._open_scopes import ScopeGuard
 from ._recovery import (
     cleanup_timed_out,
     crashed,
@@ -67,17 +68,25 @@ async def _run_incarnations(cell: Cell) -> Exit:
     fresh = True
     while True:
         exit_ = await _run_incarnation(cell, fresh)
-        supervisor = cell.supervisor
-        if supervisor is None or not cell.is_ready:
+        if cell.resources is not None and cell.resources.has_failed:
+            await _exit_failed_resources(cell)
+            exit_ = exit_with_failures(cell, exit_)
+        if cell.supervisor is None or not cell.is_ready:
             return exit_
         if cell.stop_requested:
-            decision, exit_ = await _while_draining(cell, supervisor, exit_)
+            decision, exit_ = await _while_draining(cell, exit_)
         else:
-            decision, exit_ = await _await_supervisor(cell, supervisor, exit_)
+            decision, exit_ = await _await_supervisor(cell, exit_)
         if decision == "end":
             return exit_
         fresh = decision == "restart"
         del exit_  # its traceback refers to the crashed instance
+
+
+def _supervisor_of(cell: Cell) -> Supervisor:
+    """Return the supervisor. Do not keep it across an await: it is another instance after its own restart."""
+    assert cell.supervisor is not None
+    return cell.supervisor
 
 
 def begin(cell: Cell) -> None:
@@ -121,6 +130,7 @@ async def _run_incarnation(cell: Cell, fresh: bool) -> Exit:
                     return _exit_after_return(cell)
             raise_inline_error(cell)
             if cell.failures:
+                await _exit_failed_resources(cell)
                 return fail_incarnation(cell)
             if cell.ending == "kill" or cell.signal != "abandoned":  # stopped, or halted by force
                 _discard_current(cell, recovery_of(cell).cause if cell.halting and cell.ending is None else None)
@@ -173,13 +183,14 @@ def _exit_after_return(cell: Cell) -> Exit:
     return FINISHED
 
 
-async def _await_supervisor(cell: Cell, supervisor: Supervisor, exit_: Exit) -> tuple[SupervisorDecision, Exit]:
+async def _await_supervisor(cell: Cell, exit_: Exit) -> tuple[SupervisorDecision, Exit]:
     """Wait for the supervisor's decision about an ended incarnation, and clean it up if a restart follows."""
-    if not supervisor.may_resume(cell, exit_):
+    if not _supervisor_of(cell).may_resume(cell, exit_):
+        cell.system.timers.cancel_all(cell)
         exit_ = await _end_old_children(cell, exit_)
     supervisor_knows = cell.halting
     reported = 0
-    while not cell.stop_requested and not supervisor.is_draining_:
+    while not cell.stop_requested and not _supervisor_of(cell).is_draining_:
         reported = len(cell.failures or ())
         decision = _acknowledge_halt(cell)
         if decision is None:
@@ -187,7 +198,7 @@ async def _await_supervisor(cell: Cell, supervisor: Supervisor, exit_: Exit) -> 
             recovery_of(cell).decision = None
             if not supervisor_knows:
                 supervisor_knows = True
-                supervisor.child_down(cell, exit_)
+                _supervisor_of(cell).child_down(cell, exit_)
             decision = await wait_decision(cell)
         if decision == "forget":
             return "end", exit_
@@ -199,10 +210,10 @@ async def _await_supervisor(cell: Cell, supervisor: Supervisor, exit_: Exit) -> 
         exit_ = await _clear(cell, exit_)
         if cell.ending is not None:
             break
-        if decision == "restart" and not cell.halting:
+        if recovery_of(cell).decision == "restart" and not cell.halting:  # It may have followed "clear" meanwhile.
             return "restart", exit_
     if await _must_restart_to_drain(cell, exit_):
-        return await _restart_to_drain(cell, supervisor, exit_)
+        return await _restart_to_drain(cell, exit_)
     if cell.ending is None or cell.supervision != "decided":
         return "end", exit_  # keep a failure that the supervisor has not handled
     cell.failures = (cell.failures or [])[reported:]
@@ -219,13 +230,13 @@ def _acknowledge_halt(cell: Cell) -> SupervisorDecision | None:
     return "clear"
 
 
-async def _while_draining(cell: Cell, supervisor: Supervisor, exit_: Exit) -> tuple[SupervisorDecision, Exit]:
+async def _while_draining(cell: Cell, exit_: Exit) -> tuple[SupervisorDecision, Exit]:
     """Decide what follows an incarnation that ended after a request to stop."""
     if not cell.is_draining or (cell.instance == "inbox_ended" and not cell.backlog()):
         return "end", exit_  # a restart could only hide a failure of the final cleanup
-    if exit_.failed or (cell.halting and cell.backlog()):
+    if cell.as_supervisor is None and (exit_.failed or (cell.halting and cell.backlog())):
         _detach(cell, exit_)
-        return await _restart_to_drain(cell, supervisor, exit_)
+        return await _restart_to_drain(cell, exit_)
     return "end", exit_
 
 
@@ -242,6 +253,12 @@ def _detach(cell: Cell, exit_: Exit) -> None:
 async def _must_restart_to_drain(cell: Cell, exit_: Exit) -> bool:
     """Return whether an actor that is down has work left. Waits as long as draining siblings may still send some."""
     _detach(cell, exit_)
+    if cell.as_supervisor is not None:  # It stays down, and its children restart as they do in any drain.
+        if not cell.stop_requested or cell.is_draining:
+            cell.as_supervisor.begin_drain_()
+        while not cell.stop_requested:
+            await cell.mailbox.park()
+        return False
     while not cell.stop_requested or cell.is_draining:
         if cell.backlog() or recovery_of(cell).restart_waiters or (cell.mailbox.waiting and not cell.mailbox.has_space):
             return True
@@ -251,10 +268,10 @@ async def _must_restart_to_drain(cell: Cell, exit_: Exit) -> bool:
     return False
 
 
-async def _restart_to_drain(cell: Cell, supervisor: Supervisor, exit_: Exit) -> tuple[SupervisorDecision, Exit]:
+async def _restart_to_drain(cell: Cell, exit_: Exit) -> tuple[SupervisorDecision, Exit]:
     """Restart or resume the actor without its siblings, if the strategy and the shutdown deadline allow it."""
     if cell.supervision != "decided":
-        decision = supervisor.while_draining(cell, exit_)
+        decision = _supervisor_of(cell).while_draining(cell, exit_)
         if decision == "resume":
             cell.failures = None
         if decision != "restart":
@@ -264,7 +281,7 @@ async def _restart_to_drain(cell: Cell, supervisor: Supervisor, exit_: Exit) -> 
         if recovery_of(cell).restart_at >= cell.group.deadline.work:
             return "end", exit_
         with trio.CancelScope() as cell.scope:  # cancelled by every new request to stop
-            await supervisor.wait_to_restart_(cell)
+            await _supervisor_of(cell).wait_to_restart_(cell)
             break
     cell.scope = None
     if not _drain_overruled(cell):
@@ -291,13 +308,30 @@ def _check_drained(cell: Cell, exit_: Exit) -> Exit:
 
 
 async def _end_old_children(cell: Cell, exit_: Exit) -> Exit:
-    """Kill the children and background tasks, so that none overlaps with the next incarnation."""
+    """Kill the children and background tasks, so that none overlaps with the next incarnation.
+
+    Those of a supervisor are kept, to restart with it.
+    """
     children = cell.children
-    if children is not None and children.task_group is not None:
+    if children is not None and children.task_group is not None and children.supervisor is None:
         await _end_children(cell, children.task_group, "kill")
         cell.group.absorb(children.task_group)
         children.task_group = None
     return exit_with_failures(cell, exit_)
+
+
+async def _exit_failed_resources(cell: Cell) -> None:
+    """Unwind the instance as far as a context manager that has cancelled its block, to learn its exception."""
+    if cell.resources is not None and cell.resources.has_failed:
+        await _end_old_children(cell, FINISHED)
+        await cell.resources.exit_failed()
+
+
+async def _exit_resources(cell: Cell, exit_: Exit) -> None:
+    """Exit the context managers of the instance, and record their exceptions in `cell.failures`."""
+    if cell.resources is not None:
+        await cell.resources.exit_from(0, ActorStopped(cell.path, exit_) if exit_.kind == "killed" else exit_.cause)
+        cell.resources = None
 
 
 async def _clear(cell: Cell, exit_: Exit) -> Exit:
@@ -310,9 +344,13 @@ async def _clear(cell: Cell, exit_: Exit) -> Exit:
     if cell.deferred is not None:
         cell.deferred.fail_replies(cause)
     _cancel_timers_and_watches(cell)
+    if instance is not None and cell.as_supervisor is not None:
+        await cell.as_supervisor.halt_children_(cause)
     if instance is not None and cell.has_instance:
         await _call_hook(cell, instance, "restarting", cause)
-        _cancel_timers_and_watches(cell)  # the hook may have started some
+    await _exit_resources(cell, exit_)
+    cell.failures = None  # Like that of the hook, a manager's exception is logged and does not prevent the restart.
+    _cancel_timers_and_watches(cell)  # The hook may have started some.
     cell.behaviors = None
     cell.instance = "discarded"
     cell.target = None
@@ -372,13 +410,21 @@ async def _finish(cell: Cell, exit_: Exit) -> Exit:
             if failure is not None:
                 cell.failures = [*(cell.failures or ()), failure]
                 cell.supervision = "undecided"  # the supervisor has only decided about an earlier failure
+        if cell.resources is not None:
+            known = len(cell.failures or ())
+            await _exit_resources(cell, exit_with_failures(cell, exit_))  # noqa: ASYNC102 (shielded inside)
+            if len(cell.failures or ()) > known:
+                cell.supervision = "undecided"
     return exit_
 
 
 async def _end_children(cell: Cell, child_group: TaskGroup, mode: StopMode) -> None:
     """Stop the children and wait for them, even under cancellation: a parent never terminates first."""
     try:
-        await cell.body.end_children(cell, child_group, mode)
+        if cell.as_supervisor is not None:
+            await cell.as_supervisor.end_children_(mode)
+            mode = "kill"
+        child_group.close(mode)
         await child_group.wait_over()
     except BaseException:
         child_group.close("kill")
@@ -394,7 +440,8 @@ async def _call_hook(cell: Cell, instance: Actor[Any], name: str, argument: obje
     try:
         with cell.system.cleanup() as scope:
             try:
-                await resolved(getattr(instance, name)(argument))
+                async with ScopeGuard(cell, f"{name}()"):
+                    await resolved(getattr(instance, name)(argument))
             except (trio.Cancelled, BaseExceptionGroup) as raised:
                 cell.system.count_interrupted_(cell, raised)
                 raise
@@ -416,6 +463,8 @@ def _publish_exit(cell: Cell, exit_: Exit, interrupted: bool) -> None:
     cell.exit = exit_
     cell.enter("ended")
     cell.target = None
+    if cell.children is not None:
+        cell.children.supervisor = None
     if cell.recovery is not None:
         cell.recovery.cause = None
     cell.namespace.forget(cell)

@@ -92,11 +92,14 @@ class Spawner:
         An unnamed supervisor adds no path segment: its child `db` is at `/db`. Sibling supervisors shut down
         concurrently unless `needs` orders them; see `spawn`.
 
-        If a child fails to start, the earlier ones are stopped and `StartFailed` is raised. This is a checkpoint.
+        If a child fails to start, the earlier ones are stopped and `StartFailed` is raised. Raises `InvalidStrategy`
+        for an argument of the wrong type. This is a checkpoint.
         """
+        from actors._supervision._child import check_arguments
         from actors._supervision._handle import Supervision
         from actors._supervision._supervisor import Supervisor
 
+        check_arguments(strategy, children)
         await trio.lowlevel.checkpoint_if_cancelled()
         cell = start_cell(
             self.children_(), Supervisor, (strategy, *children), name,
@@ -143,6 +146,8 @@ class Spawner:
             Child[Any](factory, *args, name=number, restart=restart, mailbox=mailbox, inline=inline)
             for number in (f"{number}" if name else None for number in range(1, size + 1))
         ]
+        for child in children:
+            child.is_pool_member_ = True
         supervision = await self.supervise(strategy or one_for_one(), *children, name=name, needs=needs)
         return Pool[Any](name or stem, supervision, supervision.children())
 

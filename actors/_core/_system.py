@@ -238,14 +238,20 @@ class System(Spawner):
         finally:
             del self.components_[component]
 
-    def count_crash(self, cell: Cell, exc: BaseException, event: str = "crashed") -> None:
-        """Count and log an unhandled exception. Every exception from the code of an actor is reported here."""
+    def count_crash(
+        self, cell: Cell, exc: BaseException, event: str = "crashed", *, handling: type[object] | None = None
+    ) -> None:
+        """Count and log an unhandled exception. Every exception from the code of an actor is reported here.
+
+        `handling` is the class of the message that caused it.
+        """
         report_caught(exc, cell.path, self)
         self.crashes += 1
         if self.census is not None:
             self.census.crashed(cell)
         if cell.is_ready:  # a failed start raises StartFailed in the spawner instead
-            self.log_(cell, logging.ERROR, "%s: %r", event, exc, error=exc)
+            during = "" if handling is None else f" (while handling {handling.__qualname__})"
+            self.log_(cell, logging.ERROR, "%s: %r%s", event, exc, during, error=exc)
 
     def count_interrupted_(self, cell: Cell, raised: BaseException) -> None:
         """Count and log the exceptions that the cancellation `raised` has replaced.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict, deque
 from datetime import timedelta
 from typing import TYPE_CHECKING, Generic, Never, TypeAlias, TypeVar, TypeVarTuple, final, overload
 
@@ -11,6 +12,8 @@ from actors._errors import InvalidStrategy, NotABody
 from lifecycle._util._callables import name_of
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._validation import is_number
+
+from ._policy import Strategy, one_for_all, one_for_one, rest_for_one
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -79,6 +82,7 @@ class Child(Generic[M_contra]):
         self.shutdown = shutdown
         self.mailbox = mailbox
         self.inline = inline
+        self.is_pool_member_ = False
 
     def __repr__(self) -> str:
         return f"<Child {self.name or name_of(self.body, qualified=True)} {self.restart}>"
@@ -86,3 +90,24 @@ class Child(Generic[M_contra]):
 
 AnyChild: TypeAlias = Child[Never]
 """A `Child` with any message type."""
+
+
+def check_arguments(strategy: object, children: tuple[object, ...]) -> None:
+    """Raise `InvalidStrategy` unless these are a `Strategy` and `Child` objects."""
+    if not isinstance(strategy, Strategy):
+        is_uncalled = strategy in (one_for_one, one_for_all, rest_for_one)
+        remedy = f"Call it: {name_of(strategy)}()." if is_uncalled else "Pass one first, such as one_for_one()."
+        raise InvalidStrategy(f"A supervisor requires a Strategy (got {strategy!r}). {remedy}")
+    for child in children:
+        if not isinstance(child, Child):
+            remedy = f"Wrap it: Child({name_of(child)})." if callable(child) else "Pass each Child as its own argument."
+            raise InvalidStrategy(f"A supervisor's children must be Child objects (got {child!r}). {remedy}")
+
+
+def match_children(old: tuple[AnyChild, ...], new: tuple[AnyChild, ...]) -> dict[int, int]:
+    """Map the indexes of `old` to those of `new` that have the same name and body. Equal ones match in order."""
+    unmatched: defaultdict[tuple[str | None, str], deque[int]] = defaultdict(deque)
+    for index, child in enumerate(new):
+        unmatched[child.name, name_of(child.body, qualified=True)].append(index)
+    candidates = (unmatched[child.name, name_of(child.body, qualified=True)] for child in old)
+    return {index: found.popleft() for index, found in enumerate(candidates) if found}

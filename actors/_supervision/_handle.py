@@ -63,6 +63,8 @@ class Supervision:
     async def start(self, child: Child[M], /) -> Ref[M]:
         """Add a child at the end of the start order, and return its ref when it is ready.
 
+        The temporary children that are added to a `one_for_one` supervisor stop together, before all others.
+
         Raises `StartFailed`, or `ActorStopped` if the supervisor is stopping or restarting. This is a checkpoint.
         """
         await trio.lowlevel.checkpoint_if_cancelled()

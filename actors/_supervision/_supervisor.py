@@ -8,8 +8,11 @@ Invariants:
   dealt with that child in the meantime.
 - A group restart halts the siblings in reverse start order. It then starts each child only after the previous one is
   ready, or its failed start has been decided.
-- A shutdown asks the children to stop in reverse start order. A child that exceeds its share of the deadline keeps
-  running while the next one is stopped.
+- A restart of the supervisor itself is a group restart of its children: the old instance halts them, and the new one
+  adopts and starts them. Only a child that exceeded the restart limit is replaced, so that a mailbox full of messages
+  that crash it cannot fail every supervisor above.
+- A shutdown stops independent children together, and then the others in reverse start order. A child that exceeds its
+  share of the deadline keeps running while the next one is stopped.
 
 Design: The supervisor is an ordinary actor, so it nests under another supervisor, and escalation is just its own crash.
 Its mailbox serializes the decisions. The policy has no I/O and no clock, so it can be tested on its own; this module
@@ -40,7 +43,7 @@ import attrs
 import trio
 
 from actors._core._actor import Actor
-from actors._core._body import mailbox_of
+from actors._core._body import body_of, mailbox_of
 from actors._core._deadlock import TrackedWait
 from actors._core._handlers import handles
 from actors._core._namespace import children_of
@@ -51,12 +54,14 @@ from actors._core._recovery import (
     halt_now,
     is_starting,
     recovery_of,
+    restart,
     wait_halted,
     wait_restarted,
 )
 from actors._core._spawner import await_ready, start_cell
-from actors._errors import ChildEnded, RestartLimitExceeded, RestartOrdered
+from actors._errors import ChildEnded, RestartLimitExceeded, RestartOrdered, StartFailed, combine_failures
 
+from ._child import check_arguments, match_children
 from ._policy import Escalate, GiveUp, RemoveChild, Restart, Resume, SupervisionPolicy
 
 if TYPE_CHECKING:
@@ -111,7 +116,10 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
     """An actor that starts its children in order, restarts them by `strategy`, and stops them in reverse order.
 
     Create one with `supervise`, or nest one with `Child(Supervisor, one_for_all(), Child(...), name="db")`. It fails
-    with `RestartLimitExceeded` at the restart limit, or with a child's exception when it escalates.
+    with `RestartLimitExceeded` at the restart limit, or with a child's exception when it escalates. When a nested
+    supervisor restarts, so do its children, which keep their refs and mailboxes.
+
+    Raises `InvalidStrategy` if `strategy` is not a `Strategy` or a child is not a `Child`.
 
     Example::
 
@@ -127,9 +135,12 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
     interrupt_on_stop_: ClassVar[bool] = True
 
     def __init__(self, strategy: Strategy, *children: AnyChild) -> None:
+        check_arguments(strategy, children)
         self.strategy = strategy
         self._specs = children
         self._children: dict[Cell, AnyChild] = {}
+        self._declared: dict[Cell, int] = {}
+        """The index in `_specs` of each live child that was not added later."""
         self.before_stop_: Callable[[], Awaitable[None]] | None = None
         self.on_child_gone_: Callable[[AnyChild], None] | None = None
         self.outlasts_ = 0
@@ -142,18 +153,32 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         # In a group restart: the children still to be started, with the cause, and the one that failed to start.
         self._pending_starts: OrderedDict[Cell, Exception] = OrderedDict()
         self._failed_start: Cell | None = None
+        # In a restart of the supervisor: when its children must be down, and the one whose failure it escalated.
+        self._halt_by = inf
+        self._escalated: Cell | None = None
         # During shutdown: the scope of the wait for the current child.
         self._child_wait: trio.CancelScope | None = None
 
     async def started(self) -> None:
-        self._policy = SupervisionPolicy(self.strategy, self.context.cell_.system.random)
+        own = self.context.cell_
+        namespace = children_of(own)
+        previous, namespace.supervisor = namespace.supervisor, self
+        self._policy = SupervisionPolicy(self.strategy, own.system.random)
+        if previous is not None:
+            await self._restart_children(previous)
+            return
         try:
-            for spec in self._specs:
-                await self.start_child(spec)
+            for index in range(len(self._specs)):
+                await self._start_declared(index)
         except BaseException:
             with self.context.cleanup():
-                await self.end_children_()  # noqa: ASYNC102 (shielded by cleanup())
+                await self.end_children_(self._mode)  # noqa: ASYNC102 (shielded by cleanup())
             raise
+
+    async def _start_declared(self, index: int) -> None:
+        cell = self.add_child_(self._specs[index])
+        self._declared[cell] = index
+        await await_ready(cell)
 
     @property
     def children(self) -> tuple[tuple[Cell, AnyChild], ...]:
@@ -168,14 +193,89 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
 
     def add_child_(self, spec: AnyChild) -> Cell:
         """Add and start a child without waiting until it is ready."""
+        check_arguments(self.strategy, (spec,))
         namespace = children_of(self.context.cell_)
         cell = start_cell(
             namespace, spec.body, spec.args, spec.name, mailbox_of(spec.body, spec.mailbox), spec.inline,
             supervisor=self, transparent=spec.name is None and spec.body is Supervisor,
         )  # fmt: skip
+        self._append(cell, spec)
+        return cell
+
+    def _append(self, cell: Cell, spec: AnyChild) -> None:
         self._children[cell] = spec
         self._policy.add(_key(cell), spec.restart)
-        return cell
+
+    # -- restarts of the supervisor itself
+
+    async def halt_children_(self, cause: BaseException | None) -> None:
+        """Halt the children in reverse start order, and terminate the temporary ones. A request to stop ends this."""
+        own = self.context.cell_
+        cells = [*reversed(self._children)]
+        for cell in cells:
+            self._unschedule(cell)
+        if own.ending is None:
+            self._escalated = None
+            kept = {_key(cell) for cell in cells if self._children[cell].restart != "temporary"}
+            with trio.CancelScope() as own.scope:
+                await self._halt(cells, kept, cause if isinstance(cause, Exception) else ChildEnded(own.name))
+            own.scope = None
+
+    async def _restart_children(self, previous: Supervisor) -> None:
+        """Adopt the halted children of the previous instance and restart them in order. Start the missing ones."""
+        cause = recovery_of(self.context.cell_).cause or ChildEnded(self.context.name)
+        obsolete = self._adopt(previous)
+        await self._halt(obsolete, set(), cause)
+        adopted = dict(self._children)
+        declared = {index: cell for cell, index in self._declared.items()}
+        for index in range(len(self._specs)):
+            cell = declared.get(index)
+            if cell is not None and cell.exit is None:
+                del adopted[cell]
+                await self._restart_adopted(cell, cause)
+                continue
+            try:
+                await self._start_declared(index)
+            finally:  # Restore the start order, in which the new child precedes those that are still halted.
+                for later in [later for later in adopted if later in self._children]:
+                    if _key(later) in self._policy:
+                        self._policy.remove(_key(later))
+                    self._append(later, self._children.pop(later))
+        for cell in adopted:
+            await self._restart_adopted(cell, cause)
+
+    def _adopt(self, previous: Supervisor) -> list[Cell]:
+        """Take over the children of `previous`. Return those that the factory no longer declares."""
+        indexes = match_children(previous._specs, self._specs)
+        obsolete: list[Cell] = []
+        for cell, old_index in previous._declared.items():
+            if old_index in indexes:
+                self._declared[cell] = indexes[old_index]
+            else:
+                obsolete.append(cell)
+        for cell in sorted(previous._children, key=lambda cell: self._declared.get(cell, inf)):
+            spec = previous._children[cell]
+            if cell in self._declared and spec is not (spec := self._specs[self._declared[cell]]):
+                body = body_of(spec.body, spec.args, cell.system.inline and spec.inline is not False)
+                body.transparent, cell.body = cell.body.transparent, body
+            cell.supervisor = self
+            self._append(cell, spec)
+        return obsolete
+
+    async def _restart_adopted(self, cell: Cell, cause: Exception) -> None:
+        decide(cell, "restart", cause)
+        if not await _wait_restarted(cell) and not cell.has_instance:
+            failure = combine_failures(cell.failures) if cell.failures else ChildEnded(cell.name)
+            raise failure if isinstance(failure, StartFailed) else StartFailed(cell.path, failure)
+
+    def may_restart(self, cell: Cell, failure: Exception) -> bool:
+        """Return whether this supervisor or one above it may answer the child's `failure` with a restart."""
+        own, directive = self.context.cell_, self.strategy.directive(failure)
+        if self.restart_of(cell) in (None, "temporary"):
+            return False
+        if directive == "escalate":
+            return own.supervisor is not None and own.supervisor.may_restart(own, failure)
+        return directive == "restart"
 
     # -- callbacks that run in the children's tasks
 
@@ -195,6 +295,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         self._unschedule(cell)
         if self._failed_start is cell:
             self._failed_start = None
+        self._declared.pop(cell, None)
         spec = self._children.pop(cell, None)
         if spec is not None and _key(cell) in self._policy:
             self._policy.remove(_key(cell))
@@ -234,19 +335,16 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
 
     async def wait_to_restart_(self, cell: Cell) -> None:
         """Wait out the backoff of a draining child and, in a group strategy, the restart of earlier siblings."""
+        own = self.context.cell_
         await trio.sleep_until(recovery_of(cell).restart_at)
+        if own.supervisor is not None and not own.has_instance:  # The child takes this supervisor's turn to restart.
+            await own.supervisor.wait_to_restart_(own)
         if self.strategy.kind == "one_for_one":
             return
         for earlier in list(self._children):
             if earlier is cell:
                 return
-            while earlier.state in ("starting", "restarting"):
-                recovery_of(earlier).restart_waiters += 1
-                earlier.mailbox.wake()
-                try:
-                    await earlier.wait_change()
-                finally:
-                    recovery_of(earlier).restart_waiters -= 1
+            await _wait_until_up(earlier)
 
     # -- decisions
 
@@ -288,6 +386,8 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         match decision:
             case Restart(halt=(), delay=delay):
                 self._schedule(RestartDue({cell: None}, cause, is_group=False), delay)
+                if delay > 0 and (cell.resources is not None or cell.as_supervisor is not None):
+                    decide(cell, "clear", cause)  # Its resources and children must not stay active in the backoff.
             case Restart(halt=to_halt, start=start, delay=delay):
                 group = self._cells(start)  # before halting: meanwhile a name may pass to a new child
                 await self._halt([cell, *self._cells(to_halt)], set(start), cause)
@@ -298,7 +398,10 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
             case RemoveChild():
                 decide(cell, "forget")
             case Escalate():
-                decide(cell, "forget")
+                if self.may_restart(cell, decision.cause):
+                    self._escalated = cell
+                else:
+                    decide(cell, "forget")
                 raise decision.cause
             case GiveUp(causes=causes):
                 decide(cell, "forget")
@@ -374,15 +477,22 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
                 await self._halt_child(cell, cause)
             else:
                 cell.end("stop")
-                with trio.move_on_after(self._stop_timeout(cell, 1, trio.current_time())):
+                now = trio.current_time()
+                with trio.move_on_at(min(self._halt_by, now + self._stop_timeout(cell, 1, now))):
                     await cell.wait_ended()
                 cell.end("kill")
                 await cell.wait_ended()
 
     async def _halt_child(self, cell: Cell, cause: Exception) -> None:
         halt(cell, cause)
-        with trio.move_on_after(self._stop_timeout(cell, 1, trio.current_time())):
-            await wait_halted(cell)
+        now, nested = trio.current_time(), cell.as_supervisor
+        until = min(self._halt_by, now + self._stop_timeout(cell, 1, now))
+        if nested is not None and cell.is_ready:  # Its own work can be interrupted, and its children have timeouts.
+            spec = self._children.get(cell)
+            nested._halt_by = self._halt_by if spec is None or spec.shutdown is None else until
+        else:
+            with trio.move_on_at(until):
+                await wait_halted(cell)
         halt_now(cell)
         await wait_halted(cell)
         if cell.awaits_decision:
@@ -394,7 +504,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
             if due.is_group:
                 self._pending_starts[cell] = due.cause
             else:
-                decide(cell, "restart", due.cause)
+                restart(cell, due.cause)
 
     async def _start_pending(self) -> None:
         """Continue a group restart, starting each child after the previous one is ready."""
@@ -414,23 +524,36 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
 
     # -- shutdown
 
-    async def end_children_(self) -> None:
-        """Stop the children in reverse start order. One that times out keeps running while the next is stopped."""
+    def begin_drain_(self) -> None:
+        """Let the children carry out their own restarts, which they do only if they have messages. Idempotent."""
+        own = self.context.cell_
+        self.is_draining_ = True
+        for cell in self._children:
+            if not own.has_instance and own.recovery is not None:  # They are down for this supervisor's backoff.
+                recovery_of(cell).restart_at = max(recovery_of(cell).restart_at, own.recovery.restart_at)
+            decide(cell, "end")
+        own.changed()
+
+    async def end_children_(self, mode: StopMode) -> None:
+        """Stop the children in the order of `_stop_order`, unless `mode` is kill. The caller kills what is left."""
+        if self._escalated is not None and mode != "drain":
+            decide(self._escalated, "forget")
+        if mode == "kill":
+            return
         stopping: list[Cell] = []
         for manual in self._manual_restarts.values():
             manual.cancel()
         if self._mode == "drain":
-            self.is_draining_ = True
-            for cell in self._children:
-                decide(cell, "end")
+            self.begin_drain_()
         if self.before_stop_ is not None:
             await self.before_stop_()
-        waiting = list(self._children)
-        while waiting:
-            cell = waiting.pop()
-            cell.end(self._mode, after_dependents=True)
-            stopping.append(cell)
-            await self._wait_child_stopped(cell, self._child_deadline(cell, len(waiting) + 1), stopping)
+        steps = self._stop_order()
+        for done, cells in enumerate(steps):
+            for cell in cells:
+                cell.end(self._mode, after_dependents=True)
+            stopping += cells
+            for cell, until in [(cell, self._child_deadline(cell, len(steps) - done)) for cell in cells]:
+                await self._wait_child_stopped(cell, until, stopping)
         if self.context.cell_.group.deadline.work < inf:
             for cell in stopping:
                 await self._wait_child_stopped(cell, inf, stopping)  # the work deadline cancels them
@@ -438,6 +561,18 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
             for cell in stopping:  # those still running are killed next
                 if cell.exit is None and (unprocessed := cell.backlog() + (cell.current is not None)):
                     drain_failed(cell, unprocessed)
+
+    def _stop_order(self) -> list[list[Cell]]:
+        """Return the children in groups that stop together: the independent ones, then each other one in reverse."""
+        is_one_for_one = self.strategy.kind == "one_for_one"
+        independent: list[Cell] = []
+        steps: list[list[Cell]] = []
+        for cell, spec in reversed(self._children.items()):
+            if spec.is_pool_member_ or (is_one_for_one and spec.restart == "temporary" and cell not in self._declared):
+                independent.append(cell)
+            else:
+                steps.append([cell])
+        return [independent, *steps] if independent else steps
 
     def _child_deadline(self, cell: Cell, remaining: int) -> float:
         """Return when to move on to the next child. A draining child's share of the time starts after its backoff."""
@@ -470,7 +605,25 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         if spec is not None and spec.shutdown is not None:
             return spec.shutdown
         work = self.context.cell_.group.deadline.work
-        return (work - start) / remaining if work < inf else DEFAULT_SHUTDOWN_TIMEOUT
+        if work < inf:
+            return (work - start) / remaining
+        # A pool drains like a single actor, for as long as that takes.
+        return inf if spec is not None and spec.is_pool_member_ and self.is_draining_ else DEFAULT_SHUTDOWN_TIMEOUT
+
+
+async def _wait_until_up(cell: Cell) -> None:
+    """Make a draining actor that is down restart, and wait for that. A supervisor that stays down has its children."""
+    while cell.state in ("starting", "restarting"):
+        if (nested := cell.as_supervisor) is not None and nested.is_draining_:
+            for child, _ in nested.children:
+                await _wait_until_up(child)
+            return
+        recovery_of(cell).restart_waiters += 1
+        cell.mailbox.wake()
+        try:
+            await cell.wait_change()
+        finally:
+            recovery_of(cell).restart_waiters -= 1
 
 
 async def _wait_restarted(cell: Cell) -> bool:

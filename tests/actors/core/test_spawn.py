@@ -273,7 +273,8 @@ async def test_common_factory_errors_get_a_hint(actor_system: System) -> None:
         with pytest.raises(StartFailed) as raised:
             await spawn(body)
         assert raised.value.cause is not None
-        assert [words in note for note in raised.value.cause.__notes__] == [True]
+        texts = [str(raised.value), *getattr(raised.value.cause, "__notes__", ())]
+        assert sum(words in text for text in texts) == 1
 
 
 async def test_an_object_is_spawned_once_and_not_supervised(actor_system: System) -> None:

@@ -1,0 +1,101 @@
+"""Detect and remove the cancel scopes and nurseries that a handler, hook or background task leaves open.
+
+Trio requires a task's scopes to nest. One that stays open below the actor's own scopes makes their exit fail, and an
+open nursery makes Trio fail the whole task tree. Trio has no public way to see or remove them, so this module uses
+private attributes. If those are missing, nothing is detected.
+"""
+
+# pyright: reportPrivateUsage=false
+
+from __future__ import annotations
+
+from contextlib import suppress
+from types import SimpleNamespace
+from typing import TYPE_CHECKING, Any, Final, final
+
+import trio
+from trio.lowlevel import current_task
+
+from lifecycle import ContractViolation
+from lifecycle._util._exceptions import split_cancelled
+
+if TYPE_CHECKING:
+    from ._cell import Cell
+
+POLL_INTERVAL: Final = 0.01
+"""Seconds between checks of whether the tasks of an abandoned nursery have ended."""
+
+
+def innermost_scope(task: trio.lowlevel.Task) -> object:
+    """Return an object that identifies the task's innermost cancel scope."""
+    return getattr(task, "_cancel_status", None)
+
+
+@final
+class ScopeGuard:
+    """An async context manager that calls `close_open_scopes` if its block leaves any open. Not a checkpoint."""
+
+    __slots__ = ("_cell", "_expected", "_what")
+
+    def __init__(self, cell: Cell, what: str) -> None:
+        self._cell = cell
+        self._what = what
+        self._expected = innermost_scope(current_task())
+
+    async def __aenter__(self) -> None:
+        pass
+
+    async def __aexit__(self, _: object, raised: BaseException | None, __: object) -> None:
+        if not isinstance(raised, GeneratorExit) and innermost_scope(current_task()) is not self._expected:
+            await close_open_scopes(self._cell, self._expected, self._what, raised)  # noqa: ASYNC102 (shielded inside)
+
+
+async def close_open_scopes(cell: Cell, expected: object, what: str, raised: BaseException | None = None) -> None:
+    """Cancel and remove the running task's scopes inside `expected`, and raise an error that blames `what`.
+
+    Return instead if `raised`, the exception that is propagating, is a request to stop the program.
+    """
+    task: Any = current_task()
+    with suppress(AttributeError):
+        statuses = _detach(task, expected)
+        scopes = {status._scope for status in statuses}
+        nurseries = [nursery for nursery in task.child_nurseries if nursery.cancel_scope in scopes]
+        with cell.system.cleanup():
+            while any(nursery.child_tasks for nursery in nurseries):  # noqa: ASYNC110 (only its block can wait for it)
+                await trio.sleep(POLL_INTERVAL)
+        for nursery in nurseries:
+            task._child_nurseries.remove(nursery)
+            # Its owner may still exit it, which must not remove another nursery of this task.
+            nursery._parent_task = SimpleNamespace(_child_nurseries=[nursery], parent_nursery=None)
+            nursery._closed = True
+        if not any(nursery.child_tasks for nursery in nurseries):
+            statuses[-1].parent = None
+    rest = None if raised is None else split_cancelled(raised)[1]
+    if rest is None or isinstance(rest, Exception):
+        raise _error(cell, what)
+
+
+def handler_of(message: object) -> str:
+    """Return the subject for an error about the handler of `message`, which is None if it is unknown."""
+    return "A handler" if message is None else f"The handler of {type(message).__qualname__}"
+
+
+def _detach(task: Any, expected: object) -> list[Any]:
+    """Make `expected` the innermost scope again. Return the state of those inside it, innermost first."""
+    statuses: list[Any] = []
+    status = task._cancel_status
+    while status is not expected:
+        statuses.append(status)
+        status = status._parent
+    task._activate_cancel_status(expected)
+    for status in statuses:
+        status.abandoned_by_misnesting = True  # Trio then lets its owner exit it at any time.
+        status._scope.cancel()
+    return statuses
+
+
+def _error(cell: Cell, what: str) -> Exception:
+    return ContractViolation(
+        f"{what} of actor {cell.path} left a nursery or cancel scope open, which Tenure has cancelled. To keep a"
+        " context manager open after the call, use `await context.enter(manager)`."
+    )

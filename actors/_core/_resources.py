@@ -1,0 +1,227 @@
+"""The context managers that an actor's instance holds open with `ActorContext.enter`.
+
+Invariants:
+
+- Each manager is entered and exited in one task of its own, as Trio requires of nurseries and cancel scopes.
+- Managers exit one at a time, last entered first, and only when the actor's task asks for it. By then no handler, child
+  or background task of the instance is running.
+- The actor does not restart or terminate before its last manager has exited.
+
+Design: A holder task runs beside the actor's task, and not among its background tasks, which end before the hooks that
+may still use the resources. It is shielded, so a kill reaches it only through `exit_from`.
+
+A manager that fails cancels its block, and reveals its exception only when it exits. So the actor is first failed with
+a placeholder, which the real exception replaces after the handler has unwound.
+
+Rejected: Entering the manager in the actor's own task. Its cancel scopes would not nest with those that interrupt a
+single handler.
+"""
+
+from __future__ import annotations
+
+import inspect
+from contextlib import AsyncExitStack
+from typing import TYPE_CHECKING, Any, Final, cast, final
+
+import trio
+
+from actors._errors import ActorStopped
+from lifecycle import ContractViolation, leaves
+from lifecycle._util._callables import name_of
+from lifecycle._util._exceptions import split_failure
+
+from ._recovery import cleanup_timed_out
+
+if TYPE_CHECKING:
+    from ._cell import Cell
+
+MAX_RESOURCES: Final = 10_000
+"""The maximum number of managers that one instance holds."""
+
+
+@final
+class Resources:
+    """The managers of one instance, in the order in which they were entered."""
+
+    __slots__ = ("_cell", "_holders", "has_failed")
+
+    def __init__(self, cell: Cell) -> None:
+        self._cell = cell
+        self._holders: list[_Holder] = []
+        self.has_failed = False
+        """Whether a manager has cancelled its block. The instance then cannot resume."""
+
+    async def enter(self, manager: object) -> Any:
+        """See `ActorContext.enter`."""
+        cell = self._cell
+        if len(self._holders) >= MAX_RESOURCES:
+            raise ContractViolation(
+                f"Actor {cell.path} already holds {MAX_RESOURCES} context managers. Use `async with` for a resource"
+                " that only one message needs."
+            )
+        holder = _Holder(cell, self, manager)
+        self._holders.append(holder)
+        assert cell.task is not None
+        assert cell.task.parent_nursery is not None
+        # Not through the task group, which is closed during a drain, when an actor can still restart.
+        cell.task.parent_nursery.start_soon(holder.run, name=f"{cell.name}: {holder.name}")
+        is_held = False
+        try:
+            await holder.entry_finished.wait()
+            is_held = holder.is_open
+        finally:
+            if not is_held:
+                await holder.cancel()  # noqa: ASYNC102 (shielded inside)
+            if holder in self._holders:
+                self._holders.remove(holder)
+                if is_held:  # A manager that this one has entered meanwhile must outlive it.
+                    self._holders.append(holder)
+        if not is_held:
+            raise holder.error or ActorStopped(cell.path, cell.exit)
+        return holder.value
+
+    async def exit_failed(self) -> None:
+        """Exit the first manager that has cancelled its block, and those that were entered after it."""
+        failed = [index for index, holder in enumerate(self._holders) if holder.placeholder is not None]
+        if failed:
+            await self.exit_from(failed[0], self._holders[failed[0]].placeholder)
+
+    async def exit_from(self, first: int, cause: BaseException | None) -> None:
+        """Exit the managers down to index `first`, and add their exceptions to the actor's failures.
+
+        They see `cause` as the exception of their block. Shielded from cancellation until the shutdown deadline.
+        """
+        cell = self._cell
+        with cell.system.cleanup() as scope:
+            while len(self._holders) > first:
+                holder = self._holders.pop()
+                try:
+                    await holder.exit(cause)
+                finally:
+                    await holder.cancel()  # noqa: ASYNC102 (shielded inside)
+                    self._record_failure(holder)
+        if scope.cancelled_caught:
+            cleanup_timed_out(cell, "__aexit__")
+            while len(self._holders) > first:
+                holder = self._holders.pop()
+                await holder.cancel()
+                self._record_failure(holder)
+
+    def _record_failure(self, holder: _Holder) -> None:
+        cell = self._cell
+        error = holder.error or holder.placeholder
+        if error is not None:
+            cell.system.count_crash(cell, error)
+            failures = [error if each is holder.placeholder else each for each in cell.failures or ()]
+            cell.failures = failures if any(each is error for each in failures) else [*failures, error]
+
+
+@final
+class _Holder:
+    """One manager, and the task that holds it open."""
+
+    def __init__(self, cell: Cell, resources: Resources, manager: Any) -> None:
+        self._cell = cell
+        self._resources = resources
+        self._manager = manager
+        self._scope = trio.CancelScope(shield=True)
+        self._must_exit = trio.Event()
+        self._cause: BaseException | None = None
+        self._exited = trio.Event()
+        self.name: str = name_of(getattr(manager, "gen", None) or type(manager))
+        self.entry_finished = trio.Event()
+        self.is_open = False
+        self.value: Any = None
+        self.error: Exception | None = None
+        """The exception that the manager raised, other than the one that it was given."""
+        self.placeholder: Exception | None = None
+        """The actor's failure from when the manager cancels its block, and afterward if it raises nothing."""
+
+    async def exit(self, cause: BaseException | None) -> None:
+        """Exit the manager as if its block had raised `cause`, and wait for that."""
+        self._cause = cause
+        self._must_exit.set()
+        if not self.is_open:
+            self._scope.cancel()
+        await self._exited.wait()
+
+    async def cancel(self) -> None:
+        """Cancel the manager, and wait until it has exited. Shielded."""
+        self._must_exit.set()
+        self._scope.cancel()
+        with trio.CancelScope(shield=True):
+            await self._exited.wait()
+
+    async def run(self) -> None:
+        try:
+            with self._scope:
+                await self._hold()
+        except BaseException as exc:  # noqa: ASYNC103 (what is not a failure is raised again)
+            failure, rest = split_failure(exc)
+            self.error = failure and _without(failure, self._cause)
+            if rest is not None:
+                raise rest from None  # noqa: ASYNC104 (the failure is kept as the holder's error)
+        finally:
+            self.is_open = False
+            self.entry_finished.set()
+            self._exited.set()
+
+    async def _hold(self) -> None:
+        manager, stack = self._manager, AsyncExitStack()
+        is_async = hasattr(manager, "__aenter__")
+        self.value = await stack.enter_async_context(manager) if is_async else stack.enter_context(manager)
+        self.is_open = True
+        self.entry_finished.set()
+        try:
+            await self._must_exit.wait()
+        except trio.Cancelled:
+            async with stack:  # noqa: ASYNC102 (the manager must see its cancellation)
+                await self._fail_actor()  # noqa: ASYNC102 (shielded inside)
+                raise
+            return  # noqa: ASYNC104 (the manager has caught its own cancellation)
+        if isinstance(self.value, trio.Nursery) and type(manager).__module__.startswith("trio."):
+            self.value.cancel_scope.cancel()  # Nothing else would end the tasks of a bare nursery.
+        if (cause := self._cause) is None:
+            await stack.aclose()
+            return
+        traceback = cause.__traceback__
+        try:
+            await stack.__aexit__(type(cause), cause, traceback)
+        finally:
+            BaseException.with_traceback(cause, traceback)  # The supervisor keeps it, but not the manager's frames.
+
+    async def _fail_actor(self) -> None:
+        """Interrupt the actor because the manager has cancelled its block, and wait until it has unwound."""
+        cell = self._cell
+        if not self._must_exit.is_set() and cell.state != "stopping":
+            self.placeholder = RuntimeError(f"Context manager {self.name} of actor {cell.path} cancelled its block")
+            self._resources.has_failed = True
+            cell.child_failed([self.placeholder])
+        with trio.CancelScope(shield=True):
+            await self._must_exit.wait()
+
+
+def _without(error: Exception, cause: BaseException | None) -> Exception | None:
+    """Return `error` without the parts of `cause`, which a manager raises again, possibly in a group."""
+    known = set[int]() if cause is None else {id(leaf) for leaf in leaves(cause)}
+    if isinstance(error, ExceptionGroup):
+        return cast("ExceptionGroup[Exception]", error).split(lambda each: id(each) in known)[1]
+    return None if id(error) in known else error
+
+
+async def enter(cell: Cell, manager: object) -> Any:
+    """See `ActorContext.enter`."""
+    if not hasattr(type(manager), "__aenter__") and not hasattr(type(manager), "__enter__"):
+        hint = ""
+        if inspect.iscoroutine(manager):
+            manager.close()
+            hint = " Await the call first, and enter its result."
+        raise TypeError(f"context.enter() requires a context manager (got {manager!r}).{hint}")
+    await trio.lowlevel.checkpoint_if_cancelled()
+    cell.check_thread()
+    if cell.task is None:  # An actor without a `started` hook is ready before its task first runs.
+        await trio.lowlevel.checkpoint()
+    if cell.exit is not None or (cell.state == "restarting" and not cell.has_instance):
+        raise ActorStopped(cell.path, cell.exit)
+    cell.resources = cell.resources or Resources(cell)
+    return await cell.resources.enter(manager)
