@@ -166,7 +166,8 @@ def check_wait(waiter: Cell, edges: list[Edge]) -> None:
 
 
 def _name_of(cell: Cell) -> str:
-    return cell.target.public_name_ if isinstance(cell.target, PubliclyNamed) else cell.path
+    target: object = cell.target
+    return target.public_name_ if isinstance(target, PubliclyNamed) else cell.path
 
 
 def _edges_of(cell: Cell) -> list[Edge]:

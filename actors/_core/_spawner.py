@@ -213,7 +213,7 @@ def _begin_early(cell: Cell, needs: Iterable[AnyRef], group: TaskGroup) -> None:
             raise
         cell.system.count_crash(cell, exc)
         report_received(exc)
-        raise StartFailed(cell.path, exc) from exc
+        raise StartFailed(cell.path, exc) from exc  # noqa: ASYNC104 (a cancellation is no Exception)
     _enter_tree(cell, needs, group)
     if not cell.body.may_await_on_entry(cell, fresh=True):
         cell.ready()

@@ -371,7 +371,7 @@ class ChannelClient:
         await self._children.close(self._close_within)
         await self._supervision.stop()
 
-    async def release_messages_(self) -> None:
+    async def finish_deliveries_(self) -> None:
         """After the client's actors have stopped, close the consumers that a shutdown left with messages in flight."""
         if self._system.stopping.is_set():
             if current_cell() is None:  # an actor would wait for itself

@@ -165,4 +165,4 @@ async def _client(stores: ClientContext, system: System, close_within: float) ->
         client.children.begin_closing()
         with trio.CancelScope(shield=True):  # takes seconds at most, and must precede closing the stores
             await supervision.stop()
-            await client.release_messages_()
+            await client.finish_deliveries_()

@@ -55,7 +55,7 @@ def try_format(formatter: Callable[[Any], str], value: object) -> str | None:
     except KeyboardInterrupt:
         raise
     except BaseException:  # noqa: ASYNC103 (nothing is awaited)
-        return None
+        return None  # noqa: ASYNC104 (synchronous code is not cancelled)
 
 
 def error_text(error: BaseException) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 import traceback
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from ._exception_tree import leaves, members, related
 from ._text import error_text, printable, try_format
@@ -74,5 +74,6 @@ def _plain_copy(error: BaseException, copied_members: list[BaseException]) -> Ba
     cls, text = type(error), error_text(error)
     base = ExceptionGroup if copied_members else Exception
     namespace = {"__module__": cls.__module__, "__qualname__": cls.__qualname__, "__str__": lambda _: text}  # pyright: ignore[reportUnknownLambdaType, reportUnknownVariableType]
-    copy: BaseException = type(cls.__name__, (base,), namespace)(text, copied_members)  # pyright: ignore[reportUnknownArgumentType]
+    made: Any = type(cls.__name__, (base,), namespace)  # pyright: ignore[reportUnknownArgumentType]
+    copy: BaseException = made(text, copied_members)
     return copy.with_traceback(error.__traceback__)
