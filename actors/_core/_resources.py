@@ -48,7 +48,7 @@ class Resources:
     def __init__(self, cell: Cell) -> None:
         self._cell = cell
         self._holders: list[_Holder] = []
-        self.has_failed = False
+        self.has_failed: bool = False
         """Whether a manager has cancelled its block. The instance then cannot resume."""
 
     async def enter(self, manager: object) -> Any:

@@ -82,7 +82,7 @@ class Child(Generic[M_contra]):
         self.shutdown = shutdown
         self.mailbox = mailbox
         self.inline = inline
-        self.is_pool_member_ = False
+        self.is_pool_member_: bool = False
 
     def __repr__(self) -> str:
         return f"<Child {self.name or name_of(self.body, qualified=True)} {self.restart}>"
