@@ -183,6 +183,6 @@ async def serve(cell: Cell) -> None:
             if innermost_scope(task) is not scope:  # Synchronous handlers are checked only once per slice.
                 await close_open_scopes(cell, scope, handler_of(None))
     except BaseException as raised:
-        if innermost_scope(task) is not scope and current_task() is task:
+        if innermost_scope(task) is not scope and not isinstance(raised, GeneratorExit):
             await close_open_scopes(cell, scope, handler_of((cell.current or NO_ITEM)[0]), raised)  # noqa: ASYNC102
         raise

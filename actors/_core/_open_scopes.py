@@ -9,6 +9,7 @@ private attributes. If those are missing, nothing is detected.
 
 from __future__ import annotations
 
+import logging
 from contextlib import suppress
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, Final, final
@@ -68,6 +69,9 @@ async def close_open_scopes(cell: Cell, expected: object, what: str, raised: Bas
             # Its owner may still exit it, which must not remove another nursery of this task.
             nursery._parent_task = SimpleNamespace(_child_nurseries=[nursery], parent_nursery=None)
             nursery._closed = True
+            for error in nursery._pending_excs:  # Only its owner's exit would raise these.
+                if (failure := split_cancelled(error)[1]) is not None:
+                    cell.system.log_(cell, logging.ERROR, "left a nursery open that failed: %r", failure, error=failure)
         if not any(nursery.child_tasks for nursery in nurseries):
             statuses[-1].parent = None
     rest = None if raised is None else split_cancelled(raised)[1]

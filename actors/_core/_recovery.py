@@ -76,7 +76,9 @@ def crashed(cell: Cell, exc: Exception) -> Exit:
     """Count an unhandled exception and fail the incarnation with it."""
     cell.failures = [exc, *(cell.failures or ())]
     recovery = recovery_of(cell)
-    handling, recovery.inline_type = recovery.inline_type if cell.current is None else type(cell.current[0]), None
+    handling, recovery.inline_type = recovery.inline_type, None
+    if cell.current is not None and cell.as_supervisor is None:  # A supervisor's messages are internal.
+        handling = type(cell.current[0])
     cell.system.count_crash(cell, exc, handling=handling)
     return fail_incarnation(cell)
 

@@ -20,6 +20,7 @@ single handler.
 from __future__ import annotations
 
 import inspect
+import logging
 from contextlib import AsyncExitStack
 from typing import TYPE_CHECKING, Any, Final, cast, final
 
@@ -69,15 +70,19 @@ class Resources:
         try:
             await holder.entry_finished.wait()
             is_held = holder.is_open
+        except BaseException:
+            await holder.cancel()  # noqa: ASYNC102 (shielded inside)
+            if holder.error is not None:  # The caller gets its cancellation instead.
+                text = "was cancelled while entering %s, which raised %r"
+                cell.system.log_(cell, logging.ERROR, text, holder.name, holder.error, error=holder.error)
+            raise
         finally:
-            if not is_held:
-                await holder.cancel()  # noqa: ASYNC102 (shielded inside)
             if holder in self._holders:
                 self._holders.remove(holder)
                 if is_held:  # A manager that this one has entered meanwhile must outlive it.
                     self._holders.append(holder)
         if not is_held:
-            raise holder.error or ActorStopped(cell.path, cell.exit)
+            raise ActorStopped(cell.path, cell.exit) if holder.error is None else holder.error
         return holder.value
 
     async def exit_failed(self) -> None:
@@ -98,18 +103,18 @@ class Resources:
                 try:
                     await holder.exit(cause)
                 finally:
-                    await holder.cancel()  # noqa: ASYNC102 (shielded inside)
+                    await holder.cancel(cause)  # noqa: ASYNC102 (shielded inside)
                     self._record_failure(holder)
         if scope.cancelled_caught:
             cleanup_timed_out(cell, "__aexit__")
             while len(self._holders) > first:
                 holder = self._holders.pop()
-                await holder.cancel()
+                await holder.cancel(cause)
                 self._record_failure(holder)
 
     def _record_failure(self, holder: _Holder) -> None:
         cell = self._cell
-        error = holder.error or holder.placeholder
+        error = holder.placeholder if holder.error is None else holder.error
         if error is not None:
             cell.system.count_crash(cell, error)
             failures = [error if each is holder.placeholder else each for each in cell.failures or ()]
@@ -145,8 +150,9 @@ class _Holder:
             self._scope.cancel()
         await self._exited.wait()
 
-    async def cancel(self) -> None:
-        """Cancel the manager, and wait until it has exited. Shielded."""
+    async def cancel(self, cause: BaseException | None = None) -> None:
+        """Like `exit`, but also cancel whatever the manager awaits. Shielded."""
+        self._cause = cause
         self._must_exit.set()
         self._scope.cancel()
         with trio.CancelScope(shield=True):
@@ -158,7 +164,7 @@ class _Holder:
                 await self._hold()
         except BaseException as exc:  # noqa: ASYNC103 (what is not a failure is raised again)
             failure, rest = split_failure(exc)
-            self.error = failure and _without(failure, self._cause)
+            self.error = None if failure is None else _without(failure, self._cause)
             if rest is not None:
                 raise rest from None  # noqa: ASYNC104 (the failure is kept as the holder's error)
         finally:

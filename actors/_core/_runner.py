@@ -344,7 +344,7 @@ async def _clear(cell: Cell, exit_: Exit) -> Exit:
     if cell.deferred is not None:
         cell.deferred.fail_replies(cause)
     _cancel_timers_and_watches(cell)
-    if instance is not None and cell.as_supervisor is not None:
+    if cell.as_supervisor is not None:  # Also without an instance: another restart may have interrupted this.
         await cell.as_supervisor.halt_children_(cause)
     if instance is not None and cell.has_instance:
         await _call_hook(cell, instance, "restarting", cause)

@@ -183,3 +183,84 @@ async def test_scope_that_is_left_open_fails_only_its_actor(autojump_clock, plac
             assert "context.enter" in str(exit_.cause)
         await stack.aclose()  # Its owner can still exit it, from any task.
         assert await (await system.spawn(Doer)).ask(DoNow(lambda _: "running")) == "running"
+
+
+@pytest.mark.parametrize("truth", [lambda _: False, lambda _: 1 / 0], ids=["false", "raises"])
+async def test_exception_of_a_manager_is_kept_whatever_its_truth_value(autojump_clock, truth):
+    kind = type("Declined", (Exception,), {"__bool__": truth})
+
+    @asynccontextmanager
+    async def failing(on_entry):
+        if not on_entry:
+            yield
+        raise kind
+
+    async def enter_both(actor):
+        with pytest.raises(kind):
+            await actor.context.enter(failing(on_entry=True))
+        await actor.context.enter(failing(on_entry=False))
+
+    async with open_system() as system:
+        ref = await supervised(system, Doer)
+        await ref.ask(Do(enter_both))
+        exit_ = await ref.stop()
+    assert type(exit_.cause) is kind
+
+
+async def test_failure_of_a_cancelled_entry_is_logged(system, caplog):
+    @asynccontextmanager
+    async def connecting():
+        try:
+            await trio.sleep_forever()
+        finally:
+            raise ConnectionError("cannot close")
+        yield
+
+    async def give_up(actor):
+        with trio.move_on_after(1):
+            await actor.context.enter(connecting())
+
+    await (await system.spawn(Doer)).ask(Do(give_up))
+    assert "cannot close" in caplog.text
+
+
+async def test_manager_sees_the_crash_after_another_has_timed_out(system):
+    seen = []
+
+    class Transaction:
+        def __enter__(self):
+            pass
+
+        def __exit__(self, kind, *_):
+            seen.append(kind)
+
+    @asynccontextmanager
+    async def hanging():
+        try:
+            yield
+        finally:
+            await trio.sleep_forever()
+
+    async def enter_and_crash(actor):
+        await actor.context.enter(Transaction())
+        await actor.context.enter(hanging())
+        raise Crash
+
+    ref = await supervised(system, Doer)
+    ref.tell(Do(enter_and_crash))
+    await ref.ask(DoNow(id))
+    assert seen == [Crash]
+
+
+async def test_failure_inside_a_nursery_that_is_left_open_is_logged(system, caplog):
+    stack = AsyncExitStack()
+
+    async def leave_open(_):
+        await stack.enter_async_context(client([], "lost the feed", fails_after=1))
+        await trio.sleep_forever()
+
+    with pytest.raises(ActorCrashed, match=r"context\.enter"):
+        await (await supervised(system, Doer)).ask(Do(leave_open))
+    assert "ConnectionError: lost the feed" in caplog.text
+    with pytest.RaisesGroup(ConnectionError):
+        await stack.aclose()

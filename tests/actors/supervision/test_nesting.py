@@ -97,3 +97,27 @@ async def test_drain_during_a_restart_processes_the_kept_mailboxes(autojump_cloc
 async def test_supervise_explains_wrong_arguments(system, arguments, remedy):
     with pytest.raises(InvalidStrategy, match=remedy):
         await system.supervise(*arguments)
+
+
+async def test_restart_that_interrupts_another_still_restarts_every_child(system):
+    log = []
+    leaves = nested(1, Child(Recorder, log, name="a"), Child(Recorder, log, name="b"))
+    middle = nested(1, Child(Recorder, [], name="inner"), leaves, strategy=one_for_all())
+    await system.supervise(one_for_all(), Child(Recorder, [], name="outer"), middle)
+    a, b = system.find("/a", Recorder), system.find("/b", Recorder)
+    b.tell(AskSlowly(1, 3))
+    for name in "inner", "outer":  # The second crash comes while the first restart waits for b.
+        await trio.sleep(1)
+        system.find(f"/{name}", Recorder).tell(Break())
+    await trio.sleep(5)
+    assert [await ref.ask(Ask(2), timeout=1) for ref in (a, b)] == [2, 2]
+    assert (a.generation, b.generation, log) == (2, 2, [1, -1, 2, 2])
+
+
+async def test_crash_log_of_a_supervisor_names_no_internal_message(system, caplog):
+    inner = nested(1, Child(Recorder, [], name="a"), strategy=one_for_one(on={Crash: "escalate"}))
+    await system.supervise(one_for_one(), inner)
+    system.find("/a", Recorder).tell(Break())
+    await trio.sleep(1)
+    crashes = [message.partition("crashed: ")[2] for message in caplog.messages if "crashed" in message]
+    assert crashes == ["Crash(0) (while handling Break)", "Crash(0)"]
