@@ -81,7 +81,7 @@ class Supervision:
         return supervisor
 
     async def stop(self) -> Exit:
-        """Stop the children in reverse start order, then the supervisor. See `Ref.stop`."""
+        """Stop the children in reverse start order, except as `start` says, then the supervisor. See `Ref.stop`."""
         return await self._cell.ref.stop()
 
     def on_child_gone_(self, callback: Callable[[AnyChild], None], /) -> None:

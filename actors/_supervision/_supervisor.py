@@ -187,13 +187,13 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
 
     async def start_child(self, spec: AnyChild) -> Ref[Any]:
         """Add a child at the end of the start order, and return its ref when it is ready. Raises `StartFailed`."""
+        check_arguments(self.strategy, (spec,))
         cell = self.add_child_(spec)
         await await_ready(cell)
         return cell.ref
 
     def add_child_(self, spec: AnyChild) -> Cell:
         """Add and start a child without waiting until it is ready."""
-        check_arguments(self.strategy, (spec,))
         namespace = children_of(self.context.cell_)
         cell = start_cell(
             namespace, spec.body, spec.args, spec.name, mailbox_of(spec.body, spec.mailbox), spec.inline,
@@ -605,10 +605,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         if spec is not None and spec.shutdown is not None:
             return spec.shutdown
         work = self.context.cell_.group.deadline.work
-        if work < inf:
-            return (work - start) / remaining
-        # A pool drains like a single actor, for as long as that takes.
-        return inf if spec is not None and spec.is_pool_member_ and self.is_draining_ else DEFAULT_SHUTDOWN_TIMEOUT
+        return (work - start) / remaining if work < inf else DEFAULT_SHUTDOWN_TIMEOUT
 
 
 async def _wait_until_up(cell: Cell) -> None:

@@ -1,4 +1,4 @@
-"""What is reported for an exception, and which exceptions Tenure must not absorb."""
+"""Errors name an exception and its source line. Test outcomes and requests to exit propagate."""
 
 from __future__ import annotations
 
