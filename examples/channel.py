@@ -3,8 +3,9 @@
     python -m examples.channel
     python -m examples.channel --messages 20000
 
-Everything runs in this process, on the embedded stores. One consumer has its own client, which is partitioned from the
-store to simulate `kill -9`. When its lease expires, the other consumers receive its unacknowledged messages.
+Everything runs in this process, on the embedded stores. Two consumers are supervised workers. The third has its own
+client, which is partitioned from the store to simulate `kill -9`. When its lease expires, the workers receive its
+unacknowledged messages.
 """
 
 from __future__ import annotations
@@ -13,11 +14,14 @@ import argparse
 import logging
 import sys
 from collections import Counter
+from functools import partial
+from typing import Never
 
 import attrs
 import trio
 
-from actors.mq import ChannelClient, Message, open_channels
+from actors import Child, Inbox, one_for_one, open_system
+from actors.mq import ChannelClient, ChannelWorker, Message, open_channels
 from leases import MemoryPayloads, MemoryStore
 
 RETENTION = 3600  # seconds that messages are kept with no producer or consumer
@@ -36,28 +40,21 @@ class Tally:
     by: Counter[str] = attrs.field(factory=Counter[str])
     redelivered: int = 0
 
-    def record(self, name: str, message: Message) -> None:
+    async def record(self, name: str, message: Message) -> None:
         assert isinstance(message.payload, bytes)
         self.done[message.payload] += 1
         self.by[name] += 1
         self.redelivered += message.deliveries > 1
 
 
-async def produce(client: ChannelClient, name: str, count: int, tally: Tally) -> None:
-    """Put numbered messages."""
+async def produce(inbox: Inbox[Never], client: ChannelClient, count: int, tally: Tally) -> None:
+    """Put numbered messages, then stop."""
+    inbox.ready()
     async with client.producer("frames", ttl=TTL, retention=RETENTION) as frames:
         for number in range(count):
-            payload = f"{name} {number}".encode()
+            payload = f"{inbox.context.name} {number}".encode()
             await frames.put(payload)
             tally.put.add(payload)
-
-
-async def consume(client: ChannelClient, name: str, tally: Tally) -> None:
-    """Process messages until cancelled."""
-    async with client.consumer("frames", ttl=TTL, retention=RETENTION) as frames:
-        async for message in frames:
-            tally.record(name, message)
-            await message.ack()
 
 
 async def crash(store: MemoryStore, payloads: MemoryPayloads, tally: Tally, after: int) -> None:
@@ -70,7 +67,7 @@ async def crash(store: MemoryStore, payloads: MemoryPayloads, tally: Tally, afte
     ):
         while tally.by[name] < after:
             message = await frames.get()
-            tally.record(name, message)
+            await tally.record(name, message)
             await message.ack()
         await frames.flush()
         held = await frames.get_many(20)
@@ -83,14 +80,19 @@ async def show(count: int) -> bool:
     tally = Tally()
     store, payloads = MemoryStore(), MemoryPayloads()
     print(f"{len(PRODUCERS)} producers put {count} messages each, {len(CONSUMERS)} consumers share them")
-    async with open_channels(store, payload=payloads, instance="main") as client, trio.open_nursery() as nursery:
-        for name in CONSUMERS[1:]:
-            nursery.start_soon(consume, client, name, tally)
+    async with (
+        open_system(name="channel") as system,
+        open_channels(store, payload=payloads, instance="main", system=system) as client,
+        trio.open_nursery() as nursery,
+    ):
         nursery.start_soon(crash, store, payloads, tally, count // 10)
-        async with trio.open_nursery() as producing:
-            for name in PRODUCERS:
-                producing.start_soon(produce, client, name, count, tally)
-        while tally.done.keys() != tally.put:  # noqa: ASYNC110 (the consumers run until cancelled)
+        consumers = await system.supervise(one_for_one(), name="consumers")
+        for name in CONSUMERS[1:]:
+            worker = ChannelWorker(client, "frames", partial(tally.record, name), ttl=TTL, retention=RETENTION)
+            await consumers.start(Child(worker, name=name))
+        for producer in [await system.spawn(produce, client, count, tally, name=name) for name in PRODUCERS]:
+            await producer.wait_stopped()
+        while tally.done.keys() != tally.put:  # noqa: ASYNC110 (the workers run until the client closes)
             await trio.sleep(0.05)
         nursery.cancel_scope.cancel()
     lost, more = len(tally.put - tally.done.keys()), sum(tally.done.values()) - len(tally.done)

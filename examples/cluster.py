@@ -11,22 +11,25 @@ A table shows the channel's members and backlog. The example then verifies that 
 from __future__ import annotations
 
 import argparse
-import signal
 import subprocess
 import sys
 from contextlib import AsyncExitStack, suppress
 from typing import TYPE_CHECKING
+from uuid import uuid4
 
 import attrs
 import trio
 
-from actors.mq import ChannelClient, ChannelNotFound, open_channels
+from actors import Child, Inbox, one_for_one, open_system
+from actors.mq import ChannelClient, ChannelNotFound, ChannelWorker, open_channels
 from examples._etcd import NoEtcd, etcd_server
 from examples._redis import NoRedis, redis_server
 from leases import StoreLimits
+from lifecycle import Runtime, RuntimeConfig
 
 if TYPE_CHECKING:
-    from actors.mq import ChannelSnapshot
+    from actors.mq import ChannelSnapshot, Message
+    from lifecycle import ServiceContext
 
 RETENTION = 3600  # seconds that messages are kept with no producer or consumer
 TTL = 3
@@ -39,39 +42,35 @@ FRAME_SIZE = 20_000
 # ---------------------------------------------------------------- the processes
 
 
-async def produce(client: ChannelClient, name: str) -> None:
-    """Put frames until cancelled, and print the id of each stored frame."""
+async def produce(inbox: Inbox[None], client: ChannelClient, name: str) -> None:
+    """Put a frame at each tick, and print the id of each stored frame."""
     async with client.producer("frames", ttl=TTL, retention=RETENTION, capacity=200) as frames:
-        number = 0
-        while True:
-            await frames.put(b"x" * FRAME_SIZE, headers={"id": f"{name}/{number}"})
-            print("put", f"{name}/{number}", flush=True)
-            number += 1
-            await trio.sleep(0.01)
+        inbox.context.send_every(0.01, None)
+        async for _ in inbox:
+            frame = f"{name}/{uuid4()}"
+            await frames.put(b"x" * FRAME_SIZE, headers={"id": frame})
+            print("put", frame, flush=True)
 
 
-async def consume(client: ChannelClient) -> None:
-    """Process frames until cancelled, and print the id of each."""
-    async with client.consumer("frames", ttl=TTL, retention=RETENTION, capacity=200) as frames:
-        async for message in frames:
-            print("done", message.headers["id"], flush=True)
-            await message.ack()
+async def consume(message: Message) -> None:
+    """Print the id of a frame. The worker acknowledges it when this returns."""
+    print("done", message.headers["id"], flush=True)
 
 
-async def work(options: argparse.Namespace) -> None:
-    """Run a worker process until SIGTERM."""
+async def work(context: ServiceContext, options: argparse.Namespace) -> None:
+    """Run a producer or consumer process until SIGTERM."""
     async with (
-        open_channels(options.store, payload=options.payload, instance=options.name, limits=LIMITS) as client,
-        trio.open_nursery() as nursery,
+        open_system(context, name=options.name) as system,
+        open_channels(
+            options.store, payload=options.payload, instance=options.name, limits=LIMITS, system=system
+        ) as client,
     ):
-        with trio.open_signal_receiver(signal.SIGTERM) as signals:
-            if options.role == "producer":
-                nursery.start_soon(produce, client, options.name)
-            else:
-                nursery.start_soon(consume, client)
-            async for _ in signals:
-                nursery.cancel_scope.cancel()
-                break
+        if options.role == "producer":
+            await system.supervise(one_for_one(), Child(produce, client, options.name, name="producer"), name="frames")
+        else:
+            worker = ChannelWorker(client, "frames", consume, ttl=TTL, retention=RETENTION, capacity=200)
+            await system.supervise(one_for_one(), Child(worker, name="consumer"), name="frames")
+        await system.wait_stopped()
 
 
 @attrs.define
@@ -201,7 +200,7 @@ def main() -> None:
     parser.add_argument("--name", help=argparse.SUPPRESS)
     options = parser.parse_args()
     if options.role:
-        trio.run(work, options)
+        Runtime.plan(RuntimeConfig(name=options.name)).build().run(work, options)
         return
     try:
         good = trio.run(run, options)

@@ -15,11 +15,12 @@ import signal
 import sys
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Never
 
 import attrs
 import trio
 
+from actors import Child, Inbox, one_for_one, open_system
 from examples._etcd import NoEtcd, etcd_server
 from leases import NO_LEASE, Leases, MemoryClient, MemoryStore, Put, StoreLimits, open_leases
 
@@ -38,8 +39,9 @@ NAMES = ("ada", "ben", "cleo")
 # ---------------------------------------------------------------- a candidate
 
 
-async def campaign(leases: Leases, name: str, log: Callable[[str], None]) -> None:
-    """Wait to be the leader, then lead until cancelled or until the lease is lost."""
+async def campaign(inbox: Inbox[Never], leases: Leases, name: str, log: Callable[[str], None]) -> None:
+    """Wait to be the leader, then lead. Losing the lease crashes this actor, and its restart campaigns again."""
+    inbox.ready()
     log("campaigning")
     async with leases.claim(CLAIM, ttl=TTL, value=name.encode()) as held:
         await leases.store.commit([held.compare()], [Put("work", name.encode(), lease=NO_LEASE)])
@@ -47,11 +49,18 @@ async def campaign(leases: Leases, name: str, log: Callable[[str], None]) -> Non
         await trio.sleep_forever()
 
 
+async def run_candidate(leases: Leases, name: str, log: Callable[[str], None]) -> None:
+    """Supervise a candidate until cancelled."""
+    async with open_system(name=name) as system:
+        await system.supervise(one_for_one(), Child(campaign, leases, name, log, name="candidate"), name="election")
+        await system.wait_stopped()
+
+
 async def candidate(url: str, name: str) -> None:
     """Run a candidate process, which resigns on SIGTERM."""
     async with open_leases(url, limits=LIMITS) as leases, trio.open_nursery() as nursery:
         with trio.open_signal_receiver(signal.SIGTERM) as signals:
-            nursery.start_soon(campaign, leases, name, partial(print, flush=True))
+            nursery.start_soon(run_candidate, leases, name, partial(print, flush=True))
             async for _ in signals:
                 nursery.cancel_scope.cancel()
                 break
@@ -112,7 +121,7 @@ async def as_client(nursery: trio.Nursery, store: MemoryStore, name: str) -> Can
     async def run() -> None:
         with scope:
             async with open_leases(client) as leases:
-                await campaign(leases, name, send.send_nowait)
+                await run_candidate(leases, name, send.send_nowait)
 
     def kill() -> None:
         client.partition()
