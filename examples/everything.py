@@ -1,44 +1,71 @@
-"""An order service with a lease, a metadata writer, a tube server, a producer, a consumer and a schedule in one tree.
+"""Run an order service with six kinds of supervised actors, crash each one, and verify that no order is lost.
 
-    python -m examples.everything                run for five seconds, or until Ctrl-C
+    python -m examples.everything                 run for five seconds, or until Ctrl-C
     python -m examples.everything --seconds 60
+    python -m examples.everything --dashboard     serve the dashboard on loopback, until Ctrl-C
 
-The producer puts orders in tubes while it holds a lease. The consumer durably records each completed order before it
-deletes the job. It buries some jobs, which the schedule kicks for a retry. No external server is needed.
+    scheduled task -> tube owner -> producer -> channel -> consumer -> metadata writer -> file
 
-State that must survive a crash is either in a tube or in the `Shop`, which is created outside the actors.
+Orders are accepted while a lease is alive, which the lease keepalive renews. Each stage acknowledges an order only
+after the next one has stored it. A crash can therefore repeat an order but not lose it, and the file ignores repeats.
+No external server is needed.
 """
 
 from __future__ import annotations
 
 import argparse
 import json
+import logging
+import math
+import signal
+import socket
 import sys
 import tempfile
+from contextlib import suppress
+from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import attrs
 import trio
 
-from actors import ActorCrashed, Backoff, Child, Inbox, Supervisor, one_for_one, open_system
-from actors.keepalive import GetSnapshot, LeaseKeepalive
+from actors import Backoff, Child, keepalive, one_for_one, open_system, scheduled
+from actors.keepalive import LeaseKeepalive
 from actors.metadata_io import MetadataIo, SubmitNext
+from actors.mq import ChannelWorker, open_channels
+from actors.page import GetAddress, LivePage, PageSettings
 from actors.scheduled import ScheduledTask
-from actors.tubes import GetAddresses, TubeClient, TubeDisconnected, TubeServer, TubeSettings, TubeTimedOut
-from leases import LeaseManager, MemoryStore
+from actors.testing import FaultPlan, eventually
+from actors.tubes import GetAddresses, TubeClient, TubeDisconnected, TubeServer, TubeSettings, TubeWorker
+from leases import LeaseManager, MemoryPayloads, MemoryStore
 from lifecycle import FixedRate, MetadataReceipt, MetadataWriter, Runtime, RuntimeConfig, Schedule
 
 if TYPE_CHECKING:
-    from actors import AnyChild, AnyRef, System
+    from actors import Actor, ActorDump, System
+    from actors.mq import ChannelClient, Message, Producer
+    from actors.tubes import TubeJob
     from lifecycle import ServiceContext
 
-TUBES = ("bread", "cake", "coffee", "soup", "tea")
-"""Tube names. The server shards tubes across its slots by name."""
 OPEN = "shop/open"
-"""Key that exists while the producer's lease is alive."""
-TTL = 2
+"""Key that exists while the shop's lease is alive."""
+TTL = 10
 """Lease TTL in seconds."""
+PATIENCE = 30
+"""Seconds to wait for a recovery before the example fails."""
+COMPONENTS = {
+    "lease keepalive": "LeaseKeepalive",
+    "metadata writer": "MetadataIo",
+    "tube server with its owner": "TubeServer",
+    "producer": "ProducerActor",
+    "consumer": "ConsumerActor",
+    "scheduled task": "ScheduledTask",
+}
+"""The class of each actor to crash."""
+
+A = TypeVar("A", bound="Actor[Any]")
+
+
+# ---------------------------------------------------------------- the service
 
 
 @attrs.define
@@ -55,7 +82,8 @@ class Done:
         return self.up_to + len(self.after)
 
     def add(self, order: int) -> None:
-        self.after.add(order)
+        if order not in self:
+            self.after.add(order)
         while self.up_to + 1 in self.after:
             self.up_to += 1
             self.after.remove(self.up_to)
@@ -70,136 +98,168 @@ class Done:
 
 
 class Shop:
-    """State that the actors share and that survives their restarts."""
+    """The service's handlers and its state, which is outside the actors so that it survives their restarts."""
 
-    def __init__(self, system: System, folder: Path) -> None:
+    def __init__(self, system: System, store: MemoryStore, folder: Path, listener: socket.socket) -> None:
         self.system = system
+        self.store = store
         self.folder = folder
-        (folder / "tubes").mkdir(exist_ok=True)
-        self.store = MemoryStore()
+        self.listener = listener  # stays open while the tube server restarts, so its address does not change
+        self.address = "{}:{}".format(*listener.getsockname())
         self.leases = LeaseManager()
         self.writer = MetadataWriter.of(system.service, "shop")
-        self.rounds = Schedule("rounds", self.kick_and_report, FixedRate(1))
-        self.taken = 0
-        """The last order that was put into a tube."""
-        self.done = 0
-        """Number of orders durably recorded as completed."""
+        self.accepted = 0
+        self.done = Done()
 
-    def components(self) -> dict[str, AnyChild]:
-        """Return the six child specifications, keyed by supervisor name."""
-        return {
-            "leases": Child(LeaseKeepalive, self.leases, name="keepalive"),
-            "metadata": Child(MetadataIo, self.writer, name="writer"),
-            "tubes": Child(LocalTubes, TubeSettings(slots=4, directory=self.folder / "tubes"), name="server"),
-            "producer": Child(producer, self),
-            "consumer": Child(consumer, self),
-            "schedule": Child(ScheduledTask, self.rounds, name="task", restart="transient"),
-        }
+    async def start(self, producer: Producer, consuming: ChannelClient, crashes: Crashes) -> None:
+        """Start the actors. They stop in reverse order, so each one outlasts those that send to it."""
+        (self.folder / "tubes").mkdir()
+        tubes = TubeSettings(directory=self.folder / "tubes")
+        await self.system.supervise(
+            one_for_one(max_restarts=10, backoff=Backoff(0.05)),
+            Child(crashes.wrap(LeaseKeepalive), self.leases, name="keepalive"),
+            Child(crashes.wrap(MetadataIo), self.writer, name="writer"),
+            Child(ChannelWorker(consuming, "orders", self.record, concurrency=8), name="recorder"),
+            Child(partial(crashes.wrap(TubeServer), listeners=[self.listener]), tubes, name="tubes"),
+            Child(TubeWorker(self.address, "default", partial(self.forward, producer)), name="forwarder"),
+            Child(crashes.wrap(ScheduledTask), Schedule("intake", self.accept, FixedRate(0.05)), name="intake"),
+            name="shop",
+        )
 
-    async def open(self) -> None:
-        """Start each actor under its own supervisor, to isolate restart limits. They stop in reverse order."""
-        earlier: list[AnyRef] = []
-        for name, child in self.components().items():
-            strategy = one_for_one(max_restarts=20, within=5, backoff=Backoff(0.05, max=0.5))
-            earlier.append(await self.system.spawn(Supervisor, strategy, child, name=name, needs=earlier))
+    async def accept(self) -> None:
+        """Put the next order into the tube. After a crash, the next run tries the same order again."""
+        if await self.store.get(OPEN) is not None:
+            with suppress(TubeDisconnected):
+                async with await TubeClient.connect(self.address) as tubes:
+                    # The delay keeps orders in the tube, so a crash always has some to lose.
+                    await tubes.put(b"%d" % (self.accepted + 1), delay=1)
+                    self.accepted += 1
 
-    async def connect(self) -> TubeClient:
-        """Connect to the tube server, whose port changes when it restarts."""
-        (address,) = await self.system.find("/tubes/server", TubeServer).ask(GetAddresses())
-        return await TubeClient.connect(address)
+    async def forward(self, producer: Producer, job: TubeJob) -> None:
+        """Move an order to the channel. The worker deletes the job when this returns."""
+        await producer.put(int(job.body))
 
-    async def load(self) -> Done:
-        """Load the completed orders from disk."""
+    async def record(self, message: Message) -> None:
+        """Add an order to the file. The worker acknowledges the message when this returns, or else retries it."""
+        self.done.add(message.decode(int))
+        writer = self.system.find("/shop/writer", MetadataIo)
+        receipt = await writer.ask(SubmitNext("done", self.folder / "done", self.done.to_json()))
+        assert isinstance(receipt, MetadataReceipt), receipt
+        await receipt.durable()
+
+    async def recorded(self) -> Done:
+        """Read the completed orders from disk."""
         found = await self.writer.load("done", self.folder / "done")
         return Done() if found is None else Done.from_json(found.data)
 
-    async def record(self, done: Done) -> None:
-        """Save the completed orders and wait until they are durable."""
-        metadata = self.system.find("/metadata/writer", MetadataIo)
-        receipt = await metadata.ask(SubmitNext("done", self.folder / "done", done.to_json()))
-        assert isinstance(receipt, MetadataReceipt), receipt
-        await receipt.durable()
-        self.done = len(done)
 
-    async def kick_and_report(self) -> None:
-        """Kick the buried jobs and print a status line."""
-        try:
-            async with await self.connect() as tubes:
-                kicked = 0
-                for tube in TUBES:
-                    await tubes.use(tube)
-                    kicked += await tubes.kick(100)
-                waiting = (await tubes.stats())["current-jobs-ready"]
-            held = len((await self.system.find("/leases/keepalive", LeaseKeepalive).ask(GetSnapshot())).leases)
-        except (ActorCrashed, TubeDisconnected) as error:
-            show(f"  status check failed, retrying on the next run: {error}")
+# ---------------------------------------------------------------- the crashes and checks
+
+
+class Crashes:
+    """Crashes actors on request, with the test kit's fault injection. A real service has none of this."""
+
+    def __init__(self, store: MemoryStore) -> None:
+        self.connections = {"ProducerActor": store.client("producing"), "ConsumerActor": store.client("consuming")}
+        self.plans: dict[str, FaultPlan] = {}
+
+    def wrap(self, actor: type[A]) -> type[A]:
+        """Return a subclass of `actor` that `crash` can crash once."""
+        plan = self.plans[actor.__name__] = FaultPlan(seed=0, limit=1)
+        return plan.wrap(actor)
+
+    def crash(self, system: System, body: str) -> None:
+        """Make the actor of the class named `body` raise an exception in its next message or store write."""
+        if body in self.connections:
+            self.connections[body].faults.next("commit", "error", error=RuntimeError("Injected crash in a store write"))
             return
-        state = "open" if await self.store.get(OPEN) else "closed"
-        show(f"  {state}, leases held: {held}; orders taken: {self.taken}, waiting: {waiting}, tried again: {kicked}")
+        self.plans[body].odds["crash"] = 1
+        match body:  # these three get no messages otherwise
+            case "LeaseKeepalive":
+                system.find("/shop/keepalive", LeaseKeepalive).tell(keepalive.GetSnapshot())
+            case "TubeServer":
+                system.find("/shop/tubes", TubeServer).tell(GetAddresses())
+            case "ScheduledTask":
+                system.find("/shop/intake", ScheduledTask).tell(scheduled.GetSnapshot())
+            case _:
+                pass
 
 
-class LocalTubes(TubeServer):
-    """Tube server that listens on a free loopback port."""
+async def crash_and_recover(shop: Shop, crashes: Crashes, body: str) -> ActorDump:
+    """Crash an actor, and return its snapshot once it has restarted and orders are flowing again."""
 
-    def __init__(self, settings: TubeSettings) -> None:
-        super().__init__(settings, listen=[("127.0.0.1", 0)])
+    def restarted() -> ActorDump | None:
+        return next((one for one in shop.system.dump().actors if one.body == body and one.generation > 1), None)
 
-
-class Next:
-    """Timer tick that triggers the next order."""
-
-
-async def producer(inbox: Inbox[Next], shop: Shop) -> None:
-    """Submit orders. A crash right after `put` submits a duplicate, which the consumer skips."""
-    async with (
-        await shop.leases.grant(shop.store, TTL, label="producer") as lease,  # losing it crashes this actor
-        await shop.connect() as tubes,
-    ):
-        await shop.store.put(OPEN, b"come in", lease=lease.lease_id)
-        inbox.context.send_every(0.02, Next())
-        inbox.ready()
-        async for _ in inbox:
-            order = shop.taken + 1
-            await tubes.use(TUBES[order % len(TUBES)])
-            await tubes.put(b"%d" % order)
-            shop.taken = order
+    crashes.crash(shop.system, body)
+    actor = await eventually(restarted, within=PATIENCE)
+    assert actor is not None
+    accepted, done = shop.accepted, len(shop.done)
+    await eventually(lambda: shop.accepted > accepted + 5 and len(shop.done) > done + 5, within=PATIENCE)
+    return actor
 
 
-async def consumer(inbox: Inbox[Next], shop: Shop) -> None:
-    """Process orders. A job is deleted only after its order is durably recorded."""
-    done = await shop.load()
-    async with await shop.connect() as tubes:
-        for tube in TUBES:
-            await tubes.watch(tube)
-        inbox.context.send_every(0.005, Next())
-        inbox.ready()
-        async for _ in inbox:
-            try:
-                job = await tubes.reserve(timeout=1)
-            except TubeTimedOut:
-                continue
-            order = int(job.body)
-            if order not in done:
-                if order % 10 == 0 and not (await tubes.stats_job(job.id))["kicks"]:
-                    await tubes.bury(job.id)  # simulate a temporary failure
-                    continue
-                done.add(order)
-                await shop.record(done)
-            await tubes.delete(job.id)
+async def crash_all(shop: Shop, crashes: Crashes) -> None:
+    """Crash each component under load. Raises AssertionError unless all recover and no accepted order is lost."""
+    await eventually(lambda: shop.done, within=PATIENCE)
+    renewals = math.inf
+    for component, body in COMPONENTS.items():
+        with trio.CancelScope(shield=True):  # Ctrl-C takes effect between two crashes
+            actor = await crash_and_recover(shop, crashes, body)
+            show(f"{component} crashed and recovered: {actor.path}, {actor.error}")
+        renewals = min(renewals, shop.leases.snapshot().renewals)
+        await trio.lowlevel.checkpoint()
+
+    await eventually(lambda: shop.leases.snapshot().renewals > renewals, within=PATIENCE)
+    show("the restarted keepalive renewed the lease")
+
+    lost = accepted = list(range(1, shop.accepted + 1))
+    with trio.move_on_after(PATIENCE):
+        while lost:
+            await trio.sleep(0.1)
+            recorded = await shop.recorded()
+            lost = [order for order in accepted if order not in recorded]
+    show(f"{len(accepted)} orders accepted, {len(accepted) - len(lost)} on disk, {len(lost)} lost")
+    assert not lost, f"These orders were lost: {lost}"
 
 
 # ---------------------------------------------------------------- the program
 
 
-async def open_shop(context: ServiceContext, seconds: float, folder: Path) -> None:
-    async with open_system(context, name="shop") as system:
-        shop = Shop(system, folder)
-        await shop.open()
-        (address,) = await system.find("/tubes/server", TubeServer).ask(GetAddresses())
-        show(f"the shop is open; beanstalkd clients can connect to {address}")
-        with trio.move_on_after(seconds):
-            await system.stopping.wait()
-    show(f"{shop.taken} orders taken, {shop.done} done, the others are in the tubes")
+async def cancel_at_signal(scope: trio.CancelScope, task_status: trio.TaskStatus[None]) -> None:
+    """Replace the runtime's signal handling, which could start the shutdown in the middle of an injected crash."""
+    with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM) as signals:
+        task_status.started()
+        await anext(signals)
+        scope.cancel()
+
+
+async def open_shop(context: ServiceContext, seconds: float, dashboard: int | None, folder: Path) -> None:
+    store, payloads = MemoryStore(), MemoryPayloads()
+    crashes, end = Crashes(store), trio.current_time() + seconds
+    # Each channel client has its own store connection, as it would in a process of its own.
+    channels = partial(open_channels, payload=payloads)
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        async with (
+            open_system(context, name="shop") as system,
+            channels(crashes.connections["ProducerActor"], instance="producing", system=system) as producing,
+            channels(crashes.connections["ConsumerActor"], instance="consuming", system=system) as consuming,
+        ):
+            shop, producer = Shop(system, store, folder, listener), await producing.open_producer("orders")
+            await shop.start(producer, consuming, crashes)
+            # Losing the lease raises LeaseLost here.
+            async with await shop.leases.grant(store, TTL, label="shop") as lease, trio.open_nursery() as running:
+                await running.start(cancel_at_signal, running.cancel_scope)
+                await store.put(OPEN, b"come in", lease=lease.lease_id)
+                show(f"the shop is open; beanstalkd clients can connect to {shop.address}")
+                if dashboard is not None:
+                    page = await system.spawn(LivePage, PageSettings(port=dashboard), name="dashboard")
+                    show("the dashboard is at http://{}:{}".format(*await page.ask(GetAddress())))
+                await crash_all(shop, crashes)
+                await trio.sleep_until(end)
+                running.cancel_scope.cancel()
+            system.drain()  # the channel clients now stay open until the workers have finished
+    show(f"{shop.accepted} orders taken, {len(shop.done)} done, the others are still queued")
     show(str(system.report))
 
 
@@ -208,14 +268,25 @@ def show(text: str) -> None:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(prog="python -m examples.everything", description="Everything in one tree.")
-    parser.add_argument("--seconds", type=float, default=5, help="run time in seconds (default: 5)")
+    parser = argparse.ArgumentParser(prog="python -m examples.everything", description="Crash six kinds of actors.")
+    parser.add_argument(
+        "--seconds",
+        type=float,
+        help="run time, extended until the checks finish (default: 5; no limit with --dashboard)",
+    )
+    parser.add_argument(
+        "--dashboard", type=int, nargs="?", const=0, metavar="PORT", help="serve the dashboard (default: any free port)"
+    )
     options = parser.parse_args()
+    seconds = options.seconds
+    if seconds is None:
+        seconds = 5 if options.dashboard is None else math.inf
     with tempfile.TemporaryDirectory(prefix="tenure-") as folder:
-        runtime = Runtime.plan(RuntimeConfig(name="everything", shutdown_within=5)).build()
-        report = runtime.run(open_shop, options.seconds, Path(folder))
+        runtime = Runtime.plan(RuntimeConfig(name="everything", shutdown_within=10, signals=False)).build()
+        report = runtime.run(open_shop, seconds, options.dashboard, Path(folder))
     return 0 if report.is_healthy() else 1
 
 
 if __name__ == "__main__":
+    logging.disable(logging.ERROR)  # hide the tracebacks of the injected crashes
     sys.exit(main())

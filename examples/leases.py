@@ -3,22 +3,21 @@
     python -m examples.leases                 on the embedded store
     python -m examples.leases --store URL     on sqlite:PATH, postgresql://host/database or etcd://host:port
 
-Each of two leases has one key attached. A lease is renewed once per interval while it has any handle. After the last
-handle is released, the lease is not revoked: it expires after its TTL, and its key is deleted.
+Each of two leases has one key attached, and each holder is an actor that owns a handle. A lease is renewed once per
+interval while it has any handle. After its last holder stops, the lease is not revoked: it expires after its TTL, and
+its key is deleted.
 """
 
 from __future__ import annotations
 
 import argparse
 import sys
-from typing import TYPE_CHECKING
+from typing import Never
 
 import trio
 
-from leases import Leases, StoreLimits, open_leases
-
-if TYPE_CHECKING:
-    from leases import LeaseHandle
+from actors import Actor, System, open_system
+from leases import LeaseNotFound, Leases, StoreLimits, open_leases
 
 TTL = 3
 """Seconds."""
@@ -37,21 +36,34 @@ SCRIPT = (
 END = 10.5
 
 
-async def contribute(leases: Leases, ids: dict[str, int]) -> None:
-    """Acquire and release handles according to `SCRIPT`."""
-    held: dict[tuple[str, str], LeaseHandle] = {}
+class Holder(Actor[Never]):
+    """Holds a lease for as long as it runs. The first holder of a lease creates it."""
+
+    def __init__(self, leases: Leases, ids: dict[str, int], lease: str) -> None:
+        self.leases = leases
+        self.ids = ids
+        self.lease = lease
+
+    async def started(self) -> None:
+        leases, who = self.leases, self.context.name
+        if self.lease in self.ids:
+            await self.context.enter(await leases.register(self.ids[self.lease], TTL, label=who))
+        else:
+            handle = await self.context.enter(await leases.grant(TTL, label=who))
+            self.ids[self.lease] = handle.lease_id
+            await leases.store.put(f"example/{self.lease}", b"alive", lease=handle.lease_id)
+
+
+async def contribute(system: System, leases: Leases, ids: dict[str, int]) -> None:
+    """Start and stop holders according to `SCRIPT`."""
     begun = trio.current_time()
     for at, who, what, lease in SCRIPT:
         await trio.sleep_until(begun + at)
         print(f"{at:5.2f} s  {who} {what} {lease}")
-        if what == "leaves":
-            held.pop((who, lease)).release()
-        elif lease in ids:
-            held[who, lease] = await leases.register(ids[lease], TTL, label=who)
+        if what == "takes":
+            await system.spawn(Holder, leases, ids, lease, name=who)
         else:
-            handle = held[who, lease] = await leases.grant(TTL, label=who)
-            ids[lease] = handle.lease_id
-            await leases.store.put(f"example/{lease}", b"alive", lease=handle.lease_id)
+            await system.find(f"/{who}", Holder).stop()
 
 
 async def watch(leases: Leases, ids: dict[str, int]) -> bool:
@@ -75,8 +87,6 @@ async def watch(leases: Leases, ids: dict[str, int]) -> bool:
 
 async def remaining(leases: Leases, lease_id: int) -> str:
     """Format the remaining TTL that the store reports for a lease."""
-    from leases import LeaseNotFound
-
     if not lease_id:
         return ""
     try:
@@ -88,8 +98,8 @@ async def remaining(leases: Leases, lease_id: int) -> str:
 async def show(store: str) -> bool:
     limits = StoreLimits(min_ttl=2)
     ids: dict[str, int] = {}
-    async with open_leases(store, limits=limits) as leases, trio.open_nursery() as nursery:
-        nursery.start_soon(contribute, leases, ids)
+    async with open_leases(store, limits=limits) as leases, open_system() as system, trio.open_nursery() as nursery:
+        nursery.start_soon(contribute, system, leases, ids)
         good = await watch(leases, ids)
     print("each lease lived as long as it was held, and then expired" if good else "a lease expired too early or late")
     return good

@@ -1,223 +1,137 @@
-"""`examples.everything`: crash each of its six actors in turn, then shut down under load."""
+"""`examples.everything`: each of its six components crashes under load, and its checks detect a loss."""
 
 from __future__ import annotations
 
-import os
+import json
 import re
 import signal
 import socket
-from collections import Counter
-from contextlib import suppress
+from http.client import HTTPConnection
 from pathlib import Path
-from typing import Any
 
-import attrs
-import outcome
 import pytest
 import trio
 from trio.testing import memory_stream_pair
 
-from actors import ActorCrashed, StartFailed, System, open_system
-from actors.scheduled import GetSnapshot, ScheduledTask
-from actors.testing import FaultPlan, eventually, open_test_system, run_virtual
-from actors.tubes import Connect, GetAddresses, TubeClient, TubeNotFound, TubeServer, TubeSettings
-from examples.everything import OPEN, TTL, Done, Shop
-from lifecycle import LocalFiles, read_envelope
-from tests._subprocess import collect, start
+from actors import StartFailed, open_system
+from actors.mq import open_channels
+from actors.testing import open_test_system
+from actors.tubes import Connect, GetAddresses, TubeClient, TubeServer, TubeSettings
+from examples import everything
+from leases import MemoryPayloads
+from lifecycle import LocalFiles, RuntimeConfig, leaves, open_runtime, read_envelope
+from tests._subprocess import TIMEOUT, Child
 from tests.examples.programs import python
 
-COMPONENTS = ("leases", "metadata", "tubes", "producer", "consumer", "schedule")
-SHUTDOWN_TIMEOUT = 2.0
-"""Shutdown timeout in virtual seconds."""
+CRASHED = [
+    "/shop/keepalive",
+    "/shop/writer",
+    "/shop/tubes",
+    "/kv producing/ProducerActor-1",
+    "/kv consuming/ConsumerActor-1",
+    "/shop/intake",
+]
 
 
-# ---------------------------------------------------------------- the program
-
-
-def test_exits_with_a_report_line_per_component() -> None:
+def test_no_order_is_lost_when_each_of_six_components_crashes() -> None:
     status, output, errors = python("-m", "examples.everything", "--seconds", "1.5")
     assert (status, errors) == (0, "")
-    assert re.search(r"^  open, leases held: 1; orders taken: [1-9]", output, re.MULTILINE)
-    taken, done = map(int, re.findall(r"^(\d+) orders taken, (\d+) done", output, re.MULTILINE)[0])
-    assert taken >= done > 0
+    assert re.findall(r"crashed and recovered: (.+?), \w+: Injected crash", output) == CRASHED
+    assert "the restarted keepalive renewed the lease\n" in output
+    ((accepted, stored),) = re.findall(r"^(\d+) orders accepted, (\d+) on disk, 0 lost$", output, re.MULTILINE)
+    assert int(accepted) == int(stored) > 30
     assert "shutdown of shop: healthy, completed in " in output
-    assert re.findall(r"── (\w+)  drained, ", output) == [*reversed(COMPONENTS)]
 
 
-def test_sigint_drains_all_components() -> None:
-    process = start("-m", "examples.everything", "--seconds", "1000")
-    assert process.stdout is not None
-    assert "the shop is open" in process.stdout.readline()
-    process.send_signal(signal.SIGINT)
-    status, output, errors = collect(process)
-    assert (status, errors) == (0, "")
-    assert re.findall(r"── (\w+)  drained, ", output) == [*reversed(COMPONENTS)]
-
-
-# ---------------------------------------------------------------- on the virtual clock
-
-
-@attrs.define
-class JobHistory:
-    """Record of the server's replies."""
-
-    put: dict[int, int] = attrs.field(factory=dict[int, int])
-    """The order in each job that was accepted."""
-    asked: set[int] = attrs.field(factory=set[int])
-    """Jobs for which a delete was attempted."""
-    deleted: Counter[int] = attrs.field(factory=Counter[int])
-
-
-class RecordingClient:
-    """Client wrapper that records puts and deletes."""
-
-    def __init__(self, client: TubeClient, history: JobHistory) -> None:
-        self.client = client
-        self.history = history
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self.client, name)
-
-    async def __aenter__(self) -> RecordingClient:
-        return self
-
-    async def __aexit__(self, *_: object) -> None:
-        await self.client.aclose()
-
-    async def put(self, body: bytes) -> None:
-        self.history.put[await self.client.put(body)] = int(body)
-
-    async def delete(self, number: int) -> None:
-        self.history.asked.add(number)
-        await self.client.delete(number)
-        self.history.deleted[number] += 1
-
-
-class FaultyShop(Shop):
-    """Shop with injectable crashes, in-memory connections and a slow disk."""
-
-    def __init__(self, system: System, folder: Path, seed: int) -> None:
-        super().__init__(system, folder)
-        self.history = JobHistory()
-        self.plans = {name: FaultPlan(seed, limit=1) for name in COMPONENTS}
-
-    def components(self) -> dict[str, Any]:
-        components = super().components()
-        assert tuple(components) == COMPONENTS
-        for name, child in components.items():
-            child.body = self.plans[name].wrap(child.body)
-        return components
-
-    async def connect(self) -> Any:
-        return RecordingClient(await connect(self.system), self.history)
-
-    async def record(self, done: Done) -> None:
-        await trio.sleep(0.03)  # slower than the producer, so that a backlog builds up
-        await super().record(done)
-
-    async def crash(self, name: str) -> None:
-        """Inject a crash into one actor and wait until it happens."""
-        plan = self.plans[name]
-        plan.odds["crash"] = 0.3
-        schedule = self.system.find("/schedule/task", ScheduledTask)
-        while not plan.log:
-            try:
-                await schedule.ask(GetSnapshot())  # the schedule gets no other messages to crash on
-            except ActorCrashed:
-                assert name == "schedule"
-            await trio.sleep(0.1)
-
-
-async def connect(system: System) -> TubeClient:
-    ours, theirs = memory_stream_pair()
-    await system.find("/tubes/server", TubeServer).ask(Connect(theirs))
-    return TubeClient(ours)
-
-
-@pytest.fixture
-def no_threads(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Run lane calls synchronously and skip fsync, because the virtual clock does not wait for threads."""
-
-    def run_now(fn: Any, deliver: Any, name: str | None = None) -> None:
-        deliver(outcome.capture(fn))
-
-    monkeypatch.setattr(trio.lowlevel, "start_thread_soon", run_now)
-    monkeypatch.setattr(os, "fsync", lambda _: None)
-    monkeypatch.setattr(os, "fdatasync", lambda _: None)
-
-
-async def kept_jobs(folder: Path, last: int) -> dict[int, int]:
-    """Restart the server, and return the order number of each recovered job."""
-    kept: dict[int, int] = {}
-    async with open_test_system() as system:
-        tubes = await system.spawn(TubeServer, TubeSettings(slots=4, directory=folder / "tubes"))
-        ours, theirs = memory_stream_pair()
-        await tubes.ask(Connect(theirs))
-        async with TubeClient(ours) as client:
-            for number in range(1, last + 1):
-                with suppress(TubeNotFound):
-                    kept[number] = int((await client.peek(number)).body)
-            stats = await client.stats()
-            assert stats["current-jobs-ready"] + stats["current-jobs-buried"] == len(kept)
-    return kept
-
-
-async def recorded_orders(folder: Path) -> Done:
-    """Read the completed orders from disk."""
-    envelope = read_envelope(LocalFiles(), folder / "done")
-    assert envelope is not None
-    return Done.from_json(envelope[1])
-
-
-async def all_crash(shop: FaultyShop) -> None:
-    """Crash each actor in turn, and check that order processing resumes."""
-    for name in COMPONENTS:
-        await shop.crash(name)
-        if name == "leases":
-            held = shop.store.state().leases
-            assert len(held) == 1
-            await trio.sleep(2 * TTL + 1)
-            assert shop.store.state().leases == held
-            assert await shop.store.get(OPEN) is not None
-        taken, done = shop.taken + 20, shop.done + 20
-        await eventually(lambda taken=taken, done=done: shop.taken > taken and shop.done > done, within=10, poll=0.1)
-
-
-@pytest.mark.usefixtures("no_threads")
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.system) for seed in (1, 2, 3))])
 @pytest.mark.system
-def test_no_order_is_lost_when_each_of_six_components_crashes(seed: int, tmp_path: Path) -> None:
-    async def main() -> tuple[System, FaultyShop]:
-        async with open_test_system(seed=seed, shutdown_within=SHUTDOWN_TIMEOUT) as system:
-            shop = FaultyShop(system, tmp_path, seed)
-            await shop.open()
-            await all_crash(shop)
-        return system, shop
+async def test_check_fails_if_the_tube_server_has_no_log(tmp_path, monkeypatch, capsys) -> None:
+    crash_and_recover = everything.crash_and_recover
 
-    system, shop = run_virtual(main, seed=seed)
-    assert [len(plan.log) for plan in shop.plans.values()] == [1] * 6
+    async def then_be_impatient(shop, crashes, body):
+        await crash_and_recover(shop, crashes, "TubeServer")
+        actor = await crash_and_recover(shop, crashes, body)
+        monkeypatch.setattr(everything, "PATIENCE", everything.TTL)  # enough for a renewal
+        return actor
 
-    # Every component drained within the shared timeout.
-    report = system.report
-    assert report is not None
-    assert report.elapsed < SHUTDOWN_TIMEOUT
-    assert [(node.name, node.outcome) for node in report.children] == [
-        (name, "drained") for name in reversed(COMPONENTS)
+    monkeypatch.setattr(everything, "TubeSettings", lambda directory: TubeSettings())
+    monkeypatch.setattr(everything, "COMPONENTS", {"lease keepalive": "LeaseKeepalive"})
+    monkeypatch.setattr(everything, "crash_and_recover", then_be_impatient)
+    with pytest.raises((AssertionError, ExceptionGroup)) as caught:
+        async with open_runtime(RuntimeConfig(signals=False)) as context:
+            await everything.open_shop(context, 0, None, tmp_path)
+    assert "These orders were lost" in str(leaves(caught.value))
+    assert re.search(r" on disk, [1-9]\d* lost", capsys.readouterr().out)
+
+
+@pytest.mark.system
+async def test_shutdown_under_load_leaves_each_order_on_disk_or_queued(tmp_path, monkeypatch) -> None:
+    shops, payloads, record = [], MemoryPayloads(), everything.Shop.record
+
+    async def record_slowly(shop, message):  # slower than the intake, so that the channel has a backlog
+        shops.append(shop)
+        await trio.sleep(0.5)
+        await record(shop, message)
+
+    monkeypatch.setattr(everything.Shop, "record", record_slowly)
+    monkeypatch.setattr(everything, "MemoryPayloads", lambda: payloads)
+    async with open_runtime(RuntimeConfig(signals=False)) as context:
+        await everything.open_shop(context, 0, None, tmp_path)
+    shop = shops[0]
+    assert shop.system.report.is_healthy()
+
+    async with open_test_system() as system:
+        server = await system.spawn(lambda: TubeServer(TubeSettings(directory=tmp_path / "tubes")))
+        ours, theirs = memory_stream_pair()
+        await server.ask(Connect(theirs))
+        async with TubeClient(ours) as tubes:
+            await tubes.kick(10_000)
+            stats = await tubes.stats()
+            in_tube = {int((await tubes.reserve(timeout=5)).body) for _ in range(stats["current-jobs-ready"])}
+    in_channel = set()
+    missing = set(range(1, shop.accepted + 1)) - in_tube
+    recorded = everything.Done.from_json(read_envelope(LocalFiles(), tmp_path / "done")[1])
+    missing = {order for order in missing if order not in recorded}
+    async with open_channels(shop.store, payload=payloads) as client, client.consumer("orders") as orders:
+        with trio.fail_after(TIMEOUT):
+            while missing - in_channel:
+                message = await orders.get()
+                in_channel.add(message.decode(int))
+                await message.ack()
+    assert in_tube or in_channel, "expected a backlog at shutdown"
+    assert len(recorded) == len(shop.done)
+
+
+@pytest.mark.system
+@pytest.mark.parametrize("recoveries", [0, 2, 3])
+def test_sigint_during_the_crashes_ends_healthy(recoveries) -> None:
+    with Child("-m", "examples.everything", "--seconds", "1000") as process:
+        for _ in range(1 + recoveries):
+            process.read_line()
+        process.signal(signal.SIGINT)
+        status, output, errors = process.finish()
+    assert (status, errors) == (0, "")
+    assert "shutdown of shop: healthy" in output
+
+
+def test_dashboard_shows_the_actors_until_sigint() -> None:
+    with Child("-m", "examples.everything", "--dashboard") as process:
+        assert "the shop is open" in process.read_line()
+        port = int(process.read_line().removeprefix("the dashboard is at http://127.0.0.1:"))
+        assert "lease keepalive crashed and recovered" in process.read_line()
+        connection = HTTPConnection("127.0.0.1", port, timeout=TIMEOUT)
+        connection.request("GET", "/actor.json?path=/shop/keepalive")
+        actor = json.load(connection.getresponse())
+        connection.close()
+        assert "InjectedCrash" in str(actor)
+        process.signal(signal.SIGINT)
+        status, output, errors = process.finish()
+    assert (status, errors) == (0, "")
+    assert sorted(re.findall(r"── ([\w ]+)  drained, ", output)) == [
+        "dashboard",
+        "kv consuming",
+        "kv producing",
+        "shop",
     ]
-
-    # Every accepted job was deleted exactly once or is still stored.
-    history = shop.history
-    kept = run_virtual(lambda: kept_jobs(tmp_path, max(history.put) + 10))
-    assert set(history.deleted.values()) == {1}
-    assert not kept.keys() & history.deleted.keys()
-    assert history.put.keys() - kept.keys() <= history.asked
-    assert len(history.asked - history.deleted.keys()) <= 6  # each crash can lose one reply
-    assert len(kept) > 20, "expected a backlog at shutdown"
-
-    # Every accepted order is recorded as completed or is still in a tube.
-    done = run_virtual(lambda: recorded_orders(tmp_path))
-    assert len(done) == shop.done
-    assert [order for order in range(1, shop.taken + 1) if order not in done and order not in kept.values()] == []
 
 
 # ---------------------------------------------------------------- server restarts

@@ -8,11 +8,19 @@ from pathlib import Path
 
 import pytest
 
+from tests._subprocess import ROOT
 from tests.examples.programs import many_files, plain_count, python
 from tests.leases._etcd import require_etcd
 from tests.leases.payload._redis import require_redis
 
 REPORT = re.compile(r"^shutdown of (\w+): (healthy|NOT HEALTHY), (\w+) in [\d.]+ s", re.MULTILINE)
+
+
+def test_readme_has_a_command_and_a_drawing_for_each_example() -> None:
+    folder = ROOT / "examples"
+    pattern = r"^## \[(\w+)\]\(\1\.py\)\n[^#]*?`python -m examples\.\1`[^#]*?^```text$"
+    drawn = re.findall(pattern, (folder / "README.md").read_text(), re.MULTILINE)
+    assert sorted(drawn) == sorted(path.stem for path in folder.glob("[!_]*.py"))
 
 
 def test_hello_greets_and_ends_healthy() -> None:
