@@ -90,7 +90,7 @@ class ActorContext(Spawner, Generic[M_contra]):
         """A `ServiceContext` for tasks and components that belong to the current incarnation.
 
         They are asked to stop when the message loop exits, and cancelled if the actor fails. Raises `ActorStopped` or
-        `SystemStopped` if the actor or the system is stopping.
+        `SystemStopped` after that.
         """
         return ServiceContext(self.children_().group(), self.system.service.runtime)
 

@@ -6,11 +6,10 @@ from threading import get_ident
 from typing import TYPE_CHECKING, final
 
 from actors._errors import ActorStopped, NameInvalid, NameTaken, SystemStopped, WrongThread
-from lifecycle import GroupClosed, GroupPoisoned
+from lifecycle import GroupClosed, GroupPoisoned, TaskGroup
 
 if TYPE_CHECKING:
     from actors._supervision._supervisor import Supervisor
-    from lifecycle import TaskGroup
 
     from ._cell import Cell
     from ._system import System
@@ -99,7 +98,11 @@ class ChildNamespace:
             else:
                 if cell.exit is not None or cell.state in ("restarting", "stopping"):
                     raise ActorStopped(cell.path, cell.exit)
-                if self.task_group is None:
+                if self.task_group is None and cell.group.state == "closed" and cell.ending != "kill":
+                    # The actor still processes messages, and closes this group itself when it has finished.
+                    self.task_group = TaskGroup(cell.name, cell.group, cell.group.tree, cell)
+                    self.task_group.stop_requested = False
+                elif self.task_group is None:
                     self.task_group = cell.group.child(cell.name, owner=cell)
                 group = self.task_group
                 group.check_open()

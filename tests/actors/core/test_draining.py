@@ -6,7 +6,18 @@ import trio
 
 from actors import Child, Exit, System, one_for_all
 from tests.actors._systems import Crash, Doer, supervised
-from tests.actors._trees import Member, calls, crash, raises, settled, sleeps, small_system, until_ended, virtual
+from tests.actors._trees import (
+    Member,
+    calls,
+    crash,
+    raises,
+    settled,
+    sleeps,
+    small_system,
+    spawns,
+    until_ended,
+    virtual,
+)
 
 
 async def test_drain_continues_after_an_abandoned_ask(actor_system: System) -> None:
@@ -82,3 +93,20 @@ async def test_a_drain_that_crashes_too_often_has_failed() -> None:
         await settled()
         assert (await ref.drain()).failed
     assert system.report.is_healthy()  # the supervisor handled the failure
+
+
+@virtual
+async def test_a_draining_actor_can_start_its_first_task_and_child() -> None:
+    journal: list[str] = []
+
+    async def work() -> None:
+        await trio.sleep(0.5)
+        journal.append("worked")
+
+    async with small_system() as system:
+        ref = await system.spawn(Doer)
+        for message in sleeps(1), calls(lambda actor: actor.context.start_soon(work)), sleeps(1):
+            ref.tell(message)
+        ref.tell(spawns(Member, journal, name="child"))
+    assert journal == ["worked", "started child", "drained child"]
+    assert system.report.is_healthy()
