@@ -234,16 +234,18 @@ class SupervisionPolicy:
             self._group.since = now
 
     def ended(
-        self, key: str, failure: Exception | None, now: float, *, resumable: bool = True, alone: bool = False
-    ) -> Decision:
+        self, key: str, failure: Exception | None, now: float, *, resumable: bool = True, alone: bool = False,
+        directive: Directive | None = None,
+    ) -> Decision:  # fmt: skip
         """Return the decision for a child that exited with `failure`, or normally if that is None.
 
         "resume" becomes a restart after a failed start or if `resumable` is false. With `alone`, the child restarts
-        without its siblings and backs off only after a failed start; this still counts toward the limit.
+        without its siblings and backs off only after a failed start; this still counts toward the limit. `directive`
+        overrides that of the strategy.
         """
         self.expire(now)
         child = self._children[key]
-        directive = "restart" if failure is None else self.strategy.directive(failure)
+        directive = directive or ("restart" if failure is None else self.strategy.directive(failure))
         if failure is not None and directive == "escalate":
             return Escalate(failure)
         finished = failure is None and child.restart == "transient"

@@ -11,6 +11,8 @@ Invariants:
 - A restart of the supervisor itself is a group restart of its children: the old instance halts them, and the new one
   adopts and starts them. Only a child that exceeded the restart limit is replaced, so that a mailbox full of messages
   that crash it cannot fail every supervisor above.
+- A child whose failure is escalated stays down, and restarts or resumes with its supervisor. A supervisor that has
+  exceeded its restart limit cannot resume, because only a restart replaces the child.
 - A shutdown stops independent children together, and then the others in reverse start order. A child that exceeds its
   share of the deadline keeps running while the next one is stopped.
 
@@ -75,7 +77,7 @@ if TYPE_CHECKING:
     from lifecycle import StopMode, TaskHandle
 
     from ._child import AnyChild
-    from ._policy import Decision, RestartKind, Strategy
+    from ._policy import Decision, Directive, RestartKind, Strategy
 
 EXPIRY_SLACK = 0.001
 """Seconds added to the end of the restart window, so that rounding cannot make the expiry timer fire early."""
@@ -153,9 +155,11 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         # In a group restart: the children still to be started, with the cause, and the one that failed to start.
         self._pending_starts: OrderedDict[Cell, Exception] = OrderedDict()
         self._failed_start: Cell | None = None
-        # In a restart of the supervisor: when its children must be down, and the one whose failure it escalated.
+        # After a failure of the supervisor: the children that wait for the decision above, and whether one was removed.
+        self._escalated: set[Cell] = set()
+        self._has_given_up = False
+        # In a restart of the supervisor: when its children must be down.
         self._halt_by = inf
-        self._escalated: Cell | None = None
         # During shutdown: the scope of the wait for the current child.
         self._child_wait: trio.CancelScope | None = None
 
@@ -215,9 +219,10 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         for cell in cells:
             self._unschedule(cell)
         if own.ending is None:
-            self._escalated = None
+            self._escalated.clear()
             kept = {_key(cell) for cell in cells if self._children[cell].restart != "temporary"}
             with trio.CancelScope() as own.scope:
+                await self._terminate([cell for cell in cells if self._is_independent(cell) and _key(cell) not in kept])
                 await self._halt(cells, kept, cause if isinstance(cause, Exception) else ChildEnded(own.name))
             own.scope = None
 
@@ -268,14 +273,18 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
             failure = combine_failures(cell.failures) if cell.failures else ChildEnded(cell.name)
             raise failure if isinstance(failure, StartFailed) else StartFailed(cell.path, failure)
 
-    def may_restart(self, cell: Cell, failure: Exception) -> bool:
-        """Return whether this supervisor or one above it may answer the child's `failure` with a restart."""
-        own, directive = self.context.cell_, self.strategy.directive(failure)
-        if self.restart_of(cell) in (None, "temporary"):
-            return False
-        if directive == "escalate":
-            return own.supervisor is not None and own.supervisor.may_restart(own, failure)
-        return directive == "restart"
+    @staticmethod
+    def _final_directive(cell: Cell, failure: Exception) -> Directive:
+        """Return the directive of the nearest supervisor above `cell` that does not escalate `failure`."""
+        while (supervisor := cell.supervisor) is not None and supervisor.restart_of(cell) not in (None, "temporary"):
+            if (directive := supervisor.strategy.directive(failure)) != "escalate":
+                return directive
+            cell = supervisor.context.cell_
+        return "stop"
+
+    @staticmethod
+    def _can_resume(cell: Cell) -> bool:
+        return cell.body.can_resume(cell) and (cell.as_supervisor is None or not cell.as_supervisor._has_given_up)
 
     # -- callbacks that run in the children's tasks
 
@@ -296,6 +305,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         if self._failed_start is cell:
             self._failed_start = None
         self._declared.pop(cell, None)
+        self._escalated.discard(cell)
         spec = self._children.pop(cell, None)
         if spec is not None and _key(cell) in self._policy:
             self._policy.remove(_key(cell))
@@ -304,21 +314,18 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
 
     def may_resume(self, cell: Cell, exit_: Exit) -> bool:
         """Return whether the decision for this exit can be "resume", in which case the child keeps its own children."""
-        spec = self._children.get(cell)
-        failure = exit_.cause
+        cause = exit_.cause
         return (
-            spec is not None
-            and spec.restart != "temporary"
-            and isinstance(failure, Exception)
-            and self.strategy.directive(failure) == "resume"
-            and cell.body.can_resume(cell)
+            isinstance(cause, Exception) and self._final_directive(cell, cause) == "resume" and self._can_resume(cell)
         )
 
     def while_draining(self, cell: Cell, exit_: Exit) -> SupervisorDecision:
         """Decide about a child that went down during a drain. It restarts alone, within the restart limit."""
         if cell not in self._children or _key(cell) not in self._policy:
             return "end"
-        match self._consult_policy(cell, exit_, alone=True):
+        # No supervisor takes messages now, so an escalated failure gets here what it would have got above.
+        directive = self._final_directive(cell, exit_.cause) if isinstance(exit_.cause, Exception) else None
+        match self._consult_policy(cell, exit_, None if directive == "stop" else directive, alone=True):
             case Restart(delay=delay):
                 restart_at = trio.current_time() + delay
                 # If the backoff does not fit, an immediate retry is the last chance for the mailbox.
@@ -348,10 +355,11 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
 
     # -- decisions
 
-    def _consult_policy(self, cell: Cell, exit_: Exit, *, alone: bool = False) -> Decision:
+    def _consult_policy(self, cell: Cell, exit_: Exit, directive: Directive | None, *, alone: bool = False) -> Decision:
         failure = exit_.cause if isinstance(exit_.cause, Exception) else None
-        resumable = cell.body.can_resume(cell)
-        decision = self._policy.ended(_key(cell), failure, trio.current_time(), resumable=resumable, alone=alone)
+        decision = self._policy.ended(
+            _key(cell), failure, trio.current_time(), resumable=self._can_resume(cell), alone=alone, directive=directive
+        )
         self._schedule_expiry()
         return decision
 
@@ -374,13 +382,17 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
     async def on_child_down(self, msg: ChildDown) -> None:
         """Decide how to handle a child's exit, and execute the decision."""
         cell = msg.cell
-        # The message is stale if the child has since terminated or restarted with its siblings.
+        # The message is stale if the child has since terminated, or was halted or restarted with its siblings.
         if cell in self._children and cell.generation == msg.generation and cell.awaits_decision:
-            await self._decide(cell, msg.exit)
+            if cell in self._escalated:  # This instance still runs, so the decision above was to resume.
+                self._escalated.remove(cell)
+                await self._decide(cell, msg.exit, "resume")
+            elif cell.supervision != "decided":
+                await self._decide(cell, msg.exit)
         await self._start_pending()
 
-    async def _decide(self, cell: Cell, exit_: Exit) -> None:
-        decision = self._consult_policy(cell, exit_)
+    async def _decide(self, cell: Cell, exit_: Exit, directive: Directive | None = None) -> None:
+        decision = self._consult_policy(cell, exit_, directive)
         cell.supervision = "decided"
         cause = exit_.cause if isinstance(exit_.cause, Exception) else ChildEnded(cell.name)
         match decision:
@@ -398,13 +410,15 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
             case RemoveChild():
                 decide(cell, "forget")
             case Escalate():
-                if self.may_restart(cell, decision.cause):
-                    self._escalated = cell
-                else:
+                if self._final_directive(cell, decision.cause) == "stop":
                     decide(cell, "forget")
+                else:
+                    self._escalated.add(cell)
+                    self.child_down(cell, exit_)
                 raise decision.cause
             case GiveUp(causes=causes):
                 decide(cell, "forget")
+                self._has_given_up = True
                 strategy = self.strategy
                 raise RestartLimitExceeded.flat(
                     self.context.path, strategy.max_restarts, strategy.within, causes
@@ -471,17 +485,24 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         """Halt these children one at a time. Terminate those not in `restarted`, which are temporary."""
         for cell in cells:
             self._unschedule(cell)
-            if cell.is_draining:
-                continue  # halting it would lose its mailbox
-            if _key(cell) in restarted:
+            self._escalated.discard(cell)
+            if _key(cell) not in restarted:
+                await self._terminate([cell])
+            elif not cell.is_draining:  # halting it would lose its mailbox
                 await self._halt_child(cell, cause)
-            else:
-                cell.end("stop")
-                now = trio.current_time()
-                with trio.move_on_at(min(self._halt_by, now + self._stop_timeout(cell, 1, now))):
-                    await cell.wait_ended()
-                cell.end("kill")
+
+    async def _terminate(self, cells: list[Cell]) -> None:
+        """Stop these children together, and kill each at its timeout. Those that are draining may finish."""
+        now = trio.current_time()
+        timeouts = {cell: self._stop_timeout(cell, 1, now) for cell in cells if not cell.is_draining}
+        for cell in timeouts:
+            cell.end("stop")
+        for cell in sorted(timeouts, key=timeouts.__getitem__):
+            with trio.move_on_at(min(self._halt_by, now + timeouts[cell])):
                 await cell.wait_ended()
+            cell.end("kill")
+        for cell in timeouts:
+            await cell.wait_ended()
 
     async def _halt_child(self, cell: Cell, cause: Exception) -> None:
         halt(cell, cause)
@@ -536,8 +557,9 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
 
     async def end_children_(self, mode: StopMode) -> None:
         """Stop the children in the order of `_stop_order`, unless `mode` is kill. The caller kills what is left."""
-        if self._escalated is not None and mode != "drain":
-            decide(self._escalated, "forget")
+        if mode != "drain":
+            for cell in self._escalated:
+                decide(cell, "forget")
         if mode == "kill":
             return
         stopping: list[Cell] = []
@@ -558,21 +580,22 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
             for cell in stopping:
                 await self._wait_child_stopped(cell, inf, stopping)  # the work deadline cancels them
         elif self._mode == "drain":
-            for cell in stopping:  # those still running are killed next
-                if cell.exit is None and (unprocessed := cell.backlog() + (cell.current is not None)):
+            for cell in stopping:  # Those still running are killed next. The list grows by their descendants.
+                if cell.as_supervisor is not None:
+                    stopping += cell.as_supervisor._children
+                elif cell.exit is None and (unprocessed := cell.backlog() + (cell.current is not None)):
                     drain_failed(cell, unprocessed)
 
     def _stop_order(self) -> list[list[Cell]]:
         """Return the children in groups that stop together: the independent ones, then each other one in reverse."""
-        is_one_for_one = self.strategy.kind == "one_for_one"
-        independent: list[Cell] = []
-        steps: list[list[Cell]] = []
-        for cell, spec in reversed(self._children.items()):
-            if spec.is_pool_member_ or (is_one_for_one and spec.restart == "temporary" and cell not in self._declared):
-                independent.append(cell)
-            else:
-                steps.append([cell])
+        independent = [cell for cell in reversed(self._children) if self._is_independent(cell)]
+        steps = [[cell] for cell in reversed(self._children) if not self._is_independent(cell)]
         return [independent, *steps] if independent else steps
+
+    def _is_independent(self, cell: Cell) -> bool:
+        spec = self._children[cell]
+        is_added_temporary = spec.restart == "temporary" and cell not in self._declared
+        return spec.is_pool_member_ or (is_added_temporary and self.strategy.kind == "one_for_one")
 
     def _child_deadline(self, cell: Cell, remaining: int) -> float:
         """Return when to move on to the next child. A draining child's share of the time starts after its backoff."""
@@ -605,7 +628,10 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         if spec is not None and spec.shutdown is not None:
             return spec.shutdown
         work = self.context.cell_.group.deadline.work
-        return (work - start) / remaining if work < inf else DEFAULT_SHUTDOWN_TIMEOUT
+        if work < inf:
+            return (work - start) / remaining
+        # Each child of a nested supervisor has its own timeout, which one for all of them would cut short.
+        return inf if cell.as_supervisor is not None and cell.is_ready else DEFAULT_SHUTDOWN_TIMEOUT
 
 
 async def _wait_until_up(cell: Cell) -> None:

@@ -6,7 +6,8 @@ import pytest
 import trio
 
 from actors import Backoff, Child, InvalidStrategy, Supervisor, one_for_all, one_for_one, open_system
-from tests.actors._systems import Ask, AskSlowly, Break, Crash, Note, Recorder
+from tests.actors._systems import Ask, AskSlowly, Break, Crash, Doer, Note, Recorder
+from tests.actors._trees import Member, calls, crash, raises, sleeps
 
 
 def nested(depth, *children, strategy=None):
@@ -121,3 +122,77 @@ async def test_crash_log_of_a_supervisor_names_no_internal_message(system, caplo
     await trio.sleep(1)
     crashes = [message.partition("crashed: ")[2] for message in caplog.messages if "crashed" in message]
     assert crashes == ["Crash(0) (while handling Break)", "Crash(0)"]
+
+
+@pytest.mark.parametrize("depth", [1, 3])
+async def test_escalated_failure_that_is_resumed_above_resumes_the_child(system, depth):
+    child = Child(Member, [], name="a")
+    for _ in range(depth):
+        child = nested(1, child, strategy=one_for_one(on={Crash: "escalate"}))
+    await system.supervise(one_for_one(on={Crash: "resume"}), child)
+    ref = system.find("/a", Member)
+    timer = await ref.ask(calls(lambda actor: actor.context.send_after(10, calls(id))))
+    for _ in range(2):
+        ref.tell(raises())
+    assert await ref.ask(calls(lambda _: (ref.generation, timer.active)), timeout=1) == (1, True)
+
+
+async def test_supervisor_past_its_limit_is_restarted_instead_of_resumed(system):
+    inner = nested(1, Child(Doer, name="a"), Child(Doer, name="b"), strategy=one_for_one(max_restarts=0))
+    await system.supervise(one_for_one(on={Exception: "resume"}), inner)
+    a, b = system.find("/a", Doer), system.find("/b", Doer)
+    a.tell(raises())
+    assert (await a.wait_stopped()).failed
+    await trio.sleep(1)
+    assert system.find("/a", Doer).alive
+    assert b.generation == 2
+
+
+@pytest.mark.parametrize(("directive", "generation"), [("restart", 2), ("resume", 1)])
+async def test_failure_that_is_escalated_in_a_drain_keeps_the_mailbox(autojump_clock, directive, generation):
+    log = []
+    async with open_system() as system:
+        inner = nested(1, Child(Recorder, log, name="a"), strategy=one_for_one(on={Crash: "escalate"}))
+        await system.supervise(one_for_one(on={Crash: directive}), inner)
+        ref = system.find("/a", Recorder)
+        for message in AskSlowly(1), Break(2), Note(3):
+            ref.tell(message)
+    assert (log, ref.generation) == ([1, -1, 2, 3], generation)
+    assert system.report.is_healthy()
+
+
+@pytest.mark.parametrize("mode", ["stop", "drain"])
+async def test_each_child_of_a_nested_supervisor_gets_its_own_time_to_stop(system, mode):
+    journal = []
+    children = [Child(Member, journal, 3, name=name) for name in "abc"]
+    supervision = await system.supervise(one_for_one(), nested(2, *children))
+    exit_ = await getattr(supervision.ref, mode)()
+    assert journal[3:] == [f"{exit_.kind} {name}" for name in "cba"]
+
+
+async def test_drain_reports_the_messages_below_a_supervisor_that_timed_out(autojump_clock, caplog):
+    async with open_system() as system:
+        inner = Child(Supervisor, one_for_one(), Child(Doer, name="a"), shutdown=1)
+        supervision = await system.supervise(one_for_one(), inner)
+        for _ in range(2):
+            system.find("/a", Doer).tell(sleeps(2))
+        await supervision.ref.drain()
+    assert "/a did not finish draining (unprocessed messages: 2)" in caplog.text
+    assert not system.report.is_healthy()
+
+
+async def test_restart_stops_added_temporary_children_together_and_keeps_the_others(system):
+    journal, supervisors = [], []
+
+    def make():
+        supervisors.append(Supervisor(one_for_one()))
+        return supervisors[-1]
+
+    await system.supervise(one_for_all(), Child(Doer, name="first"), Child(make, name="connections"))
+    kept = await supervisors[0].start_child(Child(Doer))
+    for name in "abc":
+        await supervisors[0].start_child(Child(Member, journal, 1, name=name, restart="temporary"))
+    await crash(system.find("/first", Doer))
+    await trio.sleep(1.5)
+    assert sorted(journal[3:]) == ["stopped a", "stopped b", "stopped c"]
+    assert kept.generation == 2

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import trio
 
-from actors import Actor, Child, handles, one_for_all
+from actors import Actor, Backoff, Child, handles, one_for_all
+from tests.actors._trees import Member, raises
 
 
 async def test_crash_during_a_group_restart_is_not_taken_for_an_earlier_crash(actor_system):
@@ -36,3 +37,13 @@ async def test_crash_during_a_group_restart_is_not_taken_for_an_earlier_crash(ac
     a.tell("a, after its restart")
     await trio.sleep(20)
     assert causes == ["b", "a, after its restart"]
+
+
+async def test_simultaneous_crashes_count_as_one_restart_despite_a_backoff(actor_system):
+    journal = []
+    strategy = one_for_all(max_restarts=1, backoff=Backoff(1))
+    supervision = await actor_system.supervise(strategy, *(Child(Member, journal, name=name) for name in "ab"))
+    for ref in supervision.children():
+        ref.tell(raises())
+    await trio.sleep(1.5)
+    assert journal[4:] == ["started a", "started b"]

@@ -27,7 +27,7 @@ from actors import (
 )
 from actors.testing import run_virtual
 from tests._scale import scaled
-from tests.actors._systems import Ask, Crash, Doer, Recorder, cell_of, outcome_of, supervised
+from tests.actors._systems import Ask, AskSlowly, Crash, Doer, Recorder, cell_of, outcome_of, supervised
 from tests.actors._trees import (
     Member,
     calls,
@@ -407,3 +407,49 @@ async def test_a_supervision_looks_up_its_children(actor_system: System) -> None
         supervision.child("a", Member)
     with pytest.raises(ActorStopped):
         await supervision.start(Child(Doer))
+
+
+@pytest.mark.parametrize(("mode", "seconds"), [("stop", 5), ("kill", 0)])
+async def test_a_restart_that_hangs_does_not_keep_its_supervisor_from_stopping(actor_system, mode, seconds):
+    class Hangs(Doer):
+        async def started(self):
+            if self.context.ref.generation > 1:
+                await trio.sleep_forever()
+
+    supervision = await actor_system.supervise(one_for_all(), Child(Hangs), Child(Doer))
+    refs, start = supervision.children(), trio.current_time()
+    await crash(refs[0])
+    await getattr(supervision.ref, mode)()
+    assert trio.current_time() - start == seconds
+    assert not any(ref.alive for ref in refs)
+
+
+async def test_failed_restart_leaves_no_child_or_tick_to_the_next_one(actor_system):
+    journal = []
+
+    class Parent(Doer):
+        async def started(self):
+            generation = self.context.ref.generation
+            await self.context.spawn(Member, journal, name="child")
+            self.context.send_after(0.5, calls(lambda _: journal.append(f"tick {generation}")))
+            if generation == 2:
+                await trio.sleep(1)
+                raise Crash
+
+    await crash(await supervised(actor_system, Parent))
+    await settled(2)
+    assert journal == [*["started child", "killed child"] * 2, "started child", "tick 3"]
+
+
+async def test_restart_keeps_what_an_actor_told_itself_and_cancels_the_asks_of_its_tasks(actor_system):
+    log = []
+    ref, other = await supervised(actor_system, Doer), await actor_system.spawn(Recorder, log)
+
+    async def fetch():
+        ref.tell(calls(lambda _: log.append(f"told to generation {ref.generation}")))
+        log.append(await other.ask(AskSlowly(7, seconds=2)))
+
+    for message in calls(lambda actor: actor.context.start_soon(fetch)), sleeps(1), raises():
+        ref.tell(message)
+    await settled(5)
+    assert log == [7, "told to generation 2"]
