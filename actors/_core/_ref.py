@@ -34,7 +34,7 @@ from __future__ import annotations
 from datetime import timedelta
 from math import inf
 from threading import get_ident
-from typing import TYPE_CHECKING, Any, Generic, Never, TypeAlias, TypeVar, cast
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, Never, TypeAlias, TypeVar, cast
 
 from trio.lowlevel import checkpoint, checkpoint_if_cancelled, current_task, reschedule
 
@@ -82,6 +82,9 @@ class Ref(Generic[M_contra]):
     """
 
     __slots__ = ("__weakref__", "mailbox_")
+
+    is_reference_: ClassVar[bool] = True
+    """Makes `transport.wire` send a ref by address, and refuse to store it."""
 
     def __init__(self, box: MessageQueue, /) -> None:
         self.mailbox_: MessageQueue = box

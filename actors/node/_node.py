@@ -146,8 +146,8 @@ class Node:
     def export(self, ref: AnyRef, name: str, *, takes: Iterable[type[object]] | None = None) -> None:
         """Let peers find the actor under `name` until it stops.
 
-        `takes` restricts the message classes that peers may send. By default, they may send any that the actor accepts.
-        Raises `NameExported` if the name is in use.
+        `takes` restricts the message classes that peers may send, also through a ref that they receive in a message. By
+        default, they may send any that the actor accepts. Raises `NameExported` if the name is in use.
         """
         body = ref.mailbox_.cell.body
         self._types.learn(body.factory, body.implementation)
@@ -228,7 +228,8 @@ class Node:
         """
         spec = self._local.allow(body)
         session = await self._session(at)
-        asked = Spawn(spec.name, name, spec.pack(spawn_arguments(body, args), self.messages), import_path(spec.body))
+        arguments = spec.pack(spawn_arguments(body, args), self.messages, session.refs_sent)
+        asked = Spawn(spec.name, name, arguments, import_path(spec.body))
         return await session.control.ask(Operation.SPAWN, asked, f"//{at}/{name or spec.body.__name__}")
 
     @overload

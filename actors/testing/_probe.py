@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from datetime import timedelta
+from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, Never, TypeVar, cast, final, overload
 
 import attrs
@@ -247,7 +248,9 @@ async def open_probe(
     The probe refuses other messages, and stops with its parent. This is a checkpoint.
     """
     probe: Probe[Any] = Probe(takes)
-    await system.spawn(_probe, probe, name=name, mailbox=mailbox)
+    body = partial(_probe)
+    vars(body)["takes_"] = takes  # For a node that exports the probe or sends its ref.
+    await system.spawn(body, probe, name=name, mailbox=mailbox)
     return probe
 
 

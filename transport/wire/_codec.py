@@ -38,16 +38,21 @@ class TypeCodec(Struct, frozen=True):
     """Whether `pack` can replace `write` as a fast path."""
     unpack: Callable[[bytes], Any] | None = None
     """A fast path for `read`, if msgspec can decode the type directly."""
+    has_references: bool = False
+    """Whether a value may contain a ref, so that the functions must run in `call_with`."""
 
 
-def build_codec(name: str, kind: Kind, untagged: UntaggedResolver, *, for_storage: bool = False) -> TypeCodec:
+def build_codec(
+    name: str, kind: Kind, untagged: UntaggedResolver, *, for_storage: bool = False, allows_references: bool = False
+) -> TypeCodec:
     """Build the codec for `kind`. Raises `UnsupportedType`.
 
     With `for_storage`, bytes stay in the fields, and a value is written as it would be after loading, with sorted sets.
     """
     try:
         # Hooks are not shared, so a codec never depends on what was registered, or rejected, before it.
-        return _build_codec(name, kind, Hooks(untagged, for_storage=for_storage), not for_storage)
+        hooks = Hooks(untagged, for_storage=for_storage, allows_references=allows_references)
+        return _build_codec(name, kind, hooks, not for_storage)
     except UnsupportedType:
         raise
     except Exception as error:
@@ -69,7 +74,8 @@ def _build_codec(name: str, kind: Kind, hooks: Hooks, has_body: bool) -> TypeCod
     if checker.has_init_logic:
         write, packs = _with_trial_decode(write, read, normalizes=not has_body), False
     unpack = msgspec.msgpack.Decoder(kind).decode if unpacks and not bodies else None
-    return TypeCodec(name, write, read, checker.check, checker, untag, packs and not bodies, unpack)
+    has_references = hooks.encoding.has_references
+    return TypeCodec(name, write, read, checker.check, checker, untag, packs and not bodies, unpack, has_references)
 
 
 def _with_trial_decode(write: Write, read: Read, *, normalizes: bool) -> Write:

@@ -1,8 +1,9 @@
-"""The process-wide registry of the types that an application serializes with its own hooks."""
+"""The types that are serialized with hooks: those that an application registers, and actor refs."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, final
+from contextvars import ContextVar
+from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar, final
 
 import msgspec
 
@@ -15,8 +16,14 @@ TYPE_KEY: Final = "__type__"
 VALUE_KEY: Final = "value"
 """The keys of a tagged value, which is used where the declared type does not identify the class."""
 
+NOT_STORABLE: Final = (
+    "a Ref is valid only while its actor runs, so it cannot be stored; store an export name or an entity key instead, "
+    "and look the actor up when it is needed"
+)
 
-@final
+T = TypeVar("T")
+
+
 class CustomType:
     """A registered class. Its methods raise `ValueError`, which names the hook that failed."""
 
@@ -29,8 +36,8 @@ class CustomType:
         self._unstructure = unstructure
         self._structure = structure
 
-    def unstructure(self, value: object) -> Any:
-        """Convert an instance to `as_type`."""
+    def unstructure(self, value: object, kind: Any = None) -> Any:
+        """Convert an instance to `as_type`. `kind` is its declared type, if that is known."""
         try:
             return self._unstructure(value)
         except Exception as error:
@@ -60,14 +67,70 @@ class CustomType:
         return f"the {hook} hook of {self.cls.__name__} raised {type(error).__name__}: {error}"
 
 
+class References(Protocol):
+    """The converter of the refs in one direction of a connection. Its methods raise `ValueError`."""
+
+    def write(self, ref: Any, kind: Any) -> str:
+        """Return the address of `ref`. `kind` is its declared type, or None if that is unknown."""
+        ...
+
+    def read(self, address: str, kind: Any) -> Any:
+        """Return the ref that `write` has converted to `address`."""
+        ...
+
+
+_references: Final[ContextVar[References | None]] = ContextVar("tenure_references", default=None)
+
+
+def call_with(references: References | None, function: Callable[..., T], *args: object) -> T:
+    """Call a codec's `function`, and let `references` convert the refs that it meets."""
+    token = _references.set(references)
+    try:
+        return function(*args)
+    finally:
+        _references.reset(token)
+
+
+@final
+class ReferenceType(CustomType):
+    """A class with `is_reference_`. Its instances have a meaning only between two connected nodes."""
+
+    def __init__(self, cls: type[Any]) -> None:
+        super().__init__(cls, str, self.unstructure, self.structure)
+
+    def unstructure(self, value: object, kind: Any = None) -> Any:
+        return self._converter().write(value, kind)
+
+    def structure(self, data: Any, kind: Any) -> Any:
+        return self._converter().read(data, kind)
+
+    def is_same(self, value: Any, restored: Any) -> bool:
+        return value is restored
+
+    def _converter(self) -> References:
+        if (references := _references.get()) is None:
+            raise ValueError(NOT_STORABLE)
+        return references
+
+
+REFERENCE_TYPES: Final[dict[type[Any], ReferenceType]] = {}
+
+
+def reference_type(cls: type[Any]) -> ReferenceType:
+    """Return the hooks of the class that declares the `is_reference_` of `cls`."""
+    base = next(base for base in cls.__mro__ if "is_reference_" in vars(base))
+    return REFERENCE_TYPES.get(base) or REFERENCE_TYPES.setdefault(base, ReferenceType(base))
+
+
 REGISTERED: Final[dict[type[Any], CustomType]] = {}
 INHERITING: Final[set[type[Any]]] = set()
 """The declared types whose codecs use the hooks of a base class."""
 
 
 def nearest(cls: type[Any]) -> CustomType | None:
-    """Return the registration of `cls` or of its nearest registered base class."""
-    return next((REGISTERED[base] for base in cls.__mro__ if base in REGISTERED), None) if REGISTERED else None
+    """Return the registration of `cls` or of its nearest registered base class. A ref needs none."""
+    custom = next((REGISTERED[base] for base in cls.__mro__ if base in REGISTERED), None) if REGISTERED else None
+    return reference_type(cls) if custom is None and getattr(cls, "is_reference_", None) is True else custom
 
 
 def is_tagged(data: Any) -> bool:

@@ -56,12 +56,14 @@ class Variants:
     def as_codec(self) -> TypeCodec:
         """Return a codec that also covers the variants that are added later."""
         first = next(iter(self.codecs.values()))
-        return TypeCodec(first.name, self._write, self._read, lambda _: None, first.checker, self._untag)
+        return TypeCodec(
+            first.name, self._write, self._read, lambda _: None, first.checker, self._untag, has_references=True
+        )
 
     def _write(self, value: object) -> tuple[bytes, bytes]:
         fitting: list[tuple[bool, str, bytes, bytes]] = []
         errors: list[Exception] = []
-        for label, codec in self.codecs.items():
+        for label, codec in list(self.codecs.items()):  # Writing a ref can add a variant.
             conversions = codec.checker.conversions
             try:
                 codec.check(value)

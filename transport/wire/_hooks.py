@@ -50,10 +50,10 @@ class UnionMismatch(ValueError):
 class Hooks:
     """A cache of writers and readers by type. Its methods raise `UnsupportedType`."""
 
-    def __init__(self, untagged: UntaggedResolver, *, for_storage: bool) -> None:
+    def __init__(self, untagged: UntaggedResolver, *, for_storage: bool, allows_references: bool) -> None:
         self._untagged = untagged
         self._for_storage = for_storage
-        self.encoding = TypeChecker(reading=False)
+        self.encoding = TypeChecker(reading=False, allows_references=allows_references)
         self.decoding = TypeChecker(reading=True)
         self._converter = Converter(detailed_validation=False)
         self._writers: dict[Kind, Writer] = {}
@@ -147,7 +147,7 @@ class Hooks:
         def write(value: Any) -> Any:
             if (member := find(value)) is None:
                 return write_other(value)
-            data = writers[member.custom](member.custom.unstructure(value))
+            data = writers[member.custom](member.custom.unstructure(value, member.kind))
             return {TYPE_KEY: member.cls.__name__, VALUE_KEY: data} if tagged else data
 
         return write

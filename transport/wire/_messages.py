@@ -13,7 +13,7 @@ from transport._framing._frame import LONGEST_NAME
 
 from ._atoms import HEAD, head_of
 from ._codec import TypeCodec, build_codec, pack
-from ._custom import TYPE_KEY
+from ._custom import TYPE_KEY, call_with
 from ._generics import Variants, label_of
 from ._hooks import explain
 from ._type_check import UnsupportedType, class_of, origin_of, unwrap
@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from transport._framing._frame import Buffer
 
     from ._atoms import NamesReceived, NamesSent
+    from ._custom import References
 
 M = TypeVar("M")
 
@@ -35,7 +36,8 @@ class Messages:
 
     A message is an attrs class or a dataclass. Fields may be None, bool, int, float, str, bytes, datetime, date, time,
     timedelta, Decimal, UUID, enums, literals, lists, tuples, sets, frozensets, dicts, nested or generic classes, and
-    unions of these. `register_type` adds other field types. Validators and converters run on received values.
+    unions of these. `register_type` adds other field types, and a node's messages can have `Ref` fields. Validators
+    and converters run on received values.
 
     A Pydantic 2 model can be a message, a reply or a field. Pydantic serializes and validates its fields.
     """
@@ -54,6 +56,9 @@ class Messages:
         self._named: dict[str, TypeCodec] = {}
         self._reply_codecs: dict[type[Any], TypeCodec] = {}
         self._variants: dict[type[Any], tuple[Variants, Variants]] = {}
+        self._with_references: list[tuple[Any, str, object]] = []
+        self.allows_references_ = True
+        """Whether a class may have a `Ref` field. False if the messages are stored."""
 
     def __repr__(self) -> str:
         return f"<Messages, {len(self._named)} classes>"
@@ -95,24 +100,39 @@ class Messages:
             raise ClassUnfit(name, "", "the name is taken, or the class is already registered")
         if not 0 < len(name.encode()) <= LONGEST_NAME:
             raise ClassUnfit(name[:100], "", f"a name must be 1 to {LONGEST_NAME} bytes")
+        has_references = self._build(kind, name, answer)
+        self._untagged.register(kind, answer)
+        if has_references:
+            self._with_references.append((kind, name, answer))
+        return message
+
+    def rebuild_(self) -> None:
+        """Apply a `register_type` of `Ref` to the classes that were added before it."""
+        for added in self._with_references:
+            with suppress(ClassUnfit):
+                self._build(*added)
+
+    def _build(self, kind: Any, name: str, answer: object) -> bool:
+        """Build and store the codecs of a class and its reply. Return whether either may contain a ref."""
+        cls = class_of(kind)
         try:
-            codec = build_codec(name, kind, self._untagged)
+            codec = build_codec(name, kind, self._untagged, allows_references=self.allows_references_)
         except UnsupportedType as unsupported:
             raise ClassUnfit(name, ".".join(unsupported.path), unsupported.problem) from unsupported
         try:
-            answers = build_codec(name, answer, self._untagged)
+            answers = build_codec(name, answer, self._untagged, allows_references=self.allows_references_)
         except UnsupportedType as unsupported:
             raise ClassUnfit(name, ".".join(("(answer)", *unsupported.path)), unsupported.problem) from unsupported
-        self._untagged.register(kind, answer)
+        has_references = codec.has_references or answers.has_references
         if kind is not cls:
             variants, reply_variants = self._variants.setdefault(cls, (Variants(), Variants()))
             variants.codecs[label_of(kind)], reply_variants.codecs[label_of(kind)] = codec, answers
             codec, answers = variants.as_codec(), reply_variants.as_codec()
         self._codecs[cls] = self._named[codec.name] = codec
         self._reply_codecs[cls] = answers
-        return message
+        return has_references
 
-    def write(self, message: object, names: NamesSent) -> tuple[bytes, bytes]:
+    def write(self, message: object, names: NamesSent, references_: References | None = None) -> tuple[bytes, bytes]:
         """Serialize a message to a frame's meta and body, interning its class name.
 
         Raises `ClassNotAdded`, `MessageUnfit`, or an error from announcing the name.
@@ -121,6 +141,8 @@ class Messages:
             codec = self._codecs[message.__class__]
         except KeyError:
             raise ClassNotAdded(message.__class__.__qualname__) from None
+        if codec.has_references and references_ is not None:
+            return call_with(references_, self.write, message, names)
         head = names.heads.get(codec.name) or names.head(codec.name)
         try:
             codec.check(message)
@@ -134,13 +156,15 @@ class Messages:
             raise self._too_long(codec, fields)
         return head + fields, body
 
-    def read(self, meta: bytes, body: Buffer, names: NamesReceived) -> object:
+    def read(self, meta: bytes, body: Buffer, names: NamesReceived, references_: References | None = None) -> object:
         """Deserialize a message. Any invalid input raises `ClassUnknown`, `MessageRefused` or `NameRefused`."""
         try:
             codec = self._named[names.heads[meta[:HEAD]]]
             fields = meta[HEAD:]
         except KeyError:
             codec, fields = self._read_head(meta, names)
+        if codec.has_references and references_ is not None:
+            return call_with(references_, self.read, meta, body, names)
         if len(fields) > self._max_bytes:
             raise self._refused_as_too_long(codec, fields)
         try:
@@ -150,9 +174,13 @@ class Messages:
         except Exception as error:
             return _read_without_tags(codec, fields, body, error)
 
-    def write_answer(self, message: type[object], answer: object) -> tuple[bytes, bytes]:
+    def write_answer(
+        self, message: type[object], answer: object, references_: References | None = None
+    ) -> tuple[bytes, bytes]:
         """Serialize a reply to the request class `message`. Raises `ClassNotAdded` or `MessageUnfit`."""
         codec = self._reply_codecs.get(message) or self._no_answer(message)
+        if codec.has_references and references_ is not None:
+            return call_with(references_, self.write_answer, message, answer)
         try:
             codec.check(answer)
             packed, body = codec.write(answer)
@@ -162,9 +190,13 @@ class Messages:
             raise self._too_long(codec, packed)
         return packed, body
 
-    def read_answer(self, message: type[object], meta: bytes, body: Buffer) -> object:
+    def read_answer(
+        self, message: type[object], meta: bytes, body: Buffer, references_: References | None = None
+    ) -> object:
         """Deserialize a reply to the request class `message`. Raises `ClassNotAdded` or `MessageRefused`."""
         codec = self._reply_codecs.get(message) or self._no_answer(message)
+        if codec.has_references and references_ is not None:
+            return call_with(references_, self.read_answer, message, meta, body)
         if len(meta) > self._max_bytes:
             raise self._refused_as_too_long(codec, meta)
         try:

@@ -18,7 +18,7 @@ import msgspec
 
 from lifecycle._util._annotations import evaluate, expand, is_alias, runtime_class, substitute
 
-from ._custom import INHERITING, REGISTERED, CustomType, nearest
+from ._custom import INHERITING, NOT_STORABLE, CustomType, ReferenceType, nearest
 from ._pydantic import is_model
 
 SCALAR_TYPES: Final = frozenset(
@@ -116,10 +116,10 @@ def has_own_format(cls: type[Any]) -> bool:
 
 def custom_of(kind: Kind) -> CustomType | None:
     """Return the registered hooks that apply to the declared type `kind`, or None."""
-    cls = runtime_class(unwrap(kind)) if REGISTERED else None
+    cls = runtime_class(unwrap(kind))
     if cls is None or (custom := nearest(cls)) is None or has_own_format(cls):
         return None
-    if custom.cls is not cls:
+    if custom.cls is not cls and not isinstance(custom, ReferenceType):
         INHERITING.add(cls)
     return custom
 
@@ -146,6 +146,8 @@ def nested_kinds(kind: Kind) -> list[Kind]:
     """Return the members of a serializable type and the types at any depth of them, except within Pydantic models."""
     kinds = members(kind)
     for one in kinds:  # The list grows during the loop.
+        if isinstance(custom_of(one), ReferenceType):
+            continue  # Its type argument describes other messages.
         for inner in field_kinds(one).values() if class_of(one) else arguments_of(one):
             kinds += [member for member in members(inner) if member not in kinds]
     return kinds
@@ -200,8 +202,11 @@ def _evaluate(name: str, annotation: object, cls: type[object]) -> Kind:
 class TypeChecker:
     """A caching type analyzer for one direction, encoding or decoding."""
 
-    def __init__(self, *, reading: bool) -> None:
+    def __init__(self, *, reading: bool, allows_references: bool = True) -> None:
         self._reading = reading
+        self._allows_references = allows_references
+        self.has_references = False
+        """Whether a value of a checked type may contain a ref."""
         self._simple: dict[Kind, bool] = {}
         self._open: set[Kind] = set()
         """The classes currently being checked, for detecting recursion."""
@@ -219,7 +224,9 @@ class TypeChecker:
         origin, arguments = origin_of(kind), arguments_of(kind)
         if class_of(kind) is not None:
             return self._is_simple_class(kind)
-        if custom_of(kind) is not None:
+        if (custom := custom_of(kind)) is not None:
+            if isinstance(custom, ReferenceType):
+                self._check_reference(kind, custom.cls)
             return False
         if origin in (list, set, frozenset, tuple, dict):
             _check_arguments(kind)
@@ -236,6 +243,13 @@ class TypeChecker:
             _check_by_msgspec(kind)
             return True
         raise UnsupportedType(_unsupported_reason(kind))
+
+    def _check_reference(self, kind: Kind, base: type[Any]) -> None:
+        if not self._allows_references:
+            raise UnsupportedType(NOT_STORABLE)
+        if runtime_class(kind) is not base:
+            raise UnsupportedType(f"{_text(kind)} arrives as a {base.__name__}; declare the field as {base.__name__}")
+        self.has_references = True
 
     def _is_simple_union(self, whole: Kind, kinds: list[Kind]) -> bool:
         if is_tagged_union(kinds):
@@ -264,6 +278,8 @@ class TypeChecker:
         names = [(origin_of(one) or one).__name__ for one in kinds if custom_of(one)]
         if len(set(names)) < len(names):
             raise UnsupportedType("two classes of the union have the same name")
+        for one in filter(custom_of, kinds):
+            self.is_simple(one)
         others = [one for one in kinds if not custom_of(one)]
         if any(origin_of(one) is dict for one in others):
             raise UnsupportedType(f"a dict cannot be distinguished from {names[0]} in a union")
@@ -287,6 +303,7 @@ class TypeChecker:
     def _check_class(self, kind: Kind) -> bool:
         cls = class_of(kind)
         if is_model(cls):
+            self.has_references = True  # Only Pydantic knows its fields.
             return False
         hints = _hints(kind)
         for name, hint in hints.items():

@@ -145,7 +145,7 @@ class ValueChecker:
                 raise InvalidValue(f"expected {expected}, got {type(value).__qualname__}")
             name = member.custom.cls.__name__
             try:
-                checks[member.custom](data := member.custom.unstructure(value))
+                checks[member.custom](data := member.custom.unstructure(value, member.kind))
                 is_same = member.custom.is_same(value, member.read(msgspec.msgpack.encode(data)))
             except InvalidValue as error:
                 raise InvalidValue(f"the unstructure hook of {name} returned an invalid value: {error}") from None

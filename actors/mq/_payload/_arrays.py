@@ -98,6 +98,10 @@ def _flatten_numpy(numpy: Any, value: Any) -> tuple[Layout, memoryview]:
 def _as_numpy(numpy: Any, value: object) -> Any:
     """Convert a tensor to a NumPy array, without copying if it is in CPU memory."""
     name = type(value).__name__
+    if getattr(type(value), "is_reference_", False):
+        from transport.wire._custom import NOT_STORABLE
+
+        raise UnsupportedValue(NOT_STORABLE)
     if not hasattr(value, "__dlpack__"):
         raise UnsupportedValue(f"type {name} is not supported here; convert it, or use a field of a typed message")
     if numpy is None:

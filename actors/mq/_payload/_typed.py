@@ -75,6 +75,7 @@ class _ClassCodec:
         self._cls = cls
         self._invalid = (wire.MessageUnfit, wire.MessageRefused)
         self._messages = wire.Messages(longest=MAX_FIELD_BYTES)
+        self._messages.allows_references_ = False
         try:
             self._messages.add(_Carrier, name=cls.__name__, answer=kind)
         except wire.ClassUnfit as error:

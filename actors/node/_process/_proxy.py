@@ -157,6 +157,7 @@ class ProcessProxy(ProxyActor):
         self._process = process = await ActorProcess.start(cell.name, cell.system, cell.system.within_)
         await nursery.start(self._monitor, process)
         node = process.node
+        node.home_.proxy = cell
         nursery.start_soon(self._cancel_start_on_stop)
         try:
             with self._start_scope:

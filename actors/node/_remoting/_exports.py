@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, final
+from weakref import WeakKeyDictionary, WeakValueDictionary
 
 import attrs
 
@@ -34,15 +36,23 @@ class ExportEntry:
     """The path plus a serial number, which distinguishes successive actors at one path."""
 
     takes: frozenset[type[object]] | None = None
-    """The message classes accepted from peers: None for all, or empty if the actor is known only as a sender."""
+    """The message classes accepted from all peers: None for all, or empty if the actor is known only from messages."""
+
+    is_restricted: bool = False
+    """Whether `takes` comes from an export, and so also limits a peer that has received a ref."""
+
+    @property
+    def is_private(self) -> bool:
+        """Whether the actor is known only from messages, as their sender or in a field."""
+        return self.takes == frozenset() and not self.is_restricted
 
 
 @final
 class ExportTable:
     """The table of local actors that peers can address.
 
-    An actor gets an address when it is exported or first sends a remote message, and keeps it until it stops. Then
-    `ended` is called with the address.
+    An actor gets an address when it is exported, or is first the sender or a field of a remote message. When it stops,
+    `ended` is called with the address, which then stays its name for as long as the cell is referenced.
     """
 
     def __init__(self, node: str, ended: Callable[[str, Cell], object]) -> None:
@@ -52,6 +62,8 @@ class ExportTable:
         self._names: dict[str, ExportEntry] = {}
         self._entries: dict[str, ExportEntry] = {}
         self._addresses: dict[Cell, str] = {}
+        self._stopped: WeakValueDictionary[str, Cell] = WeakValueDictionary()
+        self._stopped_addresses: WeakKeyDictionary[Cell, str] = WeakKeyDictionary()
 
     def __len__(self) -> int:
         return len(self._entries)
@@ -67,7 +79,8 @@ class ExportTable:
         if earlier is not None and earlier.cell is not cell:
             raise NameExported(name, earlier.cell.path)
         if cell.exit is None:
-            self._names[name] = self.open(cell, None if takes is None else frozenset(takes))
+            entry = self._names[name] = self.open(cell, None if takes is None else frozenset(takes))
+            entry.is_restricted = takes is not None
 
     def open(self, cell: Cell, takes: frozenset[type[object]] | None = None) -> ExportEntry:
         """Accept messages for the actor from any peer that knows its address."""
@@ -96,14 +109,38 @@ class ExportTable:
         return self._addresses.get(cell)
 
     def address_of(self, cell: Cell) -> str:
-        """Return the address of a live actor, assigning one if necessary."""
-        address = self._addresses.get(cell)
+        """Return the address of an actor, assigning one if necessary."""
+        address = self._addresses.get(cell) or self._stopped_addresses.get(cell)
         if address is None:
             self._serial += 1
-            address = self._addresses[cell] = f"{cell.path[-MAX_PATH_LENGTH:]}#{self._serial}"
+            address = f"{cell.path[-MAX_PATH_LENGTH:]}#{self._serial}"
+            if cell.exit is not None:
+                self.add_stopped(address, cell)
+                return address
+            self._addresses[cell] = address
             self._entries[address] = ExportEntry(cell, address, frozenset())
             links_of(cell).exit_callbacks.append(self.forget)
         return address
+
+    def stopped(self, address: str) -> Cell | None:
+        """Return the stopped actor that had `address`, or None if it is no longer referenced."""
+        return self._stopped.get(address)
+
+    def stopped_address(self, cell: Cell) -> str | None:
+        """Return the address that a stopped actor had, or None."""
+        return self._stopped_addresses.get(cell)
+
+    def add_stopped(self, address: str, cell: Cell) -> None:
+        """Record the address of a stopped actor."""
+        self._stopped[address], self._stopped_addresses[cell] = cell, address
+
+    def release(self, address: str) -> None:
+        """Remove a private actor that no peer knows any longer, so that it does not keep this node in memory."""
+        entry = self._entries.get(address)
+        if entry is not None and entry.is_private:
+            del self._entries[address], self._addresses[entry.cell]
+            with suppress(ValueError):  # Its callbacks are running.
+                links_of(entry.cell).exit_callbacks.remove(self.forget)
 
     def forget(self, cell: Cell) -> None:
         """Remove a stopped actor and notify the nodes that know it. Idempotent."""
@@ -111,6 +148,7 @@ class ExportTable:
         if address is None:
             return
         del self._entries[address]
+        self.add_stopped(address, cell)
         for name in [name for name, entry in self._names.items() if entry.cell is cell]:
             del self._names[name]
         self._ended(address, cell)

@@ -10,12 +10,13 @@ from trio.lowlevel import reschedule
 
 from actors._core._dispatch import crashed_inline
 from actors._core._handlers import COROUTINE, PLAIN_HANDLER
-from actors._errors import ActorCrashed, ActorError, ActorStopped, MessageRefused
+from actors._errors import ActorCrashed, ActorError, ActorStopped, MailboxFull, MessageRefused
 from actors.node._errors import NotSerializable
 from lifecycle._util._callables import refuse_coroutine
 from transport.wire import ClassNotAdded, Frame, NamesReceived, Operation, Refused, read_frame
 
 from ._error_codec import decode_error, decode_exit, pack, read_error, read_exit
+from ._message_refs import is_granted
 from ._remote_cell import WINDOW, RemoteAsk, cost_of, path_in
 from ._trace import ReceivedHeaders, traced_item
 
@@ -28,7 +29,6 @@ if TYPE_CHECKING:
     from transport.link import Link
 
     from ._exports import ExportEntry
-    from ._remote_cell import RemoteCell
     from ._session import PeerSession
 
 MAX_INLINE_MESSAGES: Final = 1024
@@ -139,6 +139,7 @@ class FrameDispatcher:
         "_messages",
         "_operations",
         "_recipients",
+        "_refs",
         "_senders",
         "_session",
         "_traces",
@@ -151,8 +152,9 @@ class FrameDispatcher:
         self._session = session
         self._messages = session.local.message_types.messages
         self._known = NamesReceived()
+        self._refs = session.refs_received
         self._recipients: dict[str, InboundTarget] = {}
-        self._senders: dict[str, RemoteCell] = {}
+        self._senders: dict[str, Cell] = {}
         self._traces = session.local.system.tracer is not None
         self._headers = ReceivedHeaders()
         self._batch = 0
@@ -198,11 +200,15 @@ class FrameDispatcher:
             origin = self._known.name(frame.sender)
             sender = self._senders.get(origin) or self._sender(origin)
         try:
-            message = self._messages.read(frame.meta, frame.body, self._known)
+            message = self._messages.read(frame.meta, frame.body, self._known, self._refs)
             if cell is None or cell.exit is not None:
                 raise ActorStopped("", None if cell is None else cell.exit)
             takes = None if recipient.entry is None else recipient.entry.takes  # Not cached: a later export changes it.
-            if takes is not None and type(message) not in takes:
+            if (
+                takes is not None
+                and type(message) not in takes
+                and not is_granted(self._session, recipient.entry, message)
+            ):
                 raise MessageRefused(cell.path, type(message))
         except (Refused, ActorError) as error:
             recipient.taken(cost)
@@ -318,7 +324,7 @@ class FrameDispatcher:
             if ask is not None:
                 ask.fail(error)
             else:
-                cell.dead_letter(message, sender, "full")
+                cell.dead_letter(message, sender, "full" if isinstance(error, MailboxFull) else "refused")
         recipient.taken(cost)
 
     def _recipient(self, address: str, target: int | str) -> InboundTarget:
@@ -339,11 +345,11 @@ class FrameDispatcher:
             recipient.reporter = LoadReporter(recipient.cell, recipient.tell, lambda: self.link.lost is not None)
             recipient.reporter.schedule()
 
-    def _sender(self, address: str) -> RemoteCell:
+    def _sender(self, address: str) -> Cell:
         cell = self._session.cell(address)
         if cell.exit is None:
-            self._senders[address] = cell
-        return cell
+            self._senders[address] = cell.proxy or cell
+        return cell.proxy or cell
 
     def forget(self, address: str) -> None:
         """Remove a stopped local actor from the cache."""
@@ -359,7 +365,7 @@ class FrameDispatcher:
         ask, box, *_ = entry
         box.load -= 1
         try:
-            ask.settle(self._messages.read_answer(type(ask.message), frame.meta, frame.body))
+            ask.settle(self._messages.read_answer(type(ask.message), frame.meta, frame.body, self._refs))
         except (Refused, ClassNotAdded) as error:
             ask.fail(error)
 

@@ -17,6 +17,7 @@ from ._control import Find, Found, Spawn, Stop, send_found
 from ._exports import ExportTable, check_actor_type
 from ._groups import GroupRegistry
 from ._link_counters import LinkCounters
+from ._remote_cell import RemoteCell
 from ._spawn_spec import SpawnSpec
 from ._wire_names import resolve
 
@@ -67,6 +68,8 @@ class LocalNode:
         """The number of incoming tells that were rejected."""
         self.spawner: Callable[[SpawnSpec, tuple[object, ...], str], Any] | None = None
         """The function that starts an actor on behalf of a peer."""
+        self.proxy: Cell | None = None
+        """For the private node of a child process, the local actor that represents the actor in it."""
         self._warned: set[tuple[str, str]] = set()
         self._warned_until = -inf
         self._grants = grants
@@ -92,6 +95,12 @@ class LocalNode:
     def _ended(self, address: str, cell: Cell) -> None:
         for session in list(self.sessions.values()):
             session.has_ended(address, cell)
+
+    def remove_session(self, session: PeerSession) -> None:
+        """Release the addresses that only the lost `session` knew."""
+        for address in session.announced:
+            if not any(address in other.announced for other in self.sessions.values()):
+                self.export_table.release(address)
 
     def warn_undecodable(self, node: str, path: str, error: Exception) -> None:
         """Log a tell that cannot be deserialized, at most once a minute for each node and message class."""
@@ -137,6 +146,10 @@ class LocalNode:
             session.watched(address)
             return
         try:
+            if isinstance(entry.cell, RemoteCell):  # Relaying the request would lend this node's grant to the peer.
+                raise NotGranted(entry.cell.session.node, "stop")
+            if entry.is_private and address not in session.announced:
+                raise NotGranted(self.node, "stop")
             if not session.has_spawned(entry.cell):
                 self.check_grant(session, "stop")
         except NotGranted as error:
@@ -163,16 +176,19 @@ class LocalNode:
         try:
             self.check_grant(session, "spawn")
             spec = self._find_spec(asked.body, asked.import_path)
-            args = spec.unpack(asked.arguments, self.message_types.messages)
+            args = spec.unpack(asked.arguments, self.message_types.messages, session.refs_received)
             assert self.spawner is not None
             with trio.CancelScope(deadline=frame.deadline):
                 ref: Ref[Any] = await self.spawner(spec, args, asked.name)
-                entry = self.export_table.open(ref.mailbox_.cell)
+                cell = ref.mailbox_.cell
+                address = self.export_table.address_of(cell)
                 session.add_spawned(ref)
-                session.announced.add(entry.address)
-                send_found(session, frame.id, Found(entry.address, ref.generation))
-                if entry.cell.exit is not None:  # It finished before this task resumed.
-                    self.export_table.forget(entry.cell)
+                session.announced.add(address)
+                send_found(session, frame.id, Found(address, ref.generation))
+                if cell.exit is None:
+                    self.export_table.open(cell)
+                else:  # It finished before this task resumed.
+                    session.has_ended(address, cell)
         except Exception as error:  # Report any failure to the peer, including one in the constructor.
             _log.warning("Cannot spawn an actor for node %r: %s", session.node, error)
             session.refuse(frame.id, error)

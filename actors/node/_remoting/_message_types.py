@@ -13,7 +13,7 @@ from actors._core._handlers import message_annotations
 from actors._core._message import Request
 from actors.node._errors import NotSerializable
 from lifecycle._util import _annotations
-from lifecycle._util._annotations import base_arguments, runtime_class
+from lifecycle._util._annotations import base_arguments, runtime_class, union_members
 from lifecycle._util._callables import call_target, layers
 from transport.wire import ClassNotAdded, ClassUnfit
 from transport.wire._custom import REGISTERED
@@ -41,6 +41,8 @@ class MessageTypeRegistry:
         self.messages = messages
         self._unsupported: dict[Any, ClassUnfit] = {}
         self._custom_types = len(REGISTERED)
+        self._ref_types: dict[int, tuple[object, frozenset[type[object]]]] = {}
+        """The results of `taken_by`. The key is an `id`, because an annotation need not be hashable."""
 
     def learn(self, *specimens: object) -> None:
         """Register the messages accepted by actor classes, instances or functions."""
@@ -50,6 +52,7 @@ class MessageTypeRegistry:
         """Register those of the message types that are new, and return their classes."""
         if self._custom_types != len(REGISTERED):  # A type that has been registered since may be what was missing.
             self._custom_types, skipped, self._unsupported = len(REGISTERED), self._unsupported, {}
+            self.messages.rebuild_()
             self.add(skipped)
         kinds = message_annotations(*kinds)
         for kind in kinds:
@@ -59,6 +62,18 @@ class MessageTypeRegistry:
                 self._add(cls)
             self._add(kind)
         return frozenset(runtime_class(kind) or kind for kind in kinds)
+
+    def taken_by(self, ref_type: object) -> frozenset[type[object]]:
+        """Register the `M` of `Ref[M]`, and return its classes. `object` stands for an `M` that names no class."""
+        if id(ref_type) not in self._ref_types:
+            (protocol,) = typing.get_args(ref_type) or (object,)
+            kinds = [one for one in union_members(protocol) if one not in (typing.Never, typing.NoReturn)]
+            self.add(kinds)
+            classes = (runtime_class(one) or object for one in kinds)
+            # A message need not inherit from a `Protocol` that it implements.
+            taken = frozenset(object if getattr(cls, "_is_protocol", False) else cls for cls in classes)
+            self._ref_types[id(ref_type)] = ref_type, taken
+        return self._ref_types[id(ref_type)][1]
 
     def _add(self, kind: Any) -> None:
         if kind in self._unsupported:
@@ -93,7 +108,7 @@ def messages_of(specimen: Any) -> list[Any]:
             actor = typing.get_type_hints(actor)["return"]
     cls = runtime_class(actor)
     if cls is None or Actor not in cls.__mro__:
-        return [inbox_protocol(specimen)]
+        return [inbox_protocol(specimen), *getattr(specimen, "takes_", ())]
     actor = next((one for one in layers(specimen) if typing.get_origin(one) is cls), actor)
     protocols = [protocol for (protocol,) in base_arguments(actor, Actor, _evaluate_if_possible)]
     table = cls.handlers_

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, final
 
 from actors._core._message import Request
 from transport.link import FrameTooLarge, Lane, LinkLost, OutboxFull
-from transport.wire import Frame, NamesSent, Operation, Refused, WireError, read_frame
+from transport.wire import ClassNotAdded, Frame, NamesSent, Operation, Refused, WireError, read_frame
 
 from ._error_codec import encode_error, pack
 from ._remote_cell import RemoteCell, ask_deadline, cost_of, path_in
@@ -43,7 +43,7 @@ _SETTLED: Final = (_TELL, _ASK, _REPLY, Operation.ERROR, Operation.CONTEXT)
 class FrameSender:
     """The frame encoder and name table of one link."""
 
-    __slots__ = ("_link", "_messages", "_names", "_senders", "_session", "_traces", "_types", "boxes")
+    __slots__ = ("_link", "_messages", "_names", "_refs", "_senders", "_session", "_traces", "_types", "boxes")
 
     def __init__(self, link: Link, session: PeerSession) -> None:
         self._link = link
@@ -51,6 +51,7 @@ class FrameSender:
         self._types = session.local.message_types
         self._messages = session.local.message_types.messages
         self._names = NamesSent(link.press)
+        self._refs = session.refs_sent
         self._senders: dict[Cell, int | str] = {}
         self._traces = session.local.system.tracer is not None
         self.boxes: dict[int | str, RemoteQueue] = {}
@@ -65,7 +66,7 @@ class FrameSender:
         message, sender, ask = item
         names, link = self._names, self._link
         try:
-            meta, body = self._messages.write(message, names)
+            meta, body = self._messages.write(message, names, self._refs)
             target = names.number(box.cell.address)
             origin = 0 if sender is None else self._senders.get(sender) or self._number_of(sender)
             size = len(meta) + len(body)
@@ -89,6 +90,8 @@ class FrameSender:
         except (OutboxFull, LinkLost):
             return False
         except (WireError, FrameTooLarge) as error:
+            if isinstance(error, ClassNotAdded) and self._add_class(box.cell, message):
+                return self.carry(box, item)
             raise self._types.not_portable(box.cell.path, message, error) from error
         if target not in self.boxes:
             self.boxes[target] = box
@@ -99,14 +102,23 @@ class FrameSender:
             self._session.asks[ask.serial] = (ask, box, link, priority, number)
         return True
 
-    def check_portable(self, path: str, message: object) -> None:
+    def _add_class(self, cell: RemoteCell, message: object) -> bool:
+        """Register a class on its first use if the ref arrived in a message. Return whether that happened."""
+        cls = type(message)
+        if not cell.adds_classes or cls in self._messages:
+            return False
+        self._types.add([cls])
+        return cls in self._messages
+
+    def check_portable(self, cell: RemoteCell, message: object) -> None:
         """Raise `NotSerializable` if `message` cannot be serialized or is too large, even on a closed link."""
+        self._add_class(cell, message)
         try:
-            size = sum(map(len, self._messages.write(message, NamesSent(lambda _: None))))
+            size = sum(map(len, self._messages.write(message, NamesSent(lambda _: None), self._refs)))
             if size > MAX_CONTROL_BYTES:
                 self._link.check_bulk_size_(_HEADER_BYTES + size)
         except (WireError, FrameTooLarge) as error:
-            raise self._types.not_portable(path, message, error) from error
+            raise self._types.not_portable(cell.path, message, error) from error
 
     def settle_unsent(self, *, resend: bool = False) -> None:
         """Handle the frames that were still queued when the link ended.
@@ -146,7 +158,7 @@ class FrameSender:
     def _decode_tell(self, frame: Frame, names: NamesReceived) -> tuple[object, Cell | None]:
         """Return the message and sender of an unsent tell. This saves retaining every message while it is queued."""
         try:
-            message = self._messages.read(frame.meta, frame.body, names)
+            message = self._messages.read(frame.meta, frame.body, names, self._refs)
         except Refused as error:
             message = error
         sender = self._session.local.export_table.entry(names.name(frame.sender))
@@ -183,15 +195,15 @@ class FrameSender:
     def answer(self, ask: RemoteAsk, value: object) -> None:
         """Send a reply, or an error if `value` cannot be serialized."""
         try:
-            meta, body = self._messages.write_answer(type(ask.message), value)
+            meta, body = self._messages.write_answer(type(ask.message), value, self._refs)
             priority = _CONTROL if len(meta) + len(body) <= MAX_CONTROL_BYTES else _BULK
-            self.send_reply(Frame(_REPLY, ask.serial, 0, 0, inf, meta, body), priority)
+            self.send_reply(Frame(_REPLY, ask.request_id, 0, 0, inf, meta, body), priority)
         except (WireError, FrameTooLarge) as error:
             if value is not None and not isinstance(ask.message, Request):
                 self.answer(ask, None)  # A proxy forwards a tell as a request, and ignores the handler's result.
                 return
             self._session.local.log_invalid_reply(ask, error)
-            self.refuse(ask.serial, error)
+            self.refuse(ask.request_id, error)
 
     def refuse(self, serial: int, error: BaseException) -> None:
         """Send an error as the reply to request `serial`."""

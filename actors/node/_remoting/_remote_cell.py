@@ -94,7 +94,7 @@ class RemoteQueue(MessageQueue):
         if ask is not None:
             return False
         # A queued tell is serialized later, when its sender can no longer be given the error.
-        self.cell.session.check_portable(self.cell.path, message)
+        self.cell.session.check_portable(self.cell, message)
         if self.is_running or len(self.waiting or ()) >= WINDOW:
             return False
         self.add_blocked_send(item)
@@ -156,7 +156,7 @@ class TracedRemoteQueue(TracingMixin, RemoteQueue):
 class RemoteCell(Cell):
     """The locally known state of a remote actor."""
 
-    __slots__ = ("_path", "address", "is_observed", "refusal", "session")
+    __slots__ = ("_path", "address", "adds_classes", "is_observed", "proxy", "refusal", "session")
 
     exit: Exit | None
     mailbox: RemoteQueue  # pyright: ignore[reportIncompatibleVariableOverride]  # set once
@@ -164,9 +164,14 @@ class RemoteCell(Cell):
     def __init__(self, session: PeerSession, address: str, path: str, generation: int, system: System) -> None:
         name = path.rpartition("/")[2] or path
         super().__init__(name, system.root, _REMOTE_BODY, RemoteQueue.SPEC, None, system.group)
-        self._path = f"//{session.node}{path}"
+        self._path = path
         self.session: PeerSession = session
         self.address: str = address
+        """Empty for the placeholder of a stopped local actor."""
+        self.adds_classes: bool = False
+        """Whether sending registers a message's class, because the ref arrived in a message without an actor type."""
+        self.proxy: Cell | None = None
+        """The local actor that takes this one's place as the sender or a field of a message."""
         self.refusal: Exception | None = None
         """The error with which the peer rejected a stop request."""
         self.is_observed: bool = False
@@ -245,7 +250,7 @@ _REMOTE_BODY: Final = _RemoteBody(None, (), inline=False)
 class RemoteAsk(Ask):
     """A request received from a peer, whose reply is sent through the session."""
 
-    __slots__ = ("_gone", "_until", "session")
+    __slots__ = ("_gone", "_until", "request_id", "session")
 
     done: bool
     _gone: bool
@@ -256,6 +261,8 @@ class RemoteAsk(Ask):
         super().__init__(message, sender, cell)
         self.session: PeerSession = session
         self.serial = serial
+        self.request_id: int = serial
+        """The peer's serial number. `serial` changes if the request is relayed."""
         self._until = until
 
     @property
@@ -263,7 +270,7 @@ class RemoteAsk(Ask):
         """Whether the caller canceled the request or its deadline has passed."""
         if not self._gone and self._until != inf and trio.current_time() >= self._until:
             self._gone = True
-            self.session.report_expired(self.serial)
+            self.session.report_expired(self.request_id)
         return self._gone
 
     @abandoned.setter

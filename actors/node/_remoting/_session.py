@@ -37,9 +37,10 @@ from transport.link import FrameTooLarge, Lane
 from transport.wire import Operation, WireError
 
 from ._control import ControlRequests
-from ._error_codec import encode_exit
+from ._error_codec import decode_exit, encode_exit
 from ._groups import GroupMemberships
 from ._inbound import FrameDispatcher
+from ._message_refs import MessageRefs
 from ._outbound import FrameSender
 from ._remote_cell import RemoteCell, cost_of, path_in
 
@@ -93,6 +94,12 @@ class PeerSession:
         """The queues that hold buffered tells, which must not be garbage collected with their refs."""
         self.announced: set[str] = set()
         """The addresses of the local actors that the peer knows."""
+        self.granted: dict[str, frozenset[type[object]]] = {}
+        """The message classes, with their subclasses, that the peer may send to each actor whose ref it received."""
+        self.refs_sent: MessageRefs = MessageRefs(self, outgoing=True)
+        self.refs_received: MessageRefs = MessageRefs(self, outgoing=False)
+        self.proxied: RemoteCell | None = None
+        """The actor that `LocalNode.proxy` represents."""
         self.control: ControlRequests = ControlRequests(self)
         self.memberships: GroupMemberships = GroupMemberships()
         self.lost: NodeLost | None = None
@@ -142,10 +149,10 @@ class PeerSession:
         self._serial += 1
         return self._serial
 
-    def check_portable(self, path: str, message: object) -> None:
-        """Raise `NotSerializable` unless `message` can be sent to the actor at `path`."""
+    def check_portable(self, cell: RemoteCell, message: object) -> None:
+        """Raise `NotSerializable` unless `message` can be sent to the actor."""
         assert self._latest is not None
-        self._latest.check_portable(path, message)
+        self._latest.check_portable(cell, message)
 
     # -- links
 
@@ -263,7 +270,14 @@ class PeerSession:
         """Return the cell for a remote actor, creating it if necessary. It stays unique while it is referenced."""
         cell = self.known(address)
         if cell is None:
-            cell = RemoteCell(self, address, path_in(address), generation, self.local.system)
+            path, proxy = path_in(address), self.local.proxy
+            is_relayed = path.startswith("//")
+            cell = RemoteCell(
+                self, address, path if is_relayed else f"//{self.node}{path}", generation, self.local.system
+            )
+            # By its path, because the actor can send messages before its spawn request is answered.
+            if proxy is not None and path == f"/{proxy.name}":
+                cell.proxy, self.proxied = proxy, cell
             self._refs[address] = cell.ref
             if self.lost is not None:
                 cell.has_ended(Exit("lost", self.lost))
@@ -328,6 +342,17 @@ class PeerSession:
 
     # -- local actors
 
+    def local_cell(self, address: str) -> Cell:
+        """Return the local actor with `address`, or a placeholder if it has stopped and is no longer referenced."""
+        table = self.local.export_table
+        entry = table.entry(address)
+        cell = table.stopped(address) if entry is None else entry.cell
+        if cell is None:
+            cell = RemoteCell(self, "", path_in(address), 1, self.local.system)
+            cell.has_ended(decode_exit(self._exit_of(address)))
+            table.add_stopped(address, cell)
+        return cell
+
     def add_spawned(self, ref: Ref[Any]) -> None:
         """Record that the peer spawned this actor."""
         self._spawned[ref.mailbox_.cell] = None
@@ -340,13 +365,13 @@ class PeerSession:
 
     def answer(self, ask: RemoteAsk, value: object) -> None:
         """Send the reply to an incoming request, if it is still pending."""
-        if self.inbound_asks.pop(ask.serial, None) is ask and self._replier is not None:
+        if self.inbound_asks.pop(ask.request_id, None) is ask and self._replier is not None:
             self._replier.answer(ask, value)
 
     def answer_failure(self, ask: RemoteAsk, error: BaseException) -> None:
         """Send the error of an incoming request, if it is still pending."""
-        if self.inbound_asks.pop(ask.serial, None) is ask:
-            self.refuse(ask.serial, error)
+        if self.inbound_asks.pop(ask.request_id, None) is ask:
+            self.refuse(ask.request_id, error)
 
     def refuse(self, serial: int, error: BaseException) -> None:
         """Send an error reply, if connected."""
@@ -356,20 +381,29 @@ class PeerSession:
     def has_ended(self, address: str, cell: Cell) -> None:
         """Report a local actor's exit to the peer, if the peer knows the actor."""
         self._spawned.pop(cell, None)
+        self.granted.pop(address, None)
         if self.inbound is not None:
             self.inbound.forget(address)
         if address not in self.announced or cell.exit is None:
             return
         self.announced.remove(address)
-        self._exits[address] = end = encode_exit(cell.exit)
-        if len(self._exits) > MAX_REMEMBERED_EXITS:
-            self._exits.popitem(last=False)
+        self.remember_exit(address, cell)
         if self._sender is not None:
             self._sender.forget(cell)
-            self._sender.send_control(Operation.DOWN, end, about=address)
+            self.watched(address)
+
+    def remember_exit(self, address: str, cell: Cell) -> None:
+        """Keep the exit of a stopped local actor for `watched`."""
+        assert cell.exit is not None
+        if address not in self._exits:
+            self._exits[address] = encode_exit(cell.exit)
+            if len(self._exits) > MAX_REMEMBERED_EXITS:
+                self._exits.popitem(last=False)
+
+    def _exit_of(self, address: str) -> EncodedExit:
+        return self._exits.get(address) or encode_exit(Exit("lost"))
 
     def watched(self, address: str) -> None:
-        """Replay an exit that the peer missed. Does nothing if the actor is alive."""
+        """Report an exit that the peer may have missed. Does nothing if the actor is alive."""
         if self.local.export_table.entry(address) is None and self._sender is not None:
-            end = self._exits.get(address) or encode_exit(Exit("lost"))
-            self._sender.send_control(Operation.DOWN, end, about=address)
+            self._sender.send_control(Operation.DOWN, self._exit_of(address), about=address)

@@ -131,6 +131,7 @@ class SessionManager:
             del self._local.sessions[session.node]
         self._next.pop(session, None)
         session.lose(why)
+        self._local.remove_session(session)
         self.notify_change()
 
     def _await_reconnect(self, session: PeerSession, why: str) -> None:

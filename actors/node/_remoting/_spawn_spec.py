@@ -22,6 +22,8 @@ from ._wire_names import wire_name
 if TYPE_CHECKING:
     from transport.wire import Messages
 
+    from ._message_refs import MessageRefs
+
 
 @final
 class SpawnSpec:
@@ -50,18 +52,18 @@ class SpawnSpec:
         if self._arguments not in messages:
             messages.add(self._arguments, name=f"arguments of {self.name}")
 
-    def pack(self, args: tuple[object, ...], messages: Messages) -> bytes:
+    def pack(self, args: tuple[object, ...], messages: Messages, refs: MessageRefs) -> bytes:
         """Serialize the arguments. Raises `NotSerializable`, or `TypeError` if they do not match the signature."""
         try:
-            meta, body = messages.write(self._arguments(*args), NamesSent(lambda _: None, most=0))
+            meta, body = messages.write(self._arguments(*args), NamesSent(lambda _: None, most=0), refs)
         except WireError as error:
             raise NotSerializable(self.name, self.body, str(error)) from error
         return len(meta).to_bytes(4, "little") + meta + body
 
-    def unpack(self, data: bytes, messages: Messages) -> tuple[object, ...]:
+    def unpack(self, data: bytes, messages: Messages, refs: MessageRefs) -> tuple[object, ...]:
         """Deserialize the arguments. Raises `Refused`."""
         end = 4 + int.from_bytes(data[:4], "little")
-        made = messages.read(data[4:end], data[end:], NamesReceived())
+        made = messages.read(data[4:end], data[end:], NamesReceived(), refs)
         return tuple(getattr(made, field.name) for field in attrs.fields(self._arguments))
 
 
