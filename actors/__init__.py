@@ -69,7 +69,8 @@ if TYPE_CHECKING:
         WrongThread as WrongThread,
     )
     from ._mailbox._settings import Mailbox as Mailbox, coalesce as coalesce, drop_stale as drop_stale
-    from ._routing._group import Group as Group, Pool as Pool, Router as Router
+    from ._routing._group import Group as Group, Router as Router
+    from ._routing._pool import Pool as Pool
     from ._routing._topic import Topic as Topic
     from ._supervision._backoff import Backoff as Backoff
     from ._supervision._child import AnyChild as AnyChild, Child as Child

@@ -535,7 +535,7 @@ class TooManyTimers(ActorError):
         )
 
 
-@attrs.define(eq=False)
+@attrs.define(eq=False, slots=False)  # without slots, so that an error can also be an `ActorStopped`
 class NoMembers(ActorError):
     """A router's group is empty."""
 

@@ -234,6 +234,11 @@ class Cell(TaskRecord):
         """The instance that supervises this actor's children, if it is a supervisor. See `ChildNamespace`."""
         return None if self.children is None else self.children.supervisor
 
+    @property
+    def stop_target(self) -> Cell:
+        """The actor that carries out a request to stop this one: itself, or the supervisor of a pool."""
+        return self
+
     def load(self) -> int:
         """Return the number of queued and in-flight messages, plus a penalty if the actor is not running."""
         return self.mailbox.depth + (self.current is not None) + (0 if self.state == "running" else UNAVAILABLE_LOAD)
@@ -279,6 +284,10 @@ class Cell(TaskRecord):
     def unread(self) -> Iterable[MessageEnvelope]:
         """Iterate over the messages in the mailbox and the stash."""
         return chain(self.mailbox.control, self.mailbox.data, () if self.deferred is None else self.deferred.stashed)
+
+    def undelivered(self) -> Iterable[MessageEnvelope]:
+        """Like `unread`, but include the blocked sends, where a disconnected remote ref buffers its messages."""
+        return chain(self.unread(), (parked.item for parked in self.mailbox.waiting or ()))
 
     def backlog(self) -> int:
         """Count the unread messages that a drain must process."""

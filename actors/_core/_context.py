@@ -22,6 +22,7 @@ from ._links import links_of
 from ._namespace import children_of
 from ._open_scopes import ScopeGuard
 from ._recovery import cleanup_timed_out, task_failed
+from ._ref import cell_of
 from ._resources import enter
 from ._spawner import Spawner
 
@@ -195,12 +196,12 @@ class ActorContext(Spawner, Generic[M_contra]):
         Raises `HandlerMissing` (in a function actor, `MessageRefused`) if this actor does not accept the message.
         """
         self.cell_.check_thread()
-        links_of(self.cell_).watch(ref.mailbox_.cell, as_)
+        links_of(self.cell_).watch(cell_of(ref, "watch()"), as_)
 
     def unwatch(self, ref: AnyRef, /) -> None:
         """Stop watching `ref`, and discard its termination message if that is already queued."""
         self.cell_.check_thread()
-        links_of(self.cell_).unwatch(ref.mailbox_.cell)
+        links_of(self.cell_).unwatch(cell_of(ref, "unwatch()"))
 
     @overload
     def send_after(self, delay: float | timedelta, msg: M_contra, /) -> Timer: ...
@@ -214,7 +215,7 @@ class ActorContext(Spawner, Generic[M_contra]):
         delay, and `TooManyTimers` at the limit of 10,000 per actor.
         """
         cell = self.cell_
-        return cell.system.timers.start(cell, cell if to is None else to.mailbox_.cell, msg, delay)
+        return cell.system.timers.start(cell, cell if to is None else cell_of(to, "to"), msg, delay)
 
     @overload
     def send_every(
@@ -257,7 +258,7 @@ class ActorContext(Spawner, Generic[M_contra]):
         first = to_optional_seconds(first)
         cell = self.cell_
         delay = period if first is None else first
-        return cell.system.timers.start(cell, cell if to is None else to.mailbox_.cell, msg, delay, period, mode)
+        return cell.system.timers.start(cell, cell if to is None else cell_of(to, "to"), msg, delay, period, mode)
 
     def start_soon(
         self, fn: Callable[[*Ts], Awaitable[object]], /, *args: *Ts, name: str | None = None

@@ -9,11 +9,14 @@ from __future__ import annotations
 from math import inf
 from typing import TYPE_CHECKING, Any, TypeVar, final
 
+from trio.lowlevel import current_task
+
 from actors._errors import ActorCrashed, InvalidSetting
 from actors._mailbox._queue import INLINE, NO_HANDLERS, NONE_INLINE, uncharge
 from lifecycle._util._error_observers import report_received
 from lifecycle._util._exceptions import with_ordinary_errors
 
+from ._open_scopes import close_inline_scopes, innermost_scope
 from ._recovery import recovery_of
 
 if TYPE_CHECKING:
@@ -160,14 +163,18 @@ def try_ask_inline(ref: Ref[M], msg: Asked[M, R]) -> R | None:
     return value
 
 
-def crashed_inline(cell: Cell, item: MessageEnvelope, exc: BaseException) -> None:
+def crashed_inline(cell: Cell, item: MessageEnvelope, exc: BaseException, scope: object = None) -> None:
     """Hand an exception from an inline handler to the actor's task, which crashes before its next message.
 
     Raise the error for the caller. If the handler had already stashed or deferred the message, return instead,
-    because the reply is still pending.
+    because the reply is still pending. `scope` is the caller's `innermost_scope` before the call, if it has one.
     """
     stashed = cell.current is not item
     cell.current = None
+    if scope is not None and innermost_scope(current_task()) is not scope:
+        error = close_inline_scopes(cell, scope, item[0])
+        if isinstance(with_ordinary_errors(exc), Exception):
+            error.__context__, exc = exc, error
     if not isinstance(exc := with_ordinary_errors(exc), Exception):
         raise exc
     cell.mailbox.inline = NO_HANDLERS

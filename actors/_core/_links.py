@@ -31,7 +31,7 @@ class Links:
 
     __slots__ = (
         "_cell", "_has_warned", "_postpone_timer_set", "_postponed", "dependents", "exit_callbacks", "groups", "needs",
-        "watchers", "watching",
+        "stands_for", "watchers", "watching",
     )  # fmt: skip
 
     def __init__(self, cell: Cell) -> None:
@@ -39,6 +39,8 @@ class Links:
         self.watchers: dict[Cell, object] = {}
         """The actors that watch this one, each with its notification, or None for `Terminated`."""
         self.watching: set[Cell] = set()
+        self.stands_for: tuple[Cell, ...] = ()
+        """The senders whose messages count as this actor's, so that they arrive before its termination notice."""
         self.groups: list[Callable[[Ref[Any]], None]] = []
         """The functions that remove this actor from its groups and topics."""
         self.exit_callbacks: list[Callable[[Cell], None]] = []

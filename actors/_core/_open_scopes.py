@@ -26,10 +26,13 @@ if TYPE_CHECKING:
 POLL_INTERVAL: Final = 0.01
 """Seconds between checks of whether the tasks of an abandoned nursery have ended."""
 
+INNERMOST_SCOPE: Final = "_cancel_status"
+"""The attribute of a task that `innermost_scope` returns, for code that cannot afford the call."""
+
 
 def innermost_scope(task: trio.lowlevel.Task) -> object:
     """Return an object that identifies the task's innermost cancel scope."""
-    return getattr(task, "_cancel_status", None)
+    return getattr(task, INNERMOST_SCOPE, None)
 
 
 @final
@@ -79,6 +82,16 @@ async def close_open_scopes(cell: Cell, expected: object, what: str, raised: Bas
         raise _error(cell, what)
 
 
+def close_inline_scopes(cell: Cell, expected: object, message: object) -> Exception:
+    """Remove the scopes that an inline handler left in the caller's task, and return the error for the actor.
+
+    A `def` handler cannot open a nursery, so there are no tasks to wait for.
+    """
+    with suppress(AttributeError):
+        _detach(current_task(), expected)[-1].parent = None
+    return _error(cell, handler_of(message))
+
+
 def handler_of(message: object) -> str:
     """Return the subject for an error about the handler of `message`, which is None if it is unknown."""
     return "A handler" if message is None else f"The handler of {type(message).__qualname__}"
@@ -99,7 +112,7 @@ def _detach(task: Any, expected: object) -> list[Any]:
 
 
 def _error(cell: Cell, what: str) -> Exception:
-    return ContractViolation(
-        f"{what} of actor {cell.path} left a nursery or cancel scope open, which Tenure has cancelled. To keep a"
-        " context manager open after the call, use `await context.enter(manager)`."
+    return ContractViolation(  # The remedy comes early, because summaries of errors are shortened.
+        f"{what} left a nursery or cancel scope open. Use `await context.enter(manager)` to keep a context manager open"
+        f" after the call. Tenure has cancelled the scope in actor {cell.path}."
     )

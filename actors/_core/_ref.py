@@ -12,6 +12,7 @@ Invariants:
 - The handler sees the actor's context variables, not the caller's.
 - An exception from the handler crashes the actor in its own task, before its next message. The caller gets
   `ActorCrashed`, as on the queued path.
+- A cancel scope that the handler leaves open is removed from the caller's task, and crashes the actor.
 - `tell` never runs a handler.
 
 Design: A ref points to the mailbox, not the cell, because `tell` needs nothing else. The mailbox survives restarts, and
@@ -48,6 +49,7 @@ from ._deadlock import TrackedWait, begin_ask, owns_task, stop_edges
 from ._deferred import take_inline_ask
 from ._dispatch import crashed_inline
 from ._handlers import COROUTINE, PLAIN_HANDLER
+from ._open_scopes import INNERMOST_SCOPE, close_inline_scopes
 from ._reply import RESUME, Ask, check_timeout, raise_timeout
 
 if TYPE_CHECKING:
@@ -204,12 +206,16 @@ class Ref(Generic[M_contra]):
                 if handler is not None and box.waiter is not None:  # pyright: ignore[reportUnnecessaryComparison]
                     cell.inline_expires_at = expires_at
                     cell.current = item = (msg, INLINE, None)
+                    task = current_task()
+                    scope = getattr(task, INNERMOST_SCOPE, None)
                     try:
                         value: Any = cell.vars.run(handler, cell.target, msg)
                         if type(value) is COROUTINE:
                             refuse_coroutine(value, handler, PLAIN_HANDLER)
+                        if getattr(task, INNERMOST_SCOPE, None) is not scope:
+                            raise close_inline_scopes(cell, scope, msg)
                     except BaseException as exc:  # noqa: ASYNC103 (crashed_inline re-raises)
-                        crashed_inline(cell, item, exc)
+                        crashed_inline(cell, item, exc, scope)
                     else:
                         if cell.current is item:  # otherwise the handler has stashed or deferred the message
                             cell.current = None
@@ -298,7 +304,7 @@ class Ref(Generic[M_contra]):
         return exit_
 
     async def _wait_ended(self, operation: str) -> Exit:
-        cell = self.mailbox_.cell
+        cell = self.mailbox_.cell.stop_target
         try:
             with TrackedWait(lambda: stop_edges(cell)):
                 return await cell.wait_ended()
@@ -321,8 +327,17 @@ class Ref(Generic[M_contra]):
         here: Cell | None = current_cell()
         if here is None or not owns_task(here, current_task()):
             return
-        if here is self.mailbox_.cell or _is_below(here, self.mailbox_.cell):
+        target = self.mailbox_.cell.stop_target
+        if here is target or _is_below(here, target):
             raise WouldDeadlock(self.path, operation)
+
+
+def cell_of(ref: object, what: str) -> Cell:
+    """Return the cell of `ref`, an argument of `what`. Raise `TypeError` if it is not a `Ref`."""
+    if isinstance(ref, Ref):
+        return ref.mailbox_.cell
+    hint = " Pass its `ref` attribute." if isinstance(getattr(ref, "ref", None), Ref) else ""
+    raise TypeError(f"{what} requires the Ref of an actor or a pool (got {type(ref).__qualname__}).{hint}")
 
 
 def _is_below(cell: Cell, other: Cell) -> bool:

@@ -23,6 +23,7 @@ from ._cell import Cell
 from ._current import CURRENT
 from ._deadlock import TrackedWait
 from ._links import declare_needs, links_of
+from ._ref import cell_of
 from ._runner import begin, run
 
 if TYPE_CHECKING:
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
     from typing import Concatenate
 
     from actors._mailbox._settings import Mailbox
-    from actors._routing._group import Pool
+    from actors._routing._pool import Pool
     from actors._supervision._child import AnyChild
     from actors._supervision._handle import Supervision
     from actors._supervision._policy import RestartKind, Strategy
@@ -131,7 +132,7 @@ class Spawner:
         `Child` for the other arguments. Raises `InvalidSetting` unless `size` is a positive integer. This is a
         checkpoint.
         """
-        from actors._routing._group import Pool
+        from actors._routing._pool import Pool
         from actors._supervision._child import Child
         from actors._supervision._policy import one_for_one
 
@@ -221,7 +222,7 @@ def _begin_early(cell: Cell, needs: Iterable[AnyRef], group: TaskGroup) -> None:
 
 def _enter_tree(cell: Cell, needs: Iterable[AnyRef], group: TaskGroup) -> None:
     if needs:
-        declare_needs(cell, tuple(ref.mailbox_.cell for ref in needs))
+        declare_needs(cell, tuple(cell_of(ref, "needs").stop_target for ref in needs))
     cell.namespace.take(cell)
     group.adopt(cell, run, cell)
     if cell.generation and cell.system.census is not None:

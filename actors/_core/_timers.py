@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from datetime import timedelta
-from itertools import chain
 from math import inf
 from typing import TYPE_CHECKING, Any, Literal, final
 
@@ -103,16 +102,13 @@ class Timer:
         self._entry = self._timers.add(due, self.fire_)
 
     def _is_unread(self) -> bool:
-        if self._blocked is not None:
-            return True
-        waiting = (parked.item for parked in self._to.mailbox.waiting or ())  # a disconnected remote ref buffers here
-        return any(timer_of(item) is self for item in chain(self._to.unread(), waiting))
+        return self._blocked is not None or any(timer_of(item) is self for item in self._to.undelivered())
 
     def _send(self) -> None:
-        box = self._to.mailbox
         tick = TimerEnvelope((self._message, self._cell, None))
         tick.timer = self
         try:
+            box = self._to.mailbox.route(self._message)
             if not box.offer_tick(tick):
                 blocked = box.add_blocked_send(tick, self._sent)
                 blocked.notify_on_close = True

@@ -21,6 +21,8 @@ from itertools import islice
 from typing import TYPE_CHECKING, final
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from actors._core._cell import Cell
 
     from ._queue import MessageEnvelope, MessageQueue, SystemEnvelope
@@ -44,12 +46,11 @@ class HeldNotices:
         data = self._box.data
         self._counts.update(sender for _, sender, _ in islice(reversed(data), len(data) - self._counted))
         self._counted = len(data)
-        sender = notice.about
-        assert sender is not None
-        if sender in self._counts or self._is_blocked(sender):
-            self._held.setdefault(sender, []).append(notice)
-        else:
-            self._box.put_control(notice)
+        for sender in _senders(notice.about):
+            if sender in self._counts or self._is_blocked(sender):
+                self._held.setdefault(sender, []).append(notice)
+                return
+        self._box.put_control(notice)
 
     def _is_blocked(self, sender: Cell) -> bool:
         # A local actor's blocked sends end with its tasks and timers. Those of a remote actor outlive it.
@@ -58,11 +59,13 @@ class HeldNotices:
 
     def has(self, about: Cell) -> bool:
         """Return whether a notice for `about` is held."""
-        return about in self._held
+        return any(notice.about is about for sender in _senders(about) for notice in self._held.get(sender, ()))
 
     def remove(self, about: Cell) -> None:
         """Discard the notice for `about`."""
-        self._held.pop(about, None)
+        for sender in _senders(about):
+            if kept := [notice for notice in self._held.pop(sender, ()) if notice.about is not about]:
+                self._held[sender] = kept
 
     def popped(self, item: MessageEnvelope) -> None:
         """Account for the removal of the oldest message."""
@@ -100,3 +103,10 @@ class HeldNotices:
         self._counts.clear()
         self._counted = 0
         self.recheck()
+
+
+def _senders(about: Cell | None) -> Iterator[Cell]:
+    if about is not None:
+        yield about
+        if about.links is not None:
+            yield from about.links.stands_for

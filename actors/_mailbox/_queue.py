@@ -271,6 +271,10 @@ class MessageQueue:
 
     # -- enqueuing
 
+    def route(self, message: object) -> MessageQueue:
+        """Return the queue that takes `message`: this one, or for a pool, that of a member. Raises `InvalidRoute`."""
+        return self
+
     def post(self, message: object, about: Cell | None = None) -> None:
         """Add a framework message to the control queue, ignoring its limit. Does nothing if the mailbox is closed.
 

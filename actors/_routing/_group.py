@@ -1,4 +1,4 @@
-"""Load balancing across a group of actors: `Group`, `Router` and `Pool`.
+"""Load balancing across a group of actors: `Group` and `Router`.
 
 A `Route` is a sans-I/O algorithm that picks a member. `Router` adds availability checks, and waits in
 `GroupBackpressure` when every member is full. A message goes to one member and is never moved to another afterward.
@@ -17,6 +17,7 @@ import trio
 from actors._core._current import current_cell
 from actors._core._deadlock import TrackedWait
 from actors._core._links import links_of
+from actors._core._ref import cell_of
 from actors._core._reply import check_timeout, raise_timeout
 from actors._errors import AskCycle, InvalidRoute, NoMembers
 from lifecycle._util._callables import check_synchronous
@@ -25,9 +26,8 @@ if TYPE_CHECKING:
     import random
 
     from actors._core._deadlock import Edge
-    from actors._core._message import Asked, Exit
+    from actors._core._message import Asked
     from actors._core._ref import Ref
-    from actors._supervision._handle import Supervision
 
 M = TypeVar("M")
 R = TypeVar("R")
@@ -70,7 +70,7 @@ class Group(Generic[M]):
 
     def join(self, ref: Ref[M], /) -> None:
         """Add `ref` to the group. Does nothing if it is already a member or is stopping."""
-        if ref not in self._joined and not ref.mailbox_.cell.is_leaving:
+        if not cell_of(ref, "join()").is_leaving and ref not in self._joined:
             self._joined[ref] = None
             self._members = None
             links_of(ref.mailbox_.cell).groups.append(self.left_)
@@ -88,6 +88,10 @@ class Group(Generic[M]):
         self._joined.pop(ref, None)
         self._members = None
         self.backpressure_.wake()
+
+    def no_members_(self) -> NoMembers:
+        """Return the error of a router that finds the group empty."""
+        return NoMembers(self.name)
 
     @property
     def members(self) -> tuple[Ref[M], ...]:
@@ -145,7 +149,7 @@ class Router(Generic[M]):
         """Return the member for `msg` without sending it. This advances the rotation."""
         members = self.group.members
         if not members:
-            raise NoMembers(self.group.name)
+            raise self.group.no_members_()
         ref = self._route.pick(msg, members)
         return ref if ref.mailbox_.is_available and not ref.mailbox_.closed else self._pick_alternative(ref, msg)
 
@@ -177,7 +181,7 @@ class Router(Generic[M]):
         # This is `pick`, inlined so that the common case checks availability only once.
         members = self.group.members
         if not members:
-            raise NoMembers(self.group.name)
+            raise self.group.no_members_()
         ref = self._route.pick(msg, members)
         if not ref.mailbox_.is_available or ref.mailbox_.closed:
             ref = self._pick_alternative(ref, msg)
@@ -218,63 +222,6 @@ def _identity(ref: Ref[Any]) -> str:
 
 
 @final
-class Pool(Generic[M]):
-    """A worker pool, created by `System.pool`. Use it like a ref; the router picks a member for each message.
-
-    Example::
-
-        @attrs.frozen
-        class Square(Request[int]):
-            n: int
-
-        async def worker(inbox: Inbox[Square]) -> None:
-            async for msg in inbox:
-                inbox.reply(msg, msg.n**2)
-
-        pool = await system.pool(worker, size=4)
-        assert await pool.ask(Square(7)) == 49
-    """
-
-    def __init__(self, name: str, supervision: Supervision, members: tuple[Ref[M], ...]) -> None:
-        self.supervision = supervision
-        """The supervisor of the members."""
-        self.group: Group[M] = Group(name)
-        """The group of live members."""
-        for ref in members:
-            self.group.join(ref)
-        self.router: Router[M] = self.group.least_loaded()
-        """The router, least-loaded by default. To change it, assign another, such as `pool.group.round_robin()`."""
-
-    def __repr__(self) -> str:
-        return f"<Pool {self.group.name}, {len(self.group.members)} members>"
-
-    @property
-    def members(self) -> tuple[Ref[M], ...]:
-        """The live members, in start order."""
-        return self.group.members
-
-    def tell(self, msg: M, /) -> None:
-        """See `Ref.tell`."""
-        self.router.tell(msg)
-
-    async def send(self, msg: M, /) -> None:
-        """See `Ref.send`."""
-        await self.router.send(msg)
-
-    async def ask(self, msg: Asked[M, R], /, *, timeout: float | timedelta | None = None) -> R:  # noqa: ASYNC109
-        """See `Ref.ask`."""
-        return await self.router.ask(msg, timeout=timeout)
-
-    def broadcast(self, msg: M, /) -> int:
-        """See `Group.broadcast`."""
-        return self.group.broadcast(msg)
-
-    async def stop(self) -> Exit:
-        """Stop the members, then their supervisor. See `Ref.stop`."""
-        return await self.supervision.stop()
-
-
-@final
 class GroupBackpressure:
     """The senders that are blocked because every member of a group is full or restarting.
 
@@ -286,10 +233,20 @@ class GroupBackpressure:
         self._lock = trio.StrictFIFOLock()
         self._changed = trio.Event()
         self._watched: set[Ref[Any]] = set()
+        self._observers: list[Callable[[], None]] = []
 
     def wake(self) -> None:
         """Make the first blocked sender check the members again."""
         self._changed.set()
+        while self._observers:
+            self._observers.pop()()
+
+    def watch(self, notify: Callable[[], None]) -> None:
+        """Call `notify` once, when a member may have become available. This is for a pool that is itself a member."""
+        self._observers.append(notify)
+        for ref in self._group.members:
+            if ref not in self._watched:
+                self._watch(ref)
 
     async def wait_for_member(self) -> Ref[Any] | None:
         """Wait for a member to send to. Return None if the group is empty or the wait would deadlock."""

@@ -9,6 +9,7 @@ import attrs
 from actors._core._current import current_cell
 from actors._core._links import links_of
 from actors._core._message import Lagged
+from actors._core._ref import cell_of
 
 if TYPE_CHECKING:
     from actors._core._cell import Cell
@@ -65,7 +66,7 @@ class Topic(Generic[T]):
             subscriber.report_lag = True
 
     def _subscribe(self, ref: Ref[Any]) -> _Subscriber | None:
-        if ref.mailbox_.cell.is_leaving:
+        if cell_of(ref, "subscribe()").is_leaving:
             return None
         subscriber = self._subscribers.get(ref)
         if subscriber is None:

@@ -630,6 +630,8 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         work = self.context.cell_.group.deadline.work
         if work < inf:
             return (work - start) / remaining
+        if spec is not None and spec.is_pool_member_ and self.is_draining_:
+            return inf  # A pool drains like a single actor, for as long as that takes.
         # Each child of a nested supervisor has its own timeout, which one for all of them would cut short.
         return inf if cell.as_supervisor is not None and cell.is_ready else DEFAULT_SHUTDOWN_TIMEOUT
 

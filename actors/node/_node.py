@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, ParamSpec, TypeVar, TypeVarTuple, 
 
 import trio
 
+from actors._core._ref import cell_of
 from actors._errors import InvalidSetting
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._logs import get_logger
@@ -149,7 +150,7 @@ class Node:
         `takes` restricts the message classes that peers may send, also through a ref that they receive in a message. By
         default, they may send any that the actor accepts. Raises `NameExported` if the name is in use.
         """
-        body = ref.mailbox_.cell.body
+        body = cell_of(ref, "export()").body
         self._types.learn(body.factory, body.implementation)
         if takes is not None:
             takes = self._types.add(takes)
@@ -161,7 +162,7 @@ class Node:
         By default, they can only reply to its requests. Call this before the actor sends its first remote message.
         """
         takes = self._types.add(takes)
-        if ref.mailbox_.cell.exit is None:
+        if cell_of(ref, "let_in()").exit is None:
             self._local.export_table.open(ref.mailbox_.cell, takes)
 
     def allow(self, body: Callable[..., object]) -> None:

@@ -12,6 +12,7 @@ import trio
 
 from actors import Request, Terminated
 from actors._core._links import links_of
+from actors._core._ref import cell_of
 from lifecycle._util._annotations import runtime_class
 from lifecycle._util._callables import name_of, resolved
 from lifecycle._util._durations import to_seconds
@@ -152,7 +153,7 @@ class Probe(Generic[M]):
 
     def watch(self, ref: AnyRef, /) -> None:
         """Watch `ref`, for a later call of `expect_terminated`."""
-        links_of(self.context.cell_).watch(ref.mailbox_.cell, None)
+        links_of(self.context.cell_).watch(cell_of(ref, "watch()"), None)
 
     async def expect_terminated(self, ref: AnyRef, /, *, within: float | timedelta = DEFAULT_TIMEOUT) -> Exit:
         """Wait for the actor to terminate, and return its `Exit`. Calls `watch` if needed."""

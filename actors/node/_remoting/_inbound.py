@@ -6,10 +6,11 @@ from copy import copy
 from typing import TYPE_CHECKING, Final, final
 
 import msgspec
-from trio.lowlevel import reschedule
+from trio.lowlevel import current_task, reschedule
 
 from actors._core._dispatch import crashed_inline
 from actors._core._handlers import COROUTINE, PLAIN_HANDLER
+from actors._core._open_scopes import close_inline_scopes, innermost_scope
 from actors._errors import ActorCrashed, ActorError, ActorStopped, MailboxFull, MessageRefused
 from actors.node._errors import NotSerializable
 from lifecycle._util._callables import refuse_coroutine
@@ -210,6 +211,7 @@ class FrameDispatcher:
                 and not is_granted(self._session, recipient.entry, message)
             ):
                 raise MessageRefused(cell.path, type(message))
+            cell = cell.mailbox.route(message).cell
         except (Refused, ActorError) as error:
             recipient.taken(cost)
             if asked:
@@ -286,13 +288,17 @@ class FrameDispatcher:
         if handler is None or not self._has_inline_budget(box.slice.clock):
             return False
         cell.current = item
+        task = current_task()
+        scope = innermost_scope(task)
         try:
             value: object = cell.vars.run(handler, cell.target, message)
             if type(value) is COROUTINE:
                 refuse_coroutine(value, handler, PLAIN_HANDLER)
+            if innermost_scope(task) is not scope:
+                raise close_inline_scopes(cell, scope, message)
         except BaseException as exc:  # noqa: ASYNC103 (a non-Exception is re-raised below)
             try:
-                crashed_inline(cell, item, exc)
+                crashed_inline(cell, item, exc, scope)
             except ActorCrashed as crashed:
                 if ask is not None:
                     ask.fail(crashed)

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
 
 import pytest
 import trio
 import trio.lowlevel
 
-from actors import ActorCrashed, ActorStopped, Backoff, StartFailed, open_system
-from tests.actors._systems import Crash, Do, Doer, DoNow, supervised
+from actors import Actor, ActorCrashed, ActorStopped, Backoff, StartFailed, handles, open_system
+from tests.actors._systems import Ask, Crash, Do, Doer, DoNow, supervised
+from tests.actors.node._pair import open_pair
 
 
 @asynccontextmanager
@@ -264,3 +265,31 @@ async def test_failure_inside_a_nursery_that_is_left_open_is_logged(system, capl
     assert "ConnectionError: lost the feed" in caplog.text
     with pytest.RaisesGroup(ConnectionError):
         await stack.aclose()
+
+
+@pytest.mark.parametrize("then_raise", [False, True])
+@pytest.mark.parametrize("caller", ["local", "remote"])
+async def test_scope_that_an_inline_handler_leaves_open_does_not_affect_its_caller(autojump_clock, caller, then_raise):
+    stack = ExitStack()
+
+    class Leaky(Actor[Ask]):
+        @handles(Ask)
+        def answer(self, msg: Ask) -> int:
+            if msg.n:
+                stack.enter_context(trio.move_on_after(1))
+                if then_raise:
+                    raise Crash
+            return msg.n
+
+    async with open_pair() as pair:
+        ref = await supervised(pair.there, Leaky)
+        if caller == "remote":
+            pair.b.export(ref, "leaky")
+            ref = await pair.find("leaky", Leaky)
+        await trio.sleep(1)
+        with trio.fail_after(10):
+            with pytest.raises(ActorCrashed, match=r"The handler of Ask .*context\.enter"):
+                await ref.ask(Ask(1))
+            await trio.sleep(2)
+            stack.close()
+            assert await ref.ask(Ask(0)) == 0

@@ -1,0 +1,243 @@
+"""`Pool`: supervised actors behind one ref.
+
+Design: Watches, timers, groups, topics and nodes work with a ref's cell and mailbox, so a pool has both. Its cell has
+no task and ends with the members' supervisor. Its mailbox stores nothing: it names the member that takes a message.
+
+Rejected: A router actor, as in Akka. Each message would cross two mailboxes, and no ask could run inline.
+"""
+
+from __future__ import annotations
+
+from datetime import timedelta
+from itertools import chain
+from typing import TYPE_CHECKING, Any, TypeVar, final
+
+from actors._core._cell import UNAVAILABLE_LOAD, Cell
+from actors._core._links import links_of
+from actors._core._ref import Ref
+from actors._errors import ActorStopped, InvalidRoute, NoMembers
+from actors._mailbox._queue import MessageQueue
+from actors._mailbox._settings import Mailbox
+from lifecycle._util._text import describe_error
+
+from ._group import Group
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
+
+    from actors._core._message import Asked, Exit
+    from actors._mailbox._queue import MessageEnvelope
+    from actors._supervision._handle import Supervision
+    from lifecycle import StopMode
+
+    from ._group import Router
+
+M = TypeVar("M")
+R = TypeVar("R")
+
+
+@final
+class Pool(Ref[M]):
+    """A worker pool, created by `System.pool`. It is a `Ref` whose router picks a member for each message.
+
+    It can be watched, exported, listed in `needs`, sent in a message, or given to a timer, group or topic. `stop`,
+    `drain` and `kill` end all members, then their supervisor. `depth` is the total of their mailboxes.
+
+    Without a live member, `tell`, `send` and `ask` raise `NoMembers`, which is also an `ActorStopped` if the pool has
+    stopped. Only during a shutdown does `tell` record a dead letter instead.
+
+    Example::
+
+        @attrs.frozen
+        class Square(Request[int]):
+            n: int
+
+        async def worker(inbox: Inbox[Square]) -> None:
+            async for msg in inbox:
+                inbox.reply(msg, msg.n**2)
+
+        pool = await system.pool(worker, size=4)
+        assert await pool.ask(Square(7)) == 49
+    """
+
+    def __init__(self, name: str, supervision: Supervision, members: tuple[Ref[M], ...]) -> None:
+        self.supervision = supervision
+        """The supervisor of the members."""
+        self.group: Group[M] = _PoolGroup(name, supervision.ref.mailbox_.cell)
+        """The group of live members."""
+        for ref in members:
+            self.group.join(ref)
+        self.router: Router[M] = self.group.least_loaded()
+        """The router, least-loaded by default. To change it, assign another, such as `pool.group.round_robin()`."""
+        super().__init__(_PoolCell(self, members).mailbox)
+
+    def __repr__(self) -> str:
+        return f"<Pool {self.group.name}, {len(self.group.members)} members>"
+
+    @property
+    def members(self) -> tuple[Ref[M], ...]:
+        """The live members, in start order."""
+        return self.group.members
+
+    def tell(self, msg: M, /) -> None:
+        """See `Ref.tell`."""
+        if self.group.members or not self.mailbox_.cell.system.is_shutting_down_:
+            self.router.tell(msg)
+        else:
+            super().tell(msg)
+
+    async def send(self, msg: M, /) -> None:
+        """See `Ref.send`."""
+        await self.router.send(msg)
+
+    async def ask(self, msg: Asked[M, R], /, *, timeout: float | timedelta | None = None) -> R:  # noqa: ASYNC109
+        """See `Ref.ask`."""
+        return await self.router.ask(msg, timeout=timeout)
+
+    def broadcast(self, msg: M, /) -> int:
+        """See `Group.broadcast`."""
+        return self.group.broadcast(msg)
+
+
+class _PoolStoppedError(ActorStopped, NoMembers):
+    """Callers that take any ref catch `ActorStopped`, and those that were written for a pool catch `NoMembers`."""
+
+    def __init__(self, name: str, path: str, exit_: Exit | None) -> None:
+        super().__init__(path, exit_)
+        self.name = name
+        self.args = (name, path, exit_)  # for pickle and copy
+
+
+@final
+class _PoolGroup(Group[M]):
+    """The members of a pool."""
+
+    def __init__(self, name: str, supervisor: Cell) -> None:
+        super().__init__(name)
+        self._supervisor = supervisor
+
+    def no_members_(self) -> NoMembers:
+        if not self._supervisor.is_leaving:
+            return super().no_members_()
+        return _PoolStoppedError(self.name, self._supervisor.path, self._supervisor.exit)
+
+
+@final
+class _PoolCell(Cell):
+    """The identity of a pool: the path and lifetime of its supervisor, and the actor type of its members."""
+
+    __slots__ = ("_pool",)
+
+    def __init__(self, pool: Pool[Any], members: tuple[Ref[Any], ...]) -> None:
+        self._pool = pool
+        supervisor = self.stop_target
+        model = members[0].mailbox_.cell if members else supervisor
+        super().__init__(supervisor.name, supervisor.namespace, model.body, Mailbox(), None, supervisor.group)
+        self.mailbox = _PoolQueue(pool, model.mailbox.spec, self)
+        self._ref = pool
+        self.generation = 1
+        self.state = "running"
+        links_of(self).stands_for = tuple(ref.mailbox_.cell for ref in members)
+        if supervisor.is_leaving:
+            self.mailbox.close()
+        else:
+            links_of(supervisor).groups.append(self._close)
+        if supervisor.exit is None:
+            links_of(supervisor).exit_callbacks.append(self._ended)
+        else:
+            self._ended(supervisor)
+
+    @property
+    def stop_target(self) -> Cell:
+        return self._pool.supervision.ref.mailbox_.cell
+
+    def _close(self, _: object) -> None:
+        links = links_of(self)
+        children = (ref.mailbox_.cell for ref in self._pool.supervision.children())  # Some may have been added.
+        links.stands_for = tuple(dict.fromkeys((*links.stands_for, *children)))
+        self.close_mailbox()
+
+    def _ended(self, supervisor: Cell) -> None:
+        self.exit = supervisor.exit
+        self.state = "ended"
+        links_of(self).ended()
+        self.changed()
+
+    def end(self, mode: StopMode, *, explicit: bool = True, after_dependents: bool = False) -> None:
+        self.stop_target.end(mode, explicit=explicit, after_dependents=after_dependents)
+
+    async def wait_ended(self) -> Exit:
+        return await self.stop_target.wait_ended()
+
+    def load(self) -> int:
+        return min((ref.mailbox_.cell.load() for ref in self._pool.members), default=UNAVAILABLE_LOAD)
+
+    def undelivered(self) -> Iterable[MessageEnvelope]:
+        return chain.from_iterable(ref.mailbox_.cell.undelivered() for ref in self._pool.members)
+
+
+@final
+class _PoolQueue(MessageQueue):
+    """The mailbox of a pool. A sender that can wait for space must call `route` and use the mailbox that it returns."""
+
+    __slots__ = ("_pool",)
+
+    def __init__(self, pool: Pool[Any], spec: Mailbox, cell: Cell) -> None:
+        super().__init__(spec, cell, cell.system.slice, cell.system.control_types)
+        self._pool = pool
+
+    def route(self, message: object) -> MessageQueue:
+        try:
+            return self._pool.router.pick(message).mailbox_.route(message)
+        except NoMembers:
+            return self
+        except InvalidRoute:
+            raise
+        except Exception as error:  # The caller may be a timer or a link, which expects only errors of Tenure.
+            raise InvalidRoute(
+                f"The routing key function of pool {self.cell.path} failed for {type(message).__qualname__}:"
+                f" {describe_error(error)}"
+            ) from error
+
+    def offer(self, item: MessageEnvelope) -> bool:
+        """Refuse a message for which `route` has found no member."""
+        self.cell.check_thread()
+        self._refuse_closed(item)
+        return True
+
+    def offer_quietly(self, item: MessageEnvelope) -> bool:
+        try:
+            box = self.route(item[0])
+        except InvalidRoute:
+            self.cell.dead_letter(item[0], item[1], "refused")
+            return False
+        return box is not self and box.offer_quietly(item)
+
+    async def send(self, item: MessageEnvelope) -> None:
+        await self._pool.send(item[0])
+
+    def post(self, message: object, about: Cell | None = None) -> None:
+        if members := self._pool.members:
+            members[0].mailbox_.post(message, about)
+
+    def free(self) -> int:
+        return max((ref.mailbox_.free() for ref in self._pool.members), default=0)
+
+    def watch_space(self, notify: Callable[[], None]) -> None:
+        self._pool.group.backpressure_.watch(notify)
+
+    @property
+    def depth(self) -> int:
+        return sum(ref.depth for ref in self._pool.members)
+
+    @property
+    def has_space(self) -> bool:
+        return any(ref.mailbox_.has_space for ref in self._pool.members)
+
+    @property
+    def is_running(self) -> bool:
+        return any(ref.mailbox_.is_running for ref in self._pool.members)
+
+    @property
+    def is_available(self) -> bool:
+        return any(ref.mailbox_.is_available for ref in self._pool.members)
