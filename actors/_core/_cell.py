@@ -405,7 +405,8 @@ class Cell(TaskRecord):
         """
         uncharge(item)
         message, sender, ask = item
-        if self.system.is_shutting_down_ and needs_processing(item):
+        # An internal message class sets `is_expendable_` if its sender repeats it or reports its loss.
+        if self.system.is_shutting_down_ and needs_processing(item) and not hasattr(type(message), "is_expendable_"):
             what = f"messages to {self.path} dropped"
             if is_late and sender is not None:
                 what += f" because it stopped before their sender {sender.path} (order them with needs=)"

@@ -107,9 +107,11 @@ class QueueWorkerBase(ABC, Generic[J]):
             name, run.context.path, elapsed, lambda: attempt.thread if attempt.state == "running" else None
         )
 
-    def _report_failure(self, run: WorkerRun, job: J, error: BaseException, attempt: str) -> None:
+    def _report_failure(
+        self, run: WorkerRun, job: J, error: BaseException, attempt: str, message_type: str = ""
+    ) -> None:
         """Count and log a failed attempt, and keep it as the last error. `attempt` gives its number and the outcome."""
-        event = f"failed on {self._label(job)} ({attempt})"
+        event = f"failed on {self._label(job)} ({attempt})" + (message_type and f" while handling {message_type}")
         run.context.system.count_crash(run.context.cell_, error, event)
         record_crash(run.context.cell_, error)
         clear_locals(error)

@@ -15,7 +15,7 @@ from actors._errors import WrongThread
 from lifecycle._util._background import running
 from lifecycle._util._callables import name_of, wraps_async
 from lifecycle._util._environment import simulated_environment
-from lifecycle._util._exceptions import with_ordinary_errors
+from lifecycle._util._exceptions import leaves, with_ordinary_errors
 from lifecycle._util._text import error_text
 from lifecycle._util._thread_limit import NO_THREAD, is_thread_limit
 
@@ -60,13 +60,15 @@ class JobHandler(Generic[J]):
         try:
             await cast("Awaitable[None]", call)
         except BaseException as error:  # noqa: ASYNC103
+            if not any(map(is_interruption, leaves(error))):
+                attempt.state, attempt.error = "done", error
+                return  # noqa: ASYNC104
             interruption, failure = BaseExceptionGroup("", [error]).split(is_interruption)
             if failure is not None:
                 attempt.state, attempt.error = "done", failure.exceptions[0]
-            if interruption is not None:
-                if failure is None:
-                    raise
-                raise interruption.exceptions[0] from None  # noqa: ASYNC104
+            if interruption is None or failure is None:
+                raise
+            raise interruption.exceptions[0] from None  # noqa: ASYNC104
         finally:
             if call.longest_step >= BLOCKING_LIMIT:
                 advice = "Make it a plain `def`, which runs in a thread, or use trio.to_thread.run_sync."
@@ -75,6 +77,8 @@ class JobHandler(Generic[J]):
     async def _call(self, attempt: Attempt, job: J, warn: Callable[[str, str], None]) -> None:
         deadline = inf if self._timeout is None else trio.current_time() + self._timeout
         argument = job if self._decode is None else self._decode(job)
+        if self._decode is not None:
+            attempt.message_type = type(argument).__qualname__
         if self._is_async:
             result = self._function(argument)
         else:

@@ -30,6 +30,8 @@ class Attempt:
 
     state: Literal["idle", "running", "done"] = "idle"
     error: BaseException | None = None
+    message_type: str = ""
+    """The class of the handler's argument, if the worker has decoded it."""
     began: float = 0.0
     thread: int = 0
 

@@ -71,6 +71,7 @@ class _AsyncioTask(Generic[T]):
         self._done = trio.Event()
         self._result: outcome.Outcome[T] | None = None
         """None until the task has finished, and if it was cancelled."""
+        self._cancelled: BaseException | None = None
         loop.call_soon_threadsafe(self._start, context=copy_context())
 
     def _start(self) -> None:
@@ -81,7 +82,8 @@ class _AsyncioTask(Generic[T]):
         pid = os.getpid()
         try:
             self._result = outcome.Value(await self._awaitable)
-        except asyncio.CancelledError:
+        except asyncio.CancelledError as cancelled:
+            self._cancelled = cancelled
             raise
         except BaseException as exc:  # noqa: ASYNC103 (join raises it; here SystemExit would stop the loop)
             self._result = outcome.Error(exc)
@@ -100,9 +102,11 @@ class _AsyncioTask(Generic[T]):
             with trio.CancelScope(shield=True):
                 await self._done.wait()
             if self._result is None or not isinstance(exc, trio.Cancelled):
+                self._cancelled = None  # break the reference cycle through the traceback
                 raise
         if self._result is None:
-            raise RuntimeError("The asyncio task of aio.call_asyncio() was cancelled, but its Trio caller was not")
+            text = "The asyncio task of aio.call_asyncio() was cancelled, but its Trio caller was not"
+            raise RuntimeError(text) from self._cancelled
         try:
             return self._result.unwrap()
         finally:

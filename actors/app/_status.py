@@ -72,6 +72,8 @@ class FailedJob:
     arguments: dict[str, object]
     """The arguments that the caller passed, by parameter name, as plain data."""
     error: str
+    location: str = ""
+    """The application's line that raised the error, as `FILE:LINE in FUNCTION`, or empty if unknown."""
     attempts: int
     enqueued_at: float | None
     letter: FailedMessage = attrs.field(repr=False)
@@ -177,6 +179,7 @@ def _failed_job(letter: FailedMessage) -> FailedJob:
         id=str(letter.headers.get(ID_HEADER, letter.id)),
         arguments={name: _plain(value) for name, value in fields.items()},
         error=letter.problem or ("" if info is None else info.error or info.reason),
+        location="" if info is None else info.location,
         attempts=0 if info is None else info.deliveries,
         enqueued_at=letter.put_at,
         letter=letter,

@@ -126,4 +126,5 @@ def _row(job: FailedJob) -> dict[str, object]:
         # One text, because the presenter does not redact dictionary keys.
         "arguments": ", ".join(f"{name}={_repr.repr(value)}" for name, value in job.arguments.items()),
         "error": job.error,
+        "location": job.location,
     }

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from pathlib import PurePath
 from typing import TYPE_CHECKING, Final
 
 import trio
 
 from actors._core._current import CURRENT
+from lifecycle._util._tracebacks import TENURE, application_frame, module_of
 
-from ._source import KIT, TENURE, is_library, module_of
+from ._source import KIT
 
 if TYPE_CHECKING:
     from types import FrameType
@@ -18,8 +18,6 @@ if TYPE_CHECKING:
 
 MAX_TASKS: Final = 50
 """The maximum number of tasks listed in an error."""
-
-_PACKAGE_FOLDERS: Final = frozenset({"site-packages", "dist-packages"})
 
 
 def task_locations() -> tuple[str, ...]:
@@ -46,13 +44,9 @@ def task_location(task: Task, *, skip: tuple[str, ...] = ()) -> str:
 
 
 def _application_location(task: Task) -> str:
-    """Describe the innermost line of application code in `task`, or return an empty string.
-
-    An installed package counts only if the task runs nothing else, because the application may be installed too.
-    """
-    frames = [(frame, line) for frame, line in task.iter_await_frames() if not is_library(frame)]
-    local = [(frame, line) for frame, line in frames if not _is_installed(frame)]
-    return _describe(*(local or frames)[-1]) if frames else ""
+    """Describe the innermost line of application code in `task`, or return an empty string."""
+    found = application_frame(task.iter_await_frames())
+    return "" if found is None else _describe(*found)
 
 
 def _name(task: Task) -> str:
@@ -66,10 +60,6 @@ def _name(task: Task) -> str:
 def _is_tenure(frame: FrameType, skip: tuple[str, ...]) -> bool:
     module = module_of(frame)
     return module.partition(".")[0] in TENURE and not module.startswith((KIT, *skip))
-
-
-def _is_installed(frame: FrameType) -> bool:
-    return not _PACKAGE_FOLDERS.isdisjoint(PurePath(frame.f_code.co_filename).parts)
 
 
 def _describe(frame: FrameType, line: int) -> str:

@@ -15,14 +15,13 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 import trio
 
 from lifecycle import leaves
+from lifecycle._util._tracebacks import is_library, module_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from types import FrameType
 
 KIT: Final = __name__.rpartition(".")[0]
-TENURE: Final = frozenset({"actors", "leases", "lifecycle", "transport"})
-_LIBRARIES: Final = TENURE | {"trio", "outcome"} | sys.stdlib_module_names
 _LOCKS: Final = (type(threading.Lock()), type(threading.RLock()), threading.Condition, threading.Semaphore)
 
 
@@ -36,16 +35,6 @@ class Enclosing(NamedTuple):
 def caller_frame() -> FrameType:
     """Return the frame that called the calling function."""
     return sys._getframe(2)  # pyright: ignore[reportPrivateUsage]
-
-
-def module_of(frame: FrameType) -> str:
-    """Return the name of the module whose code runs in `frame`."""
-    return str(frame.f_globals.get("__name__", ""))
-
-
-def is_library(frame: FrameType) -> bool:
-    """Return whether `frame` belongs to Tenure, Trio or the standard library."""
-    return module_of(frame).partition(".")[0] in _LIBRARIES
 
 
 def enclosing_statements(frame: FrameType, line: int) -> list[Enclosing]:

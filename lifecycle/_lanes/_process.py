@@ -225,7 +225,7 @@ class ProcessLane:
             error, text = pickle.loads(packed)
             raise error from RemoteTraceback(text)
         name, text = pickle.loads(packed)
-        raise WorkFailed(self.name, call.name, name, text)
+        raise WorkFailed(self.name, call.name, name, text) from RemoteTraceback(text)
 
     def _abandon(self, worker: WorkerProcess, call: Call[T]) -> None:
         """Kill the worker of an abandoned call. Its slot is freed once it has exited."""

@@ -108,7 +108,7 @@ def _run_call(request: bytes) -> bytes:
     except BaseException as exc:  # noqa: ASYNC103 (there is no Trio in this process)
         if _forked:
             raise
-        text = "".join(traceback.format_exception(exc))
+        text = _traceback_text(exc)
         if isinstance(exc, Exception):
             try:
                 packed = pickle.dumps((exc.with_traceback(None), text), pickle.HIGHEST_PROTOCOL)
@@ -118,6 +118,13 @@ def _run_call(request: bytes) -> bytes:
             else:
                 return b"E" + packed  # noqa: ASYNC104
         return b"F" + pickle.dumps((type(exc).__qualname__, text), pickle.HIGHEST_PROTOCOL)  # noqa: ASYNC104
+
+
+def _traceback_text(exc: BaseException) -> str:
+    try:
+        return "".join(traceback.format_exception(exc))
+    except Exception:  # its class overrides `__getattr__` or `__bool__`
+        return "".join(traceback.format_tb(exc.__traceback__)) + type(exc).__qualname__
 
 
 if __name__ == "__main__":

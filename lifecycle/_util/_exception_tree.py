@@ -29,6 +29,11 @@ def related(exc: BaseException) -> list[BaseException]:
     return [*found.values()]
 
 
+def is_worker_traceback(exc: BaseException | None) -> bool:
+    """Return whether `exc` is the cause with which a process pool, Tenure's or Python's, attaches a traceback."""
+    return type(exc).__name__ in ("RemoteTraceback", "_RemoteTraceback")
+
+
 def members(exc: BaseException) -> tuple[BaseException, ...]:
     """Return the direct members of an exception group, and none for any other exception."""
     return exc.exceptions if isinstance(exc, BaseExceptionGroup) else ()  # pyright: ignore[reportUnknownMemberType, reportUnknownVariableType]

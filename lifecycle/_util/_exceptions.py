@@ -73,9 +73,12 @@ def with_ordinary_errors(exc: BaseException, *, in_group: bool = False) -> BaseE
     if isinstance(exc, BaseExceptionGroup):
         group = cast("BaseExceptionGroup[BaseException]", exc)
         members = [with_ordinary_errors(member, in_group=True) for member in group.exceptions]
-        if all(map(operator.is_, members, group.exceptions)):
+        # Unlike the group's own class, this one is an `Exception` if all its members are.
+        result = BaseExceptionGroup(group.message, members)
+        is_unchanged = all(map(operator.is_, members, group.exceptions))
+        if is_unchanged and isinstance(result, Exception) == isinstance(group, Exception):
             return group
-        return group.derive(members).with_traceback(group.__traceback__)
+        return result.with_traceback(group.__traceback__)
     if in_group and isinstance(exc, GeneratorExit):
         result = RuntimeError("A nursery caught GeneratorExit: an async generator must not yield inside a nursery.")
     elif isinstance(exc, (KeyboardInterrupt, SystemExit)) and type(exc.__cause__).__name__ == "_RemoteTraceback":

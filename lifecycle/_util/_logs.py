@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import logging
 import sys
-import traceback
 from typing import TYPE_CHECKING, Any, Literal
 
 from ._text import MAX_LINE, describe_error, printable_lines, try_format
-from ._tracebacks import formattable
+from ._tracebacks import with_traceback_text
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, MutableMapping
@@ -58,9 +57,10 @@ def _make_printable(record: logging.LogRecord) -> bool:
     if (len(message) > MAX_LINE or not message.isprintable()) and (shown := printable_lines(message)) != message:
         record.msg, record.args = shown, ()
     if record.exc_info and record.exc_info[1] is not None:
-        if (error := formattable(record.exc_info[1])) is not record.exc_info[1]:
+        error, text = with_traceback_text(record.exc_info[1])
+        if error is not record.exc_info[1]:
             record.exc_info = type(error), error, record.exc_info[2]
-        text = "".join(traceback.format_exception(*record.exc_info)).removesuffix("\n")
+        text = text.removesuffix("\n")
         if (shown := printable_lines(text)) != text:
             record.exc_text = shown  # formatters use this cache
     return True
@@ -136,7 +136,7 @@ class EventLog:
         structlog: Any = sys.modules.get("structlog")
         where = self.where_()
         if structlog is not None and structlog.is_configured():
-            more = {} if error is None else {"exc_info": formattable(error)}
+            more = {} if error is None else {"exc_info": with_traceback_text(error)[0]}
             getattr(structlog.get_logger("tenure.events"), level)(event, **{**fields, **where, **more})
             return
         log = get_logger("tenure.events")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ._exception_tree import members
+from ._exception_tree import is_worker_traceback, members
 
 TYPE_CHECKING = False  # importing typing would delay `tenure tubes`
 if TYPE_CHECKING:
@@ -84,7 +84,9 @@ def _described(errors: Sequence[BaseException], limit: int, *, with_causes: bool
         lines = (line.strip() for line in error_text(error)[:MAX_TEXT].splitlines())
         message = " ".join(filter(None, lines))
         text = type(error).__qualname__ + (f": {printable(message, limit)}" if message else "")
-        causes = members(error) or [each for each in [error.__cause__] if each is not None]
+        causes = members(error) or [
+            each for each in [error.__cause__] if each is not None and not is_worker_traceback(each)
+        ]
         # Many wrappers, such as `ActorCrashed`, quote their cause.
         if with_causes and (cause := _described(causes, limit, with_causes=False)) not in message:
             text += f" (caused by {cause})"

@@ -2,17 +2,49 @@
 
 from __future__ import annotations
 
+import os
+import re
 import sys
 import traceback
 from typing import TYPE_CHECKING, Any, Final
 
-from ._exception_tree import leaves, members, related
-from ._text import error_text, printable, try_format
+from ._exception_tree import is_worker_traceback, leaves, members, related
+from ._text import MAX_TEXT, describe_error, error_text, printable, try_format
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
     from types import FrameType
 
-_FRAMEWORK: Final = frozenset(["actors", "leases", "lifecycle", "transport", "trio", "outcome"])
+TENURE: Final = frozenset({"actors", "leases", "lifecycle", "transport"})
+_LIBRARIES: Final = TENURE | {"trio", "outcome"} | sys.stdlib_module_names
+_LIBRARY_PATHS: Final = ("<", os.__file__.removesuffix("os.py"), __file__.rpartition("_util")[0])
+_FORMATTED_FRAME: Final = re.compile(r'^[ |]*File "(.+)", line (\d+), in (.+)$', re.MULTILINE)
+
+
+def module_of(frame: FrameType) -> str:
+    """Return the name of the module whose code runs in `frame`."""
+    return str(frame.f_globals.get("__name__", ""))
+
+
+def is_library(frame: FrameType) -> bool:
+    """Return whether `frame` belongs to Tenure, Trio or the standard library."""
+    return _package_of(frame) in _LIBRARIES
+
+
+def _package_of(frame: FrameType) -> str:
+    return module_of(frame).partition(".")[0]
+
+
+def application_frame(frames: Iterable[tuple[FrameType, int]]) -> tuple[FrameType, int] | None:
+    """Return the application's innermost frame and line, if there is one. `frames` lists the outermost first."""
+    found = [(frame, line) for frame, line in frames if not is_library(frame)]
+    # Generated code, such as a method of a dataclass, has no source file. Neither has a program from `python -c`.
+    found = [(frame, line) for frame, line in found if not frame.f_code.co_filename.startswith("<")] or found
+    for frame, line in reversed(found):
+        # The application may be installed like its libraries. It is then the package that Tenure has called.
+        if _package_of(frame) == _package_of(found[0][0]) or "-packages" not in frame.f_code.co_filename:
+            return frame, line
+    return None
 
 
 def frames_of(error: BaseException) -> list[tuple[FrameType, int]]:
@@ -23,31 +55,35 @@ def frames_of(error: BaseException) -> list[tuple[FrameType, int]]:
 
 
 def application_line(error: BaseException) -> str | None:
-    """Return the application's innermost line in the traceback, as `FILE:LINE in FUNCTION`, if there is one."""
-    if isinstance(cause := leaves(error)[0].__cause__, StopIteration):
-        error = cause  # Python has replaced it, and only it has the frames below the coroutine.
-    found = [
-        (package, frame.f_code, line)
-        for frame, line in frames_of(error)
-        if (package := str(frame.f_globals.get("__name__")).partition(".")[0]) not in _FRAMEWORK
-        and package not in sys.stdlib_module_names
-    ]
-    for package, code, line in reversed(found):
-        # The application may be installed like its libraries. It is then the package that Tenure has called.
-        if package == found[0][0] or "-packages" not in code.co_filename:
-            return printable(f"{code.co_filename}:{line} in {code.co_name}")
+    """Return the application's line that raised `error` or else its cause, as `FILE:LINE in FUNCTION`, if known."""
+    cause = leaves(error)[0].__cause__
+    if cause is not None and is_worker_traceback(cause):
+        for file, line, function in reversed(_FORMATTED_FRAME.findall(error_text(cause)[:MAX_TEXT])):
+            if "-packages" not in file and not file.startswith(_LIBRARY_PATHS):
+                return printable(f"{file}:{line} in {function}")
+    # Python replaces a `StopIteration`, and only the original has the frames below the coroutine.
+    for each in (cause, error) if isinstance(cause, StopIteration) else (error, cause):
+        if each is not None and (found := application_frame(frames_of(each))) is not None:
+            frame, line = found
+            return printable(f"{frame.f_code.co_filename}:{line} in {frame.f_code.co_name}")
     return None
 
 
-def formattable(error: BaseException) -> BaseException:
-    """Return `error`, or a plain copy if the `traceback` module would fail on it or omit a part of it.
+def with_traceback_text(error: BaseException) -> tuple[BaseException, str]:
+    """Return `error` and its formatted traceback, or a plain copy if `traceback` would fail on it or omit a part.
 
     That module reads `__notes__`, which reaches a `__getattr__`, and it tests the truth value of each exception. The
     copy has the same class names, messages, tracebacks, causes and members.
     """
+    is_true = all(try_format(_truth, each) == "True" for each in related(error))
+    if is_true and (text := try_format(_formatted, error)) is not None:
+        return error, text
+    copy = _plain_tree(error)
+    return copy, try_format(_formatted, copy) or describe_error(copy)
+
+
+def _plain_tree(error: BaseException) -> BaseException:
     originals = related(error)
-    if all(try_format(_truth, each) == "True" for each in originals) and try_format(_formatted, error) is not None:
-        return error
     copies: dict[int, BaseException] = {}
     todo = [*originals]
     while todo:  # Iterative, because groups can be nested beyond the recursion limit.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from dataclasses import dataclass
 
@@ -44,6 +45,7 @@ CLASSES = {
     "empty": misbehaving(__len__=lambda _: 0),
     "frozen": Frozen,
     "base": Timeout,
+    "asyncio": asyncio.CancelledError,
     "generator exit": GeneratorExit,
     "stop": StopIteration,
     "async stop": StopAsyncIteration,
@@ -153,6 +155,7 @@ async def test_job_fails(autojump_clock, caplog, name, handler):
         await jobs.put(b"job")
         (letter,) = await eventually(lambda: kv.dead_letters("jobs"))
     assert name in letter.fate.error
+    assert letter.fate.location.startswith(f"{__file__}:")
     check_log(caplog, name)
 
 

@@ -45,6 +45,8 @@ def _lines(letter: FailedMessage) -> Iterator[str]:
         yield f"  reason:   {fate.reason}" + ("; its process died during the last delivery" if fate.crashed else "")
         if fate.error:
             yield f"  error:    {fate.error}"
+        if fate.location:
+            yield f"  location: {fate.location}"
     if letter.problem:
         yield f"  content:  unreadable: {letter.problem}"
         return
@@ -59,7 +61,7 @@ def _lines(letter: FailedMessage) -> Iterator[str]:
 
 def _as_json(letter: FailedMessage) -> object:
     (name, content, body), fate = letter.describe_(), letter.fate
-    causes = ("reason", "deliveries", "error", "crashed", "producer")
+    causes = ("reason", "deliveries", "error", "location", "crashed", "producer")
     fields = {
         "id": letter.id,
         "put_at": letter.put_at,

@@ -160,10 +160,12 @@ def _failed_lines(name: str, job: FailedJob) -> Iterator[str]:
     yield f"  attempts:   {job.attempts:,}"
     yield f"  arguments:  {', '.join(arguments) or '-'}"
     yield f"  error:      {job.error}"
+    if job.location:
+        yield f"  location:   {job.location}"
 
 
 def _failed_json(name: str, job: FailedJob) -> object:
-    fields = {key: getattr(job, key) for key in ("enqueued_at", "attempts", "arguments", "error")}
+    fields = {key: getattr(job, key) for key in ("enqueued_at", "attempts", "arguments", "error", "location")}
     return plain({"id": job.id, "job": name, **fields}, as_json=True)
 
 

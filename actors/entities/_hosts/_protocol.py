@@ -21,6 +21,13 @@ if TYPE_CHECKING:
 MAX_TEXT_LENGTH: Final = 2000
 
 
+class _HostMessage:
+    """A shutdown that discards one loses no work, because it is a hint or its sender repeats it."""
+
+    __slots__ = ()
+    is_expendable_ = True
+
+
 @attrs.frozen
 class Response:
     """The outcome of an `Invoke`: a reply in `data`, or an error code with details."""
@@ -33,7 +40,7 @@ class Response:
 
 
 @attrs.frozen
-class Invoke(Request[Response]):
+class Invoke(Request[Response], _HostMessage):
     """A forwarded `Call`. `timeout` is the remaining seconds.
 
     `attempt` is unique. `after` is the previous attempt for this key, if that is still in flight. Unless the receiver
@@ -56,7 +63,7 @@ class Invoke(Request[Response]):
 
 
 @attrs.frozen
-class Starting(Request[None]):
+class Starting(Request[None], _HostMessage):
     """Tells the sender of an `Invoke` with `lost_owners` that its handler is about to start."""
 
     kind: str
@@ -65,12 +72,12 @@ class Starting(Request[None]):
 
 
 @attrs.frozen
-class MessagesDue:
+class MessagesDue(_HostMessage):
     """A hint that the receiver's partitions have new outbox messages. Losing it only delays them."""
 
 
 @attrs.frozen
-class PartitionsMoved:
+class PartitionsMoved(_HostMessage):
     """A hint to read the owners from the store again."""
 
 

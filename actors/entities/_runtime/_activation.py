@@ -49,8 +49,9 @@ from actors.entities._errors import InvalidState, TurnFailed, owners_lost, path_
 from actors.entities._partition_map import decode_text
 from actors.entities._stores._protocol import StoredReply, StoredState
 from lifecycle._util._callables import refuse_coroutine
-from lifecycle._util._exceptions import clear_locals, with_ordinary_errors
+from lifecycle._util._exceptions import clear_locals, split_cancelled, with_ordinary_errors
 from lifecycle._util._text import describe_error
+from lifecycle._util._tracebacks import application_line
 
 from ._attempts import failed
 from ._call import Call
@@ -193,6 +194,8 @@ class Activation:
         assert call is not None
         if failure is not None:  # The state here is ahead of the store.
             self._table.close(self)
+            if isinstance(failure, str) and isinstance(result, bytes) and not turn.is_duplicate:
+                self._note_if_stopping("with an unconfirmed commit" if call.may_be_applied else "rolled back")
             if call.has_started and self.partition.is_closed and not self._table.partitions.is_leaving:
                 text = "Entity %s lost its partition before %s was committed. Check whether its handler blocks."
                 self._table.context.log.warning("lost", text, path_of(self.entity), call.message_type)
@@ -211,6 +214,12 @@ class Activation:
             self._retry(call, failure)
         else:
             call.source.finish(call, rejected_by_store(call.entity, failure))
+
+    def _note_if_stopping(self, outcome: str) -> None:
+        """Add a turn that a shutdown has cut short to its report."""
+        system = self._table.context.system
+        if self._table.partitions.is_leaving or system.is_shutting_down_:
+            system.note_dropped_(f"turns of {self._type.name} {outcome}")
 
     def _call_ended(self, call: Call) -> None:
         if call.request_id is not None:
@@ -316,7 +325,8 @@ class Activation:
                 error = TurnFailed(path, call.message, error)
         turn.result = error
         if call.stored is not None:
-            text = describe_error(error.cause if isinstance(error, TurnFailed) else error)
+            cause = error.cause if isinstance(error, TurnFailed) else error
+            text = describe_error(cause) + (f", raised at {line}" if (line := application_line(cause)) else "")
             turn.failed = (failed(call.stored, text, context.clock.now(), context.settings.max_attempts),)
 
     def _roll_back(self) -> None:
@@ -427,6 +437,9 @@ class Activation:
             except (trio.Cancelled, BaseExceptionGroup) as raised:
                 assert self.cell is not None
                 context.system.count_interrupted_(self.cell, raised)
+                is_timeout = trio.current_time() >= scope.deadline
+                if not is_timeout and split_cancelled(raised)[0] is not None:
+                    self._note_if_stopping("rolled back")
                 raise
             finally:
                 self._current = call.interrupt = None

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol, TypeAlias
+from typing import TYPE_CHECKING, ClassVar, Protocol, TypeAlias
 
 from lifecycle._util._struct import Struct
 
@@ -19,6 +19,9 @@ Result: TypeAlias = bytes | Exception
 
 class Call(Struct, eq=False):
     """One serialized message for an entity. It may be attempted several times."""
+
+    is_expendable_: ClassVar[bool] = True
+    """An entity's mailbox may drop it, because it goes back to its source, which reports a loss."""
 
     entity: EntityId
     partition: str

@@ -116,6 +116,7 @@ class DeadLetterInfo(Struct, frozen=True, array_like=True):
 
     `id` is the message's id. `error` is the type and text of the last exception, up to 1,000 characters, and `crashed`
     says whether the last delivery ended with the death of its process. Releases before 0.2 recorded none of the three.
+    `location` is the application's line that raised the exception, as `FILE:LINE in FUNCTION`, or empty if unknown.
     """
 
     reason: str
@@ -125,6 +126,7 @@ class DeadLetterInfo(Struct, frozen=True, array_like=True):
     id: str = ""
     error: str = ""
     crashed: bool = False
+    location: str = ""
 
 
 Fate = DeadLetterInfo  # the released name

@@ -14,6 +14,7 @@ from actors.mq._errors import DeliveryEnded
 from actors.mq._payload._typed import decode_as
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._text import MAX_DESCRIPTION, describe_error
+from lifecycle._util._tracebacks import application_line
 
 if TYPE_CHECKING:
     from actors.mq._channel._records import DeadLetterInfo
@@ -123,6 +124,8 @@ class Message:
         """
         feed, item = self._current_delivery()
         text, is_final = ("", False) if error is None else (describe_error(error, MAX_DESCRIPTION), is_permanent(error))
+        if error is not None and (location := application_line(error)) is not None:
+            text += f"\n{location}"  # The description is one line, so `DeadLetterInfo` can separate the two.
         feed.nack(item, float(to_seconds(delay)), text, is_final=is_final)
         self.is_settled_ = True
 

@@ -287,8 +287,16 @@ class OffsetWriter:
             self._membership.dead_letters += 1
         number = int(item.id_in(self._sub).rpartition("/")[2])  # its number before any move
         producer = producer_of(item.entry.progress.producer)
+        error, _, location = item.error.partition("\n")
         info = item.entry.dead_letter or DeadLetterInfo(
-            item.reason, item.failed_deliveries, producer, number, item.id_in(self._sub), item.error, item.is_crashed
+            item.reason,
+            item.failed_deliveries,
+            producer,
+            number,
+            item.id_in(self._sub),
+            error,
+            item.is_crashed,
+            location,
         )
         batch = Batch(batch_format([item.body]), item.put_at, 1, [item.body], None, info)
         key = keys.batch(DEAD, member, self._dead[item])

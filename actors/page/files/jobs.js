@@ -97,13 +97,14 @@ export class Jobs {
     setText(byId("failed-note"), failed.length && failed.length < total ? `the oldest ${failed.length} of ${format.count(total)}` : "");
     const button = (action, text, id) =>
       el("button", { type: "button", "data-action": action, disabled: !canAct, onclick: () => this.#act(action, id) }, text);
-    this.#render("failed-list", failed.map((each) => ({ ...each, canAct })), ({ id, enqueued_at, attempts, error, arguments: values }) =>
+    this.#render("failed-list", failed.map((each) => ({ ...each, canAct })), ({ id, enqueued_at, attempts, error, location, arguments: values }) =>
       el("li", {},
         el("div", {},
           el("p", { class: "error" }, error),
           el("p", {}, el("code", { class: "arguments" }, `${this.#job}(${values})`)),
           el("small", {}, el("code", {}, id), ` · ${format.count(attempts)} ${attempts === 1 ? "attempt" : "attempts"}`,
-            enqueued_at == null ? null : ` · enqueued ${format.date(enqueued_at)}`)),
+            enqueued_at == null ? null : ` · enqueued ${format.date(enqueued_at)}`,
+            location ? ` · raised at ${location}` : null)),
         button("retry", "Retry", id), button("discard", "Discard", id)));
   }
 

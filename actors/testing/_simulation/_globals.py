@@ -14,8 +14,8 @@ from functools import wraps
 from types import FunctionType, MethodType
 from typing import TYPE_CHECKING, Any, Final, final
 
-from actors.testing._source import TENURE
 from lifecycle._util._environment import simulated_environment
+from lifecycle._util._tracebacks import TENURE
 
 from ._process import Process
 

@@ -20,8 +20,9 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn, final
 
 import trio
 
-from actors.testing._source import KIT, caller_frame, module_of
+from actors.testing._source import KIT, caller_frame
 from lifecycle._util._environment import simulated_environment
+from lifecycle._util._tracebacks import module_of
 
 from ._escapes import FILE, SOCKET, THREAD, current_stack, install_audit_hook, is_tooling, report_escape, report_file
 from ._globals import copied_per_process, needs_copies

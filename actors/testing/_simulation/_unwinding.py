@@ -11,9 +11,10 @@ import ast
 import gc
 from typing import TYPE_CHECKING, Any
 
-from actors.testing._source import enclosing_statements, evaluate, is_library
+from actors.testing._source import enclosing_statements, evaluate
 from lifecycle import leaves
 from lifecycle._util._exceptions import split_cancelled
+from lifecycle._util._tracebacks import is_library
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -138,7 +138,9 @@ async def test_arguments_and_errors_need_authorization(autojump_clock, tmp_path)
             assert (row["id"], row["arguments"], row["attempts"]) == (id_, f"card='{SECRET}'", 1)
             assert SECRET in row["error"]
             assert SECRET in (await client.get("/tree.json", headers=headers)).text
-        assert await listed(client, {}) == [{**row, "arguments": "[redacted]", "error": "[redacted]"}]
+        assert await listed(client, {}) == [
+            {**row, "arguments": "[redacted]", "error": "[redacted]", "location": "[redacted]"}
+        ]
         assert SECRET not in (await client.get("/tree.json")).text + str(await watch(client))
 
 

@@ -127,6 +127,7 @@ async def test_schedule_shows_its_last_run(jobs, url, other_app):
 async def test_failed_jobs_are_listed_up_to_the_limit(jobs, url):
     ids = await fail(jobs, (charge, "a"), (charge, "b"), (refund, 5))
     text = await jobs("--failed", "--limit", "1", "--store", url)
+    text = re.sub(r"\S+_app\.py:\d+", "FILE:LINE", text)
     assert re.sub(r"\d{4}-\S+\+00:00", "TIME", text).splitlines() == [
         ids[0],
         "  job:        charge",
@@ -134,6 +135,7 @@ async def test_failed_jobs_are_listed_up_to_the_limit(jobs, url):
         "  attempts:   1",
         "  arguments:  text='a'",
         r"  error:      ValueError: declined \ud800 a",
+        "  location:   FILE:LINE in charge",
         "",
         "2 more not shown; raise --limit or name a job to see them.",
         f"Retry one with: tenure jobs {APP} --store {shlex.quote(url)} --retry ID (or --retry all)",
@@ -149,7 +151,7 @@ async def test_application_text_breaks_neither_the_listing_nor_the_json(jobs, ur
     order = Order(UUID(int=7), date(2020, 1, 2), datetime(2020, 1, 2, tzinfo=UTC), b"\xff\0", math.nan)
     await fail(jobs, (charge, text, order))
     lines = (await jobs("--failed")).split("\n")
-    assert len(lines) == 9
+    assert len(lines) == 10
     assert all(line.isprintable() and len(line) < 2100 for line in lines)
     assert f"order={{'id': '{order.id}', 'day': '2020-01-02'" in lines[4]
     (found,) = (await jobs("--failed", "--json"))["failed"]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from datetime import UTC, datetime, timedelta
 from functools import partial
 
@@ -164,7 +165,7 @@ async def test_failed_delivery_is_retried_and_then_kept_as_dead_letter(autojump_
         assert await read(entities, "b") == ["fine", "flaky"]
         snapshot = entities.snapshot()
         assert (snapshot.due, snapshot.dead_letters, snapshot.types[0].failures) == (0, 1, 6)
-    assert "dead letter after 4 attempts (LookupError: poison)" in caplog.text
+    assert re.search(r"dead letter after 4 attempts \(LookupError: poison, raised at \S+:\d+ in write\)", caplog.text)
 
 
 async def test_published_message_is_repeated_with_the_same_id(autojump_clock, serve, faults):

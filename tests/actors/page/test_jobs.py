@@ -20,6 +20,7 @@ async def test_on_loopback_arguments_are_open_and_actions_need_the_token(tmp_pat
         (id_,) = await fail(shop, page, "4242")
         (row,) = (await page.json(LIST))["failed"]
         assert (row["arguments"], row["error"]) == ("card='4242'", r"ValueError: declined 4242 \ud83d")
+        assert row["location"].endswith(" in charge")
         for route in ("/jobs/retry", "/jobs/discard"):
             assert (await page.post(route, {"job": "charge", "id": id_}, token="wrong")).status == 401
         assert json.loads((await page.post("/jobs/discard", {"job": "charge", "id": id_})).body) == {"count": 1}

@@ -149,3 +149,9 @@ WITH_CRASH_HISTORY = {
 def test_optional_fields_for_crash_handling_are_read(name):
     expected = WITH_CRASH_HISTORY[name]
     assert record(type(expected), (FORMATS.with_name("channels-2.1") / name).read_bytes()) == expected
+
+
+def test_location_of_a_dead_letter_needs_no_new_format():
+    fate = Fate("failed", 3, "aa", 3, "1/aa/3", "KeyError: 'k'", False, "shop.py:7 in charge")
+    stored = (FORMATS.with_name("channels-2.2") / "batch-dead").read_bytes()
+    assert record(Batch, stored) == Batch(1, 1.75e9, 1, [b"x"], dead_letter=fate)
