@@ -20,7 +20,6 @@ import trio
 from msgspec import Meta, msgpack
 
 from actors.entities._partition_map import (
-    CHANNEL_PREFIX,
     MAX_KEY_BYTES,
     MAX_NAME_BYTES,
     MAX_PARTITIONS,
@@ -259,7 +258,7 @@ class MessageRecord(_Line, tag="message"):
         return cls(kind, _to_text(key), message_id.hex(), message_type, data, *schedule, *attempts)
 
     def to_row(self, partitions: int) -> Sequence[object]:
-        key = _to_bytes("key", self.key, 0 if self.type.startswith(CHANNEL_PREFIX) else MAX_KEY_BYTES)
+        key = _to_bytes("key", self.key, MAX_KEY_BYTES)
         name = None if self.reminder is None else _to_bytes("reminder", self.reminder, MAX_NAME_BYTES)
         due, every = (None if value is None else float(value) for value in (self.due, self.every))
         address = bytes.fromhex(self.id), partition_of(self.type, key, partitions), self.type, key

@@ -1,4 +1,4 @@
-"""Workers of this version and of 7741e77 take over from each other, with a job that kills them."""
+"""Workers of this version and of earlier releases take over from each other, with a job that kills them."""
 
 from __future__ import annotations
 

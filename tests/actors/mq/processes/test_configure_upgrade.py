@@ -1,4 +1,4 @@
-"""Changed settings and redriven messages on a channel that is shared with commit 7741e77."""
+"""Changed settings and redriven messages on a channel that is shared with an earlier release."""
 
 from __future__ import annotations
 
@@ -12,11 +12,9 @@ import pytest
 import trio
 
 from actors.mq import open_kv_client
-from tools.conformance import ROOT
+from tests._releases import RELEASES, extract_release
 
 pytestmark = pytest.mark.system
-
-RELEASE = "7741e77"
 
 OLD_MEMBER = """
 import math, pathlib, sys, trio, actors
@@ -38,12 +36,9 @@ trio.run(main)
 """
 
 
-async def test_older_process_tolerates_changed_settings_and_redriven_ids(tmp_path):
-    command = ["git", "archive", RELEASE, "actors", "leases", "lifecycle", "transport"]
-    archive = await trio.run_process(command, cwd=ROOT, capture_stdout=True, check=False)
-    if archive.returncode:
-        pytest.skip(f"needs a git checkout that contains commit {RELEASE}")
-    await trio.run_process(["tar", "x"], stdin=archive.stdout, cwd=tmp_path)
+@pytest.mark.parametrize("release", RELEASES[1:])
+async def test_older_process_tolerates_changed_settings_and_redriven_ids(tmp_path, release):
+    extract_release(release, tmp_path)
     url, old = f"sqlite:{tmp_path}/jobs.db", {"cwd": tmp_path, "env": os.environ | {"PYTHONPATH": str(tmp_path)}}
 
     async def run_old_member(task_status):

@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import math
-import shutil
 import signal
 import sqlite3
-import subprocess
 import sys
 from contextlib import closing
 
@@ -17,6 +15,7 @@ from actors import Child as Actor, one_for_one
 from actors.mq import ChannelWorker, ConsumerPresent, open_kv_client
 from actors.testing import eventually, open_test_system
 from leases import open_store
+from tests._releases import RELEASES, extract_release
 from tests._subprocess import ROOT, Child, environment
 
 from .._clients import consume, numbers
@@ -24,7 +23,6 @@ from . import _holding_member
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs open file description locks")
 
-RELEASE = "7741e77"
 TIMEOUT = 30
 SEVERAL_PROBES = 1.5
 
@@ -34,15 +32,10 @@ def url(tmp_path):
     return f"sqlite:{tmp_path}/state.db"
 
 
-@pytest.fixture(scope="module")
-def release(tmp_path_factory):
-    """A directory with the released packages."""
-    if shutil.which("git") is None or subprocess.run(["git", "cat-file", "-e", RELEASE], cwd=ROOT).returncode:
-        pytest.skip(f"needs a git checkout that contains commit {RELEASE}")
-    archive = subprocess.run(["git", "archive", RELEASE], cwd=ROOT, capture_output=True, check=True).stdout
-    directory = tmp_path_factory.mktemp("release")
-    subprocess.run(["tar", "x", "--exclude=tests"], input=archive, cwd=directory, check=True)
-    return directory
+@pytest.fixture(scope="module", params=RELEASES[1:])
+def release(request, tmp_path_factory):
+    """A directory with the packages of a release. The first release has no SQLite store."""
+    return extract_release(request.param, tmp_path_factory.mktemp("release"))
 
 
 def member(url, command="consume", code=ROOT):
@@ -168,9 +161,9 @@ async def test_released_processes_share_the_channel(request, release, url, store
             await eventually(lambda: len(old.lines + new.lines) == 22, TIMEOUT)
             assert {*old.lines} == {*new.lines} == {"up\n", "old\n", "new\n"}
 
-            kill(new)  # only the producer can notice
+            kill(new)  # Beside 7741e77, only the producer can notice. A later release may be first, and logs it.
             await trio.sleep(SEVERAL_PROBES if store == "sqlite" else 8)
             del old.lines[:]
             await producer.put_many(numbers(10))
             await eventually(lambda: len(old.lines) == 10, TIMEOUT)
-            assert old.errors == []
+            assert [line for line in old.errors if "has exited without closing its consumers" not in line] == []

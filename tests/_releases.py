@@ -1,0 +1,27 @@
+"""The code of earlier releases, taken from the repository's history."""
+
+from __future__ import annotations
+
+import io
+import subprocess
+import zipfile
+
+import pytest
+
+from tests._subprocess import ROOT
+
+RELEASES = ("859bd7e", "7741e77", "89f4a21d")
+"""The commit of every release, oldest first."""
+
+
+def extract_release(commit, folder):
+    """Write the packages of a release into `folder` and return it, or skip the test if the commit is missing."""
+    packages = ["actors", "leases", "lifecycle", "transport", *(["_tenure"] if commit != "859bd7e" else [])]
+    try:
+        command = ["git", "archive", "--format=zip", commit, *packages]
+        archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=True).stdout
+    except (OSError, subprocess.CalledProcessError):
+        pytest.skip(f"needs git and a clone that contains commit {commit}")
+    with zipfile.ZipFile(io.BytesIO(archive)) as files:
+        files.extractall(folder)
+    return folder
