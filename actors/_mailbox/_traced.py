@@ -28,10 +28,10 @@ class TracingMixin(_Base):
     __slots__ = ()
 
     def offer(self, item: MessageEnvelope) -> bool:
-        return super().offer(_with_trace(self.cell, item))
+        return super().offer(with_trace(self.cell, item))
 
     async def send(self, item: MessageEnvelope) -> None:
-        await super().send(_with_trace(self.cell, item))  # capture the sender's context before it blocks
+        await super().send(with_trace(self.cell, item))  # capture the sender's context before it blocks
 
     def open(self) -> None:
         super().open()
@@ -42,7 +42,7 @@ class TracingMixin(_Base):
         self.fast_path_limit = 0
 
 
-def _with_trace(cell: Cell, item: MessageEnvelope) -> MessageEnvelope:
+def with_trace(cell: Cell, item: MessageEnvelope) -> MessageEnvelope:
     """Return `item` with trace data attached, if the tracer wants it. Already wrapped envelopes are unchanged."""
     message, sender, ask = item
     tracer = cell.system.tracer

@@ -81,7 +81,13 @@ class Node:
         names before that.
         """
         self._types = MessageTypeRegistry(self.messages)
-        self._local = LocalNode(settings.name, self._types, settings.grants, imports=settings.imports)
+        self._local = LocalNode(
+            settings.name,
+            self._types,
+            settings.grants,
+            max_group_memberships=settings.max_group_memberships,
+            imports=settings.imports,
+        )
         self._sessions = SessionManager(settings, self._local)
         self._acceptors: list[Acceptor] = []
         self.starts: int = 0
@@ -179,7 +185,10 @@ class Node:
         """Return the distributed group `name`, whose members have the actor type `specimen`.
 
         An actor joins on its own node with `node.group("workers", Worker).join(ref)`, which also lets peers send to it.
-        Each call returns the same object. Raises `ActorTypeMismatch` if an earlier call named another actor type.
+        `join` raises `InvalidSetting` beyond `NodeSettings.max_group_memberships`.
+
+        Each call returns the same object while the group is in use; one that has no local member and is not referenced
+        can be freed. Raises `ActorTypeMismatch` if the group is in use with another actor type.
         """
         self._types.learn(specimen)
         return self._local.groups.group(name, type_name(specimen))

@@ -4,17 +4,20 @@ from __future__ import annotations
 
 import ssl
 from collections.abc import Iterable, Mapping
-from typing import Literal, TypeAlias
+from typing import Final, Literal, TypeAlias
 
 import attrs
 
 from actors._errors import InvalidSetting
 from lifecycle._util._durations import to_seconds
-from lifecycle._util._validation import is_finite
+from lifecycle._util._validation import is_finite, is_integer
 from transport.link import Address, LinkSettings, address_of
 
 Grant: TypeAlias = Literal["stop", "spawn"]
 Rights: TypeAlias = Iterable[Grant]
+
+MEMBERSHIP_CEILING: Final = 10_000_000
+"""The highest `max_group_memberships`. Every node accepts this many from each peer, so settings need not agree."""
 
 
 def _addresses(given: Iterable[Address | str]) -> tuple[Address, ...]:
@@ -101,11 +104,21 @@ class NodeSettings:
     imports: bool = False
     """Whether to import any actor type that a peer asks to spawn. Intended for dedicated child processes."""
 
+    max_group_memberships: int = 1_000_000
+    """The limit on this node's memberships in distributed groups, from 0 to 10,000,000. Beyond it, `join` raises.
+
+    An actor counts once for each group that it is in. Members on other nodes count only there.
+    """
+
     def __attrs_post_init__(self) -> None:
         _check_context("tls_server", self.tls_server, "PROTOCOL_TLS_CLIENT", "ssl.Purpose.CLIENT_AUTH")
         _check_context("tls_client", self.tls_client, "PROTOCOL_TLS_SERVER", "")
         if not (is_finite(self.patience) and self.patience >= 0):
             raise InvalidSetting(f"patience must be a finite number of seconds, at least 0 (got {self.patience!r})")
+        if not is_integer(limit := self.max_group_memberships, 0, MEMBERSHIP_CEILING):
+            raise InvalidSetting(
+                f"max_group_memberships must be an integer from 0 to {MEMBERSHIP_CEILING:,} (got {limit!r})"
+            )
 
 
 def _check_context(setting: str, context: object, wrong_protocol: str, purpose: str) -> None:

@@ -314,6 +314,11 @@ class Link:
         """Whether every queued bulk frame has been fully written."""
         return self._outbox.is_through(self._outbox.bulk.posted)
 
+    @property
+    def is_congested_(self) -> bool:
+        """Whether the control queue is more than half full."""
+        return 2 * self._outbox.control.size > self._settings.control_queue
+
     def hold(self, size: int) -> None:
         """Withhold `size` bytes of bulk credit from the peer, to apply backpressure. Call it from `receive`."""
         self._inbound.window.hold(size)

@@ -26,6 +26,9 @@ if TYPE_CHECKING:
 MAX_PATH_LENGTH: Final = 500
 """Maximum characters of a path in an address. The path is only for display; the serial number makes it unique."""
 
+MAX_PATH_BYTES: Final = 1000
+"""The same limit in UTF-8. With the serial number, an address must fit into a frame's 1,024 bytes for a name."""
+
 
 @attrs.define(eq=False)
 class ExportEntry:
@@ -113,7 +116,8 @@ class ExportTable:
         address = self._addresses.get(cell) or self._stopped_addresses.get(cell)
         if address is None:
             self._serial += 1
-            address = f"{cell.path[-MAX_PATH_LENGTH:]}#{self._serial}"
+            path = cell.path[-MAX_PATH_LENGTH:].encode(errors="replace")[-MAX_PATH_BYTES:].decode(errors="ignore")
+            address = f"{path}#{self._serial}"
             if cell.exit is not None:
                 self.add_stopped(address, cell)
                 return address

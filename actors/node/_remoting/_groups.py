@@ -1,22 +1,37 @@
-"""Distributed groups. Each node announces the memberships of its own actors to its peers."""
+"""Distributed groups. Each node announces the memberships of its own actors to its peers.
+
+Invariants:
+    - Every peer learns each membership that `join` accepted. So `join` checks all limits, and peers have no lower ones.
+    - Only an actor's own node changes its memberships, and the changes arrive in order.
+
+Design: Each link starts with a snapshot, so a disconnect loses no change. A snapshot can be far larger than a link's
+queue, so announcements wait in `Announcements` until the link has room. The registry holds groups weakly. A local
+member keeps its group alive, and the remote members of a freed group are restored from `GroupMemberships`.
+
+Rejected: A limit that each receiver sets. `join` is synchronous, and cannot know the nodes that will connect later.
+"""
 
 from __future__ import annotations
 
+from collections import OrderedDict
 from typing import TYPE_CHECKING, Any, Final, TypeVar, final
+from weakref import WeakValueDictionary
 
 import msgspec
 
 from actors._errors import ActorTypeMismatch, InvalidSetting
 from actors._routing._group import Group
+from actors.node._settings import MEMBERSHIP_CEILING
 from lifecycle._util._logs import get_logger
 from lifecycle._util._struct import Struct
-from transport.wire import Operation
+from transport.wire import Refused
 
+from ._error_codec import pack
 from ._exports import check_actor_type, type_names_of
 from ._remote_cell import RemoteCell
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable
 
     from actors._core._cell import Cell
     from actors._core._ref import Ref
@@ -27,8 +42,11 @@ if TYPE_CHECKING:
 
 M = TypeVar("M")
 
-MAX_MEMBERSHIPS: Final = 10_000
-"""Maximum group memberships per peer. Further ones are ignored."""
+OLD_PEER_LIMIT: Final = 10_000
+"""The memberships that releases up to 0.2.0 accept from a peer. They ignore further ones."""
+
+MAX_NAME_BYTES: Final = 16384
+"""The longest group name, so that an announcement fits into a control frame."""
 
 _log = get_logger("tenure.actors.node")
 
@@ -43,7 +61,16 @@ class GroupMembership(Struct, frozen=True):
     """The names of the actor's type and its base classes. Empty if the actor left."""
 
 
+class SnapshotEnd(Struct, frozen=True):
+    """The announcement that ends a snapshot. It also decodes as a `GroupMembership` without an address."""
+
+    group: str = ""
+    limit: int = OLD_PEER_LIMIT
+    """The memberships that the sender accepts from a peer. Releases up to 0.2.0 omit it."""
+
+
 _read_membership: Final = msgspec.msgpack.Decoder(GroupMembership).decode
+_read_snapshot_end: Final = msgspec.msgpack.Decoder(SnapshotEnd).decode
 
 
 @final
@@ -58,16 +85,16 @@ class NodeGroup(Group[M]):
     def join(self, ref: Ref[M], /) -> None:
         """Add `ref` like `Group.join`, announce it to all peers, and let them send to it.
 
-        Raises `ActorTypeMismatch` for another actor type, and `InvalidSetting` for a remote actor.
+        Raises `ActorTypeMismatch` for another actor type. Raises `InvalidSetting` for a remote actor, an invalid group
+        name, or a membership beyond the limit of this node or of an older peer.
         """
         cell = ref.mailbox_.cell
         if isinstance(cell, RemoteCell):
             raise InvalidSetting(f"Actor {cell.path} is remote. Add it to group {self.name!r} on its own node.")
         check_actor_type(cell, self.specimen)
-        is_new = ref not in self._joined
-        super().join(ref)
-        if is_new and ref in self._joined:
-            self._groups.on_joined(self.name, cell)
+        if ref not in self._joined and not cell.is_leaving:
+            self._groups.add_local(self.name, cell)
+            super().join(ref)
 
     def add_remote(self, ref: Ref[Any]) -> None:
         """Add a remote member without announcing it."""
@@ -75,70 +102,109 @@ class NodeGroup(Group[M]):
 
     def left_(self, ref: Ref[Any]) -> None:
         super().left_(ref)
-        if not isinstance(ref.mailbox_.cell, RemoteCell):
-            self._groups.on_left(self.name, ref.mailbox_.cell)
+        self._groups.remove_local(self.name, ref.mailbox_.cell)
+
+
+@final
+class Announcements:
+    """The local memberships and departures that wait for room on the link to one peer."""
+
+    def __init__(self, session: PeerSession) -> None:
+        self._session = session
+        self._pending: OrderedDict[tuple[str, str], GroupMembership | SnapshotEnd] = OrderedDict()
+
+    def begin(self, memberships: Iterable[GroupMembership]) -> None:
+        """Start over with a snapshot, on a new link."""
+        self._pending = OrderedDict(((each.group, each.address), each) for each in memberships)
+        self._pending["", ""] = SnapshotEnd(limit=MEMBERSHIP_CEILING)
+        self.flush()
+
+    def add(self, change: GroupMembership) -> None:
+        """Send a change when there is room. It cancels an unsent opposite one, which bounds the queue."""
+        key = change.group, change.address
+        if self._session.is_up and self._pending.pop(key, None) is None:
+            self._pending[key] = change
+            self.flush()
+
+    def flush(self) -> None:
+        """Send announcements until the link is full."""
+        outbound = self._session.outbound
+        while self._pending and outbound is not None:
+            key, change = next(iter(self._pending.items()))
+            if not outbound.try_announce(pack(change)):
+                return
+            del self._pending[key]
+            if isinstance(change, GroupMembership) and change.bodies:
+                self._session.announced.add(change.address)
 
 
 @final
 class GroupMemberships:
-    """The memberships of one peer. Each link starts with a full snapshot, so a disconnect loses no change."""
+    """The memberships of one peer."""
 
     def __init__(self) -> None:
-        self._known: dict[str, dict[str, GroupMembership]] = {}
+        self.limit: int = MEMBERSHIP_CEILING
+        """The memberships that the peer accepts from this node, as far as is known."""
+        self._by_group: dict[str, dict[str, GroupMembership]] = {}
+        self._by_address: dict[str, set[str]] = {}
         self._count = 0
-        self._resent: set[GroupMembership] | None = None
-        """The part of the snapshot received so far, or None once it is complete."""
+        self._stale: set[tuple[str, str]] = set()
+        """The groups and addresses that the snapshot in progress has not confirmed yet."""
 
-    def __iter__(self) -> Iterator[GroupMembership]:
-        return iter([membership for memberships in self._known.values() for membership in memberships.values()])
+    def of_group(self, group: str) -> Iterable[GroupMembership]:
+        return self._by_group.get(group, {}).values()
 
     def begin(self) -> None:
         """Start receiving a snapshot."""
-        self._resent = set()
+        self._stale = {(group, address) for group, members in self._by_group.items() for address in members}
 
-    def add(self, membership: GroupMembership) -> bool:
-        """Record a membership. Return False if the limit is reached."""
-        memberships = self._known.get(membership.address)
-        if memberships is None or membership.group not in memberships:
-            if self._count >= MAX_MEMBERSHIPS:
-                return False
+    def add(self, membership: GroupMembership) -> None:
+        """Record a membership. Raises `Refused` if the peer has more than any node allows itself."""
+        group, address = membership.group, membership.address
+        if address not in self._by_group.get(group, ()):
+            if self._count >= MEMBERSHIP_CEILING:
+                raise Refused(f"a node can have at most {MEMBERSHIP_CEILING:,} group memberships")
             self._count += 1
-            memberships = self._known.setdefault(membership.address, {})
-        memberships[membership.group] = membership
-        if self._resent is not None:
-            self._resent.add(membership)
-        return True
+            self._by_address.setdefault(address, set()).add(group)
+        self._by_group.setdefault(group, {})[address] = membership
+        self._stale.discard((group, address))
 
-    def drop(self, membership: GroupMembership) -> bool:
+    def drop(self, group: str, address: str) -> bool:
         """Remove a membership. Return False if it was unknown."""
-        memberships = self._known.get(membership.address, {})
-        if memberships.pop(membership.group, None) is None:
+        if self._by_group.get(group, {}).pop(address, None) is None:
             return False
         self._count -= 1
-        if not memberships:
-            del self._known[membership.address]
+        self._by_address[address].remove(group)
+        if not self._by_address[address]:
+            del self._by_address[address]
+        if not self._by_group[group]:
+            del self._by_group[group]
         return True
 
     def ended(self, address: str) -> None:
         """Remove all memberships of a stopped actor."""
-        self._count -= len(self._known.pop(address, ()))
+        for group in list(self._by_address.get(address, ())):
+            self.drop(group, address)
 
-    def complete(self) -> list[GroupMembership]:
-        """Finish the snapshot, and return the stale memberships that it omitted."""
-        resent, self._resent = self._resent, None
-        return [] if resent is None else [membership for membership in self if membership not in resent]
+    def complete(self) -> list[tuple[str, str]]:
+        """Finish the snapshot, and return the groups and addresses that it omitted."""
+        stale, self._stale = self._stale, set()
+        return sorted(stale)
 
 
 @final
 class GroupRegistry:
     """The distributed groups of a node, by name."""
 
-    def __init__(self, local: LocalNode) -> None:
+    def __init__(self, local: LocalNode, limit: int) -> None:
         self._local = local
-        self._groups: dict[str, NodeGroup[Any]] = {}
+        self._limit = limit
+        self._groups: WeakValueDictionary[str, NodeGroup[Any]] = WeakValueDictionary()
+        self._memberships: dict[tuple[str, Cell], GroupMembership] = {}
+        """The memberships of local actors."""
 
     def group(self, name: str, specimen: str) -> NodeGroup[Any]:
-        """Return a group, creating it from the known memberships on first use.
+        """Return a group, creating it from the known memberships if necessary.
 
         Raises `ActorTypeMismatch` if it exists with another actor type.
         """
@@ -146,7 +212,7 @@ class GroupRegistry:
         if group is None:
             group = self._groups[name] = NodeGroup(name, specimen, self)
             for session in self._local.sessions.values():
-                for membership in session.memberships:
+                for membership in session.memberships.of_group(name):
                     self._add_remote(session, membership)
         elif group.specimen != specimen:
             raise ActorTypeMismatch(f"the group {name}", specimen, group.specimen)
@@ -154,37 +220,42 @@ class GroupRegistry:
 
     # -- local changes
 
-    def on_joined(self, group: str, cell: Cell) -> None:
-        """Announce that a local actor joined a group."""
-        membership = self._membership(group, cell)
+    def add_local(self, group: str, cell: Cell) -> None:
+        """Announce that a local actor joins a group. Raises `InvalidSetting` if a peer would not learn of it."""
+        if not _is_valid_name(group):
+            raise InvalidSetting(
+                f"A group's name must be a str of at most {MAX_NAME_BYTES:,} bytes in UTF-8 (got {group!r:.100})"
+            )
+        self._check_limits(group, cell)
+        address = self._local.export_table.admit(cell).address
+        membership = self._memberships[group, cell] = GroupMembership(group, address, type_names_of(cell))
         for session in self._local.sessions.values():
-            self._announce(session, membership)
+            session.announcements.add(membership)
 
-    def on_left(self, group: str, cell: Cell) -> None:
-        """Announce that a local actor left a group or is stopping."""
-        address = self._local.export_table.known(cell)
-        if address is not None:
+    def _check_limits(self, group: str, cell: Cell) -> None:
+        count = len(self._memberships)
+        if count >= self._limit:
+            remedy = "Raise NodeSettings.max_group_memberships"
+        elif old := [name for name, session in self._local.sessions.items() if count >= session.memberships.limit]:
+            remedy = f"Upgrade node {old[0]!r}, whose release would ignore more"
+        else:
+            return
+        raise InvalidSetting(
+            f"Actor {cell.path} cannot join group {group!r}: node {self._local.node!r} already has {count:,} group "
+            f"memberships. {remedy}."
+        )
+
+    def remove_local(self, group: str, cell: Cell) -> None:
+        """Announce that an actor left a group or is stopping. Does nothing for a remote actor."""
+        membership = self._memberships.pop((group, cell), None)
+        if membership is not None:
             for session in self._local.sessions.values():
-                self._announce(session, GroupMembership(group, address))
+                session.announcements.add(GroupMembership(group, membership.address))
 
     def announce_all(self, session: PeerSession) -> None:
         """Send a snapshot of the local memberships on a new link."""
         session.memberships.begin()
-        for group in self._groups.values():
-            for ref in group.members:
-                cell = ref.mailbox_.cell
-                if not isinstance(cell, RemoteCell):
-                    self._announce(session, self._membership(group.name, cell))
-        self._announce(session, GroupMembership(""))
-
-    def _membership(self, group: str, cell: Cell) -> GroupMembership:
-        return GroupMembership(group, self._local.export_table.admit(cell).address, type_names_of(cell))
-
-    def _announce(self, session: PeerSession, membership: GroupMembership) -> None:
-        if session.outbound is not None:
-            if membership.bodies:
-                session.announced.add(membership.address)
-            session.outbound.send_control(Operation.PLACE, membership)
+        session.announcements.begin(self._memberships.values())
 
     # -- remote changes
 
@@ -192,19 +263,23 @@ class GroupRegistry:
         """Apply a peer's announcement."""
         membership = _read_membership(frame.meta)
         if not membership.address:
-            for gone in session.memberships.complete():
-                self._remove_remote(session, gone)
+            self._end_snapshot(session, _read_snapshot_end(frame.meta))
         elif not membership.bodies:
-            self._remove_remote(session, membership)
-        elif session.memberships.add(membership):
-            self._add_remote(session, membership)
+            self._remove_remote(session, membership.group, membership.address)
         else:
-            _log.warning(
-                "Node %r exceeds the limit of %d group memberships. Ignoring %s.",
-                session.node,
-                MAX_MEMBERSHIPS,
-                membership.address,
-            )
+            session.memberships.add(membership)
+            self._add_remote(session, membership)
+
+    def _end_snapshot(self, session: PeerSession, end: SnapshotEnd) -> None:
+        for group, address in session.memberships.complete():
+            self._remove_remote(session, group, address)
+        session.memberships.limit = end.limit
+        if len(self._memberships) > end.limit:
+            _log.error(
+                "Node %r runs a release that accepts only %d of this node's %d group memberships, so its broadcasts "
+                "miss members. Upgrade it.",
+                session.node, end.limit, len(self._memberships),
+            )  # fmt: skip
 
     def _add_remote(self, session: PeerSession, membership: GroupMembership) -> None:
         group = self._groups.get(membership.group)
@@ -218,9 +293,16 @@ class GroupRegistry:
                 membership.address, session.node, group.name, group.specimen,
             )  # fmt: skip
 
-    def _remove_remote(self, session: PeerSession, membership: GroupMembership) -> None:
-        if not session.memberships.drop(membership):
+    def _remove_remote(self, session: PeerSession, name: str, address: str) -> None:
+        if not session.memberships.drop(name, address):
             return
-        group, cell = self._groups.get(membership.group), session.known(membership.address)
+        group, cell = self._groups.get(name), session.known(address)
         if group is not None and cell is not None:
             group.leave(cell.ref)
+
+
+def _is_valid_name(name: object) -> bool:
+    try:
+        return isinstance(name, str) and len(name.encode()) <= MAX_NAME_BYTES and bool(pack(name))
+    except (UnicodeEncodeError, TypeError):  # MessagePack refuses surrogates and most subclasses of str.
+        return False

@@ -54,12 +54,13 @@ class LocalNode:
         message_types: MessageTypeRegistry,
         grants: Mapping[str, frozenset[Grant]],
         *,
+        max_group_memberships: int,
         imports: bool = False,
     ) -> None:
         self.node = node
         self.message_types = message_types
         self.export_table: ExportTable = ExportTable(node, self._ended)
-        self.groups: GroupRegistry = GroupRegistry(self)
+        self.groups: GroupRegistry = GroupRegistry(self, max_group_memberships)
         self.spawn_specs: dict[str, SpawnSpec] = {}
         self.sessions: dict[str, PeerSession] = {}
         """The live sessions, by peer name."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import OrderedDict, defaultdict
 from math import inf
 from typing import TYPE_CHECKING, Final, final
 
@@ -43,7 +43,10 @@ _SETTLED: Final = (_TELL, _ASK, _REPLY, Operation.ERROR, Operation.CONTEXT)
 class FrameSender:
     """The frame encoder and name table of one link."""
 
-    __slots__ = ("_link", "_messages", "_names", "_refs", "_senders", "_session", "_traces", "_types", "boxes")
+    __slots__ = (
+        "_last_bulk", "_link", "_messages", "_names", "_refs", "_senders", "_session", "_stalled", "_traces",
+        "_types", "boxes",
+    )  # fmt: skip
 
     def __init__(self, link: Link, session: PeerSession) -> None:
         self._link = link
@@ -54,6 +57,10 @@ class FrameSender:
         self._refs = session.refs_sent
         self._senders: dict[Cell, int | str] = {}
         self._traces = session.local.system.tracer is not None
+        self._stalled: dict[Lane, OrderedDict[RemoteQueue, None]] = {}
+        """The queues that found the link full, in order, by priority."""
+        self._last_bulk = 0
+        """The number of the last frame that `try_announce` sent through the bulk queue."""
         self.boxes: dict[int | str, RemoteQueue] = {}
         """The queues that receive credit, by interned actor address."""
 
@@ -64,13 +71,13 @@ class FrameSender:
     def carry(self, box: RemoteQueue, item: MessageEnvelope) -> bool:
         """Queue a message on the link. Return False if the link is full or closed. Raises `NotSerializable`."""
         message, sender, ask = item
-        names, link = self._names, self._link
+        names, link, priority = self._names, self._link, _CONTROL
         try:
             meta, body = self._messages.write(message, names, self._refs)
-            target = names.number(box.cell.address)
+            # Interning sends a frame even if the link is full, and a large broadcast would pass its hard limit.
+            target = names.known(box.cell.address) if self._stalled else names.number(box.cell.address)
             origin = 0 if sender is None else self._senders.get(sender) or self._number_of(sender)
             size = len(meta) + len(body)
-            priority = _CONTROL
             # To preserve order, a small message follows an unfinished large one through the bulk queue.
             if size > MAX_CONTROL_BYTES or (box.bulk and not link.is_through(box.bulk)):
                 priority = _BULK
@@ -87,7 +94,10 @@ class FrameSender:
                 number = link.post_with_preamble_(context, frame, priority)
             else:
                 number = link.post(frame, priority)
-        except (OutboxFull, LinkLost):
+        except OutboxFull:
+            self._stalled.setdefault(priority, OrderedDict())[box] = None
+            return False
+        except LinkLost:
             return False
         except (WireError, FrameTooLarge) as error:
             if isinstance(error, ClassNotAdded) and self._add_class(box.cell, message):
@@ -101,6 +111,17 @@ class FrameSender:
         if ask is not None:
             self._session.asks[ask.serial] = (ask, box, link, priority, number)
         return True
+
+    def resume(self) -> None:
+        """Let the queues that found the link full send again, in turn, until it is full again."""
+        for priority, stalled in list(self._stalled.items()):
+            while stalled:
+                box, _ = stalled.popitem(last=False)
+                box.admit()
+                if box in stalled:
+                    break
+            else:
+                del self._stalled[priority]
 
     def _add_class(self, cell: RemoteCell, message: object) -> bool:
         """Register a class on its first use if the ref arrived in a message. Return whether that happened."""
@@ -168,7 +189,7 @@ class FrameSender:
         """Subscribe to a remote actor's load reports."""
         target = self._names.number(box.cell.address)
         self.boxes[target] = box
-        self._link.press(Frame(Operation.LOAD, 0, target))
+        self._link.press(Frame(Operation.LOAD, 0, target), _BULK if self._link.is_congested_ else _CONTROL)
 
     def _number_of(self, sender: Cell) -> int | str:
         """Return the sender's interned address, or 0 if it is remote or has stopped."""
@@ -182,6 +203,7 @@ class FrameSender:
     def close(self, box: RemoteQueue) -> None:
         """Remove the queue of a stopped remote actor."""
         self.boxes.pop(self._names.known(box.cell.address), None)
+        self.boxes.pop(box.cell.address, None)
 
     def forget(self, cell: Cell) -> None:
         """Remove a stopped local actor from the sender cache."""
@@ -216,10 +238,26 @@ class FrameSender:
         else:
             self._session.unsent_replies.append((frame, priority))
 
+    def try_announce(self, meta: bytes) -> bool:
+        """Send a change to a group, in order with the others. Return False if the link is full or closed.
+
+        It takes the control queue if possible, so that it arrives before any later message.
+        """
+        link, frame = self._link, Frame(Operation.PLACE, meta=meta)
+        try:
+            if link.is_congested_ or not link.is_through(self._last_bulk):
+                self._last_bulk = link.post(frame, _BULK)
+            else:
+                link.press(frame)
+        except (OutboxFull, LinkLost):
+            return False
+        return True
+
     def send_control(
         self, operation: Operation, content: object = None, *, id: int = 0, about: str = "", deadline: float = inf
     ) -> None:
         """Send a control frame that does not overtake any earlier frame. `about` is an actor address."""
         meta = b"" if content is None else pack(content)
-        priority = _CONTROL if self._link.is_quiet and len(meta) <= MAX_CONTROL_BYTES else _BULK
-        self._link.press(Frame(operation, id, about or 0, 0, deadline, meta), priority)
+        # A burst, such as the watches after a reconnect, continues in the bulk queue, whose hard limit is higher.
+        is_bulk = not self._link.is_quiet or self._link.is_congested_ or len(meta) > MAX_CONTROL_BYTES
+        self._link.press(Frame(operation, id, about or 0, 0, deadline, meta), _BULK if is_bulk else _CONTROL)

@@ -20,7 +20,7 @@ from actors._core._reply import Ask
 from actors._errors import AlreadyReplied, WrongThread
 from actors._mailbox._queue import MessageQueue
 from actors._mailbox._settings import Mailbox
-from actors._mailbox._traced import TracingMixin
+from actors._mailbox._traced import TracingMixin, with_trace
 from actors.node._errors import NotSerializable
 from lifecycle._util._logs import get_logger
 
@@ -52,7 +52,7 @@ class RemoteQueue(MessageQueue):
     """The send queue for a remote actor.
 
     Senders block when the credits run out. From when a link starts closing until the next is up, `WINDOW` tells are
-    buffered.
+    buffered. A broadcast is also buffered while the link is full, and so are the tells that follow it.
     """
 
     __slots__ = ("bulk", "credit", "load", "outbound")
@@ -95,7 +95,20 @@ class RemoteQueue(MessageQueue):
             return False
         # A queued tell is serialized later, when its sender can no longer be given the error.
         self.cell.session.check_portable(self.cell, message)
-        if self.is_running or len(self.waiting or ()) >= WINDOW:
+        if self.is_running and self not in self.cell.session.buffering:
+            return False
+        return self._buffer(item)
+
+    def offer_quietly(self, item: MessageEnvelope) -> bool:
+        # One broadcast can exceed the link's queue, although no member's mailbox is full.
+        if self.closed:
+            return False
+        item = with_trace(self.cell, item)
+        return RemoteQueue.offer(self, item) or self._buffer(item)
+
+    def _buffer(self, item: MessageEnvelope) -> bool:
+        """Keep a tell until the link can take it. Return False if the actor's window is full."""
+        if len(self.waiting or ()) >= (self.credit if self.is_running else WINDOW):
             return False
         self.add_blocked_send(item)
         self.cell.session.buffering.add(self)

@@ -38,7 +38,7 @@ from transport.wire import Operation, WireError
 
 from ._control import ControlRequests
 from ._error_codec import decode_exit, encode_exit
-from ._groups import GroupMemberships
+from ._groups import Announcements, GroupMemberships
 from ._inbound import FrameDispatcher
 from ._message_refs import MessageRefs
 from ._outbound import FrameSender
@@ -102,6 +102,7 @@ class PeerSession:
         """The actor that `LocalNode.proxy` represents."""
         self.control: ControlRequests = ControlRequests(self)
         self.memberships: GroupMemberships = GroupMemberships()
+        self.announcements: Announcements = Announcements(self)
         self.lost: NodeLost | None = None
         self.disconnects: int = 0
         """The number of links that have closed."""
@@ -173,7 +174,9 @@ class PeerSession:
                     self._sender.observe(box)
         self.local.groups.announce_all(self)
         self.control.renew(self._sender)
-        self.admit()
+        for ref in list(self._refs.values()):
+            if ref.mailbox_.waiting:
+                ref.mailbox_.admit()
 
     def _resume_requests(self, sender: FrameSender) -> None:
         """Continue the requests in both directions after a handover."""
@@ -255,9 +258,9 @@ class PeerSession:
 
     def admit(self) -> None:
         """Retry blocked sends after the link regains capacity."""
-        for ref in list(self._refs.values()):
-            if ref.mailbox_.waiting:
-                ref.mailbox_.admit()
+        self.announcements.flush()
+        if self._sender is not None:
+            self._sender.resume()
 
     # -- remote actors
 

@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 import functools
-import io
 import json
 import os
 import subprocess
 import sys
-import zipfile
 from pathlib import Path
 
 import pytest
 
+from tests._releases import RELEASES, extract_release
 from tools.conformance import ROOT
 
 
@@ -22,18 +21,7 @@ def sources(tmp_path_factory):
 
     @functools.cache
     def extract(commit):
-        if commit == "current":
-            return ROOT
-        packages = ["actors", "leases", "lifecycle", "transport", *(["_tenure"] if commit != "859bd7e" else [])]
-        try:
-            command = ["git", "archive", "--format=zip", commit, *packages]
-            archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=True).stdout
-        except (OSError, subprocess.CalledProcessError):
-            pytest.skip(f"needs git and a clone that contains commit {commit}")
-        folder = tmp_path_factory.mktemp(commit)
-        with zipfile.ZipFile(io.BytesIO(archive)) as files:
-            files.extractall(folder)
-        return folder
+        return ROOT if commit == "current" else extract_release(commit, tmp_path_factory.mktemp(commit))
 
     return extract
 
@@ -60,7 +48,7 @@ def run_peers(script, client, server):
 @pytest.mark.system
 @pytest.mark.parametrize("release", ["859bd7e", "7741e77"])
 def test_oversized_messages_of_released_nodes_break_no_refs(sources, release):
-    # A released receiver closes the link, and only then reveals its limit. It does so reliably in a link's first MiB.
+    # These two close the link, and only then reveal their limit. They do so reliably in a link's first MiB.
     assert run_peers("_size_limit_peer.py", sources("current"), sources(release)) == {
         "request": ["DeliveryUnknown", "ok", "NotPortable", "ok"],
         "reply": ["NotPortable", "ok", "NotPortable", "ok"],
@@ -71,17 +59,31 @@ def test_oversized_messages_of_released_nodes_break_no_refs(sources, release):
     }
 
 
-@pytest.mark.parametrize(("client", "server"), [("current", "859bd7e"), ("859bd7e", "current")])
 @pytest.mark.system
-def test_released_and_current_nodes_interoperate(sources, client, server):
+@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("role", ["client", "server"])
+def test_released_and_current_nodes_interoperate(sources, release, role):
+    client, server = (release, "current") if role == "client" else ("current", release)
     report = run_peers("_upgrade_peer.py", sources(client), sources(server))
     assert report == {
         "echo": "[Credit(amount=0), Refund(amount=1), Credit(amount=2)]",
-        # The released client sends this without a tag. It could be a Debit, so the server must not guess.
-        "credit": "NotPortable" if client != "current" else "Credit(amount=100)",
+        # A client of 859bd7e sends this without a tag. It could be a Debit, so the server must not guess.
+        "credit": "NotPortable" if client == "859bd7e" else "Credit(amount=100)",
         "debit": "Debit(amount=100)",
         "tenure message": "('somewhere',)",
         "spawned": "[Refund(amount=7)]",
         "exit": "stopped",
         "errors": ["NotGranted", "NotExported"],
     }
+
+
+@pytest.mark.system
+@pytest.mark.parametrize("release", RELEASES)
+def test_no_group_membership_is_ignored_in_silence_beside_a_released_node(sources, release):
+    report = run_peers("_group_peer.py", sources(release), sources("current"))
+    assert report == {"joined": 10_010, "error": None, "reached": 10_010, "logged": []}
+    report = run_peers("_group_peer.py", sources("current"), sources(release))
+    assert report["joined"] == report["reached"] == 10_000
+    assert "Upgrade node 'server'" in report["error"]
+    (logged,) = report["logged"]
+    assert "accepts only 10000 of this node's 10010 group memberships" in logged
