@@ -17,7 +17,7 @@ from ._cell_state import STOP_SEVERITY
 from ._message import Terminated
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Collection
 
     from lifecycle import StopMode
 
@@ -39,7 +39,7 @@ class Links:
         self.watchers: dict[Cell, object] = {}
         """The actors that watch this one, each with its notification, or None for `Terminated`."""
         self.watching: set[Cell] = set()
-        self.stands_for: tuple[Cell, ...] = ()
+        self.stands_for: Collection[Cell] = ()
         """The senders whose messages count as this actor's, so that they arrive before its termination notice."""
         self.groups: list[Callable[[Ref[Any]], None]] = []
         """The functions that remove this actor from its groups and topics."""

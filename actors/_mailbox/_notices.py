@@ -53,8 +53,9 @@ class HeldNotices:
         self._box.put_control(notice)
 
     def _is_blocked(self, sender: Cell) -> bool:
-        # A local actor's blocked sends end with its tasks and timers. Those of a remote actor outlive it.
-        waiting = () if sender.task is not None else self._box.waiting or ()
+        # A local actor's blocked sends end with its tasks and timers. Those of a remote actor or a proxy outlive it.
+        is_local = sender.task is not None and (sender.links is None or sender.links.stands_for == ())
+        waiting = () if is_local else self._box.waiting or ()
         return any(parked.item[1] is sender and not parked.is_cancelled for parked in waiting)
 
     def has(self, about: Cell) -> bool:
@@ -109,4 +110,5 @@ def _senders(about: Cell | None) -> Iterator[Cell]:
     if about is not None:
         yield about
         if about.links is not None:
-            yield from about.links.stands_for
+            for sender in about.links.stands_for:
+                yield from _senders(sender)

@@ -113,13 +113,18 @@ class ReferenceType(CustomType):
         return references
 
 
-REFERENCE_TYPES: Final[dict[type[Any], ReferenceType]] = {}
+_REFERENCE_TYPES: Final[dict[type[Any], ReferenceType]] = {}
 
 
 def reference_type(cls: type[Any]) -> ReferenceType:
     """Return the hooks of the class that declares the `is_reference_` of `cls`."""
     base = next(base for base in cls.__mro__ if "is_reference_" in vars(base))
-    return REFERENCE_TYPES.get(base) or REFERENCE_TYPES.setdefault(base, ReferenceType(base))
+    return _REFERENCE_TYPES.get(base) or _REFERENCE_TYPES.setdefault(base, ReferenceType(base))
+
+
+def active_reference_types() -> list[ReferenceType]:
+    """Return the hooks of refs within `call_with`, and none for a stored value."""
+    return [] if _references.get() is None else list(_REFERENCE_TYPES.values())
 
 
 REGISTERED: Final[dict[type[Any], CustomType]] = {}

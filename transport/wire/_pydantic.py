@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from ._custom import REFERENCE_TYPES, REGISTERED, TYPE_KEY, VALUE_KEY, is_tagged, nearest
+from ._custom import REGISTERED, TYPE_KEY, VALUE_KEY, active_reference_types, is_tagged, nearest
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -97,7 +97,7 @@ def _checks_instances(cls: Any) -> bool:
 def _structure_tagged(data: Any) -> Any:
     if is_tagged(data):
         found = [custom for custom in REGISTERED.values() if custom.cls.__name__ == data[TYPE_KEY]]
-        found = found or [custom for custom in REFERENCE_TYPES.values() if custom.cls.__name__ == data[TYPE_KEY]]
+        found = found or [custom for custom in active_reference_types() if custom.cls.__name__ == data[TYPE_KEY]]
         if len(found) > 1:
             raise ValueError(f"two registered classes are named {data[TYPE_KEY]}, so a Pydantic model can use neither")
         if found:
@@ -119,7 +119,7 @@ def _sort_sets(data: Any) -> Any:
 def read_model(cls: Any, fields: dict[str, Any]) -> Any:
     """Validate the output of `write_model`, which is consumed. Raises Pydantic's `ValidationError`."""
     unset = fields.pop(UNSET, None)
-    if (REGISTERED or REFERENCE_TYPES) and _checks_instances(cls):
+    if (REGISTERED or active_reference_types()) and _checks_instances(cls):
         fields = _structure_tagged(fields)
     # Strict mode would reject the wire forms of tuples, UUIDs and enums.
     model = cls.model_validate(fields.get(ROOT, fields), strict=False, by_alias=False, by_name=True)

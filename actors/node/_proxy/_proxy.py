@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from math import inf
 from typing import TYPE_CHECKING, Any, Final, final
+from weakref import WeakSet
 
 import trio
 
 from actors._core._actor import Actor
 from actors._core._deferred import deferred_of
+from actors._core._links import links_of
 from actors._core._reply import Ask
 from actors._core._trace_hooks import trace_of
 from actors._errors import (
@@ -297,6 +299,9 @@ class ProxyActor(Actor[Any]):
                 try:
                     remote_actor = await self.start_remote(nursery)
                     if remote_actor is not None:
+                        links = links_of(cell)
+                        # Weak, so that an earlier instance stays only while its messages are queued.
+                        links.stands_for = WeakSet([*links.stands_for, remote_actor.mailbox_.cell])
                         inbox.ready()
                         await self._serve(remote_actor)
                 except Exception as error:  # raised below, not in a group

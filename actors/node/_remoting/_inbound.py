@@ -10,6 +10,7 @@ from trio.lowlevel import current_task, reschedule
 
 from actors._core._dispatch import crashed_inline
 from actors._core._handlers import COROUTINE, PLAIN_HANDLER
+from actors._core._links import links_of
 from actors._core._open_scopes import close_inline_scopes, innermost_scope
 from actors._errors import ActorCrashed, ActorError, ActorStopped, MailboxFull, MessageRefused
 from actors.node._errors import NotSerializable
@@ -18,7 +19,7 @@ from transport.wire import ClassNotAdded, Frame, NamesReceived, Operation, Refus
 
 from ._error_codec import decode_error, decode_exit, pack, read_error, read_exit
 from ._message_refs import is_granted
-from ._remote_cell import WINDOW, RemoteAsk, cost_of, path_in
+from ._remote_cell import WINDOW, RemoteAsk, RemoteCell, cost_of, path_in
 from ._trace import ReceivedHeaders, traced_item
 
 if TYPE_CHECKING:
@@ -37,6 +38,7 @@ MAX_INLINE_SECONDS: Final = 1e-3
 """Limits on inline dispatch for one WebSocket message, so that the link cannot starve other tasks."""
 
 _ASK: Final = int(Operation.ASK)
+_read_addresses: Final = msgspec.msgpack.Decoder(list[str]).decode
 _read_load: Final = msgspec.msgpack.Decoder(int).decode
 
 REPORT_INTERVAL: Final = 0.02
@@ -324,6 +326,8 @@ class FrameDispatcher:
             if not cell.mailbox.offer(item):
                 # Withholding the credit until the mailbox has space applies backpressure to the sender.
                 cell.mailbox.add_blocked_send(item, lambda: recipient.taken(cost))
+                if isinstance(cell, RemoteCell):  # A relayed message, which must precede its sender's exit.
+                    cell.session.on_buffered(cell.mailbox, item[1])
                 return
         except ActorError as error:
             message, sender, ask = item
@@ -402,4 +406,7 @@ class FrameDispatcher:
         self._session.memberships.ended(address)
         cell = self._session.known(address)
         if cell is not None:
+            if frame.body:
+                members = filter(None, map(self._session.known, _read_addresses(frame.body)))
+                links_of(cell).stands_for = tuple(members)
             cell.has_ended(decode_exit(read_exit(frame.meta)))

@@ -182,8 +182,7 @@ class FrameSender:
             message = self._messages.read(frame.meta, frame.body, names, self._refs)
         except Refused as error:
             message = error
-        sender = self._session.local.export_table.entry(names.name(frame.sender))
-        return message, None if sender is None else sender.cell
+        return message, self._session.local_cell(names.name(frame.sender)) if frame.sender else None
 
     def observe(self, box: RemoteQueue) -> None:
         """Subscribe to a remote actor's load reports."""
@@ -192,10 +191,14 @@ class FrameSender:
         self._link.press(Frame(Operation.LOAD, 0, target), _BULK if self._link.is_congested_ else _CONTROL)
 
     def _number_of(self, sender: Cell) -> int | str:
-        """Return the sender's interned address, or 0 if it is remote or has stopped."""
-        if isinstance(sender, RemoteCell) or sender.exit is not None:
+        """Return the sender's interned address, or 0 if it is remote and this node does not relay it."""
+        table = self._session.local.export_table
+        if isinstance(sender, RemoteCell) and not (table.known(sender) or table.stopped_address(sender)):
             return 0
-        address = self._session.local.export_table.address_of(sender)
+        address = table.address_of(sender)
+        if sender.exit is not None:
+            self._session.sent_from_stopped(address, sender)
+            return self._names.number(address)
         self._session.announced.add(address)
         number = self._senders[sender] = self._names.number(address)
         return number
@@ -254,10 +257,17 @@ class FrameSender:
         return True
 
     def send_control(
-        self, operation: Operation, content: object = None, *, id: int = 0, about: str = "", deadline: float = inf
+        self,
+        operation: Operation,
+        content: object = None,
+        *,
+        id: int = 0,
+        about: str = "",
+        deadline: float = inf,
+        body: bytes = b"",
     ) -> None:
         """Send a control frame that does not overtake any earlier frame. `about` is an actor address."""
         meta = b"" if content is None else pack(content)
         # A burst, such as the watches after a reconnect, continues in the bulk queue, whose hard limit is higher.
-        is_bulk = not self._link.is_quiet or self._link.is_congested_ or len(meta) > MAX_CONTROL_BYTES
-        self._link.press(Frame(operation, id, about or 0, 0, deadline, meta), _BULK if is_bulk else _CONTROL)
+        is_bulk = not self._link.is_quiet or self._link.is_congested_ or len(meta) + len(body) > MAX_CONTROL_BYTES
+        self._link.press(Frame(operation, id, about or 0, 0, deadline, meta, body), _BULK if is_bulk else _CONTROL)

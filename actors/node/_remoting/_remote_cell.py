@@ -111,7 +111,7 @@ class RemoteQueue(MessageQueue):
         if len(self.waiting or ()) >= (self.credit if self.is_running else WINDOW):
             return False
         self.add_blocked_send(item)
-        self.cell.session.buffering.add(self)
+        self.cell.session.on_buffered(self, item[1])
         return True
 
     def requeue(self, items: list[MessageEnvelope]) -> None:
@@ -119,25 +119,39 @@ class RemoteQueue(MessageQueue):
         later, self.waiting = self.waiting or (), deque()
         for item in items:
             self.add_blocked_send(item)
+            self.cell.session.on_buffered(self, item[1])
         self.waiting.extend(later)
-        self.cell.session.buffering.add(self)
 
-    def admit(self) -> None:
-        """Send blocked messages in order while there is capacity."""
+    def send_tells_of(self, sender: Cell) -> bool:
+        """Send the buffered tells of `sender`, and all messages before them, even without credit.
+
+        The buffer's limit bounds the excess. Return False if some must wait for the link.
+        """
+        waiting = self.waiting or ()
+        tells = (n for n, one in enumerate(waiting, 1) if one.item[1:] == (sender, None) and not one.cancelled)
+        count = max(tells, default=0)
+        others = len(waiting) - count
+        if count:
+            self.admit(overdraft=count)
+        return len(waiting) <= others
+
+    def admit(self, overdraft: int = 0) -> None:
+        """Send blocked messages in order while there is capacity. The first `overdraft` need no credit."""
         waiting = self.waiting
         while waiting:
             parked = waiting[0]
-            if not parked.is_cancelled and not self._admitted(parked):
+            if not parked.is_cancelled and not self._admitted(parked, overdraft > 0):
                 return
+            overdraft -= 1
             waiting.popleft()
             parked.wake()
-        self.cell.session.buffering.discard(self)
+        self.cell.session.on_drained(self)
 
-    def _admitted(self, parked: BlockedSend) -> bool:
+    def _admitted(self, parked: BlockedSend, may_overdraw: bool) -> bool:
         message, sender, ask = parked.item
         try:
             outbound = self.outbound
-            if outbound is None or self.credit <= 0 or not outbound.carry(self, parked.item):
+            if outbound is None or (self.credit <= 0 and not may_overdraw) or not outbound.carry(self, parked.item):
                 return False
         except NotSerializable as error:
             if ask is not None:

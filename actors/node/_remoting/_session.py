@@ -8,6 +8,7 @@ Invariants:
     - When a link breaks, each request on it fails: with `NotDelivered` if its frame was still queued, and with
       `DeliveryUnknown` otherwise. Tells that were still queued become dead letters.
     - A remote actor has one `RemoteCell` for as long as it is referenced, so its watchers are notified once.
+    - An actor's exit is sent after every tell of it that is buffered here.
     - A lost session stays lost. Its refs have exited, and the actors that the peer spawned here are told to stop.
 
 Design: Refs belong to the session and not to the link, so a brief disconnect does not terminate them. Interned names
@@ -21,6 +22,7 @@ where the other saw a broken link and dropped the requests. So `_resume_requests
 Rejected:
     - Acknowledging and retransmitting messages. The sender would have to retain each message and the receiver to
       detect duplicates, and a crash of either process would still lose them. Channels provide durable delivery.
+    - Holding an exit until the actor's buffered tells have credit. One full mailbox would delay every watcher.
     - Ending the session with its link. Every network interruption would terminate all refs and remotely spawned actors.
     - Waiting indefinitely for a reconnect. Watchers would never learn that the peer has died.
 """
@@ -29,7 +31,7 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from typing import TYPE_CHECKING, Any, Final, cast, final
-from weakref import WeakValueDictionary
+from weakref import WeakKeyDictionary, WeakValueDictionary
 
 from actors._core._message import Exit
 from actors.node._errors import DeliveryUnknown, NodeLost, NotDelivered
@@ -37,7 +39,7 @@ from transport.link import FrameTooLarge, Lane
 from transport.wire import Operation, WireError
 
 from ._control import ControlRequests
-from ._error_codec import decode_exit, encode_exit
+from ._error_codec import decode_exit, encode_exit, pack
 from ._groups import Announcements, GroupMemberships
 from ._inbound import FrameDispatcher
 from ._message_refs import MessageRefs
@@ -110,7 +112,12 @@ class PeerSession:
         self._spawned: dict[Cell, None] = {}
         """Local actors spawned by the peer. They stop when the session ends."""
         self._refs: WeakValueDictionary[str, Ref[Any]] = WeakValueDictionary()
-        self._exits: OrderedDict[str, EncodedExit] = OrderedDict()
+        self._exits: OrderedDict[str, tuple[EncodedExit, tuple[str, ...]]] = OrderedDict()
+        """Recent exits, each with the addresses of the senders that the actor stood for, such as a pool's members."""
+        self._buffered_by: WeakKeyDictionary[Cell, dict[RemoteQueue, None]] = WeakKeyDictionary()
+        """The queues that may hold tells of each sender, so that an exit need not search all of `buffering`."""
+        self._unsent_exits: dict[str, None] = {}
+        """The addresses of stopped actors whose exit waits for their buffered tells, or for the next link."""
         self._sender: FrameSender | None = None
         self._replier: FrameSender | None = None
         """Like `_sender`, but it remains during a handover."""
@@ -177,6 +184,7 @@ class PeerSession:
         for ref in list(self._refs.values()):
             if ref.mailbox_.waiting:
                 ref.mailbox_.admit()
+        self._send_exits()
 
     def _resume_requests(self, sender: FrameSender) -> None:
         """Continue the requests in both directions after a handover."""
@@ -259,8 +267,22 @@ class PeerSession:
     def admit(self) -> None:
         """Retry blocked sends after the link regains capacity."""
         self.announcements.flush()
+        self._send_exits()
         if self._sender is not None:
             self._sender.resume()
+
+    def on_buffered(self, box: RemoteQueue, sender: Cell | None) -> None:
+        """Record that a message waits in `box`, although its sender has moved on."""
+        self.buffering.add(box)
+        if sender is not None:
+            self._buffered_by.setdefault(sender, {})[box] = None
+
+    def on_drained(self, box: RemoteQueue) -> None:
+        """Record that no message waits in `box`."""
+        if box in self.buffering:
+            self.buffering.remove(box)
+            if not self.buffering:
+                self._buffered_by.clear()
 
     # -- remote actors
 
@@ -288,7 +310,7 @@ class PeerSession:
 
     def forget(self, cell: RemoteCell) -> None:
         """Release the link state of a stopped remote actor."""
-        self.buffering.discard(cell.mailbox)
+        self.on_drained(cell.mailbox)
         if self._sender is not None:
             self._sender.close(cell.mailbox)
 
@@ -352,7 +374,7 @@ class PeerSession:
         cell = table.stopped(address) if entry is None else entry.cell
         if cell is None:
             cell = RemoteCell(self, "", path_in(address), 1, self.local.system)
-            cell.has_ended(decode_exit(self._exit_of(address)))
+            cell.has_ended(decode_exit(self._exit_of(address)[0]))
             table.add_stopped(address, cell)
         return cell
 
@@ -399,14 +421,45 @@ class PeerSession:
         """Keep the exit of a stopped local actor for `watched`."""
         assert cell.exit is not None
         if address not in self._exits:
-            self._exits[address] = encode_exit(cell.exit)
+            members = [one for one in (cell.links.stands_for if cell.links else ()) if one.exit is not None]
+            self._exits[address] = encode_exit(cell.exit), tuple(map(self.local.export_table.address_of, members))
             if len(self._exits) > MAX_REMEMBERED_EXITS:
                 self._exits.popitem(last=False)
 
-    def _exit_of(self, address: str) -> EncodedExit:
-        return self._exits.get(address) or encode_exit(Exit("lost"))
+    def _exit_of(self, address: str) -> tuple[EncodedExit, tuple[str, ...]]:
+        return self._exits.get(address) or (encode_exit(Exit("lost")), ())
 
     def watched(self, address: str) -> None:
         """Report an exit that the peer may have missed. Does nothing if the actor is alive."""
         if self.local.export_table.entry(address) is None and self._sender is not None:
-            self._sender.send_control(Operation.DOWN, self._exit_of(address), about=address)
+            self._unsent_exits[address] = None
+            self._send_exits()
+
+    def sent_from_stopped(self, address: str, cell: Cell) -> None:
+        """Report the exit of a stopped sender after its message, from which the peer may learn of the actor."""
+        self.remember_exit(address, cell)
+        if address not in self._unsent_exits:
+            self._unsent_exits[address] = None
+            self.local.system.timers.call_after(0, self._send_exits)
+
+    def _send_exits(self) -> None:
+        """Send the exits that are due, each after the buffered tells of its actor. `admit` sends the rest."""
+        if not self._unsent_exits or self._sender is None or not self.is_open:
+            return
+        for address in list(self._unsent_exits):
+            end, members = self._exit_of(address)
+            if all(map(self._send_tells_of, (address, *members))):
+                del self._unsent_exits[address]
+                self._sender.send_control(Operation.DOWN, end, about=address, body=pack(members) if members else b"")
+
+    def _send_tells_of(self, address: str) -> bool:
+        """Send the buffered tells of a stopped actor. Return False if some must wait for the link."""
+        sender = self.local.export_table.stopped(address)
+        if sender is not None:
+            boxes = self._buffered_by.get(sender, {})
+            while boxes:
+                box, _ = boxes.popitem()
+                if not box.send_tells_of(sender):
+                    boxes[box] = None
+                    return False
+        return True

@@ -106,6 +106,7 @@ class Guest(Room):
 
 async def produce(inbox: Inbox[Line], collector: Ref[Line], count: int, waits: bool = True) -> None:
     """Send numbered lines and finish, after a first message if it `waits`."""
+    inbox.ready()
     if waits:
         await anext(aiter(inbox))
     for number in range(count):

@@ -21,6 +21,7 @@ from actors import (
     AnyRef,
     Child,
     MessageRefused,
+    Pool,
     Ref,
     Request,
     handles,
@@ -33,6 +34,7 @@ from actors.node import GetNode, Node, NodeActor, NodeSettings, NotGranted, NotS
 from actors.testing import eventually, open_probe, open_test_system
 from tests.actors.node._pair import ControlledConnection, open_pair
 from tests.actors.node._ref_actors import Count, CountOf, Guest, IsSelf, Join, Leave, Line, Members, Room, Self
+from transport.wire import ClassUnfit
 
 T = TypeVar("T")
 
@@ -171,6 +173,28 @@ async def test_message_classes_need_no_registration(autojump_clock):
         probe = await open_probe(pair.here, Wrapped[int])
         factory.tell(Reply(probe.ref))
         await probe.expect(Wrapped(7))
+
+
+async def test_a_pool_is_sent_like_a_ref(autojump_clock):
+    async with open_room() as (pair, room):
+        pool = await pair.here.pool(Room, size=2)
+        await room.ask(Join(pool))
+        assert await room.ask(Members()) == [pool]
+        assert await room.ask(CountOf(pool)) == 0
+        remote = (await pass_to_b(pair, Watchable(pool))).actor
+        await pool.stop()
+        assert (await remote.wait_stopped()).kind == "stopped"
+        await room.ask(Leave(pool))
+
+
+@dataclass
+class Workers:
+    pool: Pool[Line]
+
+
+def test_a_field_cannot_be_declared_as_a_pool():
+    with pytest.raises(ClassUnfit, match="arrives as a Ref; declare the field as Ref"):
+        Node(NodeSettings("a")).messages.add(Workers)
 
 
 async def test_a_ref_survives_a_restart_and_a_reconnect(autojump_clock):
