@@ -14,8 +14,10 @@ from typing import TYPE_CHECKING
 
 import hypothesis
 import pytest
+from trio.testing import MockClock
 
 from actors.testing import seeded_scheduler
+from tests._clocks import SLOW_RATE
 from tests._scale import scaled
 from tools.conformance import COMPLETE, ROOT, MalformedRow, row_of, rows_of
 
@@ -115,6 +117,18 @@ def _restore_log_levels() -> Generator[None]:
     for logger, level in levels.items():
         if logger.level != level:
             logger.setLevel(level)
+
+
+@pytest.fixture
+def slow_clock() -> MockClock:
+    """A clock on which set-up and healthy calls cannot miss a short timeout. See `tests._clocks.real_time`."""
+    return MockClock(rate=SLOW_RATE)
+
+
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    for mark in item.iter_markers("usefixtures"):
+        for name in {"mock_clock", "autojump_clock", "slow_clock"}.intersection(mark.args):
+            pytest.fail(f"pytest-trio ignores a clock in `usefixtures`. Make `{name}` a parameter of the test.")
 
 
 @pytest.hookimpl(wrapper=True)

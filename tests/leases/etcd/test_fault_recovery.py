@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -23,6 +23,7 @@ from leases import (
     WatchHub,
     open_leases,
 )
+from tests._clocks import real_time
 from tests.leases._simulated_processes import running_hub
 
 from ._fake_server import Peer, Request, answer, header
@@ -82,7 +83,9 @@ class SilentDropProxy:
 
 
 @RPC
-async def test_silently_dropped_connections_fail_only_one_call(rpc: str | None, etcd_default: EtcdServer) -> None:
+async def test_silently_dropped_connections_fail_only_one_call(
+    rpc: str | None, etcd_default: EtcdServer, slow_clock: trio.testing.MockClock
+) -> None:
     between = SilentDropProxy(etcd_default.port)
     async with serving(between.serve) as endpoint:
         url = etcd_default.url("dead", proxy=endpoint, timeout=1, **options(rpc))
@@ -94,13 +97,10 @@ async def test_silently_dropped_connections_fail_only_one_call(rpc: str | None, 
                 for _ in range(8):  # fills the connection pool
                     calls.start_soon(store.get, "a")
             between.age += 1
-            failed = 0
-            for _ in range(8):
-                try:
-                    await store.get("a")
-                except LeasesError:
-                    failed += 1
-            assert failed <= 1
+            with real_time(slow_clock), suppress(LeasesError):
+                await store.get("a")
+            for _ in range(7):
+                assert await store.get("a") is None
 
 
 @RPC

@@ -325,13 +325,14 @@ async def test_leases_are_kept_alive_by_a_server_that_is_full() -> None:
             assert await keep(calls, ids) == dict.fromkeys(ids, 60.0)
 
 
-async def test_partitioned_member_renews_nothing() -> None:
+async def test_partitioned_member_renews_nothing(slow_clock: trio.testing.MockClock) -> None:
     with EtcdCluster(3) as cluster:
         ids = await granted(cluster.members[0], 60, 2)
         leader = await cluster.leader()
         others = [member for member in cluster.members if member is not leader]
         async with calling(leader, timeout=3) as calls:
             assert await keep(calls, ids) == dict.fromkeys(ids, 60.0)
+            slow_clock.rate = 1
             for member in others:
                 member.pause()
             with pytest.raises(_errors.StoreUnavailable):

@@ -22,6 +22,7 @@ from leases.etcd import CallSettings
 from leases.etcd._gateway import Gateway
 from leases.etcd._protocol import HttpStatusError, ResponseTooLarge, SentUnanswered
 from leases.etcd._rpc_client import MAX_BACKOFF, EndpointSelector, RpcClient
+from tests._clocks import real_time
 from tests.leases._etcd import EtcdCluster, EtcdServer
 
 from ._fake_server import b64, refusal
@@ -428,22 +429,23 @@ async def calling(*endpoints: Endpoint, **settings: float) -> AsyncGenerator[Rpc
         await calls.aclose()
 
 
-async def test_a_server_that_is_killed_paused_and_started_again() -> None:
+async def test_a_server_that_is_killed_paused_and_started_again(slow_clock: trio.testing.MockClock) -> None:
     with EtcdServer() as server:
         async with calling(endpoint_of(server), timeout=0.5) as calls:
             await put(calls, b"k")
             # Killed: refused at once, and known to have had no effect.
             server.kill()
-            with pytest.raises(_errors.StoreUnavailable):
+            with real_time(slow_clock), pytest.raises(_errors.StoreUnavailable):
                 await put(calls, b"k")
             server.launch()
-            await server.ready()
+            with real_time(slow_clock):
+                await server.ready()
             await put(calls, b"k")  # the pooled connection was detected as dead
             # Paused: the kernel accepts the bytes, but no reply comes.
             server.pause()
-            with pytest.raises(_errors.OutcomeUnknown):
+            with real_time(slow_clock), pytest.raises(_errors.OutcomeUnknown):
                 await put(calls, b"k")
-            with pytest.raises(_errors.StoreUnavailable):
+            with real_time(slow_clock), pytest.raises(_errors.StoreUnavailable):
                 await get(calls, b"k")
             server.resume()
             await eventually(partial(_answers, calls), within=10)
@@ -475,13 +477,13 @@ async def test_calls_continue_with_one_of_three_members_down() -> None:
                 await cluster.ready()
 
 
-async def test_a_cluster_without_a_quorum_is_unavailable_within_the_limit() -> None:
+async def test_a_cluster_without_a_quorum_is_unavailable_within_the_limit(slow_clock: trio.testing.MockClock) -> None:
     with EtcdCluster(3) as cluster:
         async with calling(*map(endpoint_of, cluster.members), timeout=2, attempt=0.5) as calls:
             await put(calls, b"k")
             for member in cluster.members[1:]:
                 member.kill()
-            with trio.fail_after(10):
+            with real_time(slow_clock), trio.fail_after(10):
                 with pytest.raises(_errors.StoreUnavailable):
                     await get(calls, b"k")
                 with pytest.raises(_errors.OutcomeUnknown):

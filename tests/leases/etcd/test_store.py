@@ -33,6 +33,7 @@ from leases import (
     ValueTooLarge,
 )
 from leases.etcd._rpc_client import RpcClient
+from tests._clocks import real_time
 from tests._ports import free_port
 from tests._scale import FULL, scaled
 from tests.leases._certificates import Certificates
@@ -113,7 +114,7 @@ async def test_open_with_a_non_etcd_server(rpc: str | None) -> None:
         answer(b'{"status":"ok"}'),
     ):
         async with Peer(sending(then=said)).listening() as endpoint:
-            await refused(store_url(str(endpoint), "p", **options(rpc, timeout=2)), NotAStore)
+            await refused(store_url(str(endpoint), "p", **options(rpc, timeout=60)), NotAStore)
 
 
 @RPC
@@ -127,7 +128,7 @@ async def test_store_validates_tls_certificates(rpc: str | None) -> None:
             async with store.watch("", after=1) as watch:
                 assert (await watch.receive()).changes[0].key == "a"
         for bad in ({"ca": wrong.ca}, {"ca": "/no/such/file"}, files | {"cert": client.key}):
-            await refused(server.url("p", **options(rpc, timeout=3, **(files | bad))), CertificateRefused)
+            await refused(server.url("p", **options(rpc, timeout=60, **(files | bad))), CertificateRefused)
 
 
 @pytest.fixture(scope="module")
@@ -150,7 +151,7 @@ async def test_store_authenticates_with_a_password(rpc: str | None, guarded: Etc
     bad.write_text("wrong\n")
 
     def url(prefix: str, file: Path) -> str:
-        return guarded.url(prefix, **options(rpc, password_file=file, timeout=3)).replace("://", "://app@")
+        return guarded.url(prefix, **options(rpc, password_file=file, timeout=60)).replace("://", "://app@")
 
     await refused(guarded.url("app", **options(rpc)), LoginRefused)
     await refused(url("app", bad), LoginRefused)
@@ -276,12 +277,15 @@ async def test_full_store_renews_leases_and_rejects_writes() -> None:
 
 
 @RPC
-async def test_a_cluster_that_loses_its_leader_and_then_its_quorum(rpc: str | None) -> None:
+async def test_a_cluster_that_loses_its_leader_and_then_its_quorum(
+    rpc: str | None, slow_clock: trio.testing.MockClock
+) -> None:
     with EtcdCluster() as cluster:
         async with open_etcd(cluster.url("p", **options(rpc, timeout=3))) as store:
             lease = await store.grant(60)
             written = await store.put("a", b"1", lease=lease.id)
-            await cluster.kill_leader()
+            with real_time(slow_clock):
+                await cluster.kill_leader()
 
             async def kept() -> bool:
                 try:
@@ -289,10 +293,12 @@ async def test_a_cluster_that_loses_its_leader_and_then_its_quorum(rpc: str | No
                 except StoreUnavailable:
                     return False  # until there is a new leader
 
-            await eventually(kept, within=20)
+            with real_time(slow_clock):
+                await eventually(kept, within=20)
             item = await store.get("a")
             assert item is not None
             assert item.mod_revision == written
+            slow_clock.rate = 1
             await cluster.kill_leader()
             # An isolated member would keep renewing leases, so its renewals must not be trusted.
             with pytest.raises(StoreUnavailable):

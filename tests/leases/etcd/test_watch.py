@@ -21,6 +21,7 @@ from leases.etcd import CallSettings, _watch
 from leases.etcd._gateway import Gateway
 from leases.etcd._rpc_client import RpcClient
 from leases.etcd._watch import ClusterIdTracker, WatchRange, open_watch
+from tests._clocks import real_time
 from tests._scale import scaled
 from tests.leases._etcd import EtcdCluster, EtcdServer
 from tests.leases._proxy import open_proxy
@@ -401,7 +402,7 @@ async def test_compaction_and_lost_data_on_a_real_server() -> None:
                         raise AssertionError
 
 
-async def test_a_server_that_stops_is_killed_or_is_paused() -> None:
+async def test_a_server_that_stops_is_killed_or_is_paused(slow_clock: trio.testing.MockClock) -> None:
     with EtcdServer() as server:
         async with calling_servers(server.endpoint, timeout=1, attempt=1) as calls:
             for end in ("terminate", "kill"):
@@ -413,14 +414,16 @@ async def test_a_server_that_stops_is_killed_or_is_paused() -> None:
                         server.kill()
                     with pytest.raises(_errors.WatchLost):
                         await watch.receive()
-                with pytest.raises(_errors.StoreUnavailable):
+                with real_time(slow_clock), pytest.raises(_errors.StoreUnavailable):
                     async with open_watch(calls, named("p/", after), ClusterIdTracker()):
                         raise AssertionError
                 server.launch()
-                await server.ready()
+                with real_time(slow_clock):
+                    await server.ready()
             after = await put(server, b"p/a")
             async with open_watch(calls, named("p/", after), ClusterIdTracker()) as watch:
                 server.pause()
+                slow_clock.rate = 1
                 with trio.move_on_after(0.3) as quiet:
                     await watch.receive()
                 assert quiet.cancelled_caught  # indistinguishable from an idle store

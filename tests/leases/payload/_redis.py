@@ -13,6 +13,7 @@ import subprocess
 import tempfile
 import time
 import weakref
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -118,7 +119,17 @@ class RedisServer:
         return self.log_file.read_text(errors="replace")[-2000:]
 
     def ask(self, *words: str | bytes) -> Reply:
-        """Send a command, block, and return up to 64 KiB of the raw reply."""
+        """Send a command, block, and return up to 64 KiB of the raw reply.
+
+        Sentinel closes all client connections of a server whose role it changes, so the command may be repeated.
+        """
+        for _ in range(2):
+            with suppress(ConnectionResetError, BrokenPipeError):
+                if reply := self._ask_once(words):
+                    return reply
+        return self._ask_once(words)
+
+    def _ask_once(self, words: tuple[str | bytes, ...]) -> Reply:
         written = [word.encode() if isinstance(word, str) else word for word in words]
         with socket.create_connection(("127.0.0.1", self.port), 5) as connection:
             lines = [b"*%d" % len(written), *(line for word in written for line in (b"$%d" % len(word), word)), b""]

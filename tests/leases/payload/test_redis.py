@@ -34,6 +34,7 @@ from leases import (
 )
 from leases.payload import REDIS_LIMITS
 from lifecycle._util._background import running
+from tests._clocks import real_time
 from tests._ports import free_port
 from tests._scale import scaled
 
@@ -84,12 +85,14 @@ async def test_persisted_values_survive_a_kill() -> None:
             assert 0 < (await payloads.time_to_live(lease_id)).remaining < 60
 
 
-async def test_hung_server_times_out(own_server: RedisServer, caplog: pytest.LogCaptureFixture) -> None:
+async def test_hung_server_times_out(
+    own_server: RedisServer, caplog: pytest.LogCaptureFixture, slow_clock: trio.testing.MockClock
+) -> None:
     async with RedisPayloads(f"{own_server.url}?timeout=0.5") as payloads:
         lease_id = (await payloads.grant(600)).id
         await payloads.put(lease_id, {"a": (b"1",)})
         own_server.pause()
-        with trio.fail_after(20):
+        with real_time(slow_clock), trio.fail_after(20):
             with pytest.raises(OutcomeUnknown):
                 await payloads.grant(60)
             for _ in range(scaled(2, 3)):  # on both pooled and new connections
@@ -102,7 +105,9 @@ async def test_hung_server_times_out(own_server: RedisServer, caplog: pytest.Log
     assert [record for record in caplog.records if record.levelno >= logging.ERROR] == []
 
 
-async def test_canceled_calls_to_a_hung_server_leak_nothing(own_server: RedisServer) -> None:
+async def test_canceled_calls_to_a_hung_server_leak_nothing(
+    own_server: RedisServer, slow_clock: trio.testing.MockClock
+) -> None:
     async with RedisPayloads(f"{own_server.url}?timeout=2", connections=4) as payloads:
         lease_id = (await payloads.grant(600)).id
         await payloads.put(lease_id, {"a": (b"1",)})
@@ -113,9 +118,10 @@ async def test_canceled_calls_to_a_hung_server_leak_nothing(own_server: RedisSer
                 with trio.move_on_after(0.04):
                     await payloads.get(lease_id, ["a"])
 
-        async with trio.open_nursery() as nursery:
-            for _ in range(12):
-                nursery.start_soon(impatient)
+        with real_time(slow_clock):
+            async with trio.open_nursery() as nursery:
+                for _ in range(12):
+                    nursery.start_soon(impatient)
         own_server.resume()
         await own_server.ready()
         # Four connections for values, two for leases, and one for this query.

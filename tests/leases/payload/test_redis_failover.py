@@ -89,7 +89,7 @@ async def test_waiting_for_a_connection_does_not_count_against_the_timeout(redis
         assert len(await payloads.names(lease_id)) == 20
 
 
-async def test_min_replicas_fails_a_put_that_is_not_replicated(redis_server):
+async def test_min_replicas_fails_a_put_that_is_not_replicated(redis_server, mock_clock):
     async with open_payloads(f"{redis_server.url}?min-replicas=1&timeout=2") as payloads:
         with pytest.raises(StoreSilent, match="0 of 1 replicas"):
             await payloads.put((await payloads.grant(60)).id, {"a": (bytes(300_000),)})

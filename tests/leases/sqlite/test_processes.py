@@ -12,6 +12,7 @@ import trio
 
 from actors.mq import open_kv_client
 from leases import NO_LEASE, Removed, StoreUnavailable, open_store
+from tests._clocks import real_time
 
 from ._helpers import CHILD, child, read_lines, sql
 
@@ -70,13 +71,13 @@ async def test_watcher_sees_the_lease_of_a_killed_process_expire(url):
 
 
 @pytest.mark.parametrize("end", [signal.SIGCONT, signal.SIGKILL], ids=["resumed", "killed"])
-async def test_paused_lock_holder_blocks_only_writes(url, path, end):
+async def test_paused_lock_holder_blocks_only_writes(url, path, end, slow_clock):
     async with open_store(url) as store, child("pause_before_commit", url) as process:
         await trio.to_thread.run_sync(os.waitpid, process.pid, os.WUNTRACED)
         async with open_store(f"{url}?timeout=1") as impatient:
-            with pytest.raises(StoreUnavailable, match=r"write lock.*paused"):
+            with real_time(slow_clock), pytest.raises(StoreUnavailable, match=r"write lock.*paused"):
                 await impatient.put("timed out", b"", lease=NO_LEASE)
-            with trio.move_on_after(0.05) as scope:
+            with real_time(slow_clock), trio.move_on_after(0.05) as scope:
                 await store.put("cancelled", b"", lease=NO_LEASE)
             assert scope.cancelled_caught
             async with trio.open_nursery() as nursery:

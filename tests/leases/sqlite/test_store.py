@@ -113,10 +113,12 @@ async def test_many_watches_each_get_their_own_changes(url):
                 assert [change.key for change in (await stream.receive()).changes] == [f"{number}/a"]
 
 
-async def test_hung_commit_has_an_unknown_outcome(url, monkeypatch):
-    resume = threading.Event()
+async def test_hung_commit_has_an_unknown_outcome(url, monkeypatch, mock_clock):
+    resume, token = threading.Event(), trio.lowlevel.current_trio_token()
 
     def commit(self, original=Transaction.commit):
+        if not resume.is_set():  # The timeout starts only now, so it cannot expire before the commit.
+            token.run_sync_soon(setattr, mock_clock, "rate", 1)
         resume.wait(30)
         original(self)
 
@@ -126,6 +128,7 @@ async def test_hung_commit_has_an_unknown_outcome(url, monkeypatch):
             await store.put("in flight", b"", lease=NO_LEASE)
         with pytest.raises(StoreUnavailable, match="disk"):
             await store.put("queued", b"", lease=NO_LEASE)
+        mock_clock.rate = 0
         resume.set()
         await reader.put("later", b"", lease=NO_LEASE)
         assert [item.key for item in (await store.range("")).items] == ["in flight", "later"]

@@ -19,6 +19,7 @@ from leases import (
     StoreUnavailable,
     WatchLost,
 )
+from tests._clocks import real_time
 from tests._ports import free_port
 from tests._scale import scaled
 from tests.leases._proxy import TcpProxy, open_proxy
@@ -229,7 +230,9 @@ async def test_unreachable_store_is_unavailable(backend: Backend) -> None:
     assert trio.current_time() - begun < SOON
 
 
-async def test_call_to_a_hung_peer_times_out(backend: Backend, store: CoordinationStore) -> None:
+async def test_call_to_a_hung_peer_times_out(
+    backend: Backend, store: CoordinationStore, slow_clock: trio.testing.MockClock
+) -> None:
     lease = (await store.grant(TTL)).id
     reads: dict[str, Call] = {
         "get": lambda store: store.get("there"),
@@ -250,7 +253,7 @@ async def test_call_to_a_hung_peer_times_out(backend: Backend, store: Coordinati
                 await reads[name](cut_off)
             ends[name] = True
 
-        with trio.fail_after(SOON):
+        with real_time(slow_clock), trio.fail_after(SOON):
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(write)
                 for name in reads:

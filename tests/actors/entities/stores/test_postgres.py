@@ -33,14 +33,12 @@ from tests.actors.entities.stores._data import (
 from tests.actors.entities.stores._postgres import both_commit_paths, fails, locked, put_in_batch, until_blocked
 from tests.leases._proxy import open_proxy
 
-pytestmark = pytest.mark.usefixtures("mock_clock")
-
 LARGE = b"tea" * 1000
 SYNC = b"S\0\0\0\4"
 
 
 @pytest.mark.system
-async def test_commits_survive_restarts_and_crashes_even_if_the_server_default_is_asynchronous():
+async def test_commits_survive_restarts_and_crashes_even_if_the_server_default_is_asynchronous(mock_clock):
     with PostgresServer(synchronous_commit="off", wal_writer_delay="10s") as server:
         async with open_entity_store(server.url(), 8) as store:
             for end, writes in (server.stop, put(b"1")), (server.kill, put(b"2")), (server.kill, put_in_batch(b"3")):
@@ -57,7 +55,7 @@ async def test_commits_survive_restarts_and_crashes_even_if_the_server_default_i
 
 
 @both_commit_paths
-async def test_a_lost_reply_is_unknown_for_a_write_and_retried_for_a_read(postgres, postgres_url, put):
+async def test_a_lost_reply_is_unknown_for_a_write_and_retried_for_a_read(postgres, postgres_url, put, mock_clock):
     async with (
         open_proxy(postgres.endpoint) as proxy,
         open_entity_store(postgres_url.replace(postgres.endpoint, proxy.endpoint), 8) as store,
@@ -109,7 +107,7 @@ async def test_the_next_call_finishes_a_slow_cancellation_before_it_connects(pos
 
 
 @both_commit_paths
-async def test_a_move_waits_for_a_commit_that_passed_the_fence(postgres_url, put):
+async def test_a_move_waits_for_a_commit_that_passed_the_fence(postgres_url, put, mock_clock):
     async with open_entity_store(f"{postgres_url}&timeout=100ms", 8) as successor:
         async with open_entity_store(postgres_url, 8) as store, trio.open_nursery() as nursery:
             epochs = await acquire(store, ["Cart/0"])
@@ -122,7 +120,7 @@ async def test_a_move_waits_for_a_commit_that_passed_the_fence(postgres_url, put
 
 
 @both_commit_paths
-async def test_a_lock_timeout_has_a_known_outcome(postgres_url, put):
+async def test_a_lock_timeout_has_a_known_outcome(postgres_url, put, mock_clock):
     async with open_entity_store(f"{postgres_url}&timeout=100ms", 8) as store:
         epochs = await acquire(store, ["Cart/0"])
         await store.commit(epochs, put(b"old"))
@@ -133,7 +131,7 @@ async def test_a_lock_timeout_has_a_known_outcome(postgres_url, put):
 
 @both_commit_paths
 @pytest.mark.parametrize("options", ["", "-cdefault_transaction_isolation=serializable"])
-async def test_a_late_attempt_that_waited_for_its_retry_applies_nothing(postgres_url, put, options):
+async def test_a_late_attempt_that_waited_for_its_retry_applies_nothing(postgres_url, put, options, mock_clock):
     url = f"{postgres_url}&options={options}"
     async with open_entity_store(url, 8) as store:
         epochs = await acquire(store, ["Cart/0"])
@@ -152,7 +150,7 @@ async def test_a_late_attempt_that_waited_for_its_retry_applies_nothing(postgres
         assert await read(store) == b"retry"
 
 
-async def test_an_epoch_of_another_server_run_is_stale(postgres_url):
+async def test_an_epoch_of_another_server_run_is_stale(postgres_url, mock_clock):
     async with open_entity_store(postgres_url, 8) as store:
         epochs = await acquire(store, ["Cart/0"])
         sql(postgres_url, "UPDATE tenure_entity_partitions SET run = run - interval '1 microsecond'")
@@ -161,7 +159,7 @@ async def test_an_epoch_of_another_server_run_is_stale(postgres_url):
         assert (await renew(store, moves={"Cart/0": (epochs["Cart/0"], "")})).partitions == {"Cart/0": (0, "host")}
 
 
-async def test_a_renewal_waits_for_no_other_call_partition_or_host(postgres_url):
+async def test_a_renewal_waits_for_no_other_call_partition_or_host(postgres_url, mock_clock):
     async with open_entity_store(postgres_url, 8) as store, trio.open_nursery() as nursery:
         epochs = await acquire(store, ["Cart/0"])
         stamp, _ = (await renew(store, "busy")).hosts["busy"]
@@ -176,7 +174,9 @@ async def test_a_renewal_waits_for_no_other_call_partition_or_host(postgres_url)
 
 
 @pytest.mark.parametrize("operation", ["renew", "commit"])
-async def test_a_client_that_stops_before_its_sync_message_blocks_no_takeover(postgres, postgres_url, operation):
+async def test_a_client_that_stops_before_its_sync_message_blocks_no_takeover(
+    postgres, postgres_url, operation, mock_clock
+):
     stall = False
 
     async def forward(source, target):
@@ -221,7 +221,7 @@ async def test_calls_to_a_silent_server_time_out_and_then_recover(postgres, post
         assert await read(store) is None
 
 
-async def test_message_that_commits_out_of_sequence_is_not_skipped(postgres_url):
+async def test_message_that_commits_out_of_sequence_is_not_skipped(postgres_url, mock_clock):
     early, late = message(1), message(2)
     columns = "id, partition, kind, key, message_type, data, due, attempts, error"
     async with open_entity_store(postgres_url, 8) as store:
@@ -235,7 +235,7 @@ async def test_message_that_commits_out_of_sequence_is_not_skipped(postgres_url)
         assert (await store.due(["Cart/0"], 1, 10, ()))[0] == [early]
 
 
-async def test_reconnecting_to_another_store_is_refused(postgres_url):
+async def test_reconnecting_to_another_store_is_refused(postgres_url, mock_clock):
     async with open_entity_store(postgres_url, 8) as store:
         epochs = await acquire(store, ["Cart/0"])
         sql(postgres_url, "DROP SCHEMA public CASCADE; CREATE SCHEMA public")
@@ -247,7 +247,7 @@ async def test_reconnecting_to_another_store_is_refused(postgres_url):
 @pytest.mark.parametrize(
     ("change", "error", "match"), [("id = 'other'", NotAStore, "replaced"), ("format = 3", NewerFormat, "3")]
 )
-async def test_a_renewal_notices_another_store_without_a_reconnect(postgres_url, change, error, match):
+async def test_a_renewal_notices_another_store_without_a_reconnect(postgres_url, change, error, match, mock_clock):
     async with open_entity_store(postgres_url, 8) as store:
         await renew(store)
         sql(postgres_url, f"UPDATE tenure_entity_meta SET {change}")
@@ -256,7 +256,7 @@ async def test_a_renewal_notices_another_store_without_a_reconnect(postgres_url,
 
 
 @pytest.mark.parametrize("mode", ["session", "transaction"])
-async def test_pgbouncer_keeps_no_setting_or_statement(postgres, postgres_url, mode):
+async def test_pgbouncer_keeps_no_setting_or_statement(postgres, postgres_url, mode, mock_clock):
     database = postgres_url.partition("?")[0].rpartition("/")[2]
     for setting in (
         "default_transaction_isolation = serializable",
@@ -278,7 +278,7 @@ async def test_pgbouncer_keeps_no_setting_or_statement(postgres, postgres_url, m
         assert sql(url, state) == []
 
 
-async def test_a_server_error_rolls_back_the_whole_batch(postgres_url):
+async def test_a_server_error_rolls_back_the_whole_batch(postgres_url, mock_clock):
     async with open_entity_store(postgres_url, 8) as store:
         sql(
             postgres_url,

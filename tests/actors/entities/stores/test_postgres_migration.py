@@ -15,8 +15,6 @@ from tests.actors.entities.stores._data import assert_holds_sample, sample, writ
 from tests.actors.entities.stores._postgres import connect, fails, locked, until_blocked
 from tools.conformance import ROOT
 
-pytestmark = pytest.mark.usefixtures("mock_clock")
-
 OLD_ACQUIRE = "CALL tenure_entity_acquire(NULL, '{Cart/0,Order/0}')"
 OLD_COMMIT = f"CALL tenure_entity_commit(NULL, '{{Cart/0}}', '{{1}}'{', NULL' * 28})"
 
@@ -27,7 +25,7 @@ def url(postgres_url):
     return postgres_url
 
 
-async def test_concurrent_migrations_fence_an_old_process(url):
+async def test_concurrent_migrations_fence_an_old_process(url, mock_clock):
     async def acquire_meanwhile():
         await fails(psycopg.Error, "upgraded_to_format_2", trio.to_thread.run_sync, sql, url, OLD_ACQUIRE)
 
@@ -43,14 +41,14 @@ async def test_concurrent_migrations_fence_an_old_process(url):
         sql(url, OLD_ACQUIRE)
 
 
-async def test_another_partition_count_migrates_nothing(url):
+async def test_another_partition_count_migrates_nothing(url, mock_clock):
     with pytest.raises(InvalidSetting, match="must be 8"):
         async with open_entity_store(url, 4):
             pass
     assert sql(url, "SELECT format FROM tenure_entity_meta") == [(1,)]
 
 
-async def test_owners_and_privileges_carry_over(url):
+async def test_owners_and_privileges_carry_over(url, mock_clock):
     sql(
         url,
         """CREATE USER "old; app" PASSWORD 'secret'; CREATE USER old_owner;

@@ -19,12 +19,10 @@ from tests.actors.entities.stores._data import acquire, assert_holds_sample, put
 from tests.actors.entities.stores._postgres import connect, fails
 from tests.leases._certificates import Certificates
 
-pytestmark = pytest.mark.usefixtures("mock_clock")
-
 LARGE = b"tea" * 3_000_000
 
 
-async def test_several_hosts_and_unix_sockets(postgres, postgres_url):
+async def test_several_hosts_and_unix_sockets(postgres, postgres_url, mock_clock):
     with socket.socket() as refusing:
         refusing.bind(("127.0.0.1", 0))
         await write(postgres_url.replace("@", f"@127.0.0.1:{refusing.getsockname()[1]},"), sample(8))
@@ -34,7 +32,7 @@ async def test_several_hosts_and_unix_sockets(postgres, postgres_url):
 
 
 @pytest.mark.system
-async def test_tls(postgres_url):
+async def test_tls(postgres_url, mock_clock):
     ours, theirs = Certificates(), Certificates()
     await fails(CertificateRefused, "does not support SSL", connect, f"{postgres_url}&sslmode=require")
     with PostgresServer(tls=ours) as server:
@@ -53,7 +51,7 @@ async def test_tls(postgres_url):
         await connect(f"{url}&cert={pair.cert}&key={pair.key}")
 
 
-async def test_passwords_and_minimal_privileges(postgres_url, tmp_path, monkeypatch):
+async def test_passwords_and_minimal_privileges(postgres_url, tmp_path, monkeypatch, mock_clock):
     sql(postgres_url, "CREATE USER shop PASSWORD 'p@ss w/rd'")
     url = postgres_url.replace("tenure@", "shop@")
     inline = url.replace("@", ":p%40ss%20w%2Frd@")
@@ -79,7 +77,7 @@ async def test_passwords_and_minimal_privileges(postgres_url, tmp_path, monkeypa
     await assert_holds_sample(f"{url}&password-env=SHOP_PASSWORD")
 
 
-async def test_schemas_separate_stores(postgres_url):
+async def test_schemas_separate_stores(postgres_url, mock_clock):
     await write(postgres_url, put(b"public"), 4)
     url = f"{postgres_url}&options=-csearch_path=shop"
     await fails(NotAStore, "search_path", connect, url)
@@ -88,7 +86,7 @@ async def test_schemas_separate_stores(postgres_url):
     assert sql(postgres_url, "SELECT data FROM public.tenure_entity_states") == [(b"public",)]
 
 
-async def test_unusable_databases(postgres, postgres_url):
+async def test_unusable_databases(postgres, postgres_url, mock_clock):
     await fails(NotAStore, "CREATE DATABASE", connect, postgres.url("missing"))
     await fails(NotAStore, "UTF8", connect, postgres.create_database("TEMPLATE template0 ENCODING LATIN1"))
     await fails(NotAStore, "read-only", connect, f"{postgres_url}&options=-cdefault_transaction_read_only=on")
@@ -98,7 +96,7 @@ async def test_unusable_databases(postgres, postgres_url):
         await fails(error, "Nothing was", connect, postgres_url)
 
 
-async def test_invalid_option_values(postgres_url):
+async def test_invalid_option_values(postgres_url, mock_clock):
     for option in (
         "sslmode=wrong",
         "keepalives_idle=wrong",
@@ -109,7 +107,7 @@ async def test_invalid_option_values(postgres_url):
         await fails(StoreUrlInvalid, "wrong", connect, f"{postgres_url}&{option}")
 
 
-async def test_mistakes_at_a_pooler(postgres):
+async def test_mistakes_at_a_pooler(postgres, mock_clock):
     with postgres.pooler(databases="missing") as endpoint:
         url = f"postgresql://tenure@{endpoint}"
         await fails(NotAStore, "pooler's configuration", connect, f"{url}/unlisted")
@@ -135,7 +133,7 @@ async def test_a_port_of_another_program(mock_clock, needs_a_line):
         nursery.cancel_scope.cancel()
 
 
-async def test_a_failed_login_includes_its_sqlstate_which_is_the_same_in_every_language(postgres):
+async def test_a_failed_login_includes_its_sqlstate_which_is_the_same_in_every_language(postgres, mock_clock):
     assert "LOCATION" not in await fails(NotAStore, "3D000", connect, postgres.url("missing"))
 
 

@@ -21,8 +21,9 @@ WINDOW = 1024
 
 async def join(pair, count, log, group="all", prefix="member"):
     refs = [await pair.there.spawn(Recorder, log, name=f"{prefix}{number}") for number in range(count)]
+    joined = pair.b.group(group, Recorder)
     for ref in refs:
-        pair.b.group(group, Recorder).join(ref)
+        joined.join(ref)
     return refs
 
 
@@ -38,7 +39,8 @@ async def reconnect(pair, meanwhile=lambda: None):
     await pair.b.wait_for("a")
 
 
-@pytest.mark.system
+@pytest.mark.slow
+@pytest.mark.timeout(600)
 async def test_default_settings_reach_100_000_members_also_after_a_reconnect(autojump_clock):
     log = []
     async with open_pair() as pair:

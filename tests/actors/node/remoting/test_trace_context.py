@@ -14,8 +14,6 @@ from actors.testing import eventually
 from actors.tracing import OpenTelemetryTracer
 from tests.actors.node._pair import open_pair
 
-pytestmark = pytest.mark.usefixtures("autojump_clock")
-
 
 @attrs.frozen
 class Record(Request[None]):
@@ -60,7 +58,7 @@ def request(tenant, trace_id=0):
 
 @pytest.mark.parametrize("remote", [False, True])
 @pytest.mark.parametrize("body", [function_actor, HandlerActor, LoopActor])
-async def test_trace_context_and_baggage_follow_the_message(body, remote):
+async def test_trace_context_and_baggage_follow_the_message(body, remote, autojump_clock):
     seen = []
     async with open_pair(tracer=OpenTelemetryTracer(TracerProvider())) as pair:
         with request("spawner", 1):
@@ -79,7 +77,7 @@ async def test_trace_context_and_baggage_follow_the_message(body, remote):
     assert seen == [("asker", 2, "x"), ("no span, ü", 0, None), (None, 0, None), ("larger than the send queue", 3, "x")]
 
 
-async def test_actor_does_not_inherit_the_spawners_trace_without_a_tracer():
+async def test_actor_does_not_inherit_the_spawners_trace_without_a_tracer(autojump_clock):
     seen = []
     async with open_pair(plugged=False) as pair:
         with request("spawner", 1):
