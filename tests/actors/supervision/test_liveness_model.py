@@ -205,7 +205,13 @@ class World:
     def check_start_order(self, node):
         if node.is_declared and not self.is_draining:  # In a drain, each child restarts alone.
             nodes = (node if node.parent.spec.kind is one_for_one else node.parent).walk()
-            running = [later.path for later in nodes[nodes.index(node) + 1 :] if isinstance(later.instance, Worker)]
+            running = [
+                later.path
+                for later in nodes[nodes.index(node) + 1 :]
+                if isinstance(later.instance, Worker)
+                # No restart waits for a child that has ended for good and is in its last hook.
+                and all(life.node.spec.restart == "permanent" for life in later.life.lineage())
+            ]
             self.expect(not running, "liveness", node, f"starts after {running}")
 
     def declare(self, spec, parent, *, is_declared=True):
@@ -272,9 +278,13 @@ class World:
             else:
                 message = {"quit": calls(Worker.quit), "busy": sleeps(1), "stuck": sleeps(7)}[operation]
             life.ref.tell(message)
-            letters = self.system.dead_letters.count
-            life.ref.tell(calls(lambda _, number=life.accepted: life.handled.append(number)))
-            life.accepted += letters == self.system.dead_letters.count  # A mailbox is closed while its actor quits.
+            self.send_number(life)
+
+    def send_number(self, life):
+        letters = self.system.dead_letters.count
+        life.ref.tell(calls(lambda _, number=life.accepted: life.handled.append(number)))
+        # A mailbox is closed while its actor quits.
+        life.accepted += letters == self.system.dead_letters.count or not life.has_quit
 
     async def check_settled(self):
         for life in list(self.lives):
@@ -312,8 +322,7 @@ class World:
         async with small_system(shutdown_within=10_000) as self.system:
             children = [self.child_for(node) for node in root.children]
             self.supervision = await self.system.supervise(tree.strategy(), *children, name="0")
-            # At the shutdown, the first leaf outlives its siblings' stop, because a pool still sends to it.
-            needed = next(node.life for node in self.nodes if isinstance(node.spec, Leaf))
+            needed = self.nodes[-1].life
             pool = await self.system.pool(Doer, size=2, needs=[needed.ref])
             async with trio.open_nursery() as nursery:
                 for operation, index, other, pause in script:
@@ -323,7 +332,9 @@ class World:
             if ending == "settle":
                 await trio.sleep(1000)
                 await self.check_settled()
-            pool.tell(sleeps(2))
+            if not any(life.removed_by for life in needed.lineage()):
+                for message in sleeps(2), raises(), calls(lambda _: self.send_number(needed)):
+                    pool.broadcast(message)  # The members restart during the shutdown, and then use the leaf.
             self.is_draining = True
             shutdown_at = trio.current_time()
             if ending in ("stop", "kill"):

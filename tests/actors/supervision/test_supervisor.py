@@ -453,3 +453,14 @@ async def test_restart_keeps_what_an_actor_told_itself_and_cancels_the_asks_of_i
         ref.tell(message)
     await settled(5)
     assert log == [7, "told to generation 2"]
+
+
+@pytest.mark.parametrize("restart", ["transient", "temporary"])
+async def test_child_that_stops_in_started_is_removed_and_its_siblings_start(actor_system, restart):
+    class Declines(Doer):
+        async def started(self):
+            self.context.stop()
+
+    supervision = await actor_system.supervise(one_for_all(), Child(Declines, restart=restart), Child(Doer, name="b"))
+    await settled()
+    assert [(ref.name, ref.generation) for ref in supervision.children()] == [("b", 1)]
