@@ -95,7 +95,7 @@ class EntityHost(Actor[Never]):
             gateway = await self.context.spawn(Gateway, local, peers, dispatcher.wake, ownership.hurry, name="gateway")
             links.node.export(gateway, shared.host_id)
             nursery.start_soon(_require, gateway)
-        for component in (local.loader, local.request_index, self._committer, local, dispatcher):
+        for component in (local.loader, local.request_index, local.isolation, self._committer, local, dispatcher):
             nursery.start_soon(component.run)
         await nursery.start(ownership.run)
         nursery.start_soon(maintain, shared)

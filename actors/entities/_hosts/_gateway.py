@@ -19,7 +19,7 @@ from actors.entities._runtime._call import Call
 from actors.entities._runtime._router import TOTAL_LIMIT_FACTOR
 from actors.node._remoting._remote_cell import RemoteAsk
 
-from ._protocol import Invoke, MessagesDue, PartitionsMoved, Response, Starting, encode_result
+from ._protocol import AtStake, Invoke, MessagesDue, PartitionsMoved, Response, encode_result
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -34,7 +34,7 @@ MAX_REMEMBERED: Final = 10_000
 
 
 @final
-class Gateway(Actor[Invoke | Starting | MessagesDue | PartitionsMoved]):
+class Gateway(Actor[Invoke | AtStake | MessagesDue | PartitionsMoved]):
     """The source of forwarded calls. It never holds one: a call that cannot run here goes back to its sender."""
 
     inline: ClassVar[bool] = False
@@ -73,11 +73,10 @@ class Gateway(Actor[Invoke | Starting | MessagesDue | PartitionsMoved]):
             callers=msg.callers,
             is_awaited=msg.is_awaited,
             trace=trace_of(item),
-            lost_owners=msg.lost_owners,
+            blame=msg.blame,
         )
-        if msg.lost_owners:
-            notice = Starting(msg.kind, msg.key, msg.attempt)
-            call.announce_start = partial(self._peers.announce_start, ask.session.node, notice)
+        if msg.blame:
+            call.announce_stake = partial(self._peers.announce_stake, ask.session.node, msg)
 
         def abandon() -> None:
             if ask.session.is_up:
@@ -130,9 +129,9 @@ class Gateway(Actor[Invoke | Starting | MessagesDue | PartitionsMoved]):
         self._accepted.pop(self._pending[call][2], None)
         self.finish(call, reason)
 
-    @handles(Starting)
-    def starting(self, msg: Starting) -> None:
-        self._peers.note_start(msg)
+    @handles(AtStake)
+    def at_stake(self, msg: AtStake) -> None:
+        self._peers.note_stake(msg)
 
     @handles(MessagesDue)
     def messages_due(self, msg: MessagesDue) -> None:

@@ -182,14 +182,16 @@ class Ownership:
                 context.store_problem, partitions.failures = "", 0
             self._renewed_at, partitions.valid_until = trio.current_time(), self._sent_at + self._record.ttl
             self._apply(renewal, owners, elapsed, was_blocked)
+        partitions.is_store_slow = False
         partitions.renewed.unpark_all()
         return not partitions.failures
 
     async def _send(self, renewal: Renewal) -> Owners:
         # One lost reply must not use up the TTL. The second attempt has the store's own timeout.
         async with self._sending:
-            with trio.move_on_after(0.4 * self._record.ttl):
+            with trio.move_on_after(0.4 * self._record.ttl) as scope:
                 return await self._context.store.renew(renewal)
+            self._partitions.is_store_slow = trio.current_time() < scope.deadline + self._interval
             return await self._context.store.renew(renewal)
 
     def _apply(self, renewal: Renewal, owners: Owners, elapsed: float | None, was_blocked: bool) -> None:

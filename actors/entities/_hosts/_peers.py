@@ -14,7 +14,7 @@ from actors._errors import ActorError
 from actors.entities._errors import path_of
 from actors.node import NotDelivered, NotSerializable
 
-from ._protocol import Invoke, MessagesDue, PartitionsMoved, Response, Starting, decode_result
+from ._protocol import AtStake, Invoke, MessagesDue, PartitionsMoved, Response, decode_result
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -63,12 +63,18 @@ class Peers:
         for host_id, peer in before.items():
             if host_id not in others or others[host_id].record.address != peer.record.address:
                 self._peers.pop(host_id).scope.relative_deadline = LAST_REPLY_TIMEOUT
-                peer.is_lost = not peer.is_responsive  # A host that leaves renews until it does.
+                # A host that leaves renews until it does.
+                peer.is_lost = not peer.is_responsive and not peer.is_only_cut_off
         for host in others.values():
             if host.id not in self._peers:
                 self._peers[host.id] = peer = Peer(self._context, host)
                 self._nursery.start_soon(peer.run, self._links, self._router, self._is_new)
-            self._peers[host.id].is_responsive = host.is_responsive
+            peer = self._peers[host.id]
+            peer.is_responsive = host.is_responsive
+            if host.is_responsive:
+                peer.is_only_cut_off = False
+            elif not peer.is_only_cut_off:
+                self._nursery.start_soon(peer.ping)
         self._is_new = False
         return before != self._peers
 
@@ -80,8 +86,9 @@ class Peers:
     def has_node(self, name: str) -> bool:
         return any(peer.record.node == name for peer in self._peers.values())
 
-    async def announce_start(self, node: str, notice: Starting) -> None:
-        """Wait until `node` knows that a handler starts. Without its answer, this start is merely not counted."""
+    async def announce_stake(self, node: str, invoke: Invoke, stake: int) -> None:
+        """Wait until `node` knows the stake of its call. Without its answer, the earlier stake remains."""
+        notice = AtStake(invoke.kind, invoke.key, invoke.attempt, stake)
         with trio.move_on_after(LINK_TIMEOUT):
             while True:
                 for peer in [peer for peer in self._peers.values() if peer.record.node == node]:
@@ -89,10 +96,10 @@ class Peers:
                         return
                 await trio.sleep(NOTICE_RETRY_DELAY)
 
-    def note_start(self, notice: Starting) -> None:
+    def note_stake(self, notice: AtStake) -> None:
         for peer in self._peers.values():
             if (ask := peer.in_flight.get((notice.kind, notice.key), {}).get(notice.attempt)) is not None:
-                ask.call.has_restarted = True
+                ask.call.stake = notice.stake
 
     def linked(self) -> set[str]:
         return {host_id for host_id, peer in self._peers.items() if peer.is_linked}
@@ -121,6 +128,8 @@ class Peer:
         self.record: HostRecord = host.record
         self.scope = trio.CancelScope()
         self.is_responsive = True
+        self.is_only_cut_off = False
+        """Whether it has answered a ping since it stopped renewing. It has then lost the store, and is not blocked."""
         self.is_lost = False
         self._gateway: Ref[Any] | None = None
         self._unreachable_at = inf
@@ -162,13 +171,18 @@ class Peer:
         if self._gateway is not None and self.is_linked:
             self._gateway.mailbox_.offer((hint, None, None))
 
-    async def notify(self, notice: Starting) -> bool:
+    async def notify(self, notice: AtStake) -> bool:
         """Return whether the host has received `notice`."""
         if self._gateway is not None and self.is_linked:
             with suppress(ActorError):
                 await self._gateway.ask(notice)
                 return True
         return False
+
+    async def ping(self) -> None:
+        with trio.move_on_after(LAST_REPLY_TIMEOUT):
+            if await self.notify(AtStake()):
+                self.is_only_cut_off = True
 
     def blocker_of(self, _call: Call, /) -> None:
         return None
@@ -191,7 +205,7 @@ class Peer:
             call.deadline - trio.current_time(),
             attempt,
             next(reversed(self.in_flight.get(call.entity, ())), b""),
-            call.lost_owners,
+            call.blame,
         )
         box = self._gateway.mailbox_
         ask = _ForwardedCall(invoke, box.cell, call, self)
@@ -201,7 +215,7 @@ class Peer:
         except NotSerializable as error:
             return NotDelivered(path_of(call.entity), error.problem)
         self.in_flight.setdefault(call.entity, {})[attempt] = ask
-        call.interrupt, call.has_restarted, call.unanswered_by = ask.cancel, False, None
+        call.interrupt, call.stake, call.unanswered_by = ask.cancel, 0, None
         return None
 
 
@@ -222,7 +236,7 @@ class _ForwardedCall(Ask):
     def settle(self, value: object) -> None:
         assert isinstance(value, Response)
         if not self.done:
-            self.call.lost_owners = max(self.call.lost_owners, value.lost_owners)
+            self.call.blame = max(self.call.blame, value.blame)
         self._end(decode_result(self.call, value), value.may_be_applied)
 
     def fail(self, error: BaseException) -> None:

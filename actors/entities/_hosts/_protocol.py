@@ -36,7 +36,7 @@ class Response:
     code: str = "ok"
     details: tuple[str, ...] = ()
     may_be_applied: bool = False
-    lost_owners: int = 0
+    blame: int = 0
 
 
 @attrs.frozen
@@ -59,16 +59,17 @@ class Invoke(Request[Response], _HostMessage):
     timeout: float
     attempt: bytes
     after: bytes
-    lost_owners: int = 0
+    blame: int = 0
 
 
 @attrs.frozen
-class Starting(Request[None], _HostMessage):
-    """Tells the sender of an `Invoke` with `lost_owners` that its handler is about to start."""
+class AtStake(Request[None], _HostMessage):
+    """Tells the sender of an `Invoke` with `blame` what the loss of this owner would add. An empty one is a ping."""
 
-    kind: str
-    key: bytes
-    attempt: bytes
+    kind: str = ""
+    key: bytes = b""
+    attempt: bytes = b""
+    stake: int = 0
 
 
 @attrs.frozen
@@ -84,7 +85,7 @@ class PartitionsMoved(_HostMessage):
 def register_messages(messages: Messages) -> None:
     if Invoke not in messages:
         messages.add(Invoke, name="tenure.entities.Invoke", answer=Response)
-        messages.add(Starting, name="tenure.entities.Starting")
+        messages.add(AtStake, name="tenure.entities.AtStake")
         messages.add(MessagesDue, name="tenure.entities.MessagesDue")
         messages.add(PartitionsMoved, name="tenure.entities.PartitionsMoved")
 
@@ -96,7 +97,7 @@ def encode_result(call: Call, result: Result | str) -> Response:
     code, *details = _encode_error(result)
     texts = tuple(encodable(text, MAX_TEXT_LENGTH) for text in details)
     may_be_applied = call.may_be_applied or isinstance(result, DeliveryUnknown | trio.TooSlowError)
-    return Response(b"", code, texts, may_be_applied, call.lost_owners)
+    return Response(b"", code, texts, may_be_applied, call.blame)
 
 
 def _encode_error(error: Exception | str) -> tuple[str, ...]:

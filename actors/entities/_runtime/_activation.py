@@ -57,7 +57,7 @@ from ._attempts import failed
 from ._call import Call
 from ._committer import Turn
 from ._effects import TurnEffects
-from ._isolation import MAX_LOST_OWNERS
+from ._isolation import MAX_BLAME
 from ._replies import Replies
 
 if TYPE_CHECKING:
@@ -186,7 +186,7 @@ class Activation:
     def _retry(self, call: Call, reason: str) -> None:
         if self.partition.was_lost_while_blocked and call.has_started:
             call.owner_lost()
-        call.has_restarted = False
+        call.stake = 0
         call.source.retry(call, reason)
 
     def _turn_ended(self, turn: Turn, failure: StoreError | str | None) -> None:
@@ -224,7 +224,7 @@ class Activation:
     def _call_ended(self, call: Call) -> None:
         if call.request_id is not None:
             self.replies.release(call.request_id)
-        if call.lost_owners:
+        if call.blame:
             self._table.isolation.leave(call)
         if not self.queued and not self._uncommitted:
             self._table.became_idle(self)
@@ -256,7 +256,7 @@ class Activation:
         try:
             if not call.is_abandoned and (not self._is_loaded or call.request_id is not None):
                 await self._load(call)
-            if call.lost_owners:
+            if call.blame:
                 await self._isolate(call)
             while committer.is_full:
                 await committer.wait_for_commit()
@@ -353,12 +353,12 @@ class Activation:
         """Fail or isolate a request that was in flight on a lost owner, unless that owner has applied it."""
         if call.is_abandoned or (call.request_id is not None and self.replies[call.request_id].reply is not None):
             return
-        if call.lost_owners >= MAX_LOST_OWNERS:
+        if call.blame >= MAX_BLAME:
             error = owners_lost(call.entity, call.message, call.message_type)
             cause = f"owners lost: {call.entity[0]} {call.message_type}"
             self._table.context.log.warning(cause, "%s", error)
             raise _Rejected(error)
-        call.has_restarted, call.unanswered_by = False, None
+        call.stake, call.unanswered_by = 0, None
         # Like a long turn, the wait postpones rebalancing, after which it would start again on another host.
         self.partition.running[self] = trio.current_time()
         try:
@@ -471,7 +471,7 @@ class Activation:
         # A generated ID only guards against this call's own retries, and a turn without effects is safe to repeat.
         if not call.has_generated_id:
             keep_for = self._table.context.settings.request_window
-        elif turn.has_effects or call.may_be_applied or call.lost_owners:
+        elif turn.has_effects or call.may_be_applied or call.blame:
             # An earlier attempt may still arrive, and a reply that is lost with this owner must not count as its cause.
             keep_for = max(0.0, call.deadline - trio.current_time()) + GENERATED_ID_MARGIN
         else:

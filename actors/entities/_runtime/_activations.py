@@ -56,7 +56,7 @@ class ActivationTable:
         self.loader = loader
         self.request_index = RequestIndex(context)
         self.committer = committer
-        self.isolation = Isolation()
+        self.isolation = Isolation(partitions)
         self._supervision = supervision
         supervision.on_child_gone_(self._actor_ended)
         # An entity must not inherit the context variables of the request that activates it.

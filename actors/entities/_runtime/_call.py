@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, ClassVar, Protocol, TypeAlias
+from typing import TYPE_CHECKING, ClassVar, Final, Protocol, TypeAlias
 
 from lifecycle._util._struct import Struct
 
@@ -15,6 +15,10 @@ if TYPE_CHECKING:
 
 Result: TypeAlias = bytes | Exception
 """A serialized reply, or the error for the caller."""
+
+BYSTANDER: Final = 1
+SUSPECT: Final = 2
+"""The blame for a lost owner, of a call that was one of several in flight, and of one that was singled out."""
 
 
 class Call(Struct, eq=False):
@@ -50,20 +54,19 @@ class Call(Struct, eq=False):
     is_abandoned: bool = False
     interrupt: Callable[[], None] | None = None
     """Cancels the current attempt, if it can be cancelled."""
-    lost_owners: int = 0
-    """The owners that died or were blocked past the TTL while it was in flight. See `_isolation`."""
-    has_restarted: bool = False
-    """Whether the handler of the latest attempt has started. Known only after a lost owner."""
-    announce_start: Callable[[], Awaitable[None]] | None = None
-    """Sets `has_restarted` in the process that forwarded the call."""
+    blame: int = 0
+    """Grows with each owner that died or was blocked past the TTL while it was in flight. See `_isolation`."""
+    stake: int = 0
+    """What the loss of the latest attempt's owner would add to a nonzero `blame`. It is 0 until the handler starts."""
+    announce_stake: Callable[[int], Awaitable[None]] | None = None
+    """Sets `stake` in the process that forwarded the call."""
     unanswered_by: Owner | None = None
     """The host that did not answer the latest attempt. Whether it was lost shows only when its TTL has passed."""
 
     def owner_lost(self) -> None:
         """Count the loss of the owner of the latest attempt, if this call may have caused it."""
-        if self.has_restarted or not self.lost_owners:
-            self.lost_owners += 1
-        self.has_restarted, self.unanswered_by = False, None
+        self.blame += self.stake if self.blame else BYSTANDER
+        self.stake, self.unanswered_by = 0, None
 
     def abandon(self) -> None:
         self.is_abandoned = True
@@ -75,7 +78,7 @@ class Owner(Protocol):
     """Another host."""
 
     is_lost: bool
-    """Whether it has stopped renewing its partitions without leaving."""
+    """Whether it has stopped renewing its partitions without leaving, and does not answer."""
 
 
 class CallSource(Protocol):

@@ -2,23 +2,26 @@
 
 Invariants:
 
-- A request fails after `MAX_LOST_OWNERS`, unless the store has its reply. The next owner decides, because only it can
-  read that reply, so the error means that the request was not applied.
-- The second loss counts only if the handler had started on that owner. A request that waited there, or that was sent
-  to an owner that was blocked already, keeps its count.
+- A request fails at `MAX_BLAME`, unless the store has its reply. The next owner decides, because only it can read that
+  reply, so the error means that the request was not applied.
+- After the first loss, another one counts only if the handler had started on that owner. A request that waited there,
+  or that was sent to an owner that was blocked already, keeps its blame.
+- At most one request of an owner is its `SUSPECT`, so a second loss fails at most one.
 
-Design: The process that made a request counts its lost owners, because the request is stored nowhere else. It cannot
-know which handler was at fault, so the first loss counts for every request in flight. The next owner runs those one at
-a time, each until it has committed, and tells the sender before it starts one. Requests without a loss never wait.
+Design: The process that made a request keeps its blame, because the request is stored nowhere else. It cannot know
+which handler was at fault, so the first loss adds `BYSTANDER` to every request in flight. The next owner starts those
+one at a time, and tells their senders what another loss would add. Requests without blame never wait.
 
-Isolation delays the recovery from an ordinary crash, so it ends after `MAX_DELAY`, and no request spends more than a
-third of its remaining time on it. The rest then run concurrently, and a second loss fails all that had started.
+Most losses are ordinary crashes, so the starts are spread over only `MAX_DELAY`. A request is the suspect until it has
+committed or used its share of that time, and again if it is the last one running. A handler that strikes outside these
+periods is only a bystander. It gets a third owner, where each such request runs alone, for up to `MAX_SECOND_DELAY`.
 
 Rejected:
 
 - Counting each start in the store, as for stored messages. Every request would pay for a second commit.
 - Failing after any two losses. The requests that were interrupted together are sent again together, so one faulty
-  request would fail them all.
+  request, or a second crash, would fail them all.
+- Running each request alone until it commits. An ordinary crash would delay slow requests until their timeouts.
 - Isolating at the sender. Several processes send to one owner.
 """
 
@@ -29,41 +32,99 @@ from typing import TYPE_CHECKING, Final, final
 
 import trio
 
+from ._call import BYSTANDER, SUSPECT
+from ._wakeup import Wakeup
+
 if TYPE_CHECKING:
     from ._call import Call
+    from ._partitions import PartitionTable
 
-MAX_LOST_OWNERS: Final = 2
-MAX_DELAY: Final = 10.0
-"""Seconds after the first isolated request at which the others stop waiting."""
+MAX_BLAME: Final = BYSTANDER + SUSPECT
+MAX_DELAY: Final = 3.0
+MAX_SECOND_DELAY: Final = 10.0
+"""Seconds after the first isolated request at which those with one and with two losses stop waiting."""
 
 
 @final
 class Isolation:
     """The queue of one host's requests that have lost an owner."""
 
-    def __init__(self) -> None:
-        self._calls: dict[Call, trio.Event] = {}
-        self._ends_at = -inf
+    def __init__(self, partitions: PartitionTable) -> None:
+        self._partitions = partitions
+        self._waiting: dict[Call, trio.Event] = {}
+        self._running: set[Call] = set()
+        self._suspect: Call | None = None
+        self._began = -inf
+        self._changed = Wakeup()
 
     async def enter(self, call: Call) -> None:
-        """Wait until the earlier calls have left, then record that the handler of `call` starts."""
-        now, is_first = trio.current_time(), not self._calls
-        self._calls[call] = may_start = trio.Event()
-        if is_first:
-            self._ends_at = now + MAX_DELAY
-        else:
-            with trio.move_on_at(min(self._ends_at, now + (call.deadline - now) / 3)) as scope:
-                call.interrupt = scope.cancel
-                try:
-                    await may_start.wait()
-                finally:
-                    call.interrupt = None
-        call.has_restarted = True
-        if call.announce_start is not None and not call.is_abandoned:
-            await call.announce_start()
+        """Wait until the handler of `call` may start, but for at most a third of its remaining time."""
+        now = trio.current_time()
+        if not self._waiting and not self._running:
+            self._began = now
+        self._waiting[call] = may_start = trio.Event()
+        self._changed.set()
+        with trio.move_on_at(min(self._ends_at(call), now + (call.deadline - now) / 3)) as scope:
+            call.interrupt = scope.cancel
+            try:
+                await may_start.wait()
+            finally:
+                call.interrupt = None
+        if not may_start.is_set() and not call.is_abandoned:
+            self._start(call)
+            await self._set_suspect(None)
+            await self._set_stake(call, BYSTANDER)
 
     def leave(self, call: Call) -> None:
         """Let the next call start, because `call` has committed or was given back."""
-        self._calls.pop(call, None)
-        if self._calls:
-            next(iter(self._calls.values())).set()
+        self._waiting.pop(call, None)
+        self._running.discard(call)
+        if self._suspect is call:
+            self._suspect = None
+        self._changed.set()
+
+    async def run(self) -> None:
+        """Start the waiting calls in order."""
+        while True:
+            call = next(iter(self._waiting), None)
+            if call is None:
+                await self._set_suspect(next(iter(self._running)) if len(self._running) == 1 else None)
+                await self._changed.wait()
+                continue
+            await self._set_suspect(call)
+            if call in self._waiting:
+                self._start(call)
+                await self._wait_for_share(call)
+
+    def _start(self, call: Call) -> None:
+        self._waiting.pop(call).set()
+        self._running.add(call)
+        self._changed.set()
+
+    def _ends_at(self, call: Call) -> float:
+        return self._began + (MAX_DELAY if call.blame == BYSTANDER else MAX_SECOND_DELAY)
+
+    async def _wait_for_share(self, call: Call) -> None:
+        await trio.lowlevel.checkpoint()  # However small the share, it includes the handler's first step.
+        started = trio.current_time()
+        while call in self._running:
+            shares = 1 + len(self._waiting) if call.blame == BYSTANDER else 1
+            with trio.move_on_at(started + (self._ends_at(call) - started) / shares) as scope:
+                await self._changed.wait()
+            if scope.cancelled_caught:
+                return
+
+    async def _set_suspect(self, call: Call | None) -> None:
+        previous, self._suspect = self._suspect, call
+        if previous is not call:
+            if previous is not None and previous in self._running:
+                await self._set_stake(previous, BYSTANDER)
+            if call is not None and call is self._suspect:
+                await self._set_stake(call, SUSPECT)
+
+    async def _set_stake(self, call: Call, stake: int) -> None:
+        # After a blocked event loop, the stakes must stay as they were when it blocked.
+        if call.partition in self._partitions.open and not self._partitions.was_blocked:
+            call.stake = stake
+            if call.announce_stake is not None:
+                await call.announce_stake(stake)

@@ -60,6 +60,8 @@ class PartitionTable:
         """The time until which no other host can take a partition."""
         self.failures = 0
         """The renewals that have failed in a row."""
+        self.is_store_slow = False
+        """Whether the store has left the current renewal unanswered while the event loop was running."""
         self.is_leaving = False
         self.exclusive_message: bytes | None = None
         """The ID of a stored message that must run while no other does."""
@@ -79,8 +81,8 @@ class PartitionTable:
 
     @property
     def was_blocked(self) -> bool:
-        """Whether the renewal is overdue although the store has not failed."""
-        return not self.failures and self.is_overdue
+        """Whether the renewal is overdue although the store is neither down nor slow."""
+        return not self.failures and not self.is_store_slow and self.is_overdue
 
     @property
     def is_idle(self) -> bool:

@@ -13,10 +13,12 @@ import trio
 
 from actors import ActorCrashed, Request, handles
 from actors.entities import Entity
+from actors.entities._stores._memory import MemoryEntityClient
 from tests._scale import sample, scaled
 
 from ._journal import in_order
 from ._servers import KEYS, TTL, start
+from .conftest import fence
 
 pytestmark = pytest.mark.tenure_simulation(seeds=scaled(1, 5), check_replay=False)
 
@@ -161,4 +163,106 @@ async def test_isolation_delays_the_recovery_from_a_crash_only_briefly(simulatio
     *results, _ = await in_order(*(ask(servers["c"], key, Work(key, 8)) for key in keys), crash())
     assert [result.unwrap() for result in results] == [1] * len(keys)
     assert Counter(name for name, _ in starts) == dict.fromkeys(keys, 2)
-    assert trio.current_time() - began < 1 + TTL + 2 + 10 + 8 < 8 * len(keys)
+    assert trio.current_time() - began < 1 + TTL + 2 + 3 + 8 < 8 * len(keys)
+
+
+@pytest.mark.system
+async def test_two_unrelated_crashes_fail_none_of_the_running_requests(simulation):
+    starts = []
+    servers = await start_servers(simulation, "abc", starts)
+    keys = await keys_that_move_from_a_to_b(servers)
+
+    async def crash():
+        await trio.sleep(1)
+        servers["a"].host.crash()
+        await pause([servers["c"]], TTL - 1.2)
+        await trio.sleep(5)
+        servers["b"].host.crash()
+
+    *results, _ = await in_order(*(ask(servers["c"], key, Work(key, 20)) for key in keys), crash())
+    assert [result.unwrap() for result in results] == [1] * len(keys)
+    assert Counter(host for _, host in starts) == dict.fromkeys("abc", len(keys))
+
+
+@pytest.mark.system
+@pytest.mark.parametrize(("strikes_after", "owners"), [(0, 2), (5, 3)])
+async def test_faulty_request_among_many_slow_ones(simulation, strikes_after, owners):
+    """One that strikes only when all are running again cannot be told from them by the second owner."""
+    starts = []
+    servers = await start_servers(simulation, "abcd", starts)
+    key, *others = await keys_that_move_from_a_to_b(servers)
+
+    async def ask_last():
+        await trio.sleep(0.3)
+        return await ask(servers["c"], key, Work("faulty", strikes_after, blocks=30))
+
+    async def keep_partitions_from_the_sender():
+        for number in 1, 2, 3:
+            while sum(name == "faulty" for name, _ in starts) < number:  # noqa: ASYNC110
+                await trio.sleep(0.05)
+            await pause([servers["c"]], strikes_after + TTL - 1.2, 2.5)
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(keep_partitions_from_the_sender)
+        *results, faulty = await in_order(*(ask(servers["c"], each, Work(each, 12)) for each in others), ask_last())
+        nursery.cancel_scope.cancel()
+    check_failed(faulty)
+    assert sum(name == "faulty" for name, _ in starts) == owners
+    if owners == 2:
+        assert [result.unwrap() for result in results] == [1] * len(others)
+
+
+OUTAGES = [
+    (fault, seconds, sender)
+    for fault in ("entity store cut off", "all stores cut off", "store down")
+    for seconds in (10, 6.5)
+    for sender in ("other", "owner")
+]
+
+
+@pytest.mark.system
+@pytest.mark.parametrize(("fault", "seconds", "sender"), sample([("link reset", 5, "other"), *OUTAGES], 4))
+async def test_link_resets_and_store_outages_do_not_count(simulation, fault, seconds, sender):
+    """The fault strikes each owner on which the request runs. Two counted losses would fail the request."""
+    starts = []
+    servers = await start_servers(simulation, "abcd", starts)
+    key, *_ = await keys_that_move_from_a_to_b(servers)
+
+    async def disturb():
+        for _ in range(3):
+            await trio.sleep(3)
+            _, owner = starts[-1]
+            if fault == "link reset":
+                servers[owner].host.reset_connections()
+            elif fault == "store down":
+                simulation.stop_store()
+            else:
+                simulation.partition([owner], ["store:postgresql" if fault.startswith("entity") else "store"])
+            await trio.sleep(seconds)
+            simulation.heal()
+            simulation.start_store()
+            await trio.sleep(3)
+
+    result, _ = await in_order(ask(servers["a" if sender == "owner" else "c"], key, Work("long", 40)), disturb())
+    assert result.unwrap() == 1
+
+
+async def test_slow_renewals_do_not_count(autojump_clock, serve, monkeypatch):
+    starts, renew, answers_at = [], MemoryEntityClient.renew, 0
+
+    async def renew_slowly(client, renewal):
+        await trio.sleep_until(answers_at)
+        return await renew(client, renewal)
+
+    async def stall():
+        nonlocal answers_at
+        for _ in range(3):
+            await trio.sleep(1)
+            answers_at = trio.current_time() + TTL + 2
+            fence(serve.store)
+            await trio.sleep_until(answers_at)
+
+    monkeypatch.setattr(MemoryEntityClient, "renew", renew_slowly)
+    async with serve(partial(Worker, starts, "a")) as entities:
+        result, _ = await in_order(entities.ref(Worker, "key").ask(Work("long", 20), timeout=120), stall())
+    assert (result, len(starts)) == (1, 4)
