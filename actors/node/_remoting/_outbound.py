@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 MAX_CONTROL_BYTES: Final = 16384
 """The largest message sent in the control queue, in bytes."""
 
+_NOTHING: Final = object()
 _HEADER_BYTES: Final = len(Frame(Operation.TELL).write(0.0))
 
 # Enum member lookup is too slow for the hot path.
@@ -44,8 +45,8 @@ class FrameSender:
     """The frame encoder and name table of one link."""
 
     __slots__ = (
-        "_last_bulk", "_link", "_messages", "_names", "_refs", "_senders", "_session", "_stalled", "_traces",
-        "_types", "boxes",
+        "_deferred", "_last_bulk", "_link", "_messages", "_names", "_refs", "_senders", "_session", "_stalled",
+        "_traces", "_types", "boxes",
     )  # fmt: skip
 
     def __init__(self, link: Link, session: PeerSession) -> None:
@@ -59,6 +60,8 @@ class FrameSender:
         self._traces = session.local.system.tracer is not None
         self._stalled: dict[Lane, OrderedDict[RemoteQueue, None]] = {}
         """The queues that found the link full, in order, by priority."""
+        self._deferred: object = _NOTHING
+        """The last message that proved serializable while the link was full."""
         self._last_bulk = 0
         """The number of the last frame that `try_announce` sent through the bulk queue."""
         self.boxes: dict[int | str, RemoteQueue] = {}
@@ -67,6 +70,11 @@ class FrameSender:
     @property
     def link(self) -> Link:
         return self._link
+
+    @property
+    def is_stalled(self) -> bool:
+        """Whether a queue has found the link full, and waits for `resume`."""
+        return bool(self._stalled)
 
     def carry(self, box: RemoteQueue, item: MessageEnvelope) -> bool:
         """Queue a message on the link. Return False if the link is full or closed. Raises `NotSerializable`."""
@@ -112,8 +120,19 @@ class FrameSender:
             self._session.asks[ask.serial] = (ask, box, link, priority, number)
         return True
 
+    def defer(self, box: RemoteQueue, message: object) -> bool:
+        """Make `box` wait for its turn if another queue already has to wait with `message`. Return whether it does.
+
+        Otherwise a broadcast would encode the message for every member at once, and could delay the heartbeats.
+        """
+        if message is not self._deferred:
+            return False
+        next(iter(self._stalled.values()))[box] = None
+        return True
+
     def resume(self) -> None:
         """Let the queues that found the link full send again, in turn, until it is full again."""
+        self._deferred = _NOTHING
         for priority, stalled in list(self._stalled.items()):
             while stalled:
                 box, _ = stalled.popitem(last=False)
@@ -140,6 +159,8 @@ class FrameSender:
                 self._link.check_bulk_size_(_HEADER_BYTES + size)
         except (WireError, FrameTooLarge) as error:
             raise self._types.not_portable(cell.path, message, error) from error
+        if self._stalled:
+            self._deferred = message
 
     def settle_unsent(self, *, resend: bool = False) -> None:
         """Handle the frames that were still queued when the link ended.

@@ -103,7 +103,10 @@ class RemoteQueue(MessageQueue):
         # One broadcast can exceed the link's queue, although no member's mailbox is full.
         if self.closed:
             return False
+        self.cell.check_thread()
         item = with_trace(self.cell, item)
+        if self.outbound is not None and self.outbound.defer(self, item[0]):
+            return self._buffer(item)
         return RemoteQueue.offer(self, item) or self._buffer(item)
 
     def _buffer(self, item: MessageEnvelope) -> bool:

@@ -33,6 +33,8 @@ from collections import OrderedDict
 from typing import TYPE_CHECKING, Any, Final, cast, final
 from weakref import WeakKeyDictionary, WeakValueDictionary
 
+import trio
+
 from actors._core._message import Exit
 from actors.node._errors import DeliveryUnknown, NodeLost, NotDelivered
 from transport.link import FrameTooLarge, Lane
@@ -109,6 +111,7 @@ class PeerSession:
         self.disconnects: int = 0
         """The number of links that have closed."""
         self._serial = 0
+        self._resumed = trio.lowlevel.ParkingLot()
         self._spawned: dict[Cell, None] = {}
         """Local actors spawned by the peer. They stop when the session ends."""
         self._refs: WeakValueDictionary[str, Ref[Any]] = WeakValueDictionary()
@@ -270,6 +273,12 @@ class PeerSession:
         self._send_exits()
         if self._sender is not None:
             self._sender.resume()
+        self._resumed.unpark_all()
+
+    async def flush(self) -> None:
+        """Wait until no buffered message waits for room on the link. The caller sets a timeout."""
+        while self.buffering and self._sender is not None and self.is_open and self._sender.is_stalled:
+            await self._resumed.park()
 
     def on_buffered(self, box: RemoteQueue, sender: Cell | None) -> None:
         """Record that a message waits in `box`, although its sender has moved on."""

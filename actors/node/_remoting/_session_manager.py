@@ -63,6 +63,7 @@ class SessionManager:
     def __init__(self, settings: NodeSettings, local: LocalNode) -> None:
         self._local = local
         self._patience = settings.patience
+        self._close_timeout = settings.links.close
         self.links = Links(
             Identity(settings.name, settings.cluster, settings.fingerprint, token=settings.token),
             self._receive,
@@ -110,6 +111,9 @@ class SessionManager:
 
     async def part(self, nodes: list[str]) -> None:
         """Close the links to `nodes` gracefully, and wait until they have closed."""
+        with trio.move_on_after(self._close_timeout):
+            for session in [session for name, session in self._local.sessions.items() if name in nodes]:
+                await session.flush()
         links = {name: link for name in nodes if (link := self.links.to(name)) is not None}
         for link in links.values():
             link.close()

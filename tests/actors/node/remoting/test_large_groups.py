@@ -9,10 +9,11 @@ import pytest
 import trio
 
 from actors import Child, InvalidSetting, Topic, one_for_one
-from actors.node import NodeSettings
+from actors.node import NodeActor, NodeSettings
 from actors.testing import eventually
 from tests.actors.node._pair import Ask, Fail, Note, Recorder, open_pair
 from transport.link import LinkSettings
+from transport.wire import Messages
 
 # A few hundred frames exceed even the hard limits of these queues.
 NARROW = LinkSettings(control_queue=4096, bulk_queue=512)
@@ -84,6 +85,31 @@ async def test_broadcasts_that_exceed_the_link_queue_reach_everyone_in_order(lin
         assert await group.members[-1].ask(Ask(4)) == 4
         await settle()
         assert logs == [[1, 2]] * (count - 1) + [[1, 2, 3, 4]]
+
+
+async def test_a_broadcast_encodes_only_what_the_link_can_take(monkeypatch, autojump_clock):
+    """Encoding it for all members of a large group at once would block the heartbeats."""
+    log, writes, write = [], [], Messages.write
+    monkeypatch.setattr(Messages, "write", lambda *args: writes.append(None) or write(*args))
+    async with open_pair(links=NARROW) as pair:
+        await join(pair, 100, log)
+        await settle()
+        group = pair.a.group("all", Recorder)
+        assert group.broadcast(Note(1, bytes(3000))) == group.broadcast(Note(2, bytes(3000))) == 100
+        assert 0 < len(writes) < 10
+        await settle()
+        assert sorted(log) == [1] * 100 + [2] * 100
+
+
+async def test_a_node_that_stops_first_sends_its_buffered_broadcast(autojump_clock):
+    log = []
+    async with open_pair() as pair:
+        await join(pair, 100, log)
+        await settle()
+        assert pair.a.group("all", Recorder).broadcast(Note(1, bytes(100_000))) == 100
+        await pair.here.find("/net/node", NodeActor).stop()
+        await settle()
+        assert log == [1] * 100
 
 
 async def test_a_topic_reaches_remote_subscribers_beyond_the_link_queue(autojump_clock):
