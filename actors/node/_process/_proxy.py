@@ -260,7 +260,7 @@ class ProcessProxy(ProxyActor):
             return
         if not self.remote_stopped:
             with trio.CancelScope(shield=True, deadline=self.cleanup_deadline()) as patience:
-                if self._remote is not None:
+                if self._controller is not None:  # An actor that is still starting may own resources too.
                     await self._send_stop("kill", patience.deadline)
                     await self._reaped.wait()
             process.kill()

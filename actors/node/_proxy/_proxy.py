@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from math import inf
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import TYPE_CHECKING, Any, Final, cast, final
 from weakref import WeakSet
 
 import trio
@@ -36,6 +36,7 @@ if TYPE_CHECKING:
     from actors._core._message import Exit
     from actors._core._ref import Ref
     from actors._mailbox._queue import MessageEnvelope
+    from actors.node._remoting._remote_cell import RemoteCell
     from lifecycle import StopMode
 
 _log = get_logger("tenure.actors.node")
@@ -55,7 +56,7 @@ class ForwardedMessage(Ask):
         super().__init__(message, sender, remote_actor)
         self.item = item
         self.unsent = False
-        """Whether the message is known not to have been sent."""
+        """Whether the message is known not to have been sent, or to have been refused by a stopping actor."""
         self._in_flight = in_flight
         trace = trace_of(item)
         if trace is not None:
@@ -271,6 +272,12 @@ class ProxyActor(Actor[Any]):
         now, deadline = trio.current_time(), self.cell.group.deadline
         return min(now + KILL_GRACE, inf if deadline.end == inf else (max(now, deadline.work) + deadline.end) / 2)
 
+    def _on_stopped_or_crashed(self, forwarded: ForwardedMessage, error: Exception) -> None:
+        if not cast("RemoteCell", forwarded.cell).is_stopping:
+            self.on_possible_exit(forwarded, error)
+        elif self._requested_stop != "kill":  # Only a kill interrupts a message, so this one was never started.
+            forwarded.unsent = True
+
     def _mirror_exit(self, exit_: Exit | None, failure: Exception | None) -> Exception | None:
         """Apply the remote actor's exit to the proxy, and return the error to raise, if any."""
         if self._requested_stop == "drain" and not self.in_flight:
@@ -283,13 +290,13 @@ class ProxyActor(Actor[Any]):
         if failure is None and isinstance(exit_.cause, Exception):
             failure = exit_.cause
         self.in_flight.requeue_or_fail(failure, known=True, killed=self._requested_stop == "kill")
-        if failure is None and exit_.kind != "finished" and self.cell.ending is None:
-            self.context.stop()  # The remote actor stopped itself.
+        if failure is None and exit_.kind != "finished" and self.cell.ending is None and not self.cell.leave:
+            self.context.stop()  # The remote actor stopped itself. A restart, which also stops it, keeps the mailbox.
         return failure
 
     async def __call__(self, inbox: Inbox[Any], /) -> None:
         cell = self.cell
-        self.in_flight = InFlightWindow(cell, self._ahead, self.on_possible_exit, self.abandoned)
+        self.in_flight = InFlightWindow(cell, self._ahead, self._on_stopped_or_crashed, self.abandoned)
         failure: Exception | None = None
         remote_actor: Ref[Any] | None = None
         try:

@@ -51,6 +51,8 @@ class EncodedError(Struct, frozen=True):
     text: str = ""
     trace: str = ""
     exit: str = ""
+    is_stopping: bool = False
+    """Whether the asked actor is stopping, rather than passing on another's error. Version 0.2.0 omits it."""
 
 
 class EncodedExit(Struct, frozen=True):

@@ -387,6 +387,7 @@ class FrameDispatcher:
             return
         ask, box, *_ = entry
         box.load -= 1
+        box.cell.is_stopping = encoded.is_stopping
         ask.fail(decode_error(encoded, ask.cell.path, ask.message))
 
     def _cancel(self, frame: Frame) -> None:

@@ -7,6 +7,7 @@ from math import inf
 from typing import TYPE_CHECKING, Final, final
 
 from actors._core._message import Request
+from lifecycle._util._struct import replace
 from transport.link import FrameTooLarge, Lane, LinkLost, OutboxFull
 from transport.wire import ClassNotAdded, Frame, NamesSent, Operation, Refused, WireError, read_frame
 
@@ -251,9 +252,10 @@ class FrameSender:
             self._session.local.log_invalid_reply(ask, error)
             self.refuse(ask.request_id, error)
 
-    def refuse(self, serial: int, error: BaseException) -> None:
+    def refuse(self, serial: int, error: BaseException, *, is_stopping: bool = False) -> None:
         """Send an error as the reply to request `serial`."""
-        self.send_reply(Frame(Operation.ERROR, serial, meta=pack(encode_error(error))), _CONTROL)
+        encoded = replace(encode_error(error), is_stopping=is_stopping)
+        self.send_reply(Frame(Operation.ERROR, serial, meta=pack(encoded)), _CONTROL)
 
     def send_reply(self, frame: Frame, priority: Lane) -> None:
         """Send a reply, or keep it for the next link if this one is closing."""

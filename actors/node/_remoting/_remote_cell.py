@@ -186,7 +186,7 @@ class TracedRemoteQueue(TracingMixin, RemoteQueue):
 class RemoteCell(Cell):
     """The locally known state of a remote actor."""
 
-    __slots__ = ("_path", "address", "adds_classes", "is_observed", "proxy", "refusal", "session")
+    __slots__ = ("_path", "address", "adds_classes", "is_observed", "is_stopping", "proxy", "refusal", "session")
 
     exit: Exit | None
     mailbox: RemoteQueue  # pyright: ignore[reportIncompatibleVariableOverride]  # set once
@@ -204,6 +204,8 @@ class RemoteCell(Cell):
         """The local actor that takes this one's place as the sender or a field of a message."""
         self.refusal: Exception | None = None
         """The error with which the peer rejected a stop request."""
+        self.is_stopping: bool = False
+        """Whether the last error reply said that the actor is stopping. Its exit follows after its cleanup."""
         self.is_observed: bool = False
         """Whether load reports were requested."""
         self.generation = generation

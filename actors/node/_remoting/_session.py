@@ -36,6 +36,7 @@ from weakref import WeakKeyDictionary, WeakValueDictionary
 import trio
 
 from actors._core._message import Exit
+from actors._errors import ActorStopped
 from actors.node._errors import DeliveryUnknown, NodeLost, NotDelivered
 from transport.link import FrameTooLarge, Lane
 from transport.wire import Operation, WireError
@@ -405,12 +406,13 @@ class PeerSession:
     def answer_failure(self, ask: RemoteAsk, error: BaseException) -> None:
         """Send the error of an incoming request, if it is still pending."""
         if self.inbound_asks.pop(ask.request_id, None) is ask:
-            self.refuse(ask.request_id, error)
+            is_stopping = isinstance(error, ActorStopped) and error.path == ask.cell.path
+            self.refuse(ask.request_id, error, is_stopping=is_stopping)
 
-    def refuse(self, serial: int, error: BaseException) -> None:
+    def refuse(self, serial: int, error: BaseException, *, is_stopping: bool = False) -> None:
         """Send an error reply, if connected."""
         if self._replier is not None:
-            self._replier.refuse(serial, error)
+            self._replier.refuse(serial, error, is_stopping=is_stopping)
 
     def has_ended(self, address: str, cell: Cell) -> None:
         """Report a local actor's exit to the peer, if the peer knows the actor."""
