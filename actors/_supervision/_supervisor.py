@@ -13,12 +13,10 @@ Invariants:
   that crash it cannot fail every supervisor above.
 - A child whose failure is escalated stays down, and restarts or resumes with its supervisor. A supervisor that has
   exceeded its restart limit cannot resume, because only a restart replaces the child.
-- A shutdown stops independent children together, and then the others in reverse start order. A child that exceeds its
-  share of the deadline keeps running while the next one is stopped.
 
 Design: The supervisor is an ordinary actor, so it nests under another supervisor, and escalation is just its own crash.
 Its mailbox serializes the decisions. The policy has no I/O and no clock, so it can be tested on its own; this module
-only waits and signals, through `_core._recovery`.
+only waits and signals, through `_core._recovery`. `_shutdown` has the order and timeouts of a shutdown.
 
 A supervisor that is stopping handles no messages, yet a child that crashes during a drain still has accepted messages
 to process. That child consults the policy from its own task (`while_draining`) and restarts without its siblings.
@@ -30,8 +28,6 @@ Rejected:
 - Redelivering the message that caused the crash. It would often repeat the crash until the restart limit is reached.
 - Sleeping through a backoff in the handler. The exits of other children would wait behind it, so a timer posts
   `RestartDue` instead.
-- A fixed shutdown timeout for every child. Timeouts add up, but a service manager allows one grace period, so by
-  default the children share the time that is left.
 """
 
 from __future__ import annotations
@@ -51,7 +47,6 @@ from actors._core._handlers import handles
 from actors._core._namespace import children_of
 from actors._core._recovery import (
     decide,
-    drain_failed,
     halt,
     halt_now,
     is_starting,
@@ -65,6 +60,7 @@ from actors._errors import ChildEnded, RestartLimitExceeded, RestartOrdered, Sta
 
 from ._child import check_arguments, match_children
 from ._policy import Escalate, GiveUp, RemoveChild, Restart, Resume, SupervisionPolicy
+from ._shutdown import ChildShutdown
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -81,9 +77,6 @@ if TYPE_CHECKING:
 
 EXPIRY_SLACK = 0.001
 """Seconds added to the end of the restart window, so that rounding cannot make the expiry timer fire early."""
-
-DEFAULT_SHUTDOWN_TIMEOUT = 5.0
-"""Seconds that a child gets to stop if there is no shutdown deadline and no `Child.shutdown`."""
 
 
 @attrs.frozen(eq=False)
@@ -160,14 +153,13 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         self._has_given_up = False
         # In a restart of the supervisor: when its children must be down.
         self._halt_by = inf
-        # During shutdown: the scope of the wait for the current child.
-        self._child_wait: trio.CancelScope | None = None
 
     async def started(self) -> None:
         own = self.context.cell_
         namespace = children_of(own)
         previous, namespace.supervisor = namespace.supervisor, self
         self._policy = SupervisionPolicy(self.strategy, own.system.random)
+        self._shutdown = ChildShutdown(own, self._children)
         if previous is not None:
             await self._restart_children(previous)
             return
@@ -176,7 +168,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
                 await self._start_declared(index)
         except BaseException:
             with self.context.cleanup():
-                await self.end_children_(self._mode)  # noqa: ASYNC102 (shielded by cleanup())
+                await self.end_children_(own.ending or "stop")  # noqa: ASYNC102 (shielded by cleanup())
             raise
 
     async def _start_declared(self, index: int) -> None:
@@ -494,7 +486,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
     async def _terminate(self, cells: list[Cell]) -> None:
         """Stop these children together, and kill each at its timeout. Those that are draining may finish."""
         now = trio.current_time()
-        timeouts = {cell: self._stop_timeout(cell, 1, now) for cell in cells if not cell.is_draining}
+        timeouts = {cell: self._shutdown.timeout(cell, now) for cell in cells if not cell.is_draining}
         for cell in timeouts:
             cell.end("stop")
         for cell in sorted(timeouts, key=timeouts.__getitem__):
@@ -507,7 +499,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
     async def _halt_child(self, cell: Cell, cause: Exception) -> None:
         halt(cell, cause)
         now, nested = trio.current_time(), cell.as_supervisor
-        until = min(self._halt_by, now + self._stop_timeout(cell, 1, now))
+        until = min(self._halt_by, now + self._shutdown.timeout(cell, now))
         if nested is not None and cell.is_ready:  # Its own work can be interrupted, and its children have timeouts.
             spec = self._children.get(cell)
             nested._halt_by = self._halt_by if spec is None or spec.shutdown is None else until
@@ -556,84 +548,28 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         own.changed()
 
     async def end_children_(self, mode: StopMode) -> None:
-        """Stop the children in the order of `_stop_order`, unless `mode` is kill. The caller kills what is left."""
+        """Stop the children in order, unless `mode` is kill. The caller kills what is left."""
         if mode != "drain":
             for cell in self._escalated:
                 decide(cell, "forget")
         if mode == "kill":
             return
-        stopping: list[Cell] = []
         for manual in self._manual_restarts.values():
             manual.cancel()
-        if self._mode == "drain":
+        if self.context.cell_.ending == "drain":
             self.begin_drain_()
         if self.before_stop_ is not None:
             await self.before_stop_()
-        steps = self._stop_order()
-        for done, cells in enumerate(steps):
-            for cell in cells:
-                cell.end(self._mode, after_dependents=True)
-            stopping += cells
-            for cell, until in [(cell, self._child_deadline(cell, len(steps) - done)) for cell in cells]:
-                await self._wait_child_stopped(cell, until, stopping)
-        if self.context.cell_.group.deadline.work < inf:
-            for cell in stopping:
-                await self._wait_child_stopped(cell, inf, stopping)  # the work deadline cancels them
-        elif self._mode == "drain":
-            for cell in stopping:  # Those still running are killed next. The list grows by their descendants.
-                if cell.as_supervisor is not None:
-                    stopping += cell.as_supervisor._children
-                elif cell.exit is None and (unprocessed := cell.backlog() + (cell.current is not None)):
-                    drain_failed(cell, unprocessed)
-
-    def _stop_order(self) -> list[list[Cell]]:
-        """Return the children in groups that stop together: the independent ones, then each other one in reverse."""
-        independent = [cell for cell in reversed(self._children) if self._is_independent(cell)]
-        steps = [[cell] for cell in reversed(self._children) if not self._is_independent(cell)]
-        return [independent, *steps] if independent else steps
+        await self._shutdown.run(self._is_independent)
 
     def _is_independent(self, cell: Cell) -> bool:
         spec = self._children[cell]
         is_added_temporary = spec.restart == "temporary" and cell not in self._declared
         return spec.is_pool_member_ or (is_added_temporary and self.strategy.kind == "one_for_one")
 
-    def _child_deadline(self, cell: Cell, remaining: int) -> float:
-        """Return when to move on to the next child. A draining child's share of the time starts after its backoff."""
-        start = trio.current_time()
-        if cell.is_draining and cell.recovery is not None and cell.recovery.restart_at < cell.group.deadline.work:
-            start = max(start, cell.recovery.restart_at)
-        return start + self._stop_timeout(cell, remaining, start)
-
-    async def _wait_child_stopped(self, cell: Cell, until: float, stopping: list[Cell]) -> None:
-        mode = self._mode
-        while cell.exit is None and trio.current_time() < until:
-            with trio.CancelScope(deadline=until) as self._child_wait:
-                await cell.wait_ended()
-            if self._mode != mode:
-                mode = self._mode
-                for earlier in stopping:
-                    earlier.end(mode, after_dependents=True)
-
-    @property
-    def _mode(self) -> StopMode:
-        return self.context.cell_.ending or "stop"
-
     def escalate_child_stop_(self) -> None:
         """Forward a stronger stop mode to the children that are already stopping."""
-        if self._child_wait is not None:
-            self._child_wait.cancel()
-
-    def _stop_timeout(self, cell: Cell, remaining: int, start: float) -> float:
-        spec = self._children.get(cell)
-        if spec is not None and spec.shutdown is not None:
-            return spec.shutdown
-        work = self.context.cell_.group.deadline.work
-        if work < inf:
-            return (work - start) / remaining
-        if spec is not None and spec.is_pool_member_ and self.is_draining_:
-            return inf  # A pool drains like a single actor, for as long as that takes.
-        # Each child of a nested supervisor has its own timeout, which one for all of them would cut short.
-        return inf if cell.as_supervisor is not None and cell.is_ready else DEFAULT_SHUTDOWN_TIMEOUT
+        self._shutdown.escalate()
 
 
 async def _wait_until_up(cell: Cell) -> None:
