@@ -59,6 +59,7 @@ class ActorProcess:
         close_in_child(stream.socket)
         self.pid = child.pid
         self.node = Node(NodeSettings(PROGRAM, grants={node_name(self.pid): ("stop",)}, patience=0, links=LINKS))
+        self.node.is_internal_ = True
         self.node.bind(system)
 
     def __repr__(self) -> str:

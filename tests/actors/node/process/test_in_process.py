@@ -11,7 +11,16 @@ import pytest
 import trio
 
 from actors import ActorCrashed, Child, InvalidSetting, MessageRefused, NotABody, StartFailed, System, one_for_one
-from actors.node import NotPortable, ProcessDied, ProcessOverran, RemoteFailure, in_process
+from actors.node import (
+    Node,
+    NodeActor,
+    NodeSettings,
+    NotPortable,
+    ProcessDied,
+    ProcessOverran,
+    RemoteFailure,
+    in_process,
+)
 from actors.testing import eventually, open_test_system
 from tests.actors.node._process_actors import (
     Fail,
@@ -42,6 +51,13 @@ async def supervised(system: System, log: Path | str = "/dev/null", **options: A
     strategy = one_for_one(max_restarts=10, within=LONG)
     child = Child(in_process(Worker, **options), str(log), name="worker", restart="transient")
     return (await system.supervise(strategy, child)).child("worker", Worker)
+
+
+async def test_child_process_does_not_rename_the_node_of_its_system() -> None:
+    async with open_long() as system:
+        await system.spawn(NodeActor, Node(NodeSettings("web-1")))
+        await system.spawn(in_process(Worker), "/dev/null")
+        assert system.node_id == "web-1"
 
 
 async def test_an_actor_in_a_process_is_asked_found_and_stopped_like_any_other(tmp_path: Path) -> None:
