@@ -189,9 +189,9 @@ class ActorContext(Spawner, Generic[M_contra]):
     def watch(self, ref: AnyRef, /, *, as_: object = None) -> None:
         """Monitor another actor: receive `Terminated(ref, reason)`, or the message `as_`, when it terminates.
 
-        The message is delivered exactly once, even if the actor has already terminated, and after all that a local
-        actor sent to this one. A restart does not trigger it. The watch ends when this actor stops or restarts.
-        Watching again changes nothing, and logs a warning if the message differs; call `unwatch` first.
+        The message is delivered exactly once, even if the actor has already terminated, and after all that it sent to
+        this one. A restart does not trigger it. The watch ends when this actor stops or restarts. Watching again
+        changes nothing, and logs a warning if the message differs; call `unwatch` first.
 
         Raises `HandlerMissing` (in a function actor, `MessageRefused`) if this actor does not accept the message.
         """

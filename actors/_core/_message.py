@@ -85,7 +85,7 @@ class Exit:
 class Terminated:
     """Notification that a watched actor terminated. Delivered once per watch.
 
-    It comes after the messages that a local actor sent to the watcher, and otherwise ahead of ordinary messages.
+    It comes after the messages that the actor sent to the watcher, and otherwise ahead of ordinary messages.
 
     Example::
 
