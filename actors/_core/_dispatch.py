@@ -9,14 +9,13 @@ from __future__ import annotations
 from math import inf
 from typing import TYPE_CHECKING, Any, TypeVar, final
 
-from trio.lowlevel import current_task
-
 from actors._errors import ActorCrashed, InvalidSetting
 from actors._mailbox._queue import INLINE, NO_HANDLERS, NONE_INLINE, uncharge
+from lifecycle import ContractViolation
 from lifecycle._util._error_observers import report_received
 from lifecycle._util._exceptions import with_ordinary_errors
 
-from ._open_scopes import close_inline_scopes, innermost_scope
+from ._open_scopes import close_inline_scopes
 from ._recovery import recovery_of
 
 if TYPE_CHECKING:
@@ -171,10 +170,12 @@ def crashed_inline(cell: Cell, item: MessageEnvelope, exc: BaseException, scope:
     """
     stashed = cell.current is not item
     cell.current = None
-    if scope is not None and innermost_scope(current_task()) is not scope:
-        error = close_inline_scopes(cell, scope, item[0])
+    try:
+        if scope is not None:
+            close_inline_scopes(cell, scope, item[0])
+    except ContractViolation as error:
         if isinstance(with_ordinary_errors(exc), Exception):
-            error.__context__, exc = exc, error
+            exc = error
     if not isinstance(exc := with_ordinary_errors(exc), Exception):
         raise exc
     cell.mailbox.inline = NO_HANDLERS

@@ -29,6 +29,9 @@ POLL_INTERVAL: Final = 0.01
 INNERMOST_SCOPE: Final = "_cancel_status"
 """The attribute of a task that `innermost_scope` returns, for code that cannot afford the call."""
 
+IS_CANCELLED: Final = "effectively_cancelled"
+"""The attribute of that object that says whether the task's next checkpoint raises `trio.Cancelled`."""
+
 
 def innermost_scope(task: trio.lowlevel.Task) -> object:
     """Return an object that identifies the task's innermost cancel scope."""
@@ -82,14 +85,17 @@ async def close_open_scopes(cell: Cell, expected: object, what: str, raised: Bas
         raise _error(cell, what)
 
 
-def close_inline_scopes(cell: Cell, expected: object, message: object) -> Exception:
-    """Remove the scopes that an inline handler left in the caller's task, and return the error for the actor.
+def close_inline_scopes(cell: Cell, expected: object, message: object) -> None:
+    """Remove the scopes that an inline handler left in the caller's task, and raise an error if there were any.
 
-    A `def` handler cannot open a nursery, so there are no tasks to wait for.
+    A `def` handler cannot open a nursery, so there are no tasks to wait for. There are no such scopes if `expected` is
+    gone, because `task_status.started()` has moved the task to another nursery.
     """
-    with suppress(AttributeError):
+    try:
         _detach(current_task(), expected)[-1].parent = None
-    return _error(cell, handler_of(message))
+    except (AttributeError, IndexError):
+        return
+    raise _error(cell, handler_of(message))
 
 
 def handler_of(message: object) -> str:
@@ -103,7 +109,7 @@ def _detach(task: Any, expected: object) -> list[Any]:
     status = task._cancel_status
     while status is not expected:
         statuses.append(status)
-        status = status._parent
+        status = status._parent  # If `expected` does not enclose the task, this raises before anything has changed.
     task._activate_cancel_status(expected)
     for status in statuses:
         status.abandoned_by_misnesting = True  # Trio then lets its owner exit it at any time.

@@ -49,7 +49,7 @@ from ._deadlock import TrackedWait, begin_ask, owns_task, stop_edges
 from ._deferred import take_inline_ask
 from ._dispatch import crashed_inline
 from ._handlers import COROUTINE, PLAIN_HANDLER
-from ._open_scopes import INNERMOST_SCOPE, close_inline_scopes
+from ._open_scopes import INNERMOST_SCOPE, IS_CANCELLED, close_inline_scopes
 from ._reply import RESUME, Ask, check_timeout, raise_timeout
 
 if TYPE_CHECKING:
@@ -193,6 +193,8 @@ class Ref(Generic[M_contra]):
             handler = box.inline.get(type(msg))
             slice_ = box.slice
             if handler is not None and slice_.thread == get_ident():
+                task = current_task()
+                scope = getattr(task, INNERMOST_SCOPE, None)
                 slice_.left -= 1
                 if slice_.left < 0 or slice_.clock() > slice_.end:
                     await checkpoint()
@@ -200,20 +202,18 @@ class Ref(Generic[M_contra]):
                         await raise_timeout(cell.path, msg)
                     slice_.renew()
                     handler = box.inline.get(type(msg))
-                else:
+                elif getattr(scope, IS_CANCELLED, True):  # saves a coroutine
                     await checkpoint_if_cancelled()
                 # Check again: other tasks may have run during the checkpoint.
                 if handler is not None and box.waiter is not None:  # pyright: ignore[reportUnnecessaryComparison]
                     cell.inline_expires_at = expires_at
                     cell.current = item = (msg, INLINE, None)
-                    task = current_task()
-                    scope = getattr(task, INNERMOST_SCOPE, None)
                     try:
                         value: Any = cell.vars.run(handler, cell.target, msg)
                         if type(value) is COROUTINE:
                             refuse_coroutine(value, handler, PLAIN_HANDLER)
                         if getattr(task, INNERMOST_SCOPE, None) is not scope:
-                            raise close_inline_scopes(cell, scope, msg)
+                            close_inline_scopes(cell, scope, msg)
                     except BaseException as exc:  # noqa: ASYNC103 (crashed_inline re-raises)
                         crashed_inline(cell, item, exc, scope)
                     else:

@@ -297,7 +297,7 @@ class FrameDispatcher:
             if type(value) is COROUTINE:
                 refuse_coroutine(value, handler, PLAIN_HANDLER)
             if innermost_scope(task) is not scope:
-                raise close_inline_scopes(cell, scope, message)
+                close_inline_scopes(cell, scope, message)
         except BaseException as exc:  # noqa: ASYNC103 (a non-Exception is re-raised below)
             try:
                 crashed_inline(cell, item, exc, scope)

@@ -293,3 +293,15 @@ async def test_scope_that_an_inline_handler_leaves_open_does_not_affect_its_call
             await trio.sleep(2)
             stack.close()
             assert await ref.ask(Ask(0)) == 0
+
+
+async def test_inline_handler_can_move_its_caller_to_another_nursery(system):
+    ref = await supervised(system, Doer)
+    await trio.sleep(1)
+
+    async def serve(task_status):
+        await ref.ask(DoNow(lambda _: task_status.started("ready")))
+
+    async with trio.open_nursery() as nursery:
+        assert await nursery.start(serve) == "ready"
+    assert ref.generation == 1
