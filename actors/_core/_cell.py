@@ -408,7 +408,7 @@ class Cell(TaskRecord):
         # An internal message class sets `is_expendable_` if its sender repeats it or reports its loss.
         if self.system.is_shutting_down_ and needs_processing(item) and not hasattr(type(message), "is_expendable_"):
             what = f"messages to {self.path} dropped"
-            if is_late and sender is not None:
+            if is_late and sender is not None and sender is not self:
                 what += f" because it stopped before their sender {sender.path} (order them with needs=)"
             self.system.note_dropped_(what)
         if ask is not None:

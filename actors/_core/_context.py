@@ -8,12 +8,13 @@ from typing import TYPE_CHECKING, Generic, TypeVar, TypeVarTuple, final, overloa
 
 import trio
 
+from actors._errors import ActorStopped
 from actors._mailbox._queue import INLINE
 from lifecycle import ServiceContext
 from lifecycle._util._callables import name_of
 from lifecycle._util._context_manager import contextmanager
 from lifecycle._util._durations import to_optional_seconds, to_seconds
-from lifecycle._util._exceptions import split_failure
+from lifecycle._util._exceptions import leaves, split_failure
 
 from ._current import CURRENT
 from ._deferred import deferred_of, sender_of
@@ -265,9 +266,11 @@ class ActorContext(Spawner, Generic[M_contra]):
     ) -> TaskHandle[object]:
         """Run `fn(*args)` in a background task that is cancelled when this actor stops or restarts.
 
-        An unhandled exception in the task crashes the actor. Asks from the task have the actor as their sender, but are
-        not checked for deadlock.
+        An unhandled exception in the task crashes the actor, except the `ActorStopped` of a `send` or `ask` to this
+        actor while it stops, which only ends the task. Asks from the task have the actor as their sender, but are not
+        checked for deadlock.
         """
+        _check_task_function(fn)
         return self.children_().group().spawn_cancellable(_helper, self.cell_, fn, args, name=name or name_of(fn))
 
     def start_service(
@@ -278,6 +281,7 @@ class ActorContext(Spawner, Generic[M_contra]):
         When the message loop exits, `service.stopping` is set and the actor waits for the task, at most until the
         shutdown's work deadline. Otherwise like `start_soon`.
         """
+        _check_task_function(fn)
         return self.children_().group().spawn_service(_helper, self.cell_, fn, args, name=name or name_of(fn))
 
     @overload
@@ -334,13 +338,28 @@ def _cleanup(cell: Cell, within: float | None) -> Generator[trio.CancelScope]:
         cleanup_timed_out(cell, "cleanup")
 
 
+def _check_task_function(fn: object) -> None:
+    if not callable(fn):
+        raise TypeError(
+            f"A task needs an async function and its arguments, as in start_soon(trio.sleep, 1) (got {fn!r})"
+        )
+
+
+def _is_refusal_of(cell: Cell, error: BaseException) -> bool:
+    """Return whether the actor's own closed mailbox raised `error`. A crash would lose the messages of a drain."""
+    return isinstance(error, ActorStopped) and cell.mailbox.closed and error.path == cell.path
+
+
 async def _helper(cell: Cell, fn: Callable[..., Awaitable[object]], args: tuple[object, ...]) -> None:
     CURRENT.set(cell)
     try:
         async with ScopeGuard(cell, "A background task"):
             await fn(*args)
     except Exception as exc:
-        task_failed(cell, exc)
+        if not all(_is_refusal_of(cell, leaf) for leaf in leaves(exc)):
+            task_failed(cell, exc)
+        elif cell.system.is_shutting_down_:
+            cell.system.note_dropped_(f"messages to {cell.path} dropped")
     except trio.Cancelled as cancelled:
         cell.system.count_interrupted_(cell, cancelled)
         raise

@@ -175,7 +175,7 @@ def crashed_inline(cell: Cell, item: MessageEnvelope, exc: BaseException, scope:
             close_inline_scopes(cell, scope, item[0])
     except ContractViolation as error:
         if isinstance(with_ordinary_errors(exc), Exception):
-            exc = error
+            error.__cause__, exc = exc, error
     if not isinstance(exc := with_ordinary_errors(exc), Exception):
         raise exc
     cell.mailbox.inline = NO_HANDLERS

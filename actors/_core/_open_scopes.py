@@ -82,7 +82,7 @@ async def close_open_scopes(cell: Cell, expected: object, what: str, raised: Bas
             statuses[-1].parent = None
     rest = None if raised is None else split_cancelled(raised)[1]
     if rest is None or isinstance(rest, Exception):
-        raise _error(cell, what)
+        raise _error(cell, what) from rest
 
 
 def close_inline_scopes(cell: Cell, expected: object, message: object) -> None:

@@ -35,7 +35,7 @@ from __future__ import annotations
 from datetime import timedelta
 from math import inf
 from threading import get_ident
-from typing import TYPE_CHECKING, Any, ClassVar, Generic, Never, TypeAlias, TypeVar, cast
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, Never, NoReturn, Self, TypeAlias, TypeVar, cast
 
 from trio.lowlevel import checkpoint, checkpoint_if_cancelled, current_task, reschedule
 
@@ -67,7 +67,8 @@ class Ref(Generic[M_contra]):
     """A reference to an actor that accepts messages of type `M_contra`.
 
     A ref stays valid across restarts, which `generation` counts. Use it only in its system's thread; other threads must
-    go through `trio.from_thread`. Each actor has one ref, so refs compare by identity.
+    go through `trio.from_thread`. Each actor has one ref, so refs compare by identity, and a copy of a ref
+    is the ref itself.
 
     Example::
 
@@ -93,6 +94,15 @@ class Ref(Generic[M_contra]):
 
     def __repr__(self) -> str:
         return f"<Ref {self.path}>"
+
+    def __copy__(self) -> Self:
+        return self
+
+    def __deepcopy__(self, _: object) -> Self:
+        return self
+
+    def __reduce__(self) -> NoReturn:
+        raise TypeError(f"Cannot pickle the ref of {self.path}. Send it in a message to another process instead.")
 
     @property
     def name(self) -> str:

@@ -260,6 +260,8 @@ async def _must_restart_to_drain(cell: Cell, exit_: Exit) -> bool:
             await cell.mailbox.park()
         return False
     while not cell.stop_requested or cell.is_draining:
+        if exit_.failed and cell.supervision == "undecided":
+            return True  # The drain came before the decision, so this counts as a crash during the drain.
         if cell.backlog() or recovery_of(cell).restart_waiters or (cell.mailbox.waiting and not cell.mailbox.has_space):
             return True
         if cell.stop_requested:

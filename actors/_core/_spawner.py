@@ -157,8 +157,8 @@ class Spawner:
     ) -> Ref[M]:
         """Look up a live actor by absolute path (`/bank/alice`) or relative path (`alice`).
 
-        `specimen` is the class or function it was spawned from, and determines the type of the ref. Raises
-        `NoSuchActor`, or `ActorTypeMismatch` if the actor has a different type.
+        `specimen` is the class or function it was spawned from, and determines the type of the ref. A named pool is
+        found by that of its members. Raises `NoSuchActor`, or `ActorTypeMismatch` if the actor has a different type.
         """
         from actors._supervision._handle import check_actor_type
 
@@ -167,6 +167,9 @@ class Spawner:
         cell = root.find(path)
         if cell is None:
             raise NoSuchActor(path, namespace.system.stopping.is_set())
+        pool = None if cell.as_supervisor is None else cell.as_supervisor.pool_
+        if pool is not None and not cell.body.is_made_from(specimen):
+            cell = pool.mailbox_.cell
         check_actor_type(cell, specimen)
         return cell.ref
 

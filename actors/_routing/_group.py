@@ -22,6 +22,8 @@ from actors._core._reply import check_timeout, raise_timeout
 from actors._errors import AskCycle, InvalidRoute, NoMembers
 from lifecycle._util._callables import check_synchronous
 
+from ._departures import Departures
+
 if TYPE_CHECKING:
     import random
 
@@ -63,6 +65,7 @@ class Group(Generic[M]):
         self.name = name
         self._joined: dict[Ref[M], None] = {}
         self._members: tuple[Ref[M], ...] | None = None
+        self._departures = Departures()
         self.backpressure_: GroupBackpressure = GroupBackpressure(self)
 
     def __repr__(self) -> str:
@@ -86,6 +89,7 @@ class Group(Generic[M]):
 
     def left_(self, ref: Ref[Any]) -> None:
         self._joined.pop(ref, None)
+        self._departures.add(ref)
         self._members = None
         self.backpressure_.wake()
 
@@ -102,6 +106,7 @@ class Group(Generic[M]):
 
     def broadcast(self, msg: M, /) -> int:
         """Send `msg` to every member, skipping full mailboxes. Return the number of members that accepted it."""
+        self._departures.note_missed("group", self.name)
         return sum([ref.tell_quietly_(msg) for ref in self.members])
 
     def round_robin(self) -> Router[M]:

@@ -9,6 +9,7 @@ Rejected: A router actor, as in Akka. Each message would cross two mailboxes, an
 from __future__ import annotations
 
 from datetime import timedelta
+from functools import cached_property
 from itertools import chain
 from typing import TYPE_CHECKING, Any, TypeVar, final
 
@@ -41,7 +42,8 @@ class Pool(Ref[M]):
     """A worker pool, created by `System.pool`. It is a `Ref` whose router picks a member for each message.
 
     It can be watched, exported, listed in `needs`, sent in a message, or given to a timer, group or topic. `stop`,
-    `drain` and `kill` end all members, then their supervisor. `depth` is the total of their mailboxes.
+    `drain` and `kill` end all members, then their supervisor. The pool also ends with its last member. `depth` is the
+    total of the members' mailboxes.
 
     Without a live member, `tell`, `send` and `ask` raise `NoMembers`, which is also an `ActorStopped` if the pool has
     stopped. Only during a shutdown does `tell` record a dead letter instead.
@@ -69,7 +71,15 @@ class Pool(Ref[M]):
             self.group.join(ref)
         self.router: Router[M] = self.group.least_loaded()
         """The router, least-loaded by default. To change it, assign another, such as `pool.group.round_robin()`."""
-        super().__init__(_PoolCell(self, members).mailbox)
+        self._first_members = members
+        self._supervisor = supervision.ref.mailbox_.cell
+        if self._supervisor.as_supervisor is not None:
+            self._supervisor.as_supervisor.pool_ = self
+
+    @cached_property
+    def mailbox_(self) -> MessageQueue:  # type: ignore[override]  # pyright: ignore[reportIncompatibleVariableOverride]
+        # Lazy, because the cell stops an empty pool. A program that is older than the cell may refill one instead.
+        return _PoolCell(self, self._first_members).mailbox
 
     def __repr__(self) -> str:
         return f"<Pool {self.group.name}, {len(self.group.members)} members>"
@@ -81,7 +91,7 @@ class Pool(Ref[M]):
 
     def tell(self, msg: M, /) -> None:
         """See `Ref.tell`."""
-        if self.group.members or not self.mailbox_.cell.system.is_shutting_down_:
+        if self.group.members or not self._supervisor.system.is_shutting_down_:
             self.router.tell(msg)
         else:
             super().tell(msg)
@@ -142,14 +152,20 @@ class _PoolCell(Cell):
             self.mailbox.close()
         else:
             links_of(supervisor).groups.append(self._close)
+            pool.supervision.on_child_gone_(self._end_if_empty)
         if supervisor.exit is None:
             links_of(supervisor).exit_callbacks.append(self._ended)
         else:
             self._ended(supervisor)
+        self._end_if_empty(None)
 
     @property
     def stop_target(self) -> Cell:
         return self._pool.supervision.ref.mailbox_.cell
+
+    def _end_if_empty(self, _: object) -> None:
+        if not (self.mailbox.closed or self._pool.members or self._pool.supervision.children()):
+            self.end("drain")
 
     def _close(self, _: object) -> None:
         links = links_of(self)

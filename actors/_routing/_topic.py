@@ -11,6 +11,8 @@ from actors._core._links import links_of
 from actors._core._message import Lagged
 from actors._core._ref import cell_of
 
+from ._departures import Departures
+
 if TYPE_CHECKING:
     from actors._core._cell import Cell
     from actors._core._ref import Ref
@@ -51,6 +53,7 @@ class Topic(Generic[T]):
     def __init__(self, name: str) -> None:
         self.name = name
         self._subscribers: dict[Ref[Any], _Subscriber] = {}
+        self._departures = Departures()
 
     def __repr__(self) -> str:
         return f"<Topic {self.name}, {len(self._subscribers)} subscribers>"
@@ -84,6 +87,7 @@ class Topic(Generic[T]):
 
     def _forget(self, ref: Ref[Any]) -> None:
         self._subscribers.pop(ref, None)
+        self._departures.add(ref)
 
     @property
     def subscribers(self) -> tuple[Ref[T], ...]:
@@ -99,6 +103,7 @@ class Topic(Generic[T]):
         """Send `msg` to every subscriber without blocking, skipping full mailboxes. Return how many accepted it."""
         accepted = 0
         sender = current_cell()
+        self._departures.note_missed("topic", self.name)
         for ref, subscriber in tuple(self._subscribers.items()):
             box = ref.mailbox_
             caught_up = not (subscriber.missed and subscriber.report_lag) or self._report_lag(box, subscriber, sender)

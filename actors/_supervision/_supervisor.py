@@ -138,6 +138,8 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         """The index in `_specs` of each live child that was not added later."""
         self.before_stop_: Callable[[], Awaitable[None]] | None = None
         self.on_child_gone_: Callable[[AnyChild], None] | None = None
+        self.pool_: Ref[Any] | None = None
+        """The pool whose members are the children."""
         self.outlasts_ = 0
         """The rank for `wait_for_other_actors`."""
         self.is_draining_: bool = False

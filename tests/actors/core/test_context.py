@@ -9,7 +9,7 @@ import trio
 
 from actors import ActorStopped, System, open_system
 from lifecycle import ServiceContext
-from tests.actors._systems import Do, Doer, cell_of, supervised
+from tests.actors._systems import Do, Doer, DoNow, cell_of, supervised
 from tests.actors._trees import calls, crash, settled, small_system, spawns, virtual
 
 request: ContextVar[str] = ContextVar("request", default="none")
@@ -122,3 +122,12 @@ async def test_child_components_stop_with_the_incarnation(actor_system: System) 
     context = cell_of(ref).context
     with pytest.raises(ActorStopped):
         _ = context.service
+
+
+@pytest.mark.parametrize("start", ["start_soon", "start_service"])
+async def test_coroutine_in_place_of_a_task_function_is_refused_at_the_call(system, start):
+    context = await (await system.spawn(Doer)).ask(DoNow(lambda actor: actor.context))
+    coroutine = trio.Event().wait()
+    with pytest.raises(TypeError, match="needs an async function"):
+        getattr(context, start)(coroutine)
+    coroutine.close()

@@ -5,7 +5,22 @@ from __future__ import annotations
 import pytest
 import trio
 
-from actors import Actor, Child, Mailbox, Terminated, coalesce, drop_stale, handles, one_for_one, open_system
+from actors import (
+    Actor,
+    ActorCrashed,
+    ActorStopped,
+    Backoff,
+    Child,
+    Group,
+    Mailbox,
+    Terminated,
+    Topic,
+    coalesce,
+    drop_stale,
+    handles,
+    one_for_one,
+    open_system,
+)
 from tests.actors._systems import BreakSlowly, Doer, DoNow, Note, Recorder, Urgent, busy, supervised
 
 
@@ -84,6 +99,77 @@ async def test_shutdown_reports_and_logs_dropped_messages(autojump_clock, caplog
     assert system.report.is_healthy()
     assert system.report.annotations == (note,)
     assert [note in record.getMessage() for record in caplog.records if record.levelname == "WARNING"] == [True]
+
+
+@pytest.mark.parametrize("kind", ["topic", "group"])
+@pytest.mark.parametrize("is_needed", [False, True])
+async def test_shutdown_reports_the_broadcasts_that_stopped_actors_miss(autojump_clock, kind, is_needed):
+    async def forward(inbox, send):
+        async for msg in inbox:
+            await trio.sleep(1)
+            send(msg)
+
+    topic, group, log = Topic("news"), Group("news"), []
+    for _ in range(2):  # The count starts over with each system.
+        async with open_system() as system:
+            refs = [await system.spawn(Recorder, log) for _ in range(3)]
+            for ref in refs:
+                topic.subscribe(ref)
+                group.join(ref)
+            await refs.pop().stop()
+            send = topic.publish if kind == "topic" else group.broadcast
+            first = await system.spawn(forward, send, name="first", needs=refs if is_needed else [])
+            for n in range(3):
+                first.tell(Note(n))
+        reason = "because their recipients stopped before their sender /first (order them with needs=)"
+        assert system.report.annotations == (() if is_needed else (f"messages of {kind} 'news' dropped {reason}: 6",))
+    assert len(log) == (12 if is_needed else 0)
+
+
+@pytest.mark.parametrize("start", ["start_soon", "start_service"])
+@pytest.mark.parametrize("restart", ["temporary", "permanent"])
+async def test_task_that_sends_to_its_draining_actor_does_not_crash_it(autojump_clock, start, restart):
+    accepted, handled = [], []
+
+    class Connection(Actor[int]):
+        mailbox = Mailbox(limit=5)
+
+        async def started(self):
+            getattr(self.context, start)(self.read)
+
+        async def read(self):
+            for n in range(1000):
+                await self.context.ref.send(n)
+                accepted.append(n)
+
+        @handles(int)
+        async def line(self, n):
+            await trio.sleep(0.1)
+            handled.append(n)
+
+    async with open_system() as system:
+        ref = await supervised(system, Connection, restart=restart)
+        await trio.sleep(1.05)
+    assert (handled, ref.generation, system.report.is_healthy()) == (accepted, 1, True)
+    assert system.report.annotations == (f"messages to {ref.path} dropped: 1",)
+
+
+async def test_task_that_sends_to_another_stopped_actor_crashes_its_own(system):
+    other, ref = await system.spawn(Doer), await supervised(system, Doer, restart="temporary")
+    await other.stop()
+    await ref.ask(DoNow(lambda actor: actor.context.start_soon(other.send, DoNow(id))))
+    assert isinstance((await ref.wait_stopped()).cause, ActorStopped)
+
+
+@pytest.mark.parametrize("backoff", [None, Backoff(0.05)])
+async def test_crash_just_before_a_drain_is_handled_by_the_supervisor(autojump_clock, backoff):
+    for _ in range(20):  # Trio runs the supervisor and the caller in random order.
+        async with open_system() as system:
+            pool = await system.pool(Recorder, [], size=2, strategy=one_for_one(backoff=backoff))
+            with pytest.raises(ActorCrashed):
+                await pool.ask(BreakSlowly())
+            assert (await pool.drain()).kind == "drained"
+        assert system.report.is_healthy()
 
 
 async def test_independent_children_stop_together_and_declared_ones_in_order(autojump_clock):

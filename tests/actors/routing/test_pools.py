@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import copy
+import dataclasses
 import pickle
 
 import pytest
@@ -11,12 +13,14 @@ from trio.testing import wait_all_tasks_blocked
 from actors import (
     ActorCrashed,
     ActorStopped,
+    ActorTypeMismatch,
     Child,
     Group,
     Lagged,
     Mailbox,
     NoMembers,
     Ref,
+    Supervisor,
     Topic,
     WouldDeadlock,
     one_for_one,
@@ -236,3 +240,49 @@ async def test_object_that_is_not_a_ref_is_refused_with_its_type(system):
     ):
         with pytest.raises(TypeError, match="got Router"):
             use(router)
+
+
+@pytest.mark.parametrize("is_late", [False, True])
+async def test_pool_ends_with_its_last_member(system, is_late):
+    async def work(inbox):
+        await anext(inbox)
+
+    pool, group = await system.pool(work, size=2, restart="transient"), Group("all")
+    if not is_late:
+        group.join(pool)
+    pool.tell("last")
+    await wait_all_tasks_blocked()
+    assert len(pool.members) == 1
+    pool.tell("last")
+    await wait_all_tasks_blocked()
+    with trio.fail_after(1):
+        assert (await pool.wait_stopped()).kind == "drained"
+    assert (pool.alive, group.members) == (False, ())
+
+
+async def test_program_that_uses_only_the_released_methods_can_refill_an_empty_pool(system):
+    pool = await system.pool(Recorder, [], size=1)
+    await pool.members[0].stop()
+    with pytest.raises(NoMembers):
+        pool.tell(Note(1))
+    pool.group.join(await pool.supervision.start(Child(Recorder, [])))
+    assert await pool.ask(Ask(1)) == 1
+
+
+async def test_named_pool_is_found_by_the_type_of_its_members(system):
+    pool = await system.pool(Recorder, [], size=2, name="workers")
+    assert system.find("/workers", Recorder) is pool
+    assert system.find("/workers", Supervisor) is pool.supervision.ref
+    with pytest.raises(ActorTypeMismatch, match="Recorder"):
+        system.find("/workers", Doer)
+
+
+async def test_copy_of_a_ref_is_the_ref_itself(autojump_clock):
+    message = dataclasses.make_dataclass("Subscribe", ["ref"])
+    async with open_pair() as pair:
+        pool = await pair.there.pool(Recorder, [], size=1)
+        pair.b.export(pool, "workers")
+        for ref in pool, pool.members[0], await pair.find("workers", Recorder):
+            assert copy.copy(ref) is copy.deepcopy(ref) is dataclasses.asdict(message(ref))["ref"] is ref
+            with pytest.raises(TypeError, match="Cannot pickle the ref of"):
+                pickle.dumps(ref)
