@@ -405,12 +405,8 @@ class Cell(TaskRecord):
         """
         uncharge(item)
         message, sender, ask = item
-        # An internal message class sets `is_expendable_` if its sender repeats it or reports its loss.
-        if self.system.is_shutting_down_ and needs_processing(item) and not hasattr(type(message), "is_expendable_"):
-            what = f"messages to {self.path} dropped"
-            if is_late and sender is not None and sender is not self:
-                what += f" because it stopped before their sender {sender.path} (order them with needs=)"
-            self.system.note_dropped_(what)
+        if self.system.is_shutting_down_:
+            note_discarded(self.system, self.path, item, is_late=is_late and sender is not self)
         if ask is not None:
             ask.fail(ActorStopped(self.path, self.exit))
             if ask.abandoned:
@@ -475,6 +471,19 @@ class Cell(TaskRecord):
         self.mailbox.close()
         if self.links is not None and self.is_leaving:
             self.links.leave_groups()
+
+
+def note_discarded(system: System, path: str, item: MessageEnvelope, *, is_late: bool) -> None:
+    """Count a message to the actor at `path` that a shutdown drops. See `Cell.discard`."""
+    message, sender, _ = item
+    # An internal message class sets `is_expendable_` if its sender repeats it or reports its loss.
+    if needs_processing(item) and not hasattr(type(message), "is_expendable_"):
+        what = f"messages to {path} dropped"
+        if is_late and sender is not None:
+            what += f" because it stopped before their sender {sender.path}"
+            if not (path.startswith("//") or sender.path.startswith("//")):  # `needs=` has no effect between nodes.
+                what += " (order them with needs=)"
+        system.note_dropped_(what)
 
 
 def create_mailbox(spec: Mailbox, cell: Cell) -> MessageQueue:

@@ -97,6 +97,11 @@ class Links:
 
     # -- termination
 
+    @property
+    def is_end_postponed(self) -> bool:
+        """Whether a stop request waits for the dependents."""
+        return self._postponed is not None
+
     def postpone_end(self, mode: StopMode, explicit: bool) -> bool:
         """Postpone a stop request until the dependents have stopped. Return False if there are none."""
         if not self.dependents:

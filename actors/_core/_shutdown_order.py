@@ -60,4 +60,9 @@ def _only_waits_for_children(actor: Cell) -> bool:
     """
     below = [] if actor.child_group is None else list(actor.child_group.records())
     children = [record for record in below if isinstance(record, Cell)]
-    return len(children) == len(below) and any(child.ending is not None for child in children)
+    return len(children) == len(below) and any(map(_is_asked_to_stop, children))
+
+
+def _is_asked_to_stop(actor: Cell) -> bool:
+    """Include an actor that first waits for its dependents. They are checked separately, and one may be the caller."""
+    return actor.ending is not None or (actor.links is not None and actor.links.is_end_postponed)

@@ -10,8 +10,8 @@ Invariants:
 - Blocked sends are admitted oldest first, in the same step that frees their space, so a new send cannot take it.
 - `waiter` is set only while the reader is parked, and the next message to arrive wakes it.
 - Once allocated, `data` is changed only in place, because the message loop caches it.
-- Only framework messages (`post`) and requeued ones (`put_first`, `put_back`) may exceed the limits. Refusing them
-  would lose a termination notice or a message that was already accepted.
+- Only framework messages (`post`), requeued ones (`put_first`, `put_back`) and those of other nodes (at `close`) may
+  exceed the limits. Refusing them would lose a termination notice or a message that was already accepted.
 
 Design: `Ref.tell` and `Ref.ask` append to `data` directly while it is shorter than `fast_path_limit`. Everything else
 goes through `offer`. The limit is 0 if the mailbox is closed, unallocated or traced, or needs bookkeeping for its
@@ -138,7 +138,7 @@ def uncharge(item: MessageEnvelope) -> None:
 class BlockedSend:
     """A message waiting for mailbox space. `task` is the sender, or None for an ask, which waits for its reply."""
 
-    __slots__ = ("cancelled", "error", "item", "mailbox", "notify_on_close", "on_admitted", "task")
+    __slots__ = ("cancelled", "error", "is_accepted", "item", "mailbox", "notify_on_close", "on_admitted", "task")
 
     def __init__(self, mailbox: MessageQueue, item: MessageEnvelope) -> None:
         self.mailbox: MessageQueue = mailbox
@@ -146,6 +146,8 @@ class BlockedSend:
         self.task: trio.lowlevel.Task | None = None
         self.error: Exception | None = None
         self.cancelled: bool = False
+        self.is_accepted: bool = False
+        """Whether the message came from another node, where its send has completed. A drain then processes it."""
         self.on_admitted: Callable[[], None] | None = None
         """Called when the wait ends, for a sender without a local task: a remote node, a timer or a router."""
         self.notify_on_close: bool = False
@@ -700,14 +702,19 @@ class MessageQueue:
     # -- closing
 
     def close(self) -> None:
-        """Stop accepting messages. Blocked sends fail immediately; queued messages stay."""
+        """Stop accepting messages. Blocked sends fail immediately; queued and accepted messages stay."""
         self.closed = True
         self.fast_path_limit = 0
         self.inline = NO_HANDLERS
         waiting, self.waiting = self.waiting, None
         for parked in waiting or ():
             _, _, ask = parked.item
-            if ask is not None:
+            if parked.is_accepted:
+                if ask is not None:
+                    ask.parked = False
+                self._enqueue(parked.item)  # Without a budget permit: it is in memory already, and no more can follow.
+                parked.wake()
+            elif ask is not None:
                 self.cell.discard(parked.item, "stopped")
             elif parked.task is not None:
                 parked.error = ActorStopped(self.cell.path, self.cell.exit)

@@ -74,6 +74,7 @@ async def _main(link: socket.socket, setup: Setup) -> None:
     node = Node(
         NodeSettings(node_name(os.getpid()), grants={PROGRAM: ("spawn", "stop")}, patience=0, links=LINKS, imports=True)
     )
+    node.home_.forwards_dead_letters = True
     stream = trio.SocketStream(trio.socket.from_stdlib_socket(close_in_child(link)))
     async with open_system(name=node.name, shutdown_within=setup["within"]) as outside:
         await outside.spawn(NodeActor, node, name="node")

@@ -234,13 +234,17 @@ class ProcessProxy(ProxyActor):
     async def _is_leaving(self, forwarded: ForwardedMessage) -> bool:
         """Wait until the message is no longer being handled, and return whether the remote actor is stopping."""
         assert self._controller is not None
-        assert self._remote is not None
-        # Share the position in the bulk queue, so that this query cannot overtake the request.
-        cast("RemoteQueue", self._controller.mailbox_).bulk = cast("RemoteQueue", self._remote.mailbox_).bulk
+        self._follow_sent_messages()
         try:
             return await self._controller.ask(AwaitCancellation(forwarded.serial))
         except ActorError:
             return True
+
+    def _follow_sent_messages(self) -> None:
+        """Share the actor's position in the bulk queue, so that no request to the controller overtakes its messages."""
+        assert self._controller is not None
+        assert self._remote is not None
+        cast("RemoteQueue", self._controller.mailbox_).bulk = cast("RemoteQueue", self._remote.mailbox_).bulk
 
     # -- shutdown
 
@@ -250,6 +254,10 @@ class ProcessProxy(ProxyActor):
     async def _send_stop(self, mode: StopMode, until: float) -> None:
         assert self._controller is not None
         with trio.CancelScope(shield=True, deadline=until):
+            if mode == "drain" and self._remote is not None:
+                box = cast("RemoteQueue", self._remote.mailbox_)
+                await box.cell.session.send_accepted(box)
+                self._follow_sent_messages()
             try:
                 await self._controller.ask(End(mode))
             except ActorError:

@@ -20,7 +20,6 @@ if TYPE_CHECKING:
     from transport.wire import Frame
 
     from ._error_codec import EncodedError
-    from ._outbound import FrameSender
     from ._remote_cell import RemoteCell
     from ._session import PeerSession
 
@@ -85,6 +84,8 @@ class ControlRequests:
         self._session = session
         self._open: dict[int, tuple[ControlRequest, str, object]] = {}
         self._stops: dict[int, tuple[RemoteCell, StopMode]] = {}
+        self._unsent: dict[int, None] = {}
+        """The stop requests that wait for a link, or for room on it."""
 
     async def ask(self, operation: Operation, content: Struct, about: str) -> Ref[Any]:
         """Send a request and return the ref in its reply.
@@ -116,22 +117,33 @@ class ControlRequests:
         """Ask a remote actor to stop. The request is resent after a reconnect."""
         serial = self._session.next_serial()
         self._stops[serial] = cell, mode
-        if self._session.outbound is not None:
-            self._send_stop(self._session.outbound, serial, cell, mode)
+        self._unsent[serial] = None
+        self._send_stop(serial)
 
-    def _send_stop(self, outbound: FrameSender, serial: int, cell: RemoteCell, mode: StopMode) -> None:
-        until = self._session.local.system.deadline.work
-        outbound.send_control(Operation.STOP, Stop(mode), id=serial, about=cell.address, deadline=until)
+    def _send_stop(self, serial: int) -> None:
+        """Send a stop request if possible. A drain follows the messages that wait on this node."""
+        cell, mode = self._stops[serial]
+        outbound = self._session.outbound
+        if outbound is not None and (mode != "drain" or cell.mailbox.send_accepted()):
+            del self._unsent[serial]
+            until = self._session.local.system.deadline.work
+            outbound.send_control(Operation.STOP, Stop(mode), id=serial, about=cell.address, deadline=until)
+
+    def flush(self) -> None:
+        """Send the stop requests that had to wait."""
+        for serial in list(self._unsent):
+            self._send_stop(serial)
 
     def ended(self, cell: RemoteCell) -> None:
         """Discard the stop requests for an actor that has exited."""
         for serial in [serial for serial, (each, _) in self._stops.items() if each is cell]:
             del self._stops[serial]
+            self._unsent.pop(serial, None)
 
-    def renew(self, outbound: FrameSender) -> None:
+    def renew(self) -> None:
         """Resend the pending stop requests on a new link."""
-        for serial, (cell, mode) in list(self._stops.items()):
-            self._send_stop(outbound, serial, cell, mode)
+        self._unsent = dict.fromkeys(self._stops)
+        self.flush()
 
     def interrupt(self, why: str) -> None:
         """Fail the pending requests after a disconnect."""
@@ -141,6 +153,7 @@ class ControlRequests:
     def lose(self, lost: Exception) -> None:
         """Fail the pending requests and discard the stop requests when the session ends."""
         self._stops.clear()
+        self._unsent.clear()
         for request, _, _ in list(self._open.values()):
             request.fail(lost)
 
@@ -167,6 +180,7 @@ class ControlRequests:
             return
         stop = self._stops.pop(serial, None)
         if stop is not None:
+            self._unsent.pop(serial, None)
             cell, _ = stop
             cell.refusal = decode_error(encoded, cell.path, None)
             cell.changed()

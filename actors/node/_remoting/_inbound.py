@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, final
 import msgspec
 from trio.lowlevel import current_task, reschedule
 
+from actors._core._cell import note_discarded
 from actors._core._dispatch import crashed_inline
 from actors._core._handlers import COROUTINE, PLAIN_HANDLER
 from actors._core._links import links_of
@@ -271,10 +272,11 @@ class FrameDispatcher:
         local = self._session.local
         local.refused += 1
         reason: DeadReason = "stopped" if isinstance(error, ActorStopped) else "refused"
+        path = recipient if isinstance(recipient, str) else recipient.path
+        if reason == "stopped" and local.system.is_shutting_down_:
+            note_discarded(local.system, path, (message, sender, None), is_late=True)
         if isinstance(error, Refused):
-            local.warn_undecodable(
-                self._session.node, recipient if isinstance(recipient, str) else recipient.path, error
-            )
+            local.warn_undecodable(self._session.node, path, error)
             # Dead letters are retained. A copy has no traceback, which would keep the frame's body alive.
             message, reason = copy(error), "undecodable"
         if isinstance(recipient, str):
@@ -325,9 +327,11 @@ class FrameDispatcher:
         try:
             if not cell.mailbox.offer(item):
                 # Withholding the credit until the mailbox has space applies backpressure to the sender.
-                cell.mailbox.add_blocked_send(item, lambda: recipient.taken(cost))
+                blocked = cell.mailbox.add_blocked_send(item, lambda: recipient.taken(cost))
                 if isinstance(cell, RemoteCell):  # A relayed message, which must precede its sender's exit.
                     cell.session.on_buffered(cell.mailbox, item[1])
+                else:
+                    blocked.is_accepted = True
                 return
         except ActorError as error:
             message, sender, ask = item

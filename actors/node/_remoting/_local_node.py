@@ -71,6 +71,8 @@ class LocalNode:
         """The function that starts an actor on behalf of a peer."""
         self.proxy: Cell | None = None
         """For the private node of a child process, the local actor that represents the actor in it."""
+        self.forwards_dead_letters: bool = False
+        """Whether tells to a peer's stopped actors are still sent, because nobody sees this node's dead letters."""
         self._warned: set[tuple[str, str]] = set()
         self._warned_until = -inf
         self._grants = grants

@@ -25,6 +25,8 @@ from actors.node._errors import NotSerializable
 from lifecycle._util._logs import get_logger
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from actors._core._cell import State
     from actors._core._message import Exit
     from actors._core._system import System
@@ -88,7 +90,8 @@ class RemoteQueue(MessageQueue):
         if outbound is not None and self.credit > 0 and not self.waiting and outbound.carry(self, item):
             return True
         if self.closed:
-            self._refuse_closed(item)
+            if not self._forward_dead_letter(item):
+                self._refuse_closed(item)
             return True
         message, _, ask = item
         if ask is not None:
@@ -98,6 +101,19 @@ class RemoteQueue(MessageQueue):
         if self.is_running and self not in self.cell.session.buffering:
             return False
         return self._buffer(item)
+
+    def _forward_dead_letter(self, item: MessageEnvelope) -> bool:
+        """Let a parent process record a tell to its stopped actor. Return False if this node must record it."""
+        session = self.cell.session
+        outbound = session.outbound
+        if item[2] is not None or outbound is None or not (session.local.forwards_dead_letters and self.cell.address):
+            return False
+        try:
+            return outbound.carry(self, item)
+        except NotSerializable:
+            return False
+        finally:
+            outbound.close(self)
 
     def offer_quietly(self, item: MessageEnvelope) -> bool:
         # One broadcast can exceed the link's queue, although no member's mailbox is full.
@@ -130,9 +146,15 @@ class RemoteQueue(MessageQueue):
 
         The buffer's limit bounds the excess. Return False if some must wait for the link.
         """
+        return self._send_through(lambda one: one.item[1:] == (sender, None))
+
+    def send_accepted(self) -> bool:
+        """Like `send_tells_of`, for the tells and requests of all senders, which a drain must not overtake."""
+        return self._send_through(lambda one: one.task is None)
+
+    def _send_through(self, matches: Callable[[BlockedSend], bool]) -> bool:
         waiting = self.waiting or ()
-        tells = (n for n, one in enumerate(waiting, 1) if one.item[1:] == (sender, None) and not one.cancelled)
-        count = max(tells, default=0)
+        count = max((n for n, one in enumerate(waiting, 1) if matches(one) and not one.is_cancelled), default=0)
         others = len(waiting) - count
         if count:
             self.admit(overdraft=count)

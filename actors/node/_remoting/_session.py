@@ -9,6 +9,7 @@ Invariants:
       `DeliveryUnknown` otherwise. Tells that were still queued become dead letters.
     - A remote actor has one `RemoteCell` for as long as it is referenced, so its watchers are notified once.
     - An actor's exit is sent after every tell of it that is buffered here.
+    - A request to drain an actor is sent after every tell and request that waits here for that actor.
     - A lost session stays lost. Its refs have exited, and the actors that the peer spawned here are told to stop.
 
 Design: Refs belong to the session and not to the link, so a brief disconnect does not terminate them. Interned names
@@ -184,7 +185,7 @@ class PeerSession:
                 if box.cell.is_observed:
                     self._sender.observe(box)
         self.local.groups.announce_all(self)
-        self.control.renew(self._sender)
+        self.control.renew()
         for ref in list(self._refs.values()):
             if ref.mailbox_.waiting:
                 ref.mailbox_.admit()
@@ -245,6 +246,7 @@ class PeerSession:
             outbound.settle_unsent()
             self.unsent_replies.clear()  # `settle_unsent` keeps replies for a next link, and there is none.
         self._latest = None
+        self._resumed.unpark_all()
 
     def fail_ask(self, serial: int, why: str) -> None:
         """Fail an outgoing request with `DeliveryUnknown` if it was sent, and `NotDelivered` otherwise."""
@@ -272,6 +274,7 @@ class PeerSession:
         """Retry blocked sends after the link regains capacity."""
         self.announcements.flush()
         self._send_exits()
+        self.control.flush()
         if self._sender is not None:
             self._sender.resume()
         self._resumed.unpark_all()
@@ -279,6 +282,11 @@ class PeerSession:
     async def flush(self) -> None:
         """Wait until no buffered message waits for room on the link. The caller sets a timeout."""
         while self.buffering and self._sender is not None and self.is_open and self._sender.is_stalled:
+            await self._resumed.park()
+
+    async def send_accepted(self, box: RemoteQueue) -> None:
+        """Wait until the tells and requests in `box` are on the link, or the session is lost."""
+        while not box.send_accepted():
             await self._resumed.park()
 
     def on_buffered(self, box: RemoteQueue, sender: Cell | None) -> None:

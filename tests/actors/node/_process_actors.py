@@ -12,7 +12,7 @@ from typing import ClassVar
 import attrs
 import trio
 
-from actors import Actor, Exit, Inbox, Request, handles
+from actors import Actor, Exit, Inbox, Ref, Request, handles
 from actors.testing import eventually
 
 
@@ -185,3 +185,16 @@ if __name__ == "__main__":
 def lines(log: Path) -> list[str]:
     """Return the lines that a worker has logged so far."""
     return log.read_text().splitlines() if log.exists() else []
+
+
+@attrs.frozen
+class Job:
+    """Ask for a `Note` once `to` has stopped."""
+
+    to: Ref[Note]
+
+
+async def after_the_end(inbox: Inbox[Job]) -> None:
+    async for job in inbox:
+        await job.to.wait_stopped()
+        job.to.tell(Note("too late"))

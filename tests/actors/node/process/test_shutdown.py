@@ -16,7 +16,19 @@ import trio
 from actors import open_system
 from actors.node import in_process
 from actors.testing import eventually
-from tests.actors.node._process_actors import Note, Sleep, Spin, Square, WhoAreYou, Worker, echo, has_ended, lines
+from tests.actors.node._process_actors import (
+    Job,
+    Note,
+    Sleep,
+    Spin,
+    Square,
+    WhoAreYou,
+    Worker,
+    after_the_end,
+    echo,
+    has_ended,
+    lines,
+)
 from tools.conformance import ROOT
 
 pytestmark = pytest.mark.system
@@ -142,3 +154,25 @@ async def test_child_stop_outside_shutdown_has_no_deadline(tmp_path: Path) -> No
         go.touch()
         await eventually(lambda: ends == ["stopped"], within=LONG)
         await other.stop()
+
+
+async def test_a_drain_follows_large_messages_to_the_child(tmp_path: Path) -> None:
+    log = tmp_path / "log"
+    async with open_system(shutdown_within=LONG) as system:
+        ref = await system.spawn(in_process(Worker, ahead=100), str(log))
+        for _ in range(100):
+            ref.tell(Note("x" * 60_000))  # Together they exceed the link's queue.
+        assert (await ref.drain()).kind == "drained"
+    assert [len(line) for line in lines(log)[:-1]] == [60_000] * 100
+
+
+async def test_tells_of_the_child_to_a_stopped_actor_are_reported(caplog: pytest.LogCaptureFixture) -> None:
+    async with open_system(shutdown_within=LONG) as system:
+        collector = await system.spawn(Worker, name="collector")
+        worker = await system.spawn(in_process(after_the_end), name="worker")
+        for _ in range(20):
+            worker.tell(Job(collector))
+    note = "messages to /collector dropped because it stopped before their sender /worker (order them with needs=): 20"
+    assert note in system.report.render()
+    assert note in caplog.text
+    assert system.dead_letters.count == 20
