@@ -277,7 +277,7 @@ class NoSuchActor(ActorError):
 @released_as("WrongSpecimen")
 @attrs.define(eq=False)
 class ActorTypeMismatch(ActorError):
-    """Actor type mismatch: the actor was not spawned from the class or function given in the lookup."""
+    """Actor type mismatch: the actor was not spawned from the class or function that a lookup or group names."""
 
     path: str
     wanted: str
@@ -285,8 +285,8 @@ class ActorTypeMismatch(ActorError):
 
     def __str__(self) -> str:
         return (
-            f"The actor at {self.path} is {self.found}, not {self.wanted}. Look it up with the class or function"
-            " it was spawned from."
+            f"The actor at {self.path} is {self.found}, not {self.wanted}. A lookup or a distributed group must name"
+            " the class or function that the actor was spawned from, or a base class."
         )
 
 

@@ -373,7 +373,7 @@ class ClusterPeers:
             if member is None or _incarnation_of(member) != _incarnation_of(other.member):
                 del self._members[name]
                 other.stop_dialing()
-                self._node.give_up(name, f"the peer left cluster {self._cluster!r}")
+                self._disconnect(name, is_replaced=member is not None)
         for name, member in seen.items():
             if name == self._node.name:
                 continue
@@ -382,6 +382,19 @@ class ClusterPeers:
                 known.stop_dialing()
             known.member = member
             self._dial(known)
+
+    def _disconnect(self, name: str, *, is_replaced: bool) -> None:
+        """End the session with a former member. One that leaves gracefully closes its link before its record goes."""
+        session = self._node.home_.sessions.get(name)
+        why = f"the peer left cluster {self._cluster!r}"
+        if session is not None and (session.is_open or not session.is_up):
+            why = (
+                f"another incarnation of it joined cluster {self._cluster!r}"
+                if is_replaced
+                else f"its lease in cluster {self._cluster!r} expired or was revoked"
+            )
+            _log.warning("Lost node %r: %s. Messages in flight may be lost.", name, why)
+        self._node.give_up(name, why)
 
     def redial_all(self) -> None:
         """Replace the dialers, which ended when the node restarted."""

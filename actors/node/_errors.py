@@ -94,9 +94,12 @@ class RemoteFailure(NodeError):
     text: str = ""
     trace: str = ""
 
+    def summary_(self) -> str:
+        """Return the text without the traceback, for `describe_error`."""
+        return f"{self.kind}: {self.text}" if self.text else self.kind
+
     def __str__(self) -> str:
-        encoded = f"{self.kind}: {self.text}" if self.text else self.kind
-        return f"{encoded}\n{self.trace}" if self.trace else encoded
+        return f"{self.summary_()}\n{self.trace}" if self.trace else self.summary_()
 
 
 @attrs.define(eq=False)

@@ -18,6 +18,7 @@ from transport.wire import Messages, Operation
 from ._errors import DeliveryUnknown, NodeLost, NodeStopped, NotDelivered
 from ._proxy._remote_proxy import RemoteFactory
 from ._remoting._control import Find, Spawn
+from ._remoting._exports import check_actor_type
 from ._remoting._local_node import LocalNode
 from ._remoting._message_types import MessageTypeRegistry
 from ._remoting._session import PeerSession
@@ -205,15 +206,20 @@ class Node:
     ) -> Ref[M]:
         """Return a ref to the actor that node `at` exports under `name`.
 
-        Waits for that node to connect, and retries after a disconnect. Use a cancel scope to set a timeout. This is a
-        checkpoint.
+        Waits for that node to connect, and retries after a disconnect. Use a cancel scope to set a timeout. If `at` is
+        this node, the result is the local ref. This is a checkpoint.
 
         Raises:
             NotExported: The name is not exported.
             ActorTypeMismatch: The actor is not of the type `specimen`.
-            NodeStopped: The local node is not running.
+            NodeStopped: `at` is another node, and the local one is not running.
         """
         self._types.learn(specimen)
+        if at == self.name:
+            await trio.lowlevel.checkpoint()
+            cell = self._local.export_table.found(name).cell
+            check_actor_type(cell, type_name(specimen))
+            return cell.ref
         wanted = Find(name, type_name(specimen))
         while True:
             session = await self._session(at)
@@ -226,7 +232,8 @@ class Node:
         """Start an actor on node `at`, and return its ref once it is ready.
 
         The actor stops when its node loses the session with this one. It is not restarted; watch it to detect a
-        failure. Like `find`, this waits for the node to connect. If the call is canceled, the actor may still start.
+        failure. Like `find`, this waits for the node to connect. If the call is canceled or its link breaks, the
+        actor may start briefly and is then killed. Nodes of 0.2.0 and earlier keep it until the session ends.
 
         Raises:
             StartFailed: The actor failed to start.
@@ -266,7 +273,7 @@ class Node:
 
     async def _session(self, node: str) -> PeerSession:
         if node == self.name:
-            raise InvalidSetting(f"Node {node!r} is the local node. Look up local actors through their System.")
+            raise InvalidSetting(f"Node {node!r} is the local node. Name another one, or start the actor with spawn().")
         await trio.lowlevel.checkpoint()
         while True:
             if self._nursery is None:

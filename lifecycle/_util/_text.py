@@ -81,7 +81,9 @@ def _described(errors: Sequence[BaseException], limit: int, *, with_causes: bool
         if type(error) in (ExceptionGroup, BaseExceptionGroup):
             todo.extend(reversed(members(error)))
             continue
-        lines = (line.strip() for line in error_text(error)[:MAX_TEXT].splitlines())
+        # An error of Tenure whose text ends in a traceback defines `summary_`, which omits it.
+        summary = try_format(vars(type(error)).get("summary_", error_text), error) or ""
+        lines = (line.strip() for line in summary[:MAX_TEXT].splitlines())
         message = " ".join(filter(None, lines))
         text = type(error).__qualname__ + (f": {printable(message, limit)}" if message else "")
         causes = members(error) or [

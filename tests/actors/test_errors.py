@@ -85,7 +85,7 @@ EXAMPLES: list[tuple[ActorError, list[str]]] = [
     (NameInvalid("b/c", "it holds a slash"), ["'b/c'", "it holds a slash"]),
     (NoSuchActor("/a"), ["/a", "Spawn"]),
     (NoSuchActor("/a", ending=True), ["/a", "the system is shutting down", "needs="]),
-    (WrongSpecimen("/a", "Till", "Account"), ["/a", "Till", "Account", "Look it up"]),
+    (WrongSpecimen("/a", "Till", "Account"), ["/a", "Till", "Account", "must name the class"]),
     (StartFailed("/a", ValueError("bad")), ["/a", "ValueError: bad", "failed to start"]),
     (SystemStopped("shop"), ["shop", "inside its open_system() block"]),
     (HandlerMissing(UnprintableError, (Get, Add)), ["UnprintableError", "Get, Add", "@handles"]),

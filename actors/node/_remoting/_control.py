@@ -86,13 +86,15 @@ class ControlRequests:
         self._stops: dict[int, tuple[RemoteCell, StopMode]] = {}
         self._unsent: dict[int, None] = {}
         """The stop requests that wait for a link, or for room on it."""
+        self._withdrawn: list[int] = []
+        """The spawn requests to cancel on the next link."""
 
     async def ask(self, operation: Operation, content: Struct, about: str) -> Ref[Any]:
         """Send a request and return the ref in its reply.
 
         `about` is the path used in errors. Raises the peer's error, `NotSerializable` if the request is too large,
         `NotDelivered` if there is no link, or `DeliveryUnknown` if the link breaks. This is a checkpoint; after
-        cancellation the outcome is unknown.
+        cancellation the outcome is unknown. A spawn request with an unknown outcome is withdrawn.
         """
         await trio.lowlevel.checkpoint_if_cancelled()
         outbound = self._session.outbound
@@ -108,6 +110,10 @@ class ControlRequests:
             raise NotSerializable(about, type(content), str(error)) from error
         finally:
             self._open.pop(serial, None)
+            is_unknown = not request.answered.is_set() or isinstance(request.error, DeliveryUnknown)
+            if operation == Operation.SPAWN and is_unknown:  # Nobody will have a ref with which to stop the actor.
+                self._withdrawn.append(serial)
+                self.flush()
         if request.error is not None:
             raise request.error
         assert request.found is not None
@@ -130,7 +136,10 @@ class ControlRequests:
             outbound.send_control(Operation.STOP, Stop(mode), id=serial, about=cell.address, deadline=until)
 
     def flush(self) -> None:
-        """Send the stop requests that had to wait."""
+        """Send the stop requests and withdrawals that had to wait."""
+        outbound = self._session.outbound
+        while self._withdrawn and outbound is not None and self._session.is_open:
+            outbound.send_control(Operation.CANCEL, id=self._withdrawn.pop())
         for serial in list(self._unsent):
             self._send_stop(serial)
 

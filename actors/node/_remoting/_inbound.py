@@ -396,6 +396,8 @@ class FrameDispatcher:
 
     def _cancel(self, frame: Frame) -> None:
         self._session.abandon(frame.id)
+        if cancel_spawn := self._session.spawn_cancellers.pop(frame.id, None):
+            cancel_spawn()
 
     # -- flow control and watches
 

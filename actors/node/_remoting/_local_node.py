@@ -173,28 +173,39 @@ class LocalNode:
         """Start an actor in the background, and reply with its address once it is ready."""
         assert self._nursery is not None
         # Decode here, where an invalid frame counts against the link. In the task it would crash the node.
-        self._nursery.start_soon(self._spawn, session, frame, _read_spawn(frame.meta))
+        asked = _read_spawn(frame.meta)
+        scope = trio.CancelScope(deadline=frame.deadline)
+        session.spawn_cancellers[frame.id] = scope.cancel
+        self._nursery.start_soon(self._spawn, session, frame.id, asked, scope)
 
-    async def _spawn(self, session: PeerSession, frame: Frame, asked: Spawn) -> None:
+    async def _spawn(self, session: PeerSession, serial: int, asked: Spawn, scope: trio.CancelScope) -> None:
+        ref: Ref[Any] | None = None
         try:
             self.check_grant(session, "spawn")
             spec = self._find_spec(asked.body, asked.import_path)
             args = spec.unpack(asked.arguments, self.message_types.messages, session.refs_received)
             assert self.spawner is not None
-            with trio.CancelScope(deadline=frame.deadline):
-                ref: Ref[Any] = await self.spawner(spec, args, asked.name)
-                cell = ref.mailbox_.cell
-                address = self.export_table.address_of(cell)
-                session.add_spawned(ref)
-                session.announced.add(address)
-                send_found(session, frame.id, Found(address, ref.generation))
-                if cell.exit is None:
-                    self.export_table.open(cell)
-                else:  # It finished before this task resumed.
-                    session.has_ended(address, cell)
+            with scope:
+                ref = await self.spawner(spec, args, asked.name)
         except Exception as error:  # Report any failure to the peer, including one in the constructor.
             _log.warning("Cannot spawn an actor for node %r: %s", session.node, error)
-            session.refuse(frame.id, error)
+            session.refuse(serial, error)
+        finally:
+            is_withdrawn = session.spawn_cancellers.pop(serial, None) is None
+        if ref is None:
+            return
+        cell = ref.mailbox_.cell
+        if is_withdrawn:  # It was ready before this task resumed.
+            cell.end("kill")
+            return
+        address = self.export_table.address_of(cell)
+        session.add_spawned(cell, serial)
+        session.announced.add(address)
+        send_found(session, serial, Found(address, ref.generation))
+        if cell.exit is None:
+            self.export_table.open(cell)
+        else:  # It finished before this task resumed.
+            session.has_ended(address, cell)
 
     def _find_spec(self, name: str, path: str) -> SpawnSpec:
         spec = self.spawn_specs.get(name)

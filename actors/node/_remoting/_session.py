@@ -51,6 +51,8 @@ from ._outbound import FrameSender
 from ._remote_cell import RemoteCell, cost_of, path_in
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from actors._core._cell import Cell
     from actors._core._ref import Ref
     from actors._core._reply import Ask
@@ -114,8 +116,10 @@ class PeerSession:
         """The number of links that have closed."""
         self._serial = 0
         self._resumed = trio.lowlevel.ParkingLot()
-        self._spawned: dict[Cell, None] = {}
-        """Local actors spawned by the peer. They stop when the session ends."""
+        self._spawned: dict[Cell, int] = {}
+        """Local actors spawned by the peer, with the serial numbers of its requests. They stop with the session."""
+        self.spawn_cancellers: dict[int, Callable[[], None]] = {}
+        """The function that withdraws each spawn request of the peer, for as long as its actor starts or runs."""
         self._refs: WeakValueDictionary[str, Ref[Any]] = WeakValueDictionary()
         self._exits: OrderedDict[str, tuple[EncodedExit, tuple[str, ...]]] = OrderedDict()
         """Recent exits, each with the addresses of the senders that the actor stood for, such as a pool's members."""
@@ -396,11 +400,12 @@ class PeerSession:
             table.add_stopped(address, cell)
         return cell
 
-    def add_spawned(self, ref: Ref[Any]) -> None:
-        """Record that the peer spawned this actor."""
-        self._spawned[ref.mailbox_.cell] = None
+    def add_spawned(self, cell: Cell, serial: int) -> None:
+        """Record that the peer spawned this actor with request `serial`."""
+        self._spawned[cell] = serial
+        self.spawn_cancellers[serial] = lambda: cell.end("kill")
         if self.lost is not None:
-            ref.mailbox_.cell.end("stop")
+            cell.end("stop")
 
     def has_spawned(self, cell: Cell) -> bool:
         """Return whether the peer spawned the actor, and so may stop it without a grant."""
@@ -424,7 +429,8 @@ class PeerSession:
 
     def has_ended(self, address: str, cell: Cell) -> None:
         """Report a local actor's exit to the peer, if the peer knows the actor."""
-        self._spawned.pop(cell, None)
+        if cell in self._spawned:
+            self.spawn_cancellers.pop(self._spawned.pop(cell), None)
         self.granted.pop(address, None)
         if self.inbound is not None:
             self.inbound.forget(address)

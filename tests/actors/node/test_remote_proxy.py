@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from actors import ActorCrashed, Child, Inbox, StartFailed, one_for_one
-from actors.node import NotGranted
+from actors.node import DeliveryUnknown, NotGranted
 from actors.testing import eventually
 
 from ._pair import Ask, Fail, Note, Pair, Slowly, open_pair
@@ -102,3 +102,45 @@ async def test_remote_proxy_requires_spawn_grant(autojump_clock: trio.abc.Clock)
         with pytest.raises(StartFailed) as failed:
             await pair.here.spawn(pair.a.remote(keep, at="b"), name="keeper")
         assert isinstance(failed.value.cause, NotGranted)
+
+
+async def hold(inbox: Inbox[Note], start: float) -> None:
+    HANDLED.append(1)
+    try:
+        await trio.sleep(start)
+        async for _ in inbox:
+            pass
+    finally:
+        HANDLED.append(-1)
+
+
+@pytest.mark.parametrize("start", [0.0, 100.0], ids=["reply in flight", "still starting"])
+async def test_cancelling_the_start_of_a_proxy_ends_the_remote_actor(start, autojump_clock) -> None:
+    async with open_pair(plugged=False, **GRANTED) as pair:
+        pair.b.allow(hold)
+        pair.cable.plug(max_delay=0.1)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(pair.here.spawn, pair.a.remote(hold, at="b"), start)
+            await eventually(lambda: HANDLED, poll=1e-3)
+            nursery.cancel_scope.cancel()
+        await trio.sleep(1)
+        assert HANDLED == [1, -1]
+        assert pair.a.others == ("b",)
+
+
+async def test_a_spawn_that_a_broken_link_interrupts_leaves_no_actor(autojump_clock) -> None:
+    async with open_pair(**GRANTED) as pair:
+        pair.b.allow(hold)
+
+        async def interrupt() -> None:
+            await eventually(lambda: HANDLED)
+            pair.cable.cut()
+            await trio.sleep(0.5)
+            pair.cable.plug()
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(interrupt)
+            with pytest.raises(DeliveryUnknown):
+                await pair.a.spawn_on("b", hold, 0.2)
+        await trio.sleep(1)
+        assert HANDLED == [1, -1]

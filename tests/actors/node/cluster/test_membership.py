@@ -188,3 +188,19 @@ async def test_new_address_is_published_if_a_peer_is_lost_during_bind(place, aut
             await b.node.change.wait()
         with trio.fail_after(10):
             await a.cluster.until(lambda members: members[1].address == address)
+
+
+async def test_a_member_that_loses_its_lease_is_logged_and_one_that_leaves_is_not(place, autojump_clock, caplog):
+    async with place.members("a", "b") as (a, b):
+        async with place.member("c"):
+            await a.node.wait_for("c")
+            await b.node.wait_for("c")
+        await a.cluster.until(lambda members: len(members) == 2)
+        assert "Lost node" not in caplog.text
+        speaker = await a.node.find("speaker", Speaker, at="b")
+        b.client.partition()  # Like a frozen process, it does not notice, and its link stays open.
+        await place.store.revoke((await place.store.range("members/tenure/b")).items[0].lease)
+        why = "its lease in cluster 'tenure' expired or was revoked"
+        assert (await speaker.wait_stopped()).cause.why == why
+        assert f"Lost node 'b': {why}" in caplog.text
+        b.client.heal()

@@ -28,7 +28,7 @@ from actors import (
     handles,
     one_for_one,
 )
-from actors.node import NotExported, NotGranted, NotPortable, RemoteFailure
+from actors.node import NodeKeeper, NotExported, NotGranted, NotPortable, RemoteFailure
 from actors.node._remoting._remote_cell import WINDOW
 from tests.actors._systems import Doer, DoNow, outcome_of
 from tests.actors.node._pair import (
@@ -349,3 +349,25 @@ async def test_unexported_sender_rejects_messages(autojump_clock: trio.abc.Clock
 
 def test_remote_failure_names_exception_class() -> None:
     assert str(RemoteFailure(Crash.__qualname__, "so", "")) == "Crash: so"
+
+
+async def test_find_on_the_own_node_returns_the_local_ref(autojump_clock):
+    async with open_pair() as pair:
+        ref = await pair.here.spawn(Recorder, [])
+        pair.a.export(ref, "recorder")
+        assert await pair.a.find("recorder", Recorder, at="a") is ref
+        with pytest.raises(NotExported):
+            await pair.a.find("other", Recorder, at="a")
+        with pytest.raises(WrongSpecimen):
+            await pair.a.find("recorder", NodeKeeper, at="a")
+
+
+async def test_a_remote_crash_shows_the_line_of_the_application_and_no_other(autojump_clock):
+    async with open_pair(unread_failures=True) as pair:
+        supervision = await pair.there.supervise(one_for_one(), Child(Recorder, [], name="recorder"))
+        pair.b.export(supervision.child("recorder", Recorder), "recorder")
+        with pytest.raises(ActorCrashed) as crashed:
+            await (await pair.find("recorder", Recorder)).ask(Fail())
+        assert "(RemoteFailure: Crash: as it was told)." in str(crashed.value)
+        assert str(crashed.value).count(".py:") == 1
+        assert str(crashed.value).endswith(" in fail.")
