@@ -57,7 +57,7 @@ class Call(Struct, eq=False):
     blame: int = 0
     """Grows with each owner that died or was blocked past the TTL while it was in flight. See `_isolation`."""
     stake: int = 0
-    """What the loss of the latest attempt's owner would add to a nonzero `blame`. It is 0 until the handler starts."""
+    """The increment of a nonzero `blame` if the current owner is lost. It is 0 until the handler starts."""
     announce_stake: Callable[[int], Awaitable[None]] | None = None
     """Sets `stake` in the process that forwarded the call."""
     unanswered_by: Owner | None = None

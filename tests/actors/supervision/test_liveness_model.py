@@ -99,7 +99,7 @@ class Node:
 
 @attrs.define(eq=False)
 class Life:
-    """What happened to one ref."""
+    """The recorded history of one ref."""
 
     node: Node
     ref: object
@@ -209,7 +209,7 @@ class World:
                 later.path
                 for later in nodes[nodes.index(node) + 1 :]
                 if isinstance(later.instance, Worker)
-                # No restart waits for a child that has ended for good and is in its last hook.
+                # No restart waits for a child that has stopped permanently and is in its last hook.
                 and all(life.node.spec.restart == "permanent" for life in later.life.lineage())
             ]
             self.expect(not running, "liveness", node, f"starts after {running}")

@@ -49,7 +49,7 @@ LEASE_TTL = 20
 
 
 class Steps:
-    """What the processes of the release do. Each prints one line of JSON for every job that it enqueues."""
+    """The steps that the released code runs. Each prints one line of JSON for every job that it enqueues."""
 
     def __init__(self, url):
         self.url = url

@@ -1,4 +1,4 @@
-"""What a remote actor sent arrives before the news of its end."""
+"""A remote actor's messages arrive before its termination notice."""
 
 from __future__ import annotations
 
