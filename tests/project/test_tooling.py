@@ -147,7 +147,7 @@ def test_ci_script_is_executable_and_parses(name: str) -> None:
 def with_test(place: Path, mark: str, body: str = "pass", complete: str = "") -> Path:
     """Create a minimal project with one marked test. `complete` lists the suites that need full coverage."""
     copy(place, "pyproject.toml", "tests/__init__.py", "tests/conftest.py", "tools/__init__.py", "tools/conformance.py")
-    copy(place, "tools/conformance.toml", "tests/_scale.py")
+    copy(place, "tools/conformance.toml", "tests/_scale.py", "tests/_clocks.py")
     script = place / "tools" / "conformance.py"
     text = script.read_text()
     declared = re.search(r"^COMPLETE: .* = (.*)$", text, re.MULTILINE)
