@@ -16,7 +16,7 @@ from transport.wire._values import plain_value
 
 from ._definition import CRON_PREFIX
 from ._queues import ID_HEADER
-from ._ticks import read_record
+from ._ticks import read_record, zone_name
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -152,7 +152,7 @@ class JobMonitor:
         upcoming = job.cron.after(stores.clock.now())
         next_run = None if upcoming == inf else upcoming
         return ScheduleStatus(
-            expression=job.cron.expression, zone=str(job.cron.zone), last_run=last_run, next_run=next_run
+            expression=job.cron.expression, zone=zone_name(job.cron.zone), last_run=last_run, next_run=next_run
         )
 
 

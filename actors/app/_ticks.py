@@ -9,6 +9,7 @@ going to reach, and a clock that was once wrong by a year would stop the schedul
 
 from __future__ import annotations
 
+import re
 from math import inf
 from typing import TYPE_CHECKING, Final, TypeAlias
 
@@ -68,6 +69,16 @@ class _Numbered(Struct):
     format: int
 
 
+def zone_name(zone: object) -> str:
+    """Return the text of a zone without the memory address of a default `repr`, which differs between processes."""
+    return re.sub(r" at 0x[0-9a-fA-F]+", "", str(zone))
+
+
+def _identity(schedule: str) -> str:
+    """Reduce a record's `schedule` to what all machines and releases agree on. dateutil names a zone by its file."""
+    return re.sub(r"'[^']*/zoneinfo/", "'", zone_name(schedule))
+
+
 def plan(
     cron: Cron, record: TickRecord | None, since: float, now: float, *, catch_up: bool, is_first: bool, is_last: bool
 ) -> tuple[list[float], TickRecord]:
@@ -76,10 +87,10 @@ def plan(
     The process has dealt with its own time up to `since`, or started then if this `is_first` call. It stops after the
     one that `is_last`.
     """
-    schedule, spans = f"{cron.expression} {cron.zone}", () if record is None else record.spans
+    schedule, spans = f"{cron.expression} {zone_name(cron.zone)}", () if record is None else record.spans
     since = min(since, now)
     missed_since = since
-    if is_first and record is not None and record.schedule == schedule:
+    if is_first and record is not None and _identity(record.schedule) == _identity(schedule):
         missed_since = min(since, max((end for start, end in spans if start <= since), default=since))
     if next(_open_ticks(cron, spans, since, now - MAX_LATENESS), None) is not None:
         since = now

@@ -2,6 +2,9 @@
 
 `cronsim` parses expressions and is given only naive or UTC times. This module handles clock changes itself, so that
 they are treated consistently.
+
+A zone is only ever asked to convert from UTC, which every `tzinfo` does correctly. Attaching it to a local time is not
+portable: pytz then uses the local mean time of the 19th century, and libraries disagree about gaps and `fold`.
 """
 
 from __future__ import annotations
@@ -35,6 +38,7 @@ SET_BACK_REPEATING = 60.0
 
 SECOND = timedelta(seconds=1)
 HOUR = timedelta(hours=1)
+DAY = timedelta(days=1)
 MAX_OFFSET_CHANGE = timedelta(hours=26)
 """The largest UTC offset change: a move across the date line plus DST."""
 
@@ -55,7 +59,7 @@ _SHORTHANDS = {
 class Cron:
     """A trigger that fires when the time in `zone` matches a cron expression: five fields, or six with seconds first.
 
-    The crontab shorthands, such as `@daily`, work too. Zone names are case-insensitive.
+    The crontab shorthands, such as `@daily`, work too. `zone` is an IANA name, in any letter case, or any `tzinfo`.
 
     Across daylight saving time changes, a job with a fixed minute and hour runs once: a skipped time runs right after
     the gap, and a repeated time runs on its first occurrence. A job whose minute or hour starts with `*` follows
@@ -164,7 +168,7 @@ class Cron:
         since = _at(math.floor(wall))
         if not self._fixed:
             return self._after_in_real_time(since)
-        for local in _matches(self.expression, since.astimezone(self._tz).replace(tzinfo=None)):
+        for local in _matches(self.expression, _local(since, self._tz)):
             found = _posix(_instant(local, self._tz))
             if found > wall:
                 return found
@@ -187,6 +191,11 @@ class Cron:
 
 def _zone(zone: object) -> tzinfo:
     if isinstance(zone, tzinfo):
+        try:
+            _local(datetime(2000, 1, 1, tzinfo=UTC), zone)
+        except (NotImplementedError, TypeError, ValueError) as exc:
+            mistake = f"the time zone cannot convert from UTC ({exc}). Use an IANA name such as Europe/Berlin"
+            raise InvalidSchedule("Cron", mistake) from exc
         return zone
     name = str(zone).strip()
     if name.upper() == "UTC":
@@ -257,17 +266,25 @@ def _posix(instant: datetime) -> float:
     return (instant - _EPOCH).total_seconds()
 
 
+def _local(instant: datetime, tz: tzinfo) -> datetime:
+    return instant.astimezone(tz).replace(tzinfo=None)
+
+
 def _utc_offset(instant: datetime, tz: tzinfo) -> timedelta:
-    return instant.astimezone(tz).utcoffset() or timedelta()
+    # Not `utcoffset()`: in a repeated hour, that is wrong for a zone that does not set `fold`.
+    return _local(instant, tz).replace(tzinfo=UTC) - instant
 
 
 def _instant(local: datetime, tz: tzinfo) -> datetime:
     """Convert a local time to UTC: the first occurrence if ambiguous, or the end of the gap if nonexistent."""
-    instant = local.replace(tzinfo=tz, fold=0).astimezone(UTC)
-    if instant.astimezone(tz).replace(tzinfo=None) == local:
-        return instant
-    before = local.replace(tzinfo=tz, fold=1).astimezone(UTC)
-    return _find_transition(before, instant, _utc_offset(before, tz), tz)
+    as_utc = local.replace(tzinfo=UTC)
+    # An offset is less than a day, so these are the offsets before and after any change that concerns `local`.
+    offsets = {_utc_offset(as_utc + days * DAY, tz) for days in (-1, 0, 1)}
+    candidates = sorted(as_utc - each for each in offsets)
+    for instant in candidates:
+        if _local(instant, tz) == local:
+            return instant
+    return _find_transition(candidates[0], candidates[-1], _utc_offset(candidates[0], tz), tz)
 
 
 def _find_other_offset(since: datetime, until: datetime, utc_offset: timedelta, tz: tzinfo) -> datetime | None:

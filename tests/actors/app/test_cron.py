@@ -6,12 +6,17 @@ import random
 from datetime import UTC, datetime
 from itertools import pairwise
 
+import dateutil.tz
 import pytest
+import pytz
 import trio
 
 from actors.app import App, current_job
+from actors.app._ticks import TickRecord, plan
 from leases import LeasesError
+from lifecycle import Cron
 from tests._scale import sample, scaled
+from tests.lifecycle.schedules.test_cron_zones import Berlin
 
 from ._support import SIMULATED, failed_jobs, serve, start
 
@@ -151,6 +156,37 @@ async def test_a_tick_is_caught_up_even_if_none_has_run_before(simulation):
     await host.restart()
     await trio.sleep(5)
     assert schedule.ticks == [2 * 86_400 + 2 * 3600]
+
+
+async def test_a_tick_is_caught_up_by_a_process_with_another_instance_of_the_zone(simulation):
+    before, after = (Schedule("0 3 * * *", zone=Berlin()) for _ in range(2))
+    host = await start(simulation, "east", before.app)
+    await trio.sleep(5)
+    await host.stop()
+    await trio.sleep(3 * 3600)
+    await start(simulation, "west", after.app)
+    await trio.sleep(5)
+    assert after.ticks == [2 * 3600]
+
+
+@pytest.mark.parametrize(
+    ("zone", "stored", "is_same"),
+    [
+        ("Europe/Berlin", "Europe/Berlin", True),
+        (pytz.timezone("Europe/Berlin"), "Europe/Berlin", True),
+        (pytz.FixedOffset(60), "pytz.FixedOffset(60)", True),
+        (dateutil.tz.gettz("Europe/Berlin"), "tzfile('/srv/releases/41/tzdata/zoneinfo/Europe/Berlin')", True),
+        (dateutil.tz.gettz("Europe/Berlin"), "tzfile('/usr/share/zoneinfo/Europe/London')", False),
+        (Berlin(), f"<{Berlin.__module__}.Berlin object at 0x7f3a5c1e2d50>", True),
+    ],
+    ids=["name", "pytz", "offset", "file", "other-file", "class"],
+)
+def test_the_zone_in_a_released_record_is_recognized(zone, stored, is_same):
+    midnight = MIDNIGHT.timestamp()
+    record, now = TickRecord(schedule=f"0 3 * * * {stored}", spans=((midnight, midnight + 5),)), midnight + 3 * 3600
+    ticks, written = plan(Cron("0 3 * * *", zone), record, now, now, catch_up=True, is_first=True, is_last=False)
+    assert ticks == ([midnight + 2 * 3600] if is_same else [])
+    assert written.schedule == f"0 3 * * * {zone}".replace(f" at {id(zone):#x}", "")
 
 
 async def test_a_first_deploy_and_a_new_expression_run_no_past_tick(simulation):
