@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 from lifecycle._util._environment import simulated_environment
 from lifecycle._util._event_loop import require_trio
 from lifecycle._util._parse import is_postgres_url, normalize_url
+from lifecycle._util._redact import redact
 
 from ._errors import StoreUrlInvalid
-from ._net._url import redact
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
@@ -75,9 +75,8 @@ def _from_url(url: str, limits: StoreLimits | None) -> AbstractAsyncContextManag
         from .etcd import EtcdStore
 
         return EtcdStore(url) if limits is None else EtcdStore(url, limits=limits)
-    shown = url if "@" not in url else f"{scheme}:..."
     raise StoreUrlInvalid(
-        shown, f"expected {EMBEDDED!r}, 'sqlite:PATH', 'postgresql://HOST/DATABASE' or 'etcd://HOST:PORT'"
+        redact(url), f"expected {EMBEDDED!r}, 'sqlite:PATH', 'postgresql://HOST/DATABASE' or 'etcd://HOST:PORT'"
     )
 
 

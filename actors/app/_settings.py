@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 import attrs
 
 from actors._errors import InvalidSetting
+from lifecycle._util._redact import redact
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -30,7 +31,7 @@ def environment_variable(name: str) -> str | None:
 class AppSettings:
     """The settings of an app; see `App`."""
 
-    store: str | None
+    store: str | None = attrs.field(repr=False)
     jobs: Selection
     address: str | None
     token: str | bytes | None = attrs.field(repr=False)
@@ -53,7 +54,7 @@ class AppSettings:
         """Return the store's URL. Raises `InvalidSetting`."""
         if not isinstance(self.store, str):
             advice = f"Pass a URL such as store='sqlite:{app}.db', or set TENURE_STORE."
-            raise InvalidSetting(f"App {app!r} has no store URL (got {self.store!r}). {advice}")
+            raise InvalidSetting(f"App {app!r} has no store URL (got {redact(repr(self.store))}). {advice}")
         return self.store
 
     def served(self, registry: Registry) -> frozenset[str] | None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 import sys
 from collections.abc import Iterable
 
@@ -16,9 +15,6 @@ MAX_LABEL_WIDTH = 26
 """A label wider than this gets a line of its own."""
 
 STORE_HELP = "Coordination store: sqlite:PATH, postgresql://USER@HOST/DATABASE or etcd://HOST:PORT,HOST:PORT/PREFIX."
-
-PASSWORD = re.compile(r"(\w+:/*)[^\s/]\S*@")
-"""Matches the credentials in a URL."""
 
 
 class UsageError(Exception):
@@ -58,14 +54,9 @@ def join_sections(*parts: str) -> str:
     return "\n\n".join(part for part in parts if part)
 
 
-def redact(text: str) -> str:
-    """Remove the credentials from a text that repeats an argument, which may be a misplaced URL."""
-    return re.sub(r"(?i)(password=)\S+", r"\1...", PASSWORD.sub(r"\1...@", text))
-
-
 def usage_error(command: str, problem: str) -> int:
-    """Print a usage error with URL credentials redacted, and return exit status 2."""
-    problem = redact(problem).rstrip(".")
+    """Print a usage error and return exit status 2."""
+    problem = problem.rstrip(".")
     return fail(command, f"{problem}; see `{f'tenure {command}'.rstrip()} --help`", 2)
 
 

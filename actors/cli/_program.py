@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from importlib import import_module
 
+from actors._command_errors import command_line
+
 from ._help import fail, join_sections, prose, section, usage, usage_error
 from ._registry import COMMANDS, DESCRIPTION, EPILOG
 
@@ -16,6 +18,7 @@ NO_EXTRA = "needs the extra `cli`, which is not installed: pip install cyclopts 
 
 def run(arguments: Sequence[str]) -> int:
     """Run the command named by the first argument and return its exit status."""
+    command_line[:] = arguments
     name, *rest = arguments or ("",)
     if name in ("-h", "--help"):
         print(main_help())

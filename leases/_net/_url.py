@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 from typing import TYPE_CHECKING
 from urllib.parse import parse_qsl, unquote
 
 from lifecycle._util._address import split_host_port
 from lifecycle._util._parse import normalize_url, parse_duration
+from lifecycle._util._redact import has_password_option, redact
 
 from .._errors import StoreUrlInvalid
 from ._credentials import Credentials
@@ -19,16 +21,7 @@ if TYPE_CHECKING:
 _COMMON_OPTIONS = ("ca", "cert", "key", "password-file", "password-env", "timeout")
 _HOST = re.compile(r"(?:\[[0-9a-fA-F:.]+\]|(?P<name>[^\[\]:@/?#\s,]+))(?::(?P<port>[0-9]{1,5}))?")
 _MAX_TIMEOUT = 3600.0
-
-
-def redact(url: str) -> str:
-    """Remove the options and everything before the last '@', since either may contain a password."""
-    scheme, separator, rest = url.partition("://")
-    if not separator:
-        scheme, rest = "", url
-    if "@" in rest.partition("?")[2]:
-        rest = "..."  # Ambiguous: the password could be on either side of the '@'.
-    return f"{scheme[:16]}{separator}{rest.rpartition('@')[2].partition('?')[0]}"
+_INLINE_PASSWORD = "inline passwords are not supported; use password-file= or password-env="
 
 
 class StoreUrl:
@@ -43,7 +36,7 @@ class StoreUrl:
         self.raw_path = url.partition("://")[2].partition("?")[0].partition("/")[2]
         """The path as written. `path` omits surrounding whitespace and trailing slashes."""
         url = normalize_url(url)
-        self._redacted = redact(url)
+        self._redacted = redact(url, brief=True)
         self.scheme, separator, rest = url.partition("://")
         if not separator or self.scheme not in schemes:
             raise self.invalid("it must begin with " + " or ".join(f"'{scheme}://'" for scheme in schemes))
@@ -54,8 +47,8 @@ class StoreUrl:
             raise self.invalid("an '@' in an option must be written as %40, and inline passwords are not supported")
         authority, _, path = location.partition("/")
         user, _, self._hosts = authority.rpartition("@")
-        if ":" in user:
-            raise self.invalid("inline passwords are not supported; use password-file= or password-env=")
+        if ":" in user or has_password_option(unquote(location)):
+            raise self.invalid(_INLINE_PASSWORD)
         self.path = path.strip().rstrip("/").rstrip()
         self.user = unquote(user)
         self.options = self._parse_options(query, {*_COMMON_OPTIONS, *options})
@@ -108,10 +101,11 @@ class StoreUrl:
         return timeout
 
     def _parse_options(self, query: str, known: Collection[str]) -> dict[str, str]:
-        try:
+        pairs = None
+        with suppress(ValueError):  # Its message quotes the input, so it must not become the context of another error.
             pairs = parse_qsl(query, keep_blank_values=True, strict_parsing=bool(query), errors="strict")
-        except ValueError:
-            raise self.invalid("options must have the form 'name=value&name=value'") from None
+        if pairs is None or any(has_password_option(part) for pair in pairs for part in pair):
+            raise self.invalid("options must have the form 'name=value&name=value'")
         options: dict[str, str] = {}
         for given, value in pairs:
             name = given.lower().replace("_", "-")

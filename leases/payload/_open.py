@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING
 import attrs
 
 from leases._errors import StoreUrlInvalid
-from leases._net._url import redact
 from leases._open import EMBEDDED, open_simulated, open_store
 from leases._store._builtin_payloads import HasPayloads
 from leases._store._values import StoreLimits
@@ -18,6 +17,7 @@ from leases.payload._store import PayloadStore
 from lifecycle._util._durations import to_optional_whole_seconds
 from lifecycle._util._environment import simulated_environment
 from lifecycle._util._parse import is_postgres_url, normalize_url
+from lifecycle._util._redact import redact
 
 from ._coordinated import CoordinatedPayloads
 from ._memory import MEMORY_PAYLOAD_LIMITS, MemoryPayloads

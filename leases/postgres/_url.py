@@ -12,10 +12,11 @@ import psycopg
 from psycopg.conninfo import conninfo_to_dict
 
 from lifecycle._util._parse import normalize_url
+from lifecycle._util._redact import has_password_option, redact
 
 from .._errors import LoginRefused, StoreUrlInvalid
 from .._net._credentials import Credentials
-from .._net._url import StoreUrl, redact
+from .._net._url import StoreUrl
 
 _ALIASES: Final = {"ca": "sslrootcert", "cert": "sslcert", "key": "sslkey"}
 _OWN_OPTIONS: Final = ("timeout", "listen", "password_file", "password_env")
@@ -31,6 +32,7 @@ _TRANSLATED: Final = ("ssl", "requiressl", "unix_sock")
 _SSL_MODES: Final = {"true": "require", "1": "require", "false": "disable", "0": "disable"}
 _ENVIRONMENT: Final = {"host": "PGHOST", "hostaddr": "PGHOSTADDR", "port": "PGPORT", "user": "PGUSER"}
 _DEFAULTS: Final = {"fallback_application_name": "tenure", "keepalives_idle": "30", "keepalives_interval": "5"}
+_FREE_TEXT: Final = ("password", "sslpassword", "oauth_client_secret")
 _ESCAPE_HINT: Final = "percent-encode '@', '/', '?', '&', '%' and spaces in the user name, password and options"
 
 
@@ -51,8 +53,7 @@ class PostgresUrl:
     def parse(cls, url: str) -> PostgresUrl:
         """Raises `StoreUrlInvalid`, whose message never includes the password."""
         scheme, _, rest = normalize_url(url).partition("://")
-        url = f"postgresql://{rest}"
-        uid = redact(url)
+        shown, url = redact(url, brief=True), f"postgresql://{rest}"
         try:
             parameters = _parse_parameters(url, has_driver="+" in scheme)
             timeout = StoreUrl(f"x://?timeout={parameters.pop('timeout', 5)}", schemes=("x",), options=()).timeout()
@@ -63,12 +64,11 @@ class PostgresUrl:
             if sum(map(bool, (file, variable, parameters.get("password")))) > 1:
                 raise ValueError("give only one of a password, password-file= and password-env=")
             credentials = Credentials("", file or None, variable or None) if file or variable else None
-            uid = redact(url.partition("?")[0])
+            uid = f"postgresql://{rest.partition('?')[0].rpartition('@')[2]}"
             return cls(uid, timeout, _split_servers(parameters), _DEFAULTS | parameters, credentials, listen)
         except ValueError as error:
             problem = error.problem if isinstance(error, StoreUrlInvalid) else str(error)
-        # In `postgresql://user:password/database`, the password is where a port would be.
-        raise StoreUrlInvalid(uid if "@" in url else "postgresql://...", problem)
+        raise StoreUrlInvalid(shown, problem)
 
     @property
     def login(self) -> object:
@@ -105,7 +105,10 @@ def _parse_parameters(url: str, *, has_driver: bool) -> dict[str, str]:
     except (psycopg.Error, UnicodeError):
         raise ValueError(f"expected postgresql://USER:PASSWORD@HOST:PORT/DATABASE; {_ESCAPE_HINT}") from None
     parameters = {name: str(value) for name, value in parsed.items()}
-    _apply_options(parameters, _parse_options(query, has_driver=has_driver))
+    _apply_options(parameters, _parse_options(url, has_driver=has_driver))
+    # The errors of libpq and the server quote values.
+    if any(has_password_option(value) for name, value in parameters.items() if name not in _FREE_TEXT):
+        raise ValueError("a password is part of another value; put '?' before the first option and '&' between options")
     # `connect` finds the primary itself, because libpq trusts a status that PgBouncer still reports after a promotion.
     parameters |= {"client_encoding": "UTF8", "target_session_attrs": "any"}
     if "service" in parameters or "PGSERVICE" in os.environ:
@@ -114,17 +117,18 @@ def _parse_parameters(url: str, *, has_driver: bool) -> dict[str, str]:
     return {name: os.environ[key] for name, key in _ENVIRONMENT.items() if os.environ.get(key)} | parameters
 
 
-def _parse_options(query: str, *, has_driver: bool) -> list[tuple[str, str]]:
+def _parse_options(url: str, *, has_driver: bool) -> list[tuple[str, str]]:
     libpq = {option.keyword.decode() for option in psycopg.pq.Conninfo.parse(b"")} - {"replication"}
     known = {*libpq, *_OWN_OPTIONS, *_ALIASES, *_TRANSLATED, *_DRIVER_OPTIONS}
     options: list[tuple[str, str]] = []
-    for option in filter(None, query.split("&")):
+    for option in filter(None, url.partition("?")[2].split("&")):
         given, equals, value = option.partition("=")
         name = unquote(given).lower().replace("-", "_")
         if name in ("schema", "search_path", "currentschema"):
             raise ValueError(f"unknown option {name!r}; select a schema with options=-csearch_path=NAME")
         if name not in known or not equals:
-            shown = f"; {_ESCAPE_HINT}" if "password=" in query.lower() or "@" in query else f" {given!r}"
+            may_be_secret = has_password_option(unquote(url)) or redact(url, brief=True).endswith("...")
+            shown = f"; {_ESCAPE_HINT}" if may_be_secret or not name.isidentifier() else f" {given!r}"
             raise ValueError(f"unknown or incomplete option{shown}")
         # A plus sign is a space to SQLAlchemy, and itself to libpq. Around a switch, only a space makes sense.
         if has_driver and name in libpq:

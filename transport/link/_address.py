@@ -16,6 +16,7 @@ from lifecycle._util._address import split_host_port
 from lifecycle._util._fork import close_in_child
 from lifecycle._util._logs import get_logger
 from lifecycle._util._parse import normalize_url
+from lifecycle._util._redact import redact
 from lifecycle._util._thread_limit import on_thread_limit
 
 from ._errors import ConnectFailed, InsecureRefused, LinkSettingsInvalid
@@ -68,7 +69,7 @@ def address_of(text: str) -> Address:
     parts = split_host_port(text.removeprefix("tcp://"))
     port = text.rstrip("/").rpartition(":")[2]
     if parts is None or not (parts[0] and port.isascii() and port.isdigit()):
-        raise LinkSettingsInvalid((f"address must be tcp://host:port or unix:/path (got {text!r})",))
+        raise LinkSettingsInvalid((f"address must be tcp://host:port or unix:/path (got {redact(text)!r})",))
     return TcpAddress(*parts)
 
 

@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from math import inf
 from typing import TYPE_CHECKING, Any
 
-from actors.cli._help import STORE_HELP, fail, redact
+from actors.cli._help import STORE_HELP, fail
 from actors.cli._parser import Parser, duration, integer, size, whole_seconds
 from lifecycle._util._parse import normalize_url
 
@@ -174,7 +174,7 @@ def _execute(
             changes = {"retention": retention} if settings is None else dict(settings)
             return trio.run(_change, url, found[0].id, payload, cluster, actions[0], changes, letter_id)
     except ChannelNotFound as error:
-        return fail("channels", redact(str(error)), 2)
+        return fail("channels", str(error), 2)
     except (NoMessage, SettingRefused, LeaseContractViolation) as error:
         return fail("channels", str(error), 2)
     except (ChannelError, LeasesError) as error:

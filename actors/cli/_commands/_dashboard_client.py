@@ -14,8 +14,8 @@ from urllib.parse import urlencode, urlsplit
 import msgspec
 import trio
 
-from actors.cli._help import PASSWORD
 from lifecycle._util._parse import normalize_url, without_bom
+from lifecycle._util._redact import redact
 from lifecycle._util._text import printable
 
 if TYPE_CHECKING:
@@ -106,14 +106,15 @@ class DashboardClient:
         bare = url.removeprefix(":").rstrip("/")
         address = f"127.0.0.1:{bare}" if re.fullmatch(r"[0-9]+([/?#].*)?", bare) else url
         self.url = address if "://" in address else f"http://{address}"
-        redacted = repr(PASSWORD.sub(r"\1...@", self.url))
+        redacted = repr(redact(self.url))
         try:
             parts = urlsplit(self.url)
             port = parts.port
-        except ValueError as error:
-            raise InvalidDashboardRequest(redacted, f"is not a valid URL: {error}") from error
+        except ValueError:  # Its message quotes the input.
+            raise InvalidDashboardRequest(redacted, "is not a valid URL: check the host and port") from None
         if parts.scheme not in ("http", "https") or not parts.hostname or parts.username is not None:
             raise InvalidDashboardRequest(redacted, "is not a valid dashboard URL. Use PORT or http://HOST:PORT")
+        self.url = redact(self.url)
         self._tls = parts.scheme == "https"
         self._host = parts.hostname
         self._port = port or (443 if self._tls else 80)

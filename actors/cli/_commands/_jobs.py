@@ -6,7 +6,7 @@ import logging
 import sys
 from contextlib import redirect_stdout
 
-from actors.cli._help import STORE_HELP, UsageError, fail, redact
+from actors.cli._help import STORE_HELP, UsageError, fail
 from actors.cli._parser import Parser, integer
 from lifecycle._util._parse import normalize_url
 
@@ -66,6 +66,6 @@ def run(arguments: list[str]) -> int:
             return fail("jobs", f"{problem}. A new store is created when the app first starts.", 2)
         return trio.run(JobsCommand(app=app, url=url, **vars(options)).run)
     except (UsageError, InvalidSetting, LeaseContractViolation) as error:
-        return fail("jobs", redact(str(error)), 2)
+        return fail("jobs", str(error), 2)
     except (ChannelError, LeasesError) as error:
         return fail("jobs", str(error), 1)

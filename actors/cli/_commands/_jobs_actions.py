@@ -11,8 +11,9 @@ import attrs
 
 from actors.app._status import FailedJob, JobMonitor, JobStatus
 from actors.cli._format import columns, duration, plain, printable, shortened, timestamp
-from actors.cli._help import UsageError, fail, join_sections, redact
+from actors.cli._help import UsageError, fail, join_sections
 from actors.mq import ConsumerPresent, open_channels
+from lifecycle._util._redact import redact
 
 from ._channels_dead_letters import DEFAULT_LIMIT
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from contextlib import asynccontextmanager, closing
 from typing import TYPE_CHECKING, Final, Literal
 
@@ -10,6 +9,7 @@ from actors._errors import InvalidSetting
 from leases import StoreUrlInvalid
 from lifecycle._util._environment import simulated_environment
 from lifecycle._util._parse import is_postgres_url, normalize_url
+from lifecycle._util._redact import redact
 
 from ._memory import MemoryEntityClient, MemoryEntityStore
 from ._metadata import check_partitions
@@ -69,8 +69,7 @@ def backend_of(url: object) -> Literal["memory", "sqlite", "postgres"]:
         return "sqlite"
     if is_postgres_url(url):
         return "postgres"
-    # Anything after the first word may be a password.
-    raise StoreUrlInvalid(re.sub(r"(?s)([:=@?]).+", r"\1...", url), f"expected {_EXPECTED}")
+    raise StoreUrlInvalid(redact(url), f"expected {_EXPECTED}")
 
 
 def _simulated_client(environment: Environment, url: str) -> MemoryEntityClient:
