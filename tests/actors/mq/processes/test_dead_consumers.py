@@ -150,7 +150,8 @@ async def test_killed_reader_of_dead_letters_is_replaced(url, then):
 @pytest.mark.parametrize("store", ["sqlite", "etcd"])
 async def test_released_processes_share_the_channel(request, release, url, store):
     if store == "etcd":
-        url = request.getfixturevalue("etcd").url("dead-consumers")
+        # The server is shared, and the killed consumers of another release would keep messages for their TTL.
+        url = request.getfixturevalue("etcd").url(f"dead-consumers-{release.name}")
     async with open_kv_client(url) as kv, kv.producer("jobs", retention=math.inf) as producer:
         with member(url, code=release) as old, member(url) as new:
             await eventually(lambda: has_owners(kv, 2), TIMEOUT)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from functools import partial
+from secrets import token_hex
 from typing import TYPE_CHECKING
 
 import attrs
@@ -125,7 +126,7 @@ async def test_embedded_and_etcd_stores_deliver_identically(
 ) -> None:
     async with open_kv_client() as kv:
         here = await traffic(kv, program)
-    async with open_kv_client(etcd.url("alike"), payload=redis.url) as kv:
+    async with open_kv_client(etcd.url(f"alike-{token_hex(4)}"), payload=redis.url) as kv:
         there = await traffic(kv, program)
     assert here == there
     assert here.outcomes["done"] + here.outcomes["dead"] == sum(len(one.puts) for one in program)
