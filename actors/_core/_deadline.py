@@ -1,4 +1,4 @@
-"""Read the effective deadline of a suspended task. The actor model uses private Trio attributes only here.
+"""Read the effective deadline of a suspended task.
 
 Trio's public API reports the deadline of the running task only, and calling it for every ask is slow. So the deadline
 is read from the asker's cancel scopes on demand. Each system checks at startup that this works with the installed Trio.
@@ -46,8 +46,8 @@ def _read_cancel_scopes(task: trio.lowlevel.Task) -> float:
     until = inf
     while True:
         scope, parent = status._scope, status._parent
-        if scope._deadline < until:
-            until = scope._deadline
-        if parent is None or scope._shield:
+        if (deadline := scope.deadline) < until:
+            until = deadline
+        if parent is None or scope.shield:
             return until
         status = parent

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
@@ -127,12 +127,14 @@ async def _end_leaked_tasks(system: System) -> None:
 
 
 def unshield(task: trio.lowlevel.Task) -> None:
+    """Remove the shields of `task` and its descendants, as far as the installed Trio version shows them."""
     todo = [task]
     while todo:
         task = todo.pop()
         status: Any = getattr(task, "_cancel_status", None)
-        while status is not None:
-            status._scope.shield = False
-            status = status._parent
+        with suppress(AttributeError):
+            while status is not None:
+                status._scope.shield = False
+                status = status._parent
         for nursery in task.child_nurseries:
             todo.extend(nursery.child_tasks)

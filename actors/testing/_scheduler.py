@@ -7,11 +7,12 @@ different threads work but are not reproducible.
 
 from __future__ import annotations
 
-import sys
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 import trio
+
+from lifecycle._util._trio_internals import find_internal, require_internals
 
 from ._watchdog import Watchdog
 
@@ -28,13 +29,11 @@ def seeded_scheduler(seed: int) -> Generator[None]:
     Use it in one thread at a time. It does not control threads, sockets, the `random` module or string hashes. Raises
     `RuntimeError` if the installed Trio version is unsupported.
     """
-    run: Any = sys.modules["trio._core._run"]
-    generator: Any = getattr(run, "_r", None)
-    flag: Any = getattr(run, "_ALLOW_DETERMINISTIC_SCHEDULING", None)
-    if generator is None or flag is None:
-        raise RuntimeError(
-            f"Deterministic scheduling does not support Trio {trio.__version__}. Use an earlier Trio version."
-        )
+    require_internals(
+        "Deterministic scheduling", "trio._core._run._r", "trio._core._run._ALLOW_DETERMINISTIC_SCHEDULING"
+    )
+    run = find_internal("trio._core._run")
+    generator, flag = run._r, run._ALLOW_DETERMINISTIC_SCHEDULING
     state = generator.getstate()
     generator.seed(seed)
     run._ALLOW_DETERMINISTIC_SCHEDULING = True

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import ast
 import linecache
-import sys
 import threading
 from collections import ChainMap
 from functools import lru_cache
@@ -15,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 import trio
 
 from lifecycle import leaves
+from lifecycle._util._frames import caller_frame
 from lifecycle._util._tracebacks import is_library, module_of
 
 if TYPE_CHECKING:
@@ -30,11 +30,6 @@ class Enclosing(NamedTuple):
 
     node: ast.AST
     block: str
-
-
-def caller_frame() -> FrameType:
-    """Return the frame that called the calling function."""
-    return sys._getframe(2)  # pyright: ignore[reportPrivateUsage]
 
 
 def enclosing_statements(frame: FrameType, line: int) -> list[Enclosing]:

@@ -27,6 +27,8 @@ import sys
 from functools import cache
 from types import CellType, FunctionType
 
+from ._frames import caller_frame
+
 TYPE_CHECKING = False  # importing typing would delay `tenure tubes`
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -103,7 +105,7 @@ def exported_from(package: str) -> Callable[[type[E]], type[E]]:
 
 def export_errors(package: str, *, private: tuple[type[BaseException], ...] = ()) -> None:
     """Apply `exported_from` to each exception that the calling module has defined, except the `private` ones."""
-    namespace = sys._getframe(1).f_globals  # pyright: ignore[reportPrivateUsage]  # documented despite the underscore
+    namespace = caller_frame().f_globals
     export = exported_from(package)
     for value in namespace.values():
         if not (isinstance(value, type) and issubclass(value, BaseException)):

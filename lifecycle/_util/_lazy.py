@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-import sys
 from functools import cache
 from importlib import import_module
 
 from _tenure.shadowing import explain_shadowing
+
+from ._frames import caller_frame
 
 TYPE_CHECKING = False  # importing typing would delay `tenure tubes`
 if TYPE_CHECKING:
@@ -20,7 +21,7 @@ def export_lazily() -> None:
     The package declares each export once, as `from ._module import Name as Name` under `if TYPE_CHECKING:`. Those
     statements are compiled although they never run, so they can be found even where the source is not installed.
     """
-    frame = sys._getframe(1)  # pyright: ignore[reportPrivateUsage]  # documented despite the underscore
+    frame = caller_frame()
     package, code = frame.f_globals, frame.f_code
     owner: str = package["__name__"]
     already_imported = set(package)

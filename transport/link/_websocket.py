@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final, Protocol, final
 
 import h11
 import trio
-from trio_websocket import WebSocketConnection
+from trio_websocket import WebSocketConnection, __version__ as trio_websocket_version
 from wsproto import ConnectionType
 from wsproto.connection import ConnectionState
 from wsproto.events import (
@@ -50,6 +50,7 @@ REPLACED: Final = (
     "_handle_reject_connection_event", "_handle_reject_data_event", "_handle_message_event",
     "_handle_close_connection_event",
 )  # fmt: skip
+_MISSING: Final = [name for name in (*REPLACED, "_reader_task") if not hasattr(WebSocketConnection, name)]
 
 
 class WebsocketCallbacks(Protocol):
@@ -81,6 +82,11 @@ class Websocket(WebSocketConnection):
     def __init__(
         self, stream: trio.abc.Stream, listener: WebsocketCallbacks, *, dials: bool, mask: bool = True, host: str = ""
     ) -> None:
+        if _MISSING:
+            raise RuntimeError(
+                f"Links between nodes do not support trio-websocket {trio_websocket_version}, which lacks the private"
+                f" name {_MISSING[0]}. Upgrade Tenure, or install a version that it supports (see `pip check`)."
+            )
         self._frames = Frames(
             ConnectionType.CLIENT if dials else ConnectionType.SERVER, mask=mask, largest=MAX_MESSAGE_BYTES
         )

@@ -8,15 +8,13 @@ virtual clock from advancing while any task is runnable.
 from __future__ import annotations
 
 import random
-import sys
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, final
-
-import trio
 
 from actors._core._current import CURRENT
 from actors._core._runner import run as run_actor
 from actors.testing._locations import task_location
+from lifecycle._util._trio_internals import find_internal, require_internals
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Generator, MutableSequence
@@ -27,6 +25,14 @@ if TYPE_CHECKING:
 
 MAIN = "test"
 """The name of the task that runs the test itself."""
+
+_INTERNALS = (
+    "trio._core._run._r",
+    "trio._core._run.Task._counter",
+    "trio._core._run.Task._runner",
+    "trio._core._run.Runner.main_task",
+    "trio._core._run.Runner.runq",
+)
 
 
 @final
@@ -108,13 +114,9 @@ def ready_list(tasks: random.Random) -> Generator[None]:
 
     Raise `RuntimeError` if the installed Trio version is unsupported.
     """
-    run: Any = sys.modules["trio._core._run"]
-    generator = getattr(run, "_r", None)
-    if generator is None:
-        raise RuntimeError(
-            f"Schedule exploration does not support Trio {trio.__version__}. Use an earlier Trio version."
-        )
-    run._r = tasks
+    require_internals("Schedule exploration", *_INTERNALS)
+    run = find_internal("trio._core._run")
+    generator, run._r = run._r, tasks
     try:
         yield
     finally:

@@ -13,8 +13,9 @@ from functools import cache
 from traceback import walk_stack
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from actors.testing._source import KIT, caller_frame
+from actors.testing._source import KIT
 from lifecycle._util._environment import simulated_environment
+from lifecycle._util._frames import caller_frame
 from lifecycle._util._tracebacks import TENURE, is_library, module_of
 
 from ._process import Process

@@ -18,11 +18,11 @@ from contextlib import ExitStack, contextmanager
 from types import BuiltinFunctionType, ModuleType
 from typing import TYPE_CHECKING, Any, Final, NoReturn, final
 
-import trio
-
-from actors.testing._source import KIT, caller_frame
+from actors.testing._source import KIT
 from lifecycle._util._environment import simulated_environment
+from lifecycle._util._frames import caller_frame
 from lifecycle._util._tracebacks import module_of
+from lifecycle._util._trio_internals import find_internal, require_internals
 
 from ._escapes import FILE, SOCKET, THREAD, current_stack, install_audit_hook, is_tooling, report_escape, report_file
 from ._globals import copied_per_process, needs_copies
@@ -140,7 +140,8 @@ _WALL_CLOCK: Final = _by_original(
 
 @contextmanager
 def simulated_machine() -> Generator[None]:
-    """Install the replacements for the block."""
+    """Install the replacements for the block. Raise `RuntimeError` if the installed Trio version is unsupported."""
+    require_internals("Simulation", *_TRIO_WRAPPERS, "trio._threads.Run.queue", "trio._threads.RunSync.queue")
     install_audit_hook()
     with ExitStack() as stack:
         has_wall_clock = stack.enter_context(_simulated_datetime())
@@ -158,6 +159,9 @@ def simulated_machine() -> Generator[None]:
         stack.enter_context(copied_per_process(list(module_level.values())))
         for owner, name, wrap in _WRAPPERS:
             _replace(stack, owner, name, wrap(getattr(owner, name)))
+        for path, wrap in _TRIO_WRAPPERS.items():
+            module_name, _, name = path.rpartition(".")
+            _replace(stack, find_internal(module_name), name, wrap(find_internal(path)))
         yield
 
 
@@ -258,9 +262,11 @@ _WRAPPERS: Final[tuple[tuple[object, str, Callable[[Any], object]], ...]] = (
     (threading.Event, "wait", _wrap_event_wait),
     (threading.Thread, "start", _wrap_real_thread),
     (concurrent.futures.Future, "__init__", _wrap_real_thread),  # An executor may have started its threads earlier.
-    (trio.lowlevel, "start_thread_soon", _wrap_start_thread),
-    (trio.lowlevel, "open_process", _wrap_open_process),
-    (sys.modules["trio._threads"], "start_thread_soon", _wrap_start_thread),
-    (sys.modules["trio._threads"], "_send_message_to_trio", _wrap_from_thread),
-    (sys.modules["trio._subprocess"], "_open_process", _wrap_open_process),
 )
+_TRIO_WRAPPERS: Final[dict[str, Callable[[Any], object]]] = {
+    "trio.lowlevel.start_thread_soon": _wrap_start_thread,
+    "trio.lowlevel.open_process": _wrap_open_process,
+    "trio._threads.start_thread_soon": _wrap_start_thread,
+    "trio._threads._send_message_to_trio": _wrap_from_thread,
+    "trio._subprocess._open_process": _wrap_open_process,
+}

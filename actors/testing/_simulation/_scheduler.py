@@ -41,6 +41,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias, final, get_arg
 import trio
 
 from lifecycle._util._environment import ENVIRONMENT, simulated_environment
+from lifecycle._util._trio_internals import require_internals
 
 if TYPE_CHECKING:
     from collections.abc import Callable, MutableSequence
@@ -57,6 +58,17 @@ COLLECT_EVERY: Final = 100_000
 
 _STEP: Final = struct.Struct("<dq")
 _creation_order: Final = attrgetter("_counter")
+_INTERNALS: Final = (
+    "trio._core._run.Task._counter",
+    "trio._core._run.Task._runner",
+    "trio._core._run.Runner.deadlines",
+    "trio._core._run.Runner.entry_queue",
+    "trio._core._run.Runner.runq",
+    "trio._core._run.Runner.waiting_for_idle",
+    "trio._core._run.Deadlines.expire",
+    "trio._core._run.Deadlines.next_deadline",
+    "trio._core._run.EntryQueue.size",
+)
 
 
 @final
@@ -113,6 +125,7 @@ class Scheduler(random.Random):
     """A replacement for the generator with which Trio shuffles each batch of runnable tasks. See `ready_list`."""
 
     def __init__(self, seed: int) -> None:
+        require_internals("Simulation", *_INTERNALS)
         super().__init__(seed)
         self.clock: VirtualClock = VirtualClock()
         self.on_livelock: Callable[[], object] = lambda: None
