@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from leases._errors import NotAStore
 
-from ._descriptors import has_ofd_locks
+from ._descriptors import create, has_ofd_locks
 from ._fork import fork_guard
 from ._locks import FileLocks
 
@@ -28,6 +28,7 @@ class GuardedConnection:
         self._path = path
         with ExitStack() as self._stack:
             self._stack.enter_context(fork_guard(self, path, uid))
+            create(str(path))
             self._locks = locks = _file_locks(path)
             if locks:
                 self._stack.callback(locks.end_close)

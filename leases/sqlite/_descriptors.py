@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import fcntl
 import os
+import stat
 import struct
 import sys
 import threading
@@ -19,6 +20,9 @@ from lifecycle._util._fork import hold_during_fork
 _FLOCK: Final = struct.Struct("hhqqi0q")  # Linux: type, whence, start, length, pid
 OFD_GETLK: Final[int] = getattr(fcntl, "F_OFD_GETLK", -1)
 OFD_SETLK: Final[int] = getattr(fcntl, "F_OFD_SETLK", -1)
+
+_MODE: Final = 0o640
+"""Of a new store. SQLite gives its other files the same. The group can read, so that `chmod g+w` shares the store."""
 
 _in_use: Final[set[int]] = set()
 _idle: Final[set[int]] = set()
@@ -47,12 +51,20 @@ def is_blocked(descriptor: int, lock: bytes) -> bool:
     return fcntl.fcntl(descriptor, OFD_GETLK, lock)[:2] != _NO_CONFLICT
 
 
+def create(path: str) -> None:
+    """Create a missing file, which SQLite would make readable for all users. Opening it reports any error."""
+    # The mutex keeps other threads from locking the new file before this descriptor is closed.
+    with _mutex, suppress(OSError):
+        is_shared = os.stat(os.path.dirname(path)).st_mode & stat.S_ISGID
+        os.close(os.open(path, os.O_RDONLY | os.O_CREAT | os.O_EXCL, _MODE | (stat.S_IWGRP if is_shared else 0)))
+
+
 def acquire(path: str, flags: int = 0) -> int:
     """Return a writable descriptor for the caller's exclusive use."""
     with _mutex:
         descriptor = next((idle for idle in _idle if _refers_to(idle, path)), None)
         if descriptor is None:
-            descriptor = os.open(path, os.O_RDWR | flags, 0o644)
+            descriptor = os.open(path, os.O_RDWR | flags, _MODE)
             if descriptor <= 2:  # Output to a closed standard stream would overwrite the file.
                 with open(descriptor, "rb"):
                     descriptor = fcntl.fcntl(descriptor, fcntl.F_DUPFD_CLOEXEC, 3)
