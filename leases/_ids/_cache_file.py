@@ -18,6 +18,7 @@ from lifecycle import (
 )
 from lifecycle._util._logs import get_logger
 
+from .._store._uid import former_uid
 from ._block import CachedIds, IdBlock
 from ._counter import CounterLocation
 
@@ -73,6 +74,8 @@ def read_cache(layer: FileLayer, directory: Path, place: CounterLocation) -> Cac
             raise FormatTooNew(f"file {str(path)!r}", found, CACHE_FORMAT)
         content = msgspec.json.decode(data, type=_CacheContent)
     except EnvelopeMissing:
+        if (former := former_uid(place.store)) != place.store:
+            return read_cache(layer, directory, CounterLocation(former, place.key, place.lease))
         return CachedIds()
     except msgspec.MsgspecError as error:
         raise EnvelopeCorrupt(path, "the content is not a valid ID cache") from error

@@ -5,7 +5,7 @@ from __future__ import annotations
 import ctypes
 import re
 import sys
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from functools import cache, partial
 from typing import TYPE_CHECKING, Final
 
@@ -16,12 +16,13 @@ from psycopg.conninfo import make_conninfo
 
 from lifecycle._util._thread_limit import on_thread_limit
 
-from .._errors import NotAStore, StoreUnavailable
+from .._errors import NotAStore, StoreUnavailable, StoreUrlInvalid
 from ._connection import Connection, poll_until_connected
 from ._error_mapping import NOT_POSTGRES, READ_ONLY, StatementFailed, connect_error
+from ._servers import Server, Servers
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Generator
 
     from psycopg.pq.abc import PGconn
 
@@ -31,12 +32,14 @@ _OLDEST_SERVER: Final = 13
 _SESSION: Final = "SELECT current_setting('transaction_read_only'), pg_backend_pid()"
 _VERBOSE_ERRORS: Final = 2
 _PROBE_TIMEOUT: Final = 1.0
+_SILENT_AFTER: Final = 1.0
+"""The seconds after which a cancelled attempt counts as failed. A caller's deadline may precede the timeout."""
 
 
 async def connect(
     url: PostgresUrl, operation: str, threads: trio.CapacityLimiter | None = None, *, is_open: bool = False
 ) -> Connection:
-    """Try each address of each server for up to the URL's timeout, and return the first that accepts writes.
+    """Try each address of each server for up to the timeout, and return the first that accepts writes.
 
     Raises `StoreError`, or `StoreUrlInvalid` unless the store `is_open` already.
     """
@@ -45,37 +48,68 @@ async def connect(
 
 
 async def _connect(url: PostgresUrl, operation: str, threads: trio.CapacityLimiter | None, is_open: bool) -> Connection:
-    parameters = await url.parameters()
+    servers = await _read_servers(url, operation, threads, is_open)
+    timeout = servers.timeout or url.timeout
     problems: list[list[str]] = []
-    for server in url.servers:
-        host = server.get("host") or "the server"
+    for server in servers.in_order(servers.listed):
+        host = server.get("host") or server.get("hostaddr") or "the server"
         try:
-            with trio.fail_after(url.timeout):
+            with _noting_failure(servers, server), trio.fail_after(timeout):
                 addresses = await _resolve(server)
         except (OSError, UnicodeError, trio.TooSlowError) as error:
             problems.append([f'cannot resolve "{host}": {str(error) or "timed out"}'])
             continue
         problems.append([])
-        for address in addresses:
-            problem = f'connection to "{host}" timed out after {url.timeout:g} s'
+        for address in servers.in_order(addresses):
             try:
-                with trio.move_on_after(url.timeout):
-                    return await _log_in(url, parameters | address, threads)
+                with _noting_failure(servers, server, address), trio.fail_after(timeout):
+                    connection = await _log_in(url, servers.parameters | address, threads)
+            except trio.TooSlowError:
+                problem = f'connection to "{host}" timed out after {timeout:g} s'
             except (psycopg.OperationalError, StatementFailed) as error:
                 problem = " ".join(re.sub(r"(?m)^LOCATION: .*", "", str(error)).split()).rstrip(".")
+            else:
+                servers.record(server, address, succeeded=True)
+                return connection
             if not is_open and re.search("timed out after|closed", problem) and await _is_other_program(address):
                 problem = NOT_POSTGRES
             problems[-1].append(problem)
     raise connect_error(url, operation, problems, is_open=is_open)
 
 
-async def _resolve(server: dict[str, str]) -> list[dict[str, str]]:
+async def _read_servers(
+    url: PostgresUrl, operation: str, threads: trio.CapacityLimiter | None, is_open: bool
+) -> Servers:
+    """Read the service file for each connection, as libpq does, so that it can be changed without a restart."""
+    parameters = await url.parameters()
+    with trio.move_on_after(url.timeout):
+        try:
+            return await trio.to_thread.run_sync(Servers.read, parameters, abandon_on_cancel=True, limiter=threads)
+        except ValueError as error:
+            if is_open:
+                raise StoreUnavailable(url.uid, operation, str(error)) from None
+            raise StoreUrlInvalid(url.uid, str(error)) from None
+    raise StoreUnavailable(url.uid, operation, f"reading libpq's settings timed out after {url.timeout:g} s")
+
+
+@contextmanager
+def _noting_failure(servers: Servers, *tried: Server) -> Generator[None]:
+    began = trio.current_time()
+    try:
+        yield
+    except BaseException as error:
+        if isinstance(error, Exception) or trio.current_time() - began >= _SILENT_AFTER:
+            servers.record(*tried, succeeded=False)
+        raise
+
+
+async def _resolve(server: Server) -> tuple[Server, ...]:
     """Add `hostaddr`, because libpq's own lookup blocks. It still verifies the certificate against `host`."""
     host = server.get("host", "")
     if not host or host.startswith(("/", "@")) or server.get("hostaddr"):
-        return [server]
+        return (server,)
     found = await trio.socket.getaddrinfo(host, None, type=trio.socket.SOCK_STREAM)
-    return [server | {"hostaddr": address} for address in dict.fromkeys(str(entry[4][0]) for entry in found)]
+    return tuple(server | {"hostaddr": address} for address in dict.fromkeys(str(entry[4][0]) for entry in found))
 
 
 async def _log_in(url: PostgresUrl, parameters: dict[str, str], threads: trio.CapacityLimiter | None) -> Connection:
@@ -114,7 +148,7 @@ def _find_set_verbosity() -> Callable[[ctypes.c_void_p, int], object] | None:
     return None
 
 
-async def _is_other_program(address: dict[str, str]) -> bool:
+async def _is_other_program(address: Server) -> bool:
     """Return whether a server that ignored the login answers a line of text, as HTTP servers and Redis do."""
     if host := address.get("hostaddr"):
         with suppress(OSError, trio.BrokenResourceError), trio.move_on_after(_PROBE_TIMEOUT):

@@ -91,8 +91,7 @@ class Session:
         if schema != first:  # Two applications would share their channels and locks without knowing it.
             problem = f"the search_path starts with the schema {first}, but continues with {schema}, which has a store"
             raise NotAStore(self.uid, f"{problem}; name only the schema to use, as in options=-csearch_path={first}")
-        if schema != "public":
-            self.uid += f"?options=-csearch_path={schema}"  # A lease manager tells stores apart by it.
+        self.uid = self.url.uid_in(schema)  # A lease manager tells stores apart by it.
         await self.status()
         self.pool.is_open = True
 

@@ -91,7 +91,7 @@ class PostgresStore(StoreBase):
 
     @property
     def uid(self) -> str:
-        """The URL without the user, password and options, but with the schema unless that is `public`."""
+        """The URL without the login, and with only the options that select the server, database and schema."""
         return self._session.uid
 
     @property

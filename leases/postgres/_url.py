@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import re
 from typing import Final
-from urllib.parse import unquote
+from urllib.parse import quote, unquote
 
 import attrs
 import psycopg
@@ -17,6 +17,7 @@ from lifecycle._util._redact import has_password_option, redact
 from .._errors import LoginRefused, StoreUrlInvalid
 from .._net._credentials import Credentials
 from .._net._url import StoreUrl
+from ._servers import Server, split_servers
 
 _ALIASES: Final = {"ca": "sslrootcert", "cert": "sslcert", "key": "sslkey"}
 _OWN_OPTIONS: Final = ("timeout", "listen", "password_file", "password_env")
@@ -30,8 +31,13 @@ _DRIVER_OPTIONS: Final = (
 """Options that tune only SQLAlchemy's drivers, and are ignored."""
 _TRANSLATED: Final = ("ssl", "requiressl", "unix_sock")
 _SSL_MODES: Final = {"true": "require", "1": "require", "false": "disable", "0": "disable"}
-_ENVIRONMENT: Final = {"host": "PGHOST", "hostaddr": "PGHOSTADDR", "port": "PGPORT", "user": "PGUSER"}
-_DEFAULTS: Final = {"fallback_application_name": "tenure", "keepalives_idle": "30", "keepalives_interval": "5"}
+_ENVIRONMENT: Final = {
+    "host": "PGHOST",
+    "hostaddr": "PGHOSTADDR",
+    "port": "PGPORT",
+    "dbname": "PGDATABASE",
+    "user": "PGUSER",
+}
 _FREE_TEXT: Final = ("password", "sslpassword", "oauth_client_secret")
 _ESCAPE_HINT: Final = "percent-encode '@', '/', '?', '&', '%' and spaces in the user name, password and options"
 
@@ -42,8 +48,8 @@ class PostgresUrl:
 
     uid: str
     timeout: float
-    servers: tuple[dict[str, str], ...]
-    """The libpq parameters `host`, `hostaddr` and `port` of each server, where given."""
+    servers: tuple[Server, ...]
+    """Those of the URL and the environment. A service file may add more."""
     _parameters: dict[str, str] = attrs.field(repr=False, alias="parameters")
     _credentials: Credentials | None = attrs.field(alias="credentials")
     listen: bool | None = None
@@ -64,11 +70,15 @@ class PostgresUrl:
             if sum(map(bool, (file, variable, parameters.get("password")))) > 1:
                 raise ValueError("give only one of a password, password-file= and password-env=")
             credentials = Credentials("", file or None, variable or None) if file or variable else None
-            uid = f"postgresql://{rest.partition('?')[0].rpartition('@')[2]}"
-            return cls(uid, timeout, _split_servers(parameters), _DEFAULTS | parameters, credentials, listen)
+            return cls(_uid(url, parameters), timeout, split_servers(parameters), parameters, credentials, listen)
         except ValueError as error:
             problem = error.problem if isinstance(error, StoreUrlInvalid) else str(error)
         raise StoreUrlInvalid(shown, problem)
+
+    def uid_in(self, schema: object) -> str:
+        """Return the identifier of the store whose tables are in `schema`."""
+        option = f"{'&' if '?' in self.uid else '?'}options=-csearch_path={schema}"
+        return self.uid if schema == "public" else self.uid + option
 
     @property
     def login(self) -> object:
@@ -90,7 +100,20 @@ class PostgresUrl:
             raise LoginRefused(self.uid, self.user, f"{self._credentials.source} is empty or unreadable") from None
 
 
-def _parse_parameters(url: str, *, has_driver: bool) -> dict[str, str]:
+def _uid(url: str, parameters: dict[str, str]) -> str:
+    """Return the URL's address, with the options and environment variables that lead to another server or database."""
+    address = f"postgresql://{url.removeprefix('postgresql://').partition('?')[0].rpartition('@')[2]}"
+    shown = _parse_location(address)
+    if "service" not in parameters:
+        parameters = {"dbname": parameters.get("user", "")} | parameters  # libpq's default
+    names = ("service", "host", "hostaddr", "port", "dbname")
+    added = {name: value for name in names if (value := parameters.get(name)) and value != shown.get(name)}
+    query = "&".join(f"{name}={quote(value, safe='/,:')}" for name, value in added.items())
+    return f"{address}?{query}" if query else address
+
+
+def _parse_location(url: str) -> dict[str, str]:
+    """Return the parameters that precede the options."""
     location, _, query = url.partition("?")
     authority, slash, database = location.removeprefix("postgresql://").partition("/")
     if ":" in authority.rpartition("@")[0]:  # SQLAlchemy allows `user@server:password@host`.
@@ -104,16 +127,18 @@ def _parse_parameters(url: str, *, has_driver: bool) -> dict[str, str]:
         parsed = conninfo_to_dict(f"postgresql://{authority}/{database.rstrip('/')}")
     except (psycopg.Error, UnicodeError):
         raise ValueError(f"expected postgresql://USER:PASSWORD@HOST:PORT/DATABASE; {_ESCAPE_HINT}") from None
-    parameters = {name: str(value) for name, value in parsed.items()}
+    return {name: str(value) for name, value in parsed.items()}
+
+
+def _parse_parameters(url: str, *, has_driver: bool) -> dict[str, str]:
+    parameters = _parse_location(url)
     _apply_options(parameters, _parse_options(url, has_driver=has_driver))
     # The errors of libpq and the server quote values.
     if any(has_password_option(value) for name, value in parameters.items() if name not in _FREE_TEXT):
         raise ValueError("a password is part of another value; put '?' before the first option and '&' between options")
-    # `connect` finds the primary itself, because libpq trusts a status that PgBouncer still reports after a promotion.
-    parameters |= {"client_encoding": "UTF8", "target_session_attrs": "any"}
-    if "service" in parameters or "PGSERVICE" in os.environ:
-        # A service file takes precedence over the environment, and only libpq knows the servers that it lists.
-        return parameters | {"target_session_attrs": "read-write"}
+    parameters["client_encoding"] = "UTF8"
+    if service := parameters.get("service", os.environ.get("PGSERVICE")):
+        return parameters | {"service": service}  # A service file takes precedence over the environment.
     return {name: os.environ[key] for name, key in _ENVIRONMENT.items() if os.environ.get(key)} | parameters
 
 
@@ -176,13 +201,3 @@ def _split_port(host: str) -> tuple[str, str]:
     """Split `HOST:PORT` or `[ADDRESS]:PORT`. A bare IPv6 address or a path with other colons has no port."""
     match = re.fullmatch(r"(?:\[(.*)\]|([^:]*))(?::([0-9]*))?", host)
     return (match[1] or match[2] or "", match[3] or "") if match else (host, "")
-
-
-def _split_servers(parameters: dict[str, str]) -> tuple[dict[str, str], ...]:
-    lists = {name: parameters[name].split(",") for name in ("host", "hostaddr", "port") if parameters.get(name)}
-    if any(port and not (port.isdecimal() and 0 < int(port) < 65536) for port in lists.get("port", ())):
-        raise ValueError("the port must be an integer from 1 to 65535")
-    count = max(map(len, lists.values()), default=1)
-    if any(len(values) not in (1, count) for values in lists.values()):
-        raise ValueError("the numbers of hosts and ports differ")
-    return tuple({name: values[index % len(values)] for name, values in lists.items()} for index in range(count))

@@ -109,3 +109,10 @@ def without_bom(data: bytes) -> bytes:
 def is_postgres_url(url: str) -> bool:
     """Return whether a URL is one of PostgreSQL. SQLAlchemy names a driver after a plus sign."""
     return re.match(r"postgres(ql)?(\+\w+)?://", normalize_url(url)) is not None
+
+
+def database_name(url: str) -> str:
+    """Return the path of a server's URL, or the `dbname` option that replaces it."""
+    location, _, query = normalize_url(url).partition("?")
+    options = re.findall("(?i)(?:^|&)dbname=([^&]*)", query)
+    return options[-1] if options else location.partition("//")[2].partition("/")[2].strip("/")

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, Literal
 from actors._errors import InvalidSetting
 from leases import StoreUrlInvalid
 from lifecycle._util._environment import simulated_environment
-from lifecycle._util._parse import is_postgres_url, normalize_url
+from lifecycle._util._parse import database_name, is_postgres_url, normalize_url
 from lifecycle._util._redact import redact
 
 from ._memory import MemoryEntityClient, MemoryEntityStore
@@ -76,7 +76,7 @@ def _simulated_client(environment: Environment, url: str) -> MemoryEntityClient:
     """Connect to the memory store that replaces a file of this host, or the database with this name on any server."""
     location = normalize_url(url).partition("?")[0]
     local = location.startswith("sqlite:")
-    uid = location if local else f"postgresql:///{location.partition('//')[2].partition('/')[2].strip('/')}"
+    uid = location if local else f"postgresql:///{database_name(url)}"
     connection = environment.connect_entity_store(uid, MemoryEntityStore, local=local)
     return MemoryEntityClient(connection.store, uid, connection)
 

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, Literal, TypeVar
 import msgspec
 
 from leases import NewerFormat, RecordDamaged
+from leases._store._uid import former_uid
 from lifecycle._util._released_name import released_as
 from lifecycle._util._struct import Struct, field, replace
 
@@ -82,7 +83,8 @@ class Meta(Struct, frozen=True, kw_only=True, forbid_unknown_fields=False):
 
     def knows_address(self, address: str) -> bool:
         """Whether a member has reached the payload store at this address."""
-        return address in ((self.migration or self).payload_store, *self.payload_aliases)
+        known = (self.migration or self).payload_store, *self.payload_aliases
+        return address in known or former_uid(address) in known
 
 
 class MemberRecord(Struct, frozen=True, kw_only=True):

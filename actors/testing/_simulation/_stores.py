@@ -9,7 +9,7 @@ import outcome
 import trio
 
 from leases import MemoryStore, StoreLimits
-from lifecycle._util._parse import is_postgres_url, normalize_url
+from lifecycle._util._parse import database_name, is_postgres_url, normalize_url
 
 from ._network import ETCD, POSTGRESQL, REDIS, SERVERS, STORE
 
@@ -47,7 +47,7 @@ class Stores:
     def connect(self, host: str, url: str, limits: StoreLimits | None, payloads: bool) -> Connection:
         """Open a connection. A SQLite file belongs to `host`; server URLs with the same path share one store."""
         scheme, _, rest = normalize_url(url).partition("?")[0].partition(":")
-        path = rest.removeprefix("//").partition("/")[2].strip("/")
+        path = database_name(url)
         if scheme == "sqlite":
             server, path, limits = host, rest, limits or StoreLimits()
         elif is_postgres_url(url):

@@ -72,6 +72,8 @@ class PostgresEntityStore:
             await self._change_schema("migrate", MIGRATION)
         if missing := [name for (name,) in decode_rows(await run("open", MISSING_PRIVILEGES, ()))]:
             raise PermissionRefused(self.uid, self._url.user, f"open: it needs {', '.join(missing)}")
+        [(schema,)] = decode_rows(await run("open", "SELECT quote_ident(current_schema())", ()))
+        self.uid = self._url.uid_in(schema)
         self.id, self.partitions = metadata.id, metadata.partitions
         self._pool.is_open = True
 

@@ -1,0 +1,12 @@
+"""Recognize the store identifiers in data that earlier releases wrote."""
+
+from __future__ import annotations
+
+
+def former_uid(uid: str) -> str:
+    """Return the `uid` that a store had before the server and database options of PostgreSQL became part of it."""
+    if not uid.startswith("postgresql://"):
+        return uid
+    location, _, query = uid.partition("?")
+    _, found, schema = query.partition("options=-csearch_path=")
+    return f"{location}?{found}{schema}" if found else location
