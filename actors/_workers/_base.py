@@ -107,12 +107,14 @@ class QueueWorkerBase(ABC, Generic[J]):
             name, run.context.path, elapsed, lambda: attempt.thread if attempt.state == "running" else None
         )
 
-    def _report_failure(
-        self, run: WorkerRun, job: J, error: BaseException, attempt: str, message_type: str = ""
-    ) -> None:
-        """Count and log a failed attempt, and keep it as the last error. `attempt` gives its number and the outcome."""
-        event = f"failed on {self._label(job)} ({attempt})" + (message_type and f" while handling {message_type}")
-        run.context.system.count_crash(run.context.cell_, error, event)
+    def _report_failure(self, run: WorkerRun, job: J, attempt: Attempt, outcome: str) -> None:
+        """Count and log a failed attempt, and keep it as the last error. `outcome` has its number and what follows."""
+        error, variables, message_type = attempt.error, attempt.variables, attempt.message_type
+        assert error is not None
+        assert variables is not None
+        event = f"failed on {self._label(job)} ({outcome})" + (message_type and f" while handling {message_type}")
+        # Log filters and error trackers read the job's variables, such as its tenant.
+        variables.copy().run(run.context.system.count_crash, run.context.cell_, error, event)
         record_crash(run.context.cell_, error)
         clear_locals(error)
 

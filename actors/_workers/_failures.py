@@ -8,14 +8,14 @@ import trio
 
 from actors._errors import DoNotRetry
 from lifecycle import leaves
-from lifecycle._util._exceptions import with_ordinary_errors
+from lifecycle._util._exceptions import is_from_signal, with_ordinary_errors
 
 
 def is_interruption(error: BaseException) -> bool:
     """Return whether an exception stops the current task from outside, as opposed to being a failure of its job."""
     if isinstance(error, trio.Cancelled):  # one that no scope would catch was kept and raised again by the handler
         return trio.current_effective_deadline() == -inf
-    return isinstance(error, (KeyboardInterrupt, GeneratorExit)) and with_ordinary_errors(error) is error
+    return with_ordinary_errors(error) is error if isinstance(error, GeneratorExit) else is_from_signal(error)
 
 
 def is_permanent(error: BaseException) -> bool:

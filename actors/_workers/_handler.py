@@ -6,8 +6,9 @@ import inspect
 import os
 import threading
 import time
+from contextvars import copy_context
 from math import inf
-from typing import TYPE_CHECKING, Any, Final, Generic, Self, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
 import trio
 
@@ -16,13 +17,14 @@ from lifecycle._util._background import running
 from lifecycle._util._callables import name_of, wraps_async
 from lifecycle._util._environment import simulated_environment
 from lifecycle._util._exceptions import leaves, with_ordinary_errors
+from lifecycle._util._fresh_context import InFreshContext
 from lifecycle._util._text import error_text
 from lifecycle._util._thread_limit import NO_THREAD, is_thread_limit
 
 from ._failures import is_interruption
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Coroutine
+    from collections.abc import Callable, Coroutine
 
     from ._process import Attempt
 
@@ -54,18 +56,19 @@ class JobHandler(Generic[J]):
     async def run(self, attempt: Attempt, job: J, warn: Callable[[str, str], None]) -> None:
         """Call the function and record the result in `attempt`. `warn` takes a cause and the rest of a sentence.
 
-        Raises only interruptions. A thread is then abandoned, and updates `attempt` when it ends.
+        The function gets a fresh copy of the caller's context variables. Raises only interruptions. A thread is then
+        abandoned, and updates `attempt` when it ends.
         """
         call = _Call(self._call(attempt, job, warn))
         try:
-            await cast("Awaitable[None]", call)
+            await call
         except BaseException as error:  # noqa: ASYNC103
             if not any(map(is_interruption, leaves(error))):
-                attempt.state, attempt.error = "done", error
+                attempt.state, attempt.error, attempt.variables = "done", error, call.context
                 return  # noqa: ASYNC104
             interruption, failure = BaseExceptionGroup("", [error]).split(is_interruption)
             if failure is not None:
-                attempt.state, attempt.error = "done", failure.exceptions[0]
+                attempt.state, attempt.error, attempt.variables = "done", failure.exceptions[0], call.context
             if interruption is None or failure is None:
                 raise
             raise interruption.exceptions[0] from None  # noqa: ASYNC104
@@ -117,7 +120,7 @@ class JobHandler(Generic[J]):
                 except BaseException as error:  # noqa: ASYNC103 (Ctrl-C and cancellation never reach a thread)
                     if os.getpid() != pid:  # the exception ends a forked child
                         raise
-                    attempt.error = error
+                    attempt.error, attempt.variables = error, copy_context()
                 attempt.state = "idle" if inspect.isawaitable(result) else "done"
 
         async def watch() -> None:
@@ -145,35 +148,25 @@ class JobHandler(Generic[J]):
         if self._is_async is not False and _needs_event_loop(attempt.error):
             # Earlier releases called every handler on the event loop, which a function may use before it returns its
             # coroutine.
-            attempt.error = None
+            attempt.error = attempt.variables = None
             warn("thread", "used Trio from its thread, so it is called again on the event loop. Make it `async def`.")
             return self._function(argument)
         return result
 
 
-class _Call:
-    """Awaits a coroutine and measures its longest step. The `cr_` attributes keep its frames in task stacks."""
+class _Call(InFreshContext[None]):
+    """Awaits an attempt in its own context, and measures its longest step."""
 
-    __slots__ = ("cr_await", "longest_step")
+    __slots__ = ("longest_step",)
 
     def __init__(self, coroutine: Coroutine[Any, Any, None]) -> None:
-        self.cr_await: Coroutine[Any, Any, None] = coroutine
+        super().__init__(coroutine)
         self.longest_step: float = 0.0
-
-    @property
-    def cr_frame(self) -> object:
-        return getattr(self.cr_await, "cr_frame", None)
-
-    def __await__(self) -> Self:
-        return self
-
-    def __iter__(self) -> Self:
-        return self
 
     def send(self, value: object = None) -> object:
         began = trio.current_time()
         try:
-            return self.cr_await.send(value)
+            return super().send(value)
         except GeneratorExit as error:  # raised by the handler; the interpreter calls `close` instead
             raise RuntimeError("the handler raised GeneratorExit") from error
         except BaseExceptionGroup as group:
@@ -185,12 +178,6 @@ class _Call:
             self.longest_step = max(self.longest_step, trio.current_time() - began)
 
     __next__ = send
-
-    def throw(self, error: BaseException, *_: object) -> object:
-        return self.cr_await.throw(error)
-
-    def close(self) -> None:
-        self.cr_await.close()
 
 
 def _needs_event_loop(error: BaseException | None) -> bool:

@@ -11,6 +11,7 @@ from lifecycle._util._environment import PerProcess
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Hashable
+    from contextvars import Context
 
 RUNS_ISOLATED: Final = "Starting %s in isolation, because it was in flight in at least two crashes."
 AWAITS_ISOLATION: Final = (
@@ -30,6 +31,8 @@ class Attempt:
 
     state: Literal["idle", "running", "done"] = "idle"
     error: BaseException | None = None
+    variables: Context | None = None
+    """The handler's context variables when it raised `error`."""
     message_type: str = ""
     """The class of the handler's argument, if the worker has decoded it."""
     began: float = 0.0

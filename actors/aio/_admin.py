@@ -21,7 +21,8 @@ from lifecycle._util._environment import PerProcess
 from lifecycle._util._logs import get_logger
 from transport import HttpRequest, HttpResponse, HttpServer, HttpSettings, SocketClosed
 
-from ._to_asyncio import call_asyncio
+from ._mount import index_location, route_of
+from ._to_asyncio import run_on_asyncio
 from ._to_trio import call
 
 if TYPE_CHECKING:
@@ -136,15 +137,20 @@ class AdminApp:
         if surface is None:
             await respond(scope, send, HttpServer.error_(503))
             return
-        request = request_of(scope)
+        request = request_of(scope, route_of(scope, surface.has_route_))
+        if request.path == "/" and (location := index_location(scope)) is not None:
+            await respond(scope, send, HttpResponse(307, "text/plain; charset=utf-8", b"", (("Location", location),)))
+            return
         if surface.has_token_(request) or (request.path in _DATA_ROUTES and await self._accepts(scope)):
             request = _AuthorizedRequest(*attrs.astuple(request, recurse=False))
         if trio.lowlevel.in_trio_task():
             await _serve(surface, request, scope, receive, send)
-        else:
-            await call(
-                _serve(surface, request, scope, lambda: call_asyncio(receive()), lambda each: call_asyncio(send(each)))
-            )
+            return
+
+        async def send_on_asyncio(message: Message) -> None:
+            await run_on_asyncio(send(message))
+
+        await call(_serve(surface, request, scope, lambda: run_on_asyncio(receive()), send_on_asyncio))
 
     async def _accepts(self, scope: Message) -> bool:
         if self._authorize is None or scope["type"] != "http":
@@ -210,11 +216,8 @@ class MountedPage(LivePage):
             self._surface.close()
 
 
-def request_of(scope: Message) -> HttpRequest:
-    """Build a request without a body. Its path is relative to the mount point."""
-    path, root = scope["path"], scope.get("root_path", "").rstrip("/")
-    if path.startswith(f"{root}/"):
-        path = path.removeprefix(root)
+def request_of(scope: Message, path: str) -> HttpRequest:
+    """Build a request without a body. `path` is relative to the mount point."""
     headers = tuple((name.lower(), value) for name, value in scope["headers"])
     # The dashboard has its own header for the admin token, because a proxy or middleware may need `Authorization`.
     headers = (

@@ -14,6 +14,8 @@ import trio
 
 from lifecycle._util._inherited_run import register_run
 
+from ._exit_guard import unguard
+
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -88,6 +90,7 @@ class GuestRun:
 
     def _on_exit(self, result: outcome.Outcome[None]) -> None:
         _state.run, self._result = None, result
+        unguard(self.loop)
         self._exited.set()
         self._replaceable.set()
 

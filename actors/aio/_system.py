@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
 import logging
 import signal
 import threading
 from contextlib import asynccontextmanager
 from datetime import timedelta
 from inspect import isasyncgenfunction
+from math import inf
 from typing import TYPE_CHECKING, Literal, TypedDict, TypeVar, Unpack
 
 import trio
@@ -83,29 +83,44 @@ def lifespan(
         setup: An `@asynccontextmanager` function that runs on Trio. It receives the system, starts actors, and yields.
             A mapping that it yields becomes `request.state`. An exception before the `yield` fails the server's start.
         stop_server: Whether to send this process SIGTERM if the system fails or stops by itself. ASGI has no other way
-            to stop a server. It applies only in the main thread, so not under Starlette's `TestClient`.
+            to stop a server. It applies only in the main thread, so not under Starlette's `TestClient`. An exception
+            or a cancellation of the block itself sends no signal.
         options: The keyword arguments of `actors.open_system`.
     """
     _check_setup(setup)
 
     @asynccontextmanager
     async def run(_app: object) -> AsyncGenerator[T, None]:
-        serving = False
+        is_interrupted = False  # by the system, and not by the block's own exception or its caller's cancellation
+
+        @asynccontextmanager
+        async def watch() -> AsyncGenerator[T, None]:
+            nonlocal is_interrupted
+            try:
+                async with open_application(setup, options) as state:
+                    try:
+                        yield state
+                    except BaseException:
+                        is_interrupted = _is_cancelled()
+                        raise
+            finally:
+                is_interrupted = is_interrupted and not _is_cancelled()
+
         try:
-            async with enter(open_application(setup, options)) as state:
-                serving = True
+            async with enter(watch()) as state:
                 yield state
-                serving = False
-        except (asyncio.CancelledError, GeneratorExit):  # The server is ending the lifespan.
-            raise
         except BaseException as error:  # Servers catch even a `SystemExit` from a lifespan, and keep running.
-            if serving:
+            if is_interrupted:
                 _on_early_exit(error, stop_server)
             raise
-        if serving:
+        if is_interrupted:
             _on_early_exit(None, stop_server)
 
     return run
+
+
+def _is_cancelled() -> bool:
+    return trio.lowlevel.in_trio_task() and trio.current_effective_deadline() == -inf
 
 
 def _check_setup(setup: object) -> None:

@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import asyncio
 import os
-from contextvars import copy_context
 from typing import TYPE_CHECKING, Final, Generic, TypeVar, final
 
 import outcome
 import trio
 
 from lifecycle._util._environment import simulated_environment
+from lifecycle._util._fresh_context import fresh_context
 from lifecycle._util._inherited_run import exit_child
+from lifecycle._util._logs import get_logger
 from lifecycle._util._thread_limit import on_thread_limit
 
+from ._exit_guard import ExitGuard
 from ._guest import host_loop
 from ._to_trio import check_awaitable, discard
 
@@ -21,6 +23,8 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable
 
 T = TypeVar("T")
+
+_log = get_logger("tenure.actors")
 
 _THREAD_LOOP: Final = trio.lowlevel.RunVar["asyncio.AbstractEventLoop | None"]("tenure_asyncio_loop", default=None)
 
@@ -35,6 +39,9 @@ async def call_asyncio(coroutine: Awaitable[T], /) -> T:
     Cancelling the caller cancels the task and waits for it. If the task completes anyway, its result is returned.
     Raises `RuntimeError` if something else cancels the task, and on a simulated host.
 
+    `sys.exit` in a task or callback that the coroutine starts does not stop the loop. It ends a task as any other
+    exception does. In a callback, it cancels the coroutine, and this call raises the `SystemExit`.
+
     Example::
 
         import asyncio
@@ -47,13 +54,18 @@ async def call_asyncio(coroutine: Awaitable[T], /) -> T:
         assert await aio.call_asyncio(fetch()) == "row"
     """
     check_awaitable(coroutine, "call_asyncio")
+    return await run_on_asyncio(coroutine, guards_exits=True)
+
+
+async def run_on_asyncio(coroutine: Awaitable[T], *, guards_exits: bool = False) -> T:
+    """Await `coroutine` as `call_asyncio` does. The host's own code, such as an ASGI `send`, needs no `ExitGuard`."""
     if not trio.lowlevel.in_trio_task():
         return await coroutine
     try:
         await trio.lowlevel.checkpoint_if_cancelled()
         if (environment := simulated_environment()) is not None:
             environment.refuse("asyncio (aio.call_asyncio)")
-        task = _AsyncioTask(host_loop() or _thread_loop(), coroutine)
+        task = _AsyncioTask(host_loop() or _thread_loop(), coroutine, guards_exits)
     except BaseException:
         discard(coroutine)
         raise
@@ -64,7 +76,7 @@ async def call_asyncio(coroutine: Awaitable[T], /) -> T:
 class _AsyncioTask(Generic[T]):
     """An asyncio task owned by a Trio task. The loop may be in another thread."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, awaitable: Awaitable[T]) -> None:
+    def __init__(self, loop: asyncio.AbstractEventLoop, awaitable: Awaitable[T], guards_exits: bool) -> None:
         self._loop = loop
         self._awaitable = awaitable
         self._token = trio.lowlevel.current_trio_token()
@@ -72,9 +84,13 @@ class _AsyncioTask(Generic[T]):
         self._result: outcome.Outcome[T] | None = None
         """None until the task has finished, and if it was cancelled."""
         self._cancelled: BaseException | None = None
-        loop.call_soon_threadsafe(self._start, context=copy_context())
+        self._exit: BaseException | None = None
+        self._guard = ExitGuard(loop, self._on_exit_in_callback) if guards_exits else None
+        loop.call_soon_threadsafe(self._start, context=fresh_context())
 
     def _start(self) -> None:
+        if self._guard is not None:
+            self._guard.activate()
         self._task = self._loop.create_task(self._main())
         self._task.add_done_callback(self._on_done)
 
@@ -90,7 +106,15 @@ class _AsyncioTask(Generic[T]):
         if os.getpid() != pid:  # a forked child must not run its parent's loop
             exit_child(getattr(self._result, "error", None))
 
+    def _on_exit_in_callback(self, error: BaseException) -> None:
+        self._exit = self._exit or error
+        self._task.cancel()
+
     def _on_done(self, _: object) -> None:
+        if self._guard is not None:
+            self._guard.on_exit = None
+        if self._exit is not None:
+            self._result, self._exit, self._cancelled = outcome.Error(self._exit), None, None
         discard(self._awaitable)
         self._token.run_sync_soon(self._done.set)
 
@@ -124,17 +148,24 @@ def _thread_loop() -> asyncio.AbstractEventLoop:
 
 
 async def _run_in_thread(loop: asyncio.AbstractEventLoop) -> None:
-    stop = asyncio.Event()
+    stopped = loop.create_future()
 
     def run() -> None:
-        with asyncio.Runner(loop_factory=lambda: loop) as runner:
-            runner.run(stop.wait())
+        pid = os.getpid()
+        with asyncio.Runner(loop_factory=lambda: loop):
+            while not stopped.done():
+                try:
+                    loop.run_until_complete(stopped)
+                except (SystemExit, KeyboardInterrupt) as error:  # No `ExitGuard` sees a protocol's callbacks.
+                    if os.getpid() != pid:
+                        exit_child(error)
+                    _log.exception("An asyncio callback tried to exit. The event loop continues.")
 
     async def stop_at_exit() -> None:
         try:
             await trio.sleep_forever()
         finally:
-            loop.call_soon_threadsafe(stop.set)
+            loop.call_soon_threadsafe(stopped.set_result, None)
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(stop_at_exit)

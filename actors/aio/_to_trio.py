@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Coroutine
-from contextvars import copy_context
 from inspect import isawaitable
 from typing import TYPE_CHECKING, Generic, TypeVar, final
 
 import trio
 from trio.lowlevel import in_trio_task, spawn_system_task
+
+from lifecycle._util._fresh_context import fresh_context
 
 from ._guest import Completion, GuestRun
 
@@ -42,7 +43,7 @@ class TrioTask(Generic[T]):
         self._scope = trio.CancelScope()
         self._done = Completion(run.loop)
         self._error: BaseException | None = None
-        spawn_system_task(self._main, awaitable, name="actors.aio", context=copy_context())
+        spawn_system_task(self._main, awaitable, name="actors.aio", context=fresh_context())
 
     async def _main(self, awaitable: Awaitable[T]) -> None:
         try:

@@ -70,7 +70,7 @@ class Bridge:
     def _submit(self, function: Callable[[], Awaitable[T]]) -> Future[T]:
         future, scope, context = Future[T](), trio.CancelScope(), copy_context()
 
-        def fail(error: Exception) -> None:
+        def fail(error: BaseException) -> None:
             with suppress(InvalidStateError):
                 future.set_exception(error)
 
@@ -80,7 +80,7 @@ class Bridge:
                     result = await function()
                     with suppress(InvalidStateError):
                         future.set_result(result)
-            except Exception as error:
+            except (Exception, SystemExit, KeyboardInterrupt) as error:  # In a system task, it would crash the run.
                 fail(error)
             finally:
                 if not future.done():

@@ -230,7 +230,7 @@ class ChannelWorker(QueueWorkerBase[Message]):
             await message.nack(delay, error=error)
             outcome = "final, now a dead letter" if message.is_dead_letter_ else f"retrying in {delay:.1f} s"
         if error is not None:
-            self._report_failure(run, message, error, self._describe_attempt(message, outcome), attempt.message_type)
+            self._report_failure(run, message, attempt, self._describe_attempt(message, outcome))
 
 
 class _Stopper:

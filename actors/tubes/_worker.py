@@ -249,7 +249,7 @@ class TubeWorker(QueueWorkerBase[TubeJob]):
                 process.attempts.pop(key, None)  # first, because another connection may reserve it at once
                 if history.mark:
                     shared.count_failure(job)
-                await self._fail(run, client, job, attempt.error, history.delivery, priority)
+                await self._fail(run, client, job, attempt, history.delivery, priority)
             elif await self._settle(run, job, partial(client.delete, job.id)):
                 process.attempts.pop(key, None)
         finally:
@@ -301,14 +301,15 @@ class TubeWorker(QueueWorkerBase[TubeJob]):
         return attempt
 
     async def _fail(
-        self, run: WorkerRun, client: TubeClient, job: TubeJob, error: BaseException, delivery: int, priority: int
+        self, run: WorkerRun, client: TubeClient, job: TubeJob, attempt: Attempt, delivery: int, priority: int
     ) -> None:
-        if delivery >= self._max_deliveries or is_permanent(error):
-            self._report_failure(run, job, error, f"delivery {delivery}; final, now buried")
+        assert attempt.error is not None
+        if delivery >= self._max_deliveries or is_permanent(attempt.error):
+            self._report_failure(run, job, attempt, f"delivery {delivery}; final, now buried")
             await self._settle(run, job, partial(client.bury, job.id, priority=priority))
         else:
             delay = unmarked(min(ceil(self._backoff.delay(delivery, run.context.system.random)), MAX_DELAY))
-            self._report_failure(run, job, error, f"delivery {delivery}; retrying in {delay} s")
+            self._report_failure(run, job, attempt, f"delivery {delivery}; retrying in {delay} s")
             await self._settle(run, job, partial(client.release, job.id, priority=priority, delay=delay))
 
     async def _settle(self, run: WorkerRun, job: TubeJob, command: Callable[[], Awaitable[object]]) -> bool:

@@ -6,7 +6,7 @@ import os
 import threading
 import time
 from contextlib import suppress
-from contextvars import ContextVar, copy_context
+from contextvars import ContextVar
 from copy import copy
 from datetime import timedelta
 from functools import partial
@@ -23,6 +23,7 @@ from lifecycle._util._durations import to_seconds
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._exceptions import clear_locals
 from lifecycle._util._fork import clear_in_child
+from lifecycle._util._fresh_context import fresh_context
 from lifecycle._util._logs import get_logger
 from lifecycle._util._thread_limit import on_thread_limit
 
@@ -188,7 +189,7 @@ class Call(LaneTicket, Generic[T]):
         """The latest lane call that this closure has made, for deadlock detection."""
         self.late_failure: bool = False
         """Whether the closure raised after its caller had stopped waiting."""
-        self._context = copy_context()
+        self._context = fresh_context()
         self._work: tuple[Callable[..., T], tuple[object, ...]] | None = (fn, args)
 
     # -- worker thread

@@ -9,6 +9,7 @@ import trio
 
 from lifecycle._errors import GroupClosed, GroupPoisoned
 from lifecycle._tasks._task import WatchedTask
+from lifecycle._util._exceptions import with_ordinary_errors
 
 from ._errors import LaneCallCancelled, LaneClosed, LanesGone
 
@@ -49,7 +50,7 @@ class CrossThreadCall(Generic[T]):
         self._after_close = after_close
         self._deliver: Callable[[], object] = _noop
         self._done: tuple[T] | None = None
-        self._error: Exception | None = None
+        self._error: BaseException | None = None
         self._cancelled = False
         self._task: WatchedTask[None] | None = None
 
@@ -141,7 +142,9 @@ class CrossThreadCall(Generic[T]):
             call = start()
             del start  # it references the arguments
             self._done = (await call,)
-        except Exception as exc:
+        except BaseException as exc:  # noqa: ASYNC103 (a cancellation is no Exception)
+            if not isinstance(with_ordinary_errors(exc, exits=True), Exception):
+                raise
             # Deliver the error to the caller instead of poisoning the scope.
             self._error = exc
 

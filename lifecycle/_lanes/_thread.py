@@ -11,6 +11,7 @@ import trio
 from lifecycle._tasks._task import StopMode, TaskHandle
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._error_observers import report_caught
+from lifecycle._util._fresh_context import copy_decimal_context
 from lifecycle._util._logs import get_logger
 from lifecycle._util._thread_limit import is_thread_limit
 
@@ -89,6 +90,7 @@ class DedicatedThread(TaskHandle[T]):
         def run() -> T:
             nonlocal began
             began = True
+            copy_decimal_context()
             return fn(self.stop)
 
         name, limiter = f"dedicated:{self.name} #{id(self)}", cast("trio.CapacityLimiter", _NoLimit())

@@ -14,6 +14,7 @@ import signal
 import struct
 import sys
 import traceback
+from contextvars import copy_context
 from importlib import import_module
 from typing import TYPE_CHECKING, cast
 
@@ -104,7 +105,8 @@ def _run_call(request: bytes) -> bytes:
         for name in qualname.split("."):
             place = getattr(place, name)
         fn = cast("Callable[..., object]", place)
-        return b"R" + pickle.dumps(fn(*pickle.loads(packed)), pickle.HIGHEST_PROTOCOL)
+        args = pickle.loads(packed)  # What a module sets when it is imported belongs to the worker, not to this call.
+        return b"R" + pickle.dumps(copy_context().run(_call, fn, args), pickle.HIGHEST_PROTOCOL)
     except BaseException as exc:  # noqa: ASYNC103 (there is no Trio in this process)
         if _forked:
             raise
@@ -118,6 +120,12 @@ def _run_call(request: bytes) -> bytes:
             else:
                 return b"E" + packed  # noqa: ASYNC104
         return b"F" + pickle.dumps((type(exc).__qualname__, text), pickle.HIGHEST_PROTOCOL)  # noqa: ASYNC104
+
+
+def _call(fn: Callable[..., object], args: tuple[object, ...]) -> object:
+    if (decimal := sys.modules.get("decimal")) is not None:  # Programs change its context in place.
+        decimal.setcontext(decimal.getcontext().copy())
+    return fn(*args)
 
 
 def _traceback_text(exc: BaseException) -> str:

@@ -10,6 +10,7 @@ import trio
 
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._exceptions import clear_locals, interrupted_error, split_cancelled, with_ordinary_errors
+from lifecycle._util._fresh_context import copy_decimal_context
 from lifecycle._util._logs import current_trace_id, get_logger
 
 if TYPE_CHECKING:
@@ -62,6 +63,7 @@ class ScheduledRun:
         """Run the job and record its result. Only non-`Exception` errors, such as `Cancelled`, propagate."""
         self.task = trio.lowlevel.current_task()
         self.started = trio.current_time()
+        copy_decimal_context()  # The run has its own task, and so its own context variables.
         try:
             with trio.CancelScope(deadline=self.started + self._limit) as scope:
                 try:

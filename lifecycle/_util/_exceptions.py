@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import operator
+import signal
 import sys
+import threading
 from traceback import walk_tb
 from types import FrameType, FunctionType, TracebackType
 from typing import TYPE_CHECKING, cast
 
 import trio
 
+from ._callables import call_target
 from ._exception_tree import leaves as leaves, related as related
 from ._text import describe_error
 
@@ -60,19 +63,34 @@ def _stub() -> Iterator[None]:
     yield
 
 
-def with_ordinary_errors(exc: BaseException, *, in_group: bool = False) -> BaseException:
+def is_from_signal(exc: BaseException) -> bool:
+    """Return whether `exc` is a `KeyboardInterrupt` or `SystemExit` that the handler of SIGINT or SIGTERM raised.
+
+    That asks the program to stop, whatever code it interrupted. One that the code raised itself is its own failure.
+    """
+    if not isinstance(exc, (KeyboardInterrupt, SystemExit)) or threading.current_thread() != threading.main_thread():
+        return False
+    handlers = [signal.getsignal(signal.SIGINT), signal.getsignal(signal.SIGTERM)]
+    if isinstance(exc, KeyboardInterrupt) and signal.default_int_handler in handlers:
+        return True  # It is written in C, so it leaves no frame. Trio and `asyncio.run` replace it.
+    codes = [getattr(call_target(handler), "__code__", None) for handler in handlers]
+    return any(frame.f_code in codes for frame, _ in walk_tb(exc.__traceback__))
+
+
+def with_ordinary_errors(exc: BaseException, *, in_group: bool = False, exits: bool = False) -> BaseException:
     """Return `exc` with an `Exception` in place of each part that only looks like a request to stop the program.
 
     `ProcessPoolExecutor` raises its worker's `KeyboardInterrupt` or `SystemExit` in the parent. A nursery wraps the
     `GeneratorExit` of an async generator that yielded inside it. `asyncio.CancelledError` cancels no Trio task, and
-    neither does another library's `BaseException`. If there is no such part, the result is `exc` itself.
+    neither does another library's `BaseException`. If there is no such part, the result is `exc` itself. With `exits`,
+    every `KeyboardInterrupt` and `SystemExit` is such a part, unless it `is_from_signal`.
 
     Call this in the frame that has caught `exc`, or a `GeneratorExit` that closes that frame looks like a raised one.
     """
     result: BaseException
     if isinstance(exc, BaseExceptionGroup):
         group = cast("BaseExceptionGroup[BaseException]", exc)
-        members = [with_ordinary_errors(member, in_group=True) for member in group.exceptions]
+        members = [with_ordinary_errors(member, in_group=True, exits=exits) for member in group.exceptions]
         # Unlike the group's own class, this one is an `Exception` if all its members are.
         result = BaseExceptionGroup(group.message, members)
         is_unchanged = all(map(operator.is_, members, group.exceptions))
@@ -85,12 +103,17 @@ def with_ordinary_errors(exc: BaseException, *, in_group: bool = False) -> BaseE
         result = ChildProcessError(f"A worker process raised {type(exc).__name__}")
     elif isinstance(exc, getattr(sys.modules.get("asyncio"), "CancelledError", ())):  # importing asyncio is slow
         result = RuntimeError("Code that runs on Trio raised asyncio.CancelledError. Catch it where it calls asyncio.")
-    elif _must_propagate(exc):
+    elif _must_propagate(exc) and not (exits and is_exit_by_code(exc)):
         return exc
     else:
         result = RuntimeError(f"Code raised a BaseException that is not an Exception ({describe_error(exc)})")
     result.__cause__ = exc
     return result.with_traceback(exc.__traceback__)
+
+
+def is_exit_by_code(exc: BaseException) -> bool:
+    """Return whether `exc` is a `KeyboardInterrupt` or `SystemExit` that no signal has caused."""
+    return isinstance(exc, (KeyboardInterrupt, SystemExit)) and not is_from_signal(exc)
 
 
 def _must_propagate(exc: BaseException) -> bool:

@@ -30,6 +30,10 @@ class HttpRoutes:
         self._handlers = dict(handlers)
         self._actions = dict(actions)
 
+    def has(self, path: str) -> bool:
+        """Return whether there is a handler or an action for `path`."""
+        return path in self._handlers or path in self._actions
+
     async def answer(self, request: HttpRequest, token: AdminToken | None) -> HttpResponse:
         """Return the response. Raises only `Cancelled`. Without a token, every POST is rejected."""
         handler, action = self._handlers.get(request.path), self._actions.get(request.path)

@@ -179,6 +179,10 @@ class HttpServer:
         """Return whether the request carries the admin token."""
         return self._token is not None and self._token.admits(request.header(b"authorization"))
 
+    def has_route_(self, path: str) -> bool:
+        """Return whether any method has a route for `path`."""
+        return self._routes.has(path) or (self._site is not None and self._site.has(path))
+
     async def answer_(self, request: HttpRequest) -> HttpResponse | WebSocketUpgrade:
         """Apply the access checks and route the request. Raises only `Cancelled`."""
         if self._site is not None and self._site.has(request.path):

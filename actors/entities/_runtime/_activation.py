@@ -9,6 +9,7 @@ Invariants:
 - The serialized bytes are the state. Each turn gets a new state object, so an entity gives the same answers whether or
   not it left memory between two messages.
 - A turn starts only before `PartitionTable.valid_until`, while no other host can have taken the partition.
+- Each turn starts from a fresh copy of the actor's context variables, which are those of the host.
 - If the committer gives up on a turn, the activation closes. It is never repaired; the next one loads from the store.
 
 Design: The actor passes a finished turn to the `GroupCommitter` and starts the next without waiting. The turns of one
@@ -17,8 +18,8 @@ busy key thus share a commit. A handler that asks another entity could reveal un
 accepted bytes. A turn writes its state only if the bytes have changed.
 
 The actor provides supervision, cancellation and a place in the tree, but costs a task switch per turn. So if the actor
-is idle and a synchronous handler needs no wait, the caller's task runs the turn itself, in the actor's context
-variables. `_can_run_inline` must exclude every case in which `run_turn` would wait.
+is idle and a synchronous handler needs no wait, the caller's task runs the turn itself.
+`_can_run_inline` must exclude every case in which `run_turn` would wait.
 
 Rejected:
 
@@ -50,6 +51,7 @@ from actors.entities._partition_map import decode_text
 from actors.entities._stores._protocol import StoredReply, StoredState
 from lifecycle._util._callables import refuse_coroutine
 from lifecycle._util._exceptions import clear_locals, split_cancelled, with_ordinary_errors
+from lifecycle._util._fresh_context import InFreshContext, fresh_context
 from lifecycle._util._text import describe_error
 from lifecycle._util._tracebacks import application_line
 
@@ -89,7 +91,7 @@ class EntityActor(Actor[Call], PubliclyNamed):
 
     @handles(Call)
     async def run_turn(self, call: Call) -> None:
-        await self.activation.run_turn(call)
+        await InFreshContext(self.activation.run_turn(call))
 
 
 class _Rejected(Exception):
@@ -284,11 +286,10 @@ class Activation:
         except trio.Cancelled:
             raise
         except BaseException as error:
-            if not isinstance(failure := with_ordinary_errors(error), Exception):
-                if isinstance(failure, (KeyboardInterrupt, SystemExit)):
-                    text = "Entity %s raised %r while handling %s, which stops the system"
-                    self._table.context.log.warning("exit", text, path_of(self.entity), error, call.message_type)
-                raise
+            if not isinstance(failure := with_ordinary_errors(error, exits=True), Exception):
+                if failure is error:
+                    raise
+                raise failure from None  # a cancellation, and what the handler raised meanwhile
             self._fail(call, turn, failure)
         self._commit(turn)
 
@@ -296,7 +297,7 @@ class Activation:
         assert self.cell is not None
         self.cell.handled += 1
         call.has_started = True
-        self.cell.vars.run(self._run_sync_turn, call)
+        fresh_context(self.cell.vars).run(self._run_sync_turn, call)
 
     def _run_sync_turn(self, call: Call) -> None:
         turn = Turn(call, self.partition, self, self._turn_ended)
@@ -304,7 +305,9 @@ class Activation:
             message_type, instance, message = self._begin(call)
             self._succeed(turn, message_type, instance, message_type.handler(instance, message))
         except BaseException as error:  # noqa: ASYNC103 (a cancellation is no Exception)
-            if not isinstance(error := with_ordinary_errors(error), Exception):  # Ctrl-C goes to the caller.
+            if not isinstance(
+                error := with_ordinary_errors(error, exits=True), Exception
+            ):  # Ctrl-C goes to the caller.
                 self._roll_back()
                 self._give_back()
                 raise

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import signal
 import traceback
 from datetime import timedelta
 
@@ -96,12 +97,14 @@ async def test_rollback_keeps_earlier_uncommitted_turns(autojump_clock, serve, f
         assert "Journal:a" in caplog.text
 
 
-@pytest.mark.parametrize(("raised", "seen"), [(LookupError, ActorCrashed), (SystemExit, SystemExit)])
+@pytest.mark.parametrize(("raised", "seen"), [(LookupError, ActorCrashed), (None, KeyboardInterrupt)])
 async def test_inline_turn_is_rolled_back(autojump_clock, serve, raised, seen):
     class Failing(Journal):
         def write(self, msg):
             self.state.lines.append(msg.line)
             self.remind("r", Script(write="r"), after=0)
+            if raised is None:
+                signal.raise_signal(signal.SIGINT)
             raise raised
 
     async with serve(Failing) as entities:

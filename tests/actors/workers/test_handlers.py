@@ -120,6 +120,7 @@ class Unprintable(Exception):
 ERRORS = [
     SystemExit(2),
     SystemExit(0),
+    KeyboardInterrupt(),
     asyncio.CancelledError(),
     GeneratorExit(),
     BaseExceptionGroup("from a nursery in a closed generator", [GeneratorExit()]),
