@@ -132,6 +132,8 @@ class StoreUrlInvalid(LeaseContractViolation):
     url: str
     problem: str
 
+    is_setup_error_ = True
+
     def __str__(self) -> str:
         return f"Invalid store URL {self.url!r}: {self.problem}"
 

@@ -10,8 +10,9 @@ from lifecycle._util._environment import simulated_environment
 from lifecycle._util._event_loop import require_trio
 from lifecycle._util._parse import is_postgres_url, normalize_url
 from lifecycle._util._redact import redact
+from lifecycle._util._setup_errors import opening
 
-from ._errors import StoreUrlInvalid
+from ._errors import StoreError, StoreUrlInvalid
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
@@ -48,7 +49,7 @@ async def open_store(
             raise StoreUrlInvalid(where.uid, "limits= applies only to a URL; an open store has its own limits")
         yield where
         return
-    async with _from_url(where, limits) as store:
+    async with opening(lambda: _from_url(where, limits), StoreError) as store:
         yield store
 
 

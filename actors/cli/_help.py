@@ -20,6 +20,8 @@ STORE_HELP = "Coordination store: sqlite:PATH, postgresql://USER@HOST/DATABASE o
 class UsageError(Exception):
     """An invalid argument, reported with exit status 2."""
 
+    is_setup_error_ = True
+
 
 def usage(text: str) -> str:
     """Format the usage line."""

@@ -17,6 +17,7 @@ from lifecycle._util._durations import to_whole_seconds
 from lifecycle._util._error_classes import exported_from
 from lifecycle._util._fork import close_in_child
 from lifecycle._util._parse import normalize_url
+from lifecycle._util._redact import redact
 from lifecycle._util._text import printable
 
 from ._errors import TubesError
@@ -166,7 +167,7 @@ class TubeClient:
         elif (target := split_host_port(address)) is not None:
             stream = await trio.open_tcp_stream(*target)
         else:
-            raise ValueError(f"address must be 'HOST:PORT' or 'unix:PATH' (got {address!r})")
+            raise ValueError(f"address must be 'HOST:PORT' or 'unix:PATH' (got {redact(address)!r})")
         close_in_child(stream.socket)  # the server releases reserved jobs only when the connection closes
         return cls(stream, largest=largest)
 

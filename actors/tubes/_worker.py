@@ -27,6 +27,7 @@ from lifecycle._util._address import split_host_port
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._logs import get_logger
 from lifecycle._util._parse import normalize_url
+from lifecycle._util._redact import redact
 from lifecycle._util._validation import is_integer, is_number
 from transport.beanstalk import is_tube_name
 
@@ -403,7 +404,7 @@ def _validate(
     checks = (
         (
             isinstance(address, str) and _is_address(address),
-            f"address must be 'HOST:PORT' or 'unix:PATH' (got {address!r})",
+            f"address must be 'HOST:PORT' or 'unix:PATH' (got {redact(str(address))!r})",
         ),
         (
             isinstance(tube, str) and is_tube_name(tube.encode(errors="replace")),

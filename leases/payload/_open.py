@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import attrs
 
-from leases._errors import StoreUrlInvalid
+from leases._errors import StoreError, StoreUrlInvalid
 from leases._open import EMBEDDED, open_simulated, open_store
 from leases._store._builtin_payloads import HasPayloads
 from leases._store._values import StoreLimits
@@ -18,6 +18,7 @@ from lifecycle._util._durations import to_optional_whole_seconds
 from lifecycle._util._environment import simulated_environment
 from lifecycle._util._parse import is_postgres_url, normalize_url
 from lifecycle._util._redact import redact
+from lifecycle._util._setup_errors import opening
 
 from ._coordinated import CoordinatedPayloads
 from ._memory import MEMORY_PAYLOAD_LIMITS, MemoryPayloads
@@ -54,7 +55,7 @@ async def open_payloads(
     """
     min_ttl = to_optional_whole_seconds(min_ttl)
     if isinstance(where, str):
-        async with _from_url(where, limits, min_ttl) as payloads:
+        async with opening(lambda: _from_url(where, limits, min_ttl), StoreError) as payloads:
             yield payloads
     elif limits is not None:
         raise StoreUrlInvalid(where.uid, "limits= applies only to a URL; an open store has its own limits")
@@ -98,8 +99,10 @@ def _with_min_ttl(limits: StoreLimits, min_ttl: int | None) -> StoreLimits:
 
 
 @asynccontextmanager
-async def _on_simulated(opening: AbstractAsyncContextManager[CoordinationStore]) -> AsyncGenerator[PayloadStore, None]:
-    async with opening as store:
+async def _on_simulated(
+    simulated: AbstractAsyncContextManager[CoordinationStore],
+) -> AsyncGenerator[PayloadStore, None]:
+    async with simulated as store:
         yield CoordinatedPayloads(store)
 
 

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, NoReturn
 from lifecycle._util._callables import refuse_coroutine
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._logs import get_logger
+from lifecycle._util._setup_errors import only_repeats
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -20,8 +21,10 @@ if TYPE_CHECKING:
 _log = get_logger("tenure.lifecycle")
 
 
-def publish(report: ShutdownReport, sink: Callable[[ShutdownReport], object] | None) -> None:
-    """Log the report and pass it to `sink`. An exception from the sink is logged."""
+def publish(
+    report: ShutdownReport, sink: Callable[[ShutdownReport], object] | None, error: BaseException | None = None
+) -> None:
+    """Log the report and pass it to `sink`. `error` is that of the body. An exception from the sink is logged."""
     extra = {
         "runtime": report.name,
         "reason": report.reason,
@@ -31,6 +34,8 @@ def publish(report: ShutdownReport, sink: Callable[[ShutdownReport], object] | N
     }
     if report.outcome == "overrun":
         _log.critical("%s", report.render(), extra=extra)
+    elif only_repeats(report, error):
+        _log.debug("%s", report.render(), extra=extra)
     elif report.is_healthy():
         _log.info("%s", report.render(), extra=extra)
     else:

@@ -10,6 +10,7 @@ Shutdown starts when the body exits, a signal arrives, a task fails or `request_
 
 from __future__ import annotations
 
+import logging
 from contextlib import asynccontextmanager
 from datetime import timedelta
 from math import inf
@@ -31,6 +32,7 @@ from lifecycle._util._error_observers import report_interrupted, report_received
 from lifecycle._util._exceptions import clear_locals, leaves, split_cancelled
 from lifecycle._util._inherited_run import register_run
 from lifecycle._util._logs import get_logger, place
+from lifecycle._util._setup_errors import is_setup_error
 from lifecycle._util._text import MAX_LINE, describe_error, printable
 
 from ._context import ServiceContext
@@ -194,7 +196,8 @@ class RuntimeCoordinator:
         first = self.tree.deadline.freeze(now, given, reason)
         if first:
             self._requested_at = now - elapsed
-            _log.info(
+            _log.log(
+                logging.DEBUG if is_setup_error(self._body.error) else logging.INFO,
                 "runtime %s: shutdown requested (%s), timeout %.3g s",
                 self.config.name,
                 reason,
@@ -369,7 +372,7 @@ class RuntimeCoordinator:
             self._postpone_watchdog(REPORT_TIMEOUT)
             self.report = self._make_report()
             try:
-                publish(self.report, self.config.report_sink)
+                publish(self.report, self.config.report_sink, self._body.error)
             finally:
                 if self._running():
                     await self._overrun(self.report)  # noqa: ASYNC102 (all of this is shielded, and may take long)

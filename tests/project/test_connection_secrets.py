@@ -52,7 +52,9 @@ FORMS = [
 @pytest.fixture(autouse=True)
 def no_part_of_a_password_is_resolved(monkeypatch):
     def checked(host, *arguments, getaddrinfo=socket.getaddrinfo, **options):
-        assert host in ("127.0.0.1", b"127.0.0.1")
+        assert_hidden(str(host), host)
+        if host not in ("127.0.0.1", b"127.0.0.1"):
+            raise socket.gaierror(socket.EAI_NONAME, "only loopback is allowed")
         return getaddrinfo(host, *arguments, **options)
 
     monkeypatch.setattr(socket, "getaddrinfo", checked)
@@ -110,7 +112,8 @@ async def test_errors_their_causes_and_logs_have_no_secret(opener, caplog, tmp_p
 
 @pytest.mark.parametrize(
     "command",
-    ["{}", "channels {}", "channels embedded: a {}", "channels --stoer={}", "migrate {}", "run {}", "jobs {}"],
+    ["{}", "channels {}", "channels embedded: a {}", "channels --stoer={}", "migrate {}", "run {}", "jobs {}",
+     "nodes {}", "tree {}", "report {}", "entities list {}", "entities import sqlite:a {}"],
 )  # fmt: skip
 def test_commands_do_not_repeat_a_secret(command, capsys, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)

@@ -15,7 +15,7 @@ import msgspec
 import trio
 
 from lifecycle._util._parse import normalize_url, without_bom
-from lifecycle._util._redact import redact
+from lifecycle._util._redact import has_password_option, redact
 from lifecycle._util._text import printable
 
 if TYPE_CHECKING:
@@ -112,7 +112,10 @@ class DashboardClient:
             port = parts.port
         except ValueError:  # Its message quotes the input.
             raise InvalidDashboardRequest(redacted, "is not a valid URL: check the host and port") from None
-        if parts.scheme not in ("http", "https") or not parts.hostname or parts.username is not None:
+        has_login = (
+            "@" in parts.netloc or re.search(":.*@", parts.path) or has_password_option(parts.netloc + parts.path)
+        )
+        if parts.scheme not in ("http", "https") or not parts.hostname or has_login:
             raise InvalidDashboardRequest(redacted, "is not a valid dashboard URL. Use PORT or http://HOST:PORT")
         self.url = redact(self.url)
         self._tls = parts.scheme == "https"

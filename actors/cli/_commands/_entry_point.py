@@ -40,6 +40,8 @@ class InvalidEntryPoint(UsageError):
 class StoreFailed(Exception):
     """An app could not start because of its store. Reported in one line, with exit status 1."""
 
+    is_setup_error_ = True
+
 
 class EntryPoint(NamedTuple):
     """A validated entry point."""

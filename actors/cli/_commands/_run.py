@@ -114,7 +114,8 @@ def _execute(
         from ._log_level import configure_logging, read_level
 
         within = found.within if within is None else within
-        sink = _Reporter(report, as_json).emit
+        reporter = _Reporter(report, as_json)
+        sink = reporter.emit
         config = RuntimeConfig(name=found.name, shutdown_within=within, drain_delay=drain_delay, report_sink=sink)
         if config.mistakes():
             raise UsageError(f"Invalid --within or --drain-delay: {'; '.join(config.mistakes())}")
@@ -133,10 +134,12 @@ def _execute(
         return fail("run", str(error), 2)
     except OSError as error:
         return fail("run", f"{report} cannot be written: {error.strerror or error}", 2)
-    return _run(found, config, log_level_file, dashboard)
+    return _run(found, config, log_level_file, dashboard, reporter)
 
 
-def _run(topology: EntryPoint, config: RuntimeConfig, level: Path | None, dashboard: PageSettings | None) -> int:
+def _run(
+    topology: EntryPoint, config: RuntimeConfig, level: Path | None, dashboard: PageSettings | None, reporter: _Reporter
+) -> int:
     from actors import open_system
     from lifecycle import Runtime
 
@@ -158,8 +161,15 @@ def _run(topology: EntryPoint, config: RuntimeConfig, level: Path | None, dashbo
 
                 await run_topology(topology.function, system, await start_dashboard(system, dashboard))
 
+    async def observed(context: ServiceContext) -> None:
+        try:
+            await main(context)
+        except Exception as error:
+            reporter.error = error
+            raise
+
     try:
-        report = Runtime.plan(config).build().run(main)
+        report = Runtime.plan(config).build().run(observed)
     except UsageError as error:
         return fail("run", str(error), 2)
     except StoreFailed as error:
@@ -183,13 +193,17 @@ class _Reporter:
     def __init__(self, file: Path | None, as_json: bool) -> None:
         self._file = file
         self._as_json = as_json
+        self.error: Exception | None = None
+        """The exception that ended the program, which is printed afterward."""
 
     def emit(self, report: ShutdownReport) -> None:
         """Output the report. Called exactly once, even before a forced exit."""
+        from lifecycle._util._setup_errors import only_repeats
+
         is_written = self._file is not None and self._write(self._file, report)
         if self._as_json:
             print(report.to_json(), flush=True)
-        elif not is_written:
+        elif not is_written and not only_repeats(report, self.error):
             print(report.render(), file=sys.stderr, flush=True)
 
     def _write(self, file: Path, report: ShutdownReport) -> bool:

@@ -6,10 +6,11 @@ from contextlib import asynccontextmanager, closing
 from typing import TYPE_CHECKING, Final, Literal
 
 from actors._errors import InvalidSetting
-from leases import StoreUrlInvalid
+from leases import StoreError, StoreUrlInvalid
 from lifecycle._util._environment import simulated_environment
 from lifecycle._util._parse import database_name, is_postgres_url, normalize_url
 from lifecycle._util._redact import redact
+from lifecycle._util._setup_errors import opening
 
 from ._memory import MemoryEntityClient, MemoryEntityStore
 from ._metadata import check_partitions
@@ -52,10 +53,10 @@ def open_entity_store(
     if backend == "sqlite":
         from ._sqlite._store import open_sqlite
 
-        return open_sqlite(where, partitions)
+        return opening(lambda: open_sqlite(where, partitions), StoreError)
     from ._postgres._store import open_postgres
 
-    return open_postgres(where, partitions)
+    return opening(lambda: open_postgres(where, partitions), StoreError)
 
 
 def backend_of(url: object) -> Literal["memory", "sqlite", "postgres"]:

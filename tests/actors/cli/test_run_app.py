@@ -114,7 +114,8 @@ def test_store_error_is_reported_without_a_traceback(tmp_path, monkeypatch, url,
     monkeypatch.setenv("TENURE_STORE", url.format(folder=tmp_path, port=free_port()))
     status, _, errors = python("-m", "actors.cli", "run", APP)
     assert status == expected
-    assert re.match(f"tenure run: {APP}: .*{words}", errors.splitlines()[-1])
+    assert re.match(f"tenure run: {APP}: .*{words}", errors)
+    assert errors.count("\n") == 1
     assert "Traceback" not in errors
     assert "secret" not in errors
 
