@@ -374,12 +374,17 @@ class App:
         async with aio.lifespan(setup, name=self.name, shutdown_within=self.shutdown_within_)(server):
             yield
 
-    def prepare_(self, jobs: str | None) -> Callable[[System], AbstractAsyncContextManager[App]]:
-        """Return a function that runs the app in the system of `tenure run`, which serves the dashboard itself."""
-        return self._setup(self._settings.overridden(jobs=jobs), None)
+    def prepare_(
+        self, jobs: str | None, on_open: Callable[[], None]
+    ) -> Callable[[System], AbstractAsyncContextManager[App]]:
+        """Return a function that runs the app in the system of `tenure run`, which serves the dashboard itself.
+
+        `on_open` is called when the store is open, before any work starts.
+        """
+        return self._setup(self._settings.overridden(jobs=jobs), None, on_open)
 
     def _setup(
-        self, settings: AppSettings, admin: aio.AdminApp | None
+        self, settings: AppSettings, admin: aio.AdminApp | None, on_open: Callable[[], None] = lambda: None
     ) -> Callable[[System], AbstractAsyncContextManager[App]]:
         """Check the settings, and return a function that runs the app in a system."""
         from ._running import serve
@@ -391,13 +396,14 @@ class App:
             if admin is not None and self.running_() is None:
                 admin.default_token_file_(environment_variable("TENURE_ADMIN_TOKEN_FILE"))
                 await admin.start(system)  # First, so that its metrics cover everything else.
-            async with serve(system, self.registry_, settings, url, served, self._announce):
+            async with serve(system, self.registry_, settings, url, served, partial(self._announce, on_open)):
                 yield self
 
         return setup
 
     @contextmanager
-    def _announce(self, running: RunningApp) -> Generator[None, None, None]:
+    def _announce(self, on_open: Callable[[], None], running: RunningApp) -> Generator[None, None, None]:
+        on_open()
         self._running.set((*(self._running.get() or ()), running))
         try:
             yield
@@ -407,3 +413,14 @@ class App:
     def store_(self, store: str | None = None) -> str:
         """Return the store's URL: `store`, the environment's, or the constructor's. Raises `InvalidSetting`."""
         return self._settings.overridden(store).url(self.name)
+
+    def served_(self, jobs: str | None) -> frozenset[str] | None:
+        """Return the jobs that `jobs`, the environment or the constructor selects, or None for all."""
+        return self._settings.overridden(jobs=jobs).served(self.registry_)
+
+    def partitions_(self) -> int | None:
+        """Return the partition count that the app requires of its entity store, or None if it requires none."""
+        from actors.entities import EntitySettings
+
+        settings = self._settings.entities
+        return (settings or EntitySettings()).partitions if settings or self.registry_.entities else None

@@ -109,11 +109,15 @@ async def serve(
             app.entities.serve_app_(app.bridge.call)
         supervision = await system.supervise(KEEP_RESTARTING, name="app")
         stack.push_async_callback(_end, supervision.ref.kill)  # After an error, before the stores close.
-        for name, actor in registry.actors.items():
-            if not actor.is_singleton:
-                app.actors[name] = BridgedRef(await supervision.start(actor.child), app.bridge)
-        for child in _background_children(registry, served, app.queues, leases, system.within_):
-            await supervision.start(child)
+        try:
+            for name, actor in registry.actors.items():
+                if not actor.is_singleton:
+                    app.actors[name] = BridgedRef(await supervision.start(actor.child), app.bridge)
+            for child in _background_children(registry, served, app.queues, leases, system.within_):
+                await supervision.start(child)
+        except (ActorStopped, SystemStopped):
+            if not system.stopping.is_set():  # After a signal, the jobs that have started must be able to finish.
+                raise
         yield
 
 

@@ -14,18 +14,29 @@ MAX_WIDTH = 110
 MAX_LABEL_WIDTH = 26
 """A label wider than this gets a line of its own."""
 
-STORE_HELP = "Coordination store: sqlite:PATH, postgresql://USER@HOST/DATABASE or etcd://HOST:PORT,HOST:PORT/PREFIX."
+STORE = "URL|MODULE:APP"
+"""The label of an argument that names a store."""
+
+STORE_HELP = (
+    "Coordination store: MODULE:APP for that of an App, sqlite:PATH, postgresql://USER@HOST/DATABASE or "
+    "etcd://HOST:PORT,HOST:PORT/PREFIX."
+)
 
 
 class UsageError(Exception):
-    """An invalid argument, reported with exit status 2."""
+    """An invalid argument. `_program` reports one that a command raises."""
+
+    status = 2
+    """The exit status."""
+    traceback = ""
+    """Text to print before the one-line error."""
 
     is_setup_error_ = True
 
 
 def usage(text: str) -> str:
     """Format the usage line."""
-    return f"{_bold('Usage:')} {text}"
+    return "\n  ".join(_wrap(f"Usage: {text}", _width() - 2)).replace("Usage:", _bold("Usage:"), 1)
 
 
 def prose(text: str) -> str:

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import sys
 from importlib import import_module
 
 from actors._command_errors import command_line
 
-from ._help import fail, join_sections, prose, section, usage, usage_error
+from ._help import UsageError, fail, join_sections, prose, section, usage, usage_error
 from ._registry import COMMANDS, DESCRIPTION, EPILOG
 
 TYPE_CHECKING = False  # importing typing would delay `tenure tubes`
@@ -31,6 +32,10 @@ def run(arguments: Sequence[str]) -> int:
     command: Callable[[list[str]], int] = import_module(f"actors.cli._commands._{name}").run
     try:
         return command(rest)
+    except UsageError as error:
+        if error.traceback:
+            print(error.traceback, file=sys.stderr)
+        return fail(name, str(error), error.status)
     except SystemExit as exited:  # from argparse, or from the application under `tenure run`
         if not isinstance(exited.code, int):
             raise

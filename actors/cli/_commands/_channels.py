@@ -10,9 +10,11 @@ from collections.abc import Callable, Sequence
 from math import inf
 from typing import TYPE_CHECKING, Any
 
-from actors.cli._help import STORE_HELP, fail
+from actors.cli._help import STORE, STORE_HELP, fail
 from actors.cli._parser import Parser, duration, integer, size, whole_seconds
 from lifecycle._util._parse import normalize_url
+
+from ._store_argument import StoreArgument, store_url
 
 if TYPE_CHECKING:
     from actors.mq import ChannelSnapshot
@@ -55,15 +57,19 @@ def parser() -> Parser:
     """Build the argument parser."""
     parser = Parser("channels", DESCRIPTION, EPILOG)
     add = parser.add_argument
-    add("url", metavar="URL", help=STORE_HELP)
+    add("url", metavar=STORE, help=STORE_HELP)
     add("channel", nargs="?", metavar="CHANNEL", help="Name or id of one channel, to show in detail, change or copy.")
     add(
         "--payload",
-        metavar="URL",
+        metavar=STORE,
         help="Payload store. Adds its usage to the output; required to change or copy a channel that uses one, or "
         "to show the content of its large dead letters.",
     )
-    add("--cluster", metavar="NAME", help="Cluster name (default: default, or all for --copy-to without CHANNEL).")
+    add(
+        "--cluster",
+        metavar="NAME",
+        help="Cluster name (default: the app's name; with a URL, default, or all for --copy-to without CHANNEL).",
+    )
     add("--dead-letters", action="store_true", help="List the dead letters with their id, content and error.")
     add(
         "--limit",
@@ -90,8 +96,8 @@ def parser() -> Parser:
     add("--purge-dead-letters", action="store_true", help="Delete all dead letters.")
     add("--id", dest="letter_id", metavar="ID", help="Apply --redrive or --purge-dead-letters to one dead letter.")
     add("--delete", action="store_true", help="Delete the channel and everything in it.")
-    add("--copy-to", metavar="URL", help="Copy CHANNEL, or all channels and id counters, to this coordination store.")
-    add("--copy-payload-to", metavar="URL", help="Payload store of the copy (default: the store of --copy-to).")
+    add("--copy-to", metavar=STORE, help="Copy CHANNEL, or all channels and id counters, to this coordination store.")
+    add("--copy-payload-to", metavar=STORE, help="Payload store of the copy (default: the store of --copy-to).")
     add("--json", dest="as_json", action="store_true", help="Print JSON.")
     return parser
 
@@ -142,6 +148,9 @@ def _execute(
         return fail("channels", "--id needs --redrive or --purge-dead-letters", 2)
     if limit is not None and not dead_letters:
         return fail("channels", "--limit needs --dead-letters", 2)
+    store = StoreArgument(url)
+    url, cluster = store.url, store.cluster if cluster is None else cluster
+    payload, copy_to, copy_payload_to = map(store_url, (payload, copy_to, copy_payload_to))
     if normalize_url(url).rstrip("/") == "embedded:":
         return fail("channels", EMBEDDED, 2)
     if any(normalize_url(one or "").rstrip("/") == "embedded:" for one in (copy_to, copy_payload_to)):
@@ -184,7 +193,8 @@ def _execute(
     elif channel is None:
         print(table(found))
         if not found:
-            print(f"Searched cluster {cluster!r}. For an app's jobs, add --cluster APP_NAME.", file=sys.stderr)
+            advice = "" if store.app else " For an app's jobs, pass MODULE:APP, or add --cluster APP_NAME."
+            print(f"Searched cluster {cluster!r}.{advice}", file=sys.stderr)
     else:
         print("\n\n".join(map(channel_details, found)))
     return 1 if any(one.damaged for one in found) else 0

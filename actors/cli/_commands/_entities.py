@@ -5,12 +5,12 @@ from __future__ import annotations
 import sys
 from pathlib import Path
 
-from actors.cli._help import usage_error
+from actors.cli._help import STORE, usage_error
 from actors.cli._parser import Parser, integer
 
 DESCRIPTION = """\
-The commands work directly on the store, whether or not the application is running, and do not import its code.
-`tenure entities COMMAND --help` describes one."""
+The commands work directly on the store, whether or not the application is running. They import its code only if
+you name the store as MODULE:APP. `tenure entities COMMAND --help` describes one."""
 
 EPILOG = """\
 Exit status: 0 success; 1 store or I/O error; 2 invalid arguments, invalid file, or no such store or entity; 130
@@ -54,7 +54,7 @@ def subcommand_parser(name: str) -> Parser:
     parser = Parser(f"entities {name}", SUBCOMMANDS[name], EPILOG)
     parser.set_defaults(kind=None, key=None, escaped=False)
     add = parser.add_argument
-    add("url", metavar="URL", help="Entity store: sqlite:PATH or postgresql://USER@HOST/DATABASE.")
+    add("url", metavar=STORE, help="Entity store: MODULE:APP, sqlite:PATH or postgresql://USER@HOST/DATABASE.")
     if name in ("list", "redrive"):
         add("kind", nargs="?", metavar="TYPE", help="Only entities of this type, such as Cart or channel:orders.")
     if name == "redrive":
@@ -77,10 +77,18 @@ def subcommand_parser(name: str) -> Parser:
     elif name == "import":
         add("file", type=Path, metavar="FILE", help="Export file, or - for standard input.")
         add(
-            "--partitions", type=integer(1, 1024), metavar="N", help="Partitions of a new store (default: as exported)."
+            "--partitions",
+            type=integer(1, 1024),
+            metavar="N",
+            help="Partitions of a new store (default: the app's, or as exported).",
         )
         add("--replace", action="store_true", help="Delete all entities in the store, in the same transaction.")
     elif name == "migrate":
-        add("--partitions", type=integer(1, 1024), metavar="N", help="Partitions of a new store (default: 64).")
+        add(
+            "--partitions",
+            type=integer(1, 1024),
+            metavar="N",
+            help="Partitions of a new store (default: the app's, or 64).",
+        )
     add("--json", dest="as_json", action="store_true", help="Print JSON.")
     return parser

@@ -14,9 +14,11 @@ from actors.cli._format import columns, printable, size
 from actors.cli._help import fail
 from actors.entities._admin._inspect import list_entities, show_entity
 from actors.entities._admin._repair import delete_entity, redrive
-from actors.entities._admin._session import AdminError, Selection
+from actors.entities._admin._session import AdminError, Selection, StoreMissing
 from actors.entities._admin._transfer import export_store, export_to_file, import_store, migrate_store
 from leases import LeaseContractViolation, LeasesError
+
+from ._store_argument import StoreArgument, describe_store
 
 if TYPE_CHECKING:
     from argparse import Namespace
@@ -33,8 +35,13 @@ _ESCAPED: Final = re.compile(
 def execute(name: str, options: Namespace) -> int:
     """Run a subcommand and return its exit status."""
     command = f"entities {name}"
+    store = StoreArgument(options.url)
+    if "partitions" in options:
+        options.partitions = options.partitions or store.partitions
     try:
-        _dispatch(name, options)
+        _dispatch(name, store.url, options)
+    except StoreMissing as error:
+        return fail(command, f"{options.url} uses {describe_store(store.url)}: {error}" if store.app else str(error), 2)
     except (AdminError, InvalidSetting, LeaseContractViolation) as error:
         return fail(command, str(error), 2)
     except LeasesError as error:
@@ -50,8 +57,8 @@ def execute(name: str, options: Namespace) -> int:
     return 0
 
 
-def _dispatch(name: str, options: Namespace) -> None:
-    url, as_json = options.url, options.as_json
+def _dispatch(name: str, url: str, options: Namespace) -> None:
+    as_json = options.as_json
     selection = Selection.of(options.kind, unescape(options.key) if options.escaped and options.key else options.key)
     if name == "list":
         with closing(list_entities(url, selection, dead_letters=options.dead_letters, limit=options.limit)) as entities:

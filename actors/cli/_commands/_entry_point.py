@@ -1,12 +1,11 @@
-"""Import and validate the MODULE:NAME argument of `tenure run` and `tenure jobs`."""
+"""Import and validate the MODULE:NAME argument of a command."""
 
 from __future__ import annotations
 
 import inspect
 import os
 import sys
-import traceback
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, redirect_stdout
 from difflib import get_close_matches
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeGuard
@@ -14,6 +13,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeGuard
 from _tenure.shadowing import describe_shadowing
 from actors.cli._help import UsageError
 from lifecycle._util._callables import is_async, is_lambda, signature_of, wraps_async
+from lifecycle._util._parse import normalize_url
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -37,6 +37,18 @@ class InvalidEntryPoint(UsageError):
         self.problem = problem
 
 
+class ImportFailed(InvalidEntryPoint):
+    """The application's module raised an exception, or exited, while it was imported."""
+
+    def __init__(self, target: str, error: BaseException) -> None:
+        from ._import_error import application_traceback, summary
+
+        super().__init__(target, summary(target.partition(":")[0], error))
+        self.traceback = application_traceback(error)
+        if isinstance(error, SystemExit) and error.code:  # A service manager may act on the module's own status.
+            self.status = error.code if isinstance(error.code, int) else 1
+
+
 class StoreFailed(Exception):
     """An app could not start because of its store. Reported in one line, with exit status 1."""
 
@@ -55,16 +67,17 @@ class EntryPoint(NamedTuple):
     """The default graceful shutdown timeout, in seconds."""
 
 
-def load_entry_point(target: str, jobs: str | None = None) -> EntryPoint:
+def load_entry_point(target: str, jobs: str | None = None, *, has_log_level: bool = False) -> EntryPoint:
     """Import `MODULE:FUNCTION` or `MODULE:APP` from the current directory or the installed packages.
 
-    `jobs` selects those that an app serves. Raises `InvalidEntryPoint`, which also wraps exceptions raised during the
-    import.
+    `jobs` selects those that an app serves, and `has_log_level` is as for `log_start`. Raises `InvalidEntryPoint`,
+    which also wraps exceptions raised during the import.
     """
     module_name, _, name = target.partition(":")
     function = _load(target, "MODULE:APP or MODULE:FUNCTION, such as shop.main:app")
     if _is_app(function):
-        return EntryPoint(function.name, _serving(target, function, jobs), False, function.shutdown_within_)
+        main = _serving(target, function, jobs, has_log_level)
+        return EntryPoint(function.name, main, False, function.shutdown_within_)
     if not wraps_async(function, guess=True) and not is_lambda(function):
         raise InvalidEntryPoint(target, f"{name} is not an App or an async function; {_hint(module_name)}")
     if [*signature_of(function).parameters] == ["scope", "receive", "send"]:
@@ -75,13 +88,28 @@ def load_entry_point(target: str, jobs: str | None = None) -> EntryPoint:
     return EntryPoint(module_name.rpartition(".")[2], function, _takes_context(target, function))
 
 
-def load_app(target: str) -> App:
-    """Import `MODULE:APP`. Raises `InvalidEntryPoint`."""
+def load_app(target: str, expected: str = "MODULE:APP, such as shop.main:app") -> App:
+    """Import `MODULE:APP` for a command that does not run it. Raises `InvalidEntryPoint`."""
     module_name, _, name = target.partition(":")
-    app = _load(target, "MODULE:APP, such as shop.main:app")
+    with redirect_stdout(sys.stderr):  # What the module prints must not end up in JSON, SQL or an export.
+        app = _load(target, expected)
     if not _is_app(app):
         raise InvalidEntryPoint(target, f"{name} is not an App; {_hint(module_name, 'expected an actors.app.App')}")
     return app
+
+
+def shared_store(target: str, app: App) -> str:
+    """Return the URL of an app's store. Raises `InvalidEntryPoint` if it has none that another process can open."""
+    from actors import InvalidSetting
+
+    try:
+        url = app.store_()
+    except InvalidSetting as error:
+        raise InvalidEntryPoint(target, str(error)) from error
+    if normalize_url(url).rstrip("/") == "embedded:":
+        problem = "the store is `embedded:`, which is private to its process; set TENURE_STORE to a shared one"
+        raise InvalidEntryPoint(target, problem)
+    return url
 
 
 def _is_app(value: object) -> TypeGuard[App]:
@@ -93,18 +121,24 @@ def _hint(module_name: str, default: str = SIGNATURE_HINT) -> str:
     return f"try {apps[0]}" if apps else default
 
 
-def _serving(target: str, app: App, jobs: str | None) -> Callable[[System], Awaitable[None]]:
+def _serving(target: str, app: App, jobs: str | None, has_log_level: bool) -> Callable[[System], Awaitable[None]]:
     from actors import InvalidSetting
+    from actors._existing_store import missing_store
     from leases import LeasesError, StoreUrlInvalid
 
+    from ._run_start import log_start
+
+    is_new = False
     try:
-        serve = app.prepare_(jobs)
+        serve = app.prepare_(jobs, lambda: log_start(app, jobs, is_new=is_new, has_log_level=has_log_level))
     except InvalidSetting as error:
         raise InvalidEntryPoint(target, str(error)) from error
 
     async def main(system: System) -> None:
+        nonlocal is_new
         async with AsyncExitStack() as stack:
             try:
+                is_new = await missing_store(app.store_()) is not None
                 await stack.enter_async_context(serve(system))
             except (InvalidSetting, StoreUrlInvalid) as error:
                 raise UsageError(f"{target}: {error}") from error
@@ -120,41 +154,32 @@ def _load(target: str, expected: str) -> Any:
     if not module_name or not name:
         raise InvalidEntryPoint(target, f"expected {expected}")
     if module_name.endswith(".py"):
-        module = module_name.removesuffix(".py").strip("./").replace("/", ".")
-        raise InvalidEntryPoint(target, f"use a module name, not a file path: {module}:{name}")
-    value = getattr(_import(target, module_name), name, None)
-    if value is None:
-        raise InvalidEntryPoint(target, _describe_missing(sys.modules[module_name], name))
-    return value
-
-
-def _import(target: str, module_name: str) -> ModuleType:
+        dotted = module_name.removesuffix(".py").strip("./").replace("/", ".")
+        raise InvalidEntryPoint(target, f"use a module name, not a file path: {dotted}:{name}")
     cwd = os.getcwd()
     if cwd not in sys.path:
         sys.path.insert(0, cwd)  # as for `python -m`
     try:
-        return import_module(module_name)
-    except ModuleNotFoundError as error:
-        if error.name is None or not f"{module_name}.".startswith(f"{error.name}."):
-            raise InvalidEntryPoint(target, _describe_import_error(module_name, error)) from error
-        raise InvalidEntryPoint(target, f"no module named {error.name} in {cwd} or on sys.path") from error
-    except Exception as error:
-        raise InvalidEntryPoint(target, _describe_import_error(module_name, error)) from error
+        module = import_module(module_name)
+        value = getattr(module, name, None)  # A module's `__getattr__` may import more.
+    except KeyboardInterrupt:
+        raise
+    except BaseException as error:
+        if isinstance(error, ModuleNotFoundError) and f"{module_name}.".startswith(f"{error.name}."):
+            problem = f"no module named {error.name} in {cwd} or on sys.path; expected {expected}"
+            raise InvalidEntryPoint(target, problem) from error  # noqa: ASYNC104 (no event loop runs yet)
+        raise ImportFailed(target, error) from error  # noqa: ASYNC104
+    if value is None:
+        raise InvalidEntryPoint(target, _describe_missing(module, name, expected))
+    return value
 
 
-def _describe_import_error(module_name: str, error: Exception) -> str:
-    if isinstance(error, SyntaxError):
-        file, line, why = error.filename, error.lineno, error.msg
-    else:
-        last = traceback.extract_tb(error.__traceback__)[-1]
-        file, line, why = last.filename, last.lineno, str(error)
-    return f"importing {module_name} failed at {file}:{line}: {type(error).__name__}: {why}"
-
-
-def _describe_missing(module: ModuleType, name: str) -> str:
+def _describe_missing(module: ModuleType, name: str, expected: str) -> str:
     candidates = [each for each, value in vars(module).items() if _is_app(value) or is_async(value)]
     near = get_close_matches(name, candidates, 1) or candidates[:3]
-    return f"{module.__name__} has no attribute {name!r}; " + (f"try {', '.join(near)}" if near else SIGNATURE_HINT)
+    return f"{module.__name__} has no attribute {name!r}; " + (
+        f"try {', '.join(near)}" if near else f"expected {expected}"
+    )
 
 
 def _takes_context(target: str, function: Callable[..., object]) -> bool:

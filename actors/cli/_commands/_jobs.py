@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import logging
-import sys
-from contextlib import redirect_stdout
 
-from actors.cli._help import STORE_HELP, UsageError, fail
+from actors.cli._help import STORE, STORE_HELP, fail
 from actors.cli._parser import Parser, integer
 from lifecycle._util._parse import normalize_url
 
@@ -27,7 +25,7 @@ def parser() -> Parser:
     add, action = parser.add_argument, parser.add_mutually_exclusive_group().add_argument
     add("target", metavar="MODULE:APP", help="An App, in this directory or installed.")
     add("name", nargs="?", metavar="JOB", help="Name of one job or schedule (default: all).")
-    add("--store", metavar="URL", help=f"{STORE_HELP} Overrides TENURE_STORE and the app's own.")
+    add("--store", metavar=STORE, help=f"{STORE_HELP} Overrides TENURE_STORE and the app's own.")
     action("--failed", action="store_true", help="List the failed jobs with their id, arguments and error.")
     action("--retry", metavar="ID|all", help="Enqueue one failed job again, or all.")
     action("--discard", metavar="ID|all", help="Delete one failed job, or all.")
@@ -53,11 +51,11 @@ def run(arguments: list[str]) -> int:
 
     from ._entry_point import load_app
     from ._jobs_actions import JobsCommand
+    from ._store_argument import store_url
 
+    app = load_app(options.target)
     try:
-        with redirect_stdout(sys.stderr):  # What the module prints must not end up in the JSON.
-            app = load_app(options.target)
-        url = app.store_(options.store)
+        url = app.store_(store_url(options.store))
         # Errors are printed below; do not log them as well.
         logging.getLogger("tenure").setLevel(logging.CRITICAL)
         if normalize_url(url).rstrip("/") == "embedded:":
@@ -65,7 +63,7 @@ def run(arguments: list[str]) -> int:
         if problem := trio.run(missing_store, url):
             return fail("jobs", f"{problem}. A new store is created when the app first starts.", 2)
         return trio.run(JobsCommand(app=app, url=url, **vars(options)).run)
-    except (UsageError, InvalidSetting, LeaseContractViolation) as error:
+    except (InvalidSetting, LeaseContractViolation) as error:
         return fail("jobs", str(error), 2)
     except (ChannelError, LeasesError) as error:
         return fail("jobs", str(error), 1)

@@ -62,7 +62,8 @@ class JobsCommand:
 
     def _command(self, *options: str) -> str:
         """Return the command line that applies `options` to the same jobs and store."""
-        name, store = [self.name] if self.name else [], ["--store", redact(self.store)] if self.store else []
+        shown = redact(self.url) if self.store == self.url else self.store  # MODULE:APP needs no redaction.
+        name, store = [self.name] if self.name else [], ["--store", shown] if shown else []
         return printable(shlex.join(["tenure", "jobs", self.target, *name, *store, *options]))
 
     def _overview(self, jobs: list[JobStatus]) -> Iterator[Iterable[str]]:
@@ -86,7 +87,7 @@ class JobsCommand:
     def _warning(self, job: JobStatus) -> str:
         problem = f"Warning: no process serves {job.name}, which has a backlog of {job.backlog:,}."
         if job.is_defined:
-            store = f"TENURE_STORE={shlex.quote(redact(self.store))} " if self.store else ""
+            store = f"TENURE_STORE={shlex.quote(redact(self.url))} " if self.store else ""
             return f"{problem} Start one: {store}tenure run {self.target} --jobs {job.name}"
         delete = shlex.join(["tenure", "channels", redact(self.url), job.channel, "--cluster", self.app.name])
         return (

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import json
 
-from actors.cli._help import fail
+from actors.cli._help import STORE, fail
 from actors.cli._parser import Parser, integer
 from lifecycle._util._parse import is_postgres_url, normalize_url
+
+from ._store_argument import StoreArgument
 
 DESCRIPTION = """\
 Covers the tables for leases, clusters, channels and entities, and is safe to repeat. On PostgreSQL, run it as the owner
@@ -20,9 +22,14 @@ def parser() -> Parser:
     """Build the argument parser."""
     parser = Parser("migrate", DESCRIPTION, EPILOG)
     add = parser.add_argument
-    add("url", nargs="?", metavar="URL", help="Store: postgresql://USER@HOST/DATABASE or sqlite:PATH.")
+    add("url", nargs="?", metavar=STORE, help="Store: MODULE:APP, postgresql://USER@HOST/DATABASE or sqlite:PATH.")
     add("--sql", action="store_true", help="Print the SQL script for PostgreSQL instead of running it. Needs no URL.")
-    add("--partitions", type=integer(1, 1024), metavar="N", help="Partitions of a new entity store (default: 64).")
+    add(
+        "--partitions",
+        type=integer(1, 1024),
+        metavar="N",
+        help="Partitions of a new entity store (default: the app's, or 64).",
+    )
     add("--json", dest="as_json", action="store_true", help="Print JSON.")
     return parser
 
@@ -31,9 +38,12 @@ def run(arguments: list[str]) -> int:
     """Run `tenure migrate` and return its exit status."""
     command = parser()
     options = command.parse(arguments)
-    url: str | None = options.url
+    url: str | None = None
+    if options.url is not None:
+        store = StoreArgument(options.url)
+        url, options.partitions = store.url, options.partitions or store.partitions
     if url is None and not options.sql:
-        command.error("give a URL or --sql")
+        command.error("give a URL, MODULE:APP or --sql")
     if url is not None and not is_postgres_url(url):
         if options.sql:
             command.error("--sql is only for postgresql:// stores")

@@ -8,9 +8,11 @@ import sys
 from typing import TYPE_CHECKING
 
 from actors.cli._format import columns, printable
-from actors.cli._help import STORE_HELP, fail
+from actors.cli._help import STORE, STORE_HELP, fail
 from actors.cli._parser import Parser
 from lifecycle._util._parse import normalize_url
+
+from ._store_argument import StoreArgument
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -38,8 +40,8 @@ def parser() -> Parser:
     """Build the argument parser."""
     parser = Parser("nodes", DESCRIPTION, EPILOG)
     add = parser.add_argument
-    add("url", metavar="URL", help=STORE_HELP)
-    add("--cluster", default="tenure", metavar="NAME", help="Cluster name (default: %(default)s).")
+    add("url", metavar=STORE, help=STORE_HELP)
+    add("--cluster", metavar="NAME", help="Cluster name (default: the app's name; with a URL, tenure).")
     add("--json", dest="as_json", action="store_true", help="Print JSON.")
     return parser
 
@@ -49,7 +51,9 @@ def run(arguments: list[str]) -> int:
     return _execute(**vars(parser().parse(arguments)))
 
 
-def _execute(*, url: str, cluster: str, as_json: bool) -> int:
+def _execute(*, url: str, cluster: str | None, as_json: bool) -> int:
+    store = StoreArgument(url)
+    url, cluster = store.url, (store.cluster or "tenure") if cluster is None else cluster
     if normalize_url(url).rstrip("/") == "embedded:":
         return fail("nodes", EMBEDDED, 2)
 
@@ -73,6 +77,8 @@ def _execute(*, url: str, cluster: str, as_json: bool) -> int:
         print(json.dumps([_to_dict(member) for member in members], indent=2))
     elif members:
         print(_table(members))
+    elif cluster == store.cluster:
+        print(f"No nodes found in cluster {cluster!r}. A process of an app joins it only if it has an address.")
     else:
         print(f"No nodes found in cluster {cluster!r}. Check --cluster, and the URL's prefix or schema.")
     for problem in damaged:

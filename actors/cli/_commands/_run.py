@@ -22,7 +22,7 @@ INTERRUPTED = 130
 DESCRIPTION = """\
 NAME is an App, which runs until a signal arrives, or an async function that receives a running System. When that
 returns, the actors drain their mailboxes and the program exits. End it with `await system.wait_stopped()` to run until
-a signal arrives.
+a signal arrives. For an App, it first logs the store, whether it was created, and what this process serves.
 
 SIGTERM or Ctrl-C starts a graceful shutdown; a second signal cancels the remaining work. The shutdown report goes
 to standard error."""
@@ -106,9 +106,9 @@ def _execute(
 ) -> int:
     from ._entry_point import load_entry_point
 
+    found = load_entry_point(topology, jobs, has_log_level=bool(log_level or log_level_file))
     dashboard = None
     try:
-        found = load_entry_point(topology, jobs)
         from lifecycle import RuntimeConfig
 
         from ._log_level import configure_logging, read_level
@@ -130,8 +130,6 @@ def _execute(
                     f"{topology}: --page requires a function that takes a `System`, not a `ServiceContext`"
                 )
             dashboard = dashboard_settings(page, admin_token_file)
-    except UsageError as error:
-        return fail("run", str(error), 2)
     except OSError as error:
         return fail("run", f"{report} cannot be written: {error.strerror or error}", 2)
     return _run(found, config, log_level_file, dashboard, reporter)

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from actors.cli._help import STORE
 from actors.cli._parser import Parser, duration, integer, size, whole_seconds
 from actors.tubes import run_command_
+
+from ._store_argument import store_url
 
 TYPE_CHECKING = False  # importing typing would delay `tenure tubes`
 if TYPE_CHECKING:
@@ -38,6 +41,7 @@ def run(arguments: list[str]) -> int:
     options = command.parse(arguments)
     if options.claim_in is not None and options.directory is None:
         command.error("--claim-in requires -b DIR")
+    options.claim_in = store_url(options.claim_in)
     return run_command_("serve", options)
 
 
@@ -147,8 +151,8 @@ def parser() -> Parser:
     )
     add(
         "--claim-in",
-        metavar="URL",
-        help="Lock the data directory in this store (postgresql://, etcd:// or sqlite:), or wait as a standby.",
+        metavar=STORE,
+        help="Lock the data directory in this PostgreSQL, etcd or SQLite store, or wait as a standby.",
     )
     add(
         "--claim-ttl",

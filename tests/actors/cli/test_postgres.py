@@ -90,7 +90,7 @@ async def test_data_privileges_suffice_after_migrate(tenure, postgres, postgres_
 async def test_migrate_accepts_only_stores_with_tables(tenure, tmp_path):
     url = f"sqlite:{tmp_path}/shop.db"
     await tenure("migrate", url)
-    hint = "Searched cluster 'default'. For an app's jobs, add --cluster APP_NAME.\n"
+    hint = "Searched cluster 'default'. For an app's jobs, pass MODULE:APP, or add --cluster APP_NAME.\n"
     assert await tenure("channels", url) == "No channels found.\n" + hint
     await tenure("entities", "list", url)
     for arguments in [], [url, "--sql"], ["embedded:"], ["etcd://root:secret@localhost"]:
@@ -150,9 +150,11 @@ async def test_no_command_prints_a_password(tenure, postgres, tmp_path, form):
 
 
 @pytest.mark.system
-async def test_tubes_locks_its_directory(postgres_schema, tmp_path):
+@pytest.mark.parametrize("app", [None, "tests.actors.cli._app:app"])
+async def test_tubes_locks_its_directory(postgres_schema, tmp_path, monkeypatch, app):
     (port,) = free_ports(1)
-    options = ["-l", "127.0.0.1", "-p", str(port), "-b", str(tmp_path), "--claim-in", postgres_schema]
+    monkeypatch.setenv("TENURE_STORE", postgres_schema if app else "")
+    options = ["-l", "127.0.0.1", "-p", str(port), "-b", str(tmp_path), "--claim-in", app or postgres_schema]
     async with open_leases(postgres_schema) as leases, trio.open_nursery() as nursery:
         process = await nursery.start(trio.run_process, [sys.executable, "-m", "actors.cli", "tubes", *options])
 

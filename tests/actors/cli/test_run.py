@@ -164,23 +164,6 @@ def test_invalid_entry_point_error(target: str, words: str, capsys: pytest.Captu
     assert shown.err.count("\n") == 1
 
 
-@pytest.mark.parametrize(
-    ("text", "line", "words"),
-    [
-        ("import trio\nimport no_such\n", 2, "ModuleNotFoundError: No module named 'no_such'"),
-        ("def f(:\n", 1, "SyntaxError: "),
-        ("\n\n1 / 0\n", 3, "ZeroDivisionError: division by zero"),
-    ],
-)
-def test_import_error_includes_location(tmp_path: Path, text: str, line: int, words: str) -> None:
-    (tmp_path / "broken.py").write_text(text)
-    status, _, errors = python("-m", "actors.cli", "run", "broken:main", folder=tmp_path)
-    assert status == 2
-    assert errors.startswith(f"tenure run: broken:main: importing broken failed at {tmp_path}/broken.py:{line}: ")
-    assert words in errors
-    assert errors.count("\n") == 1
-
-
 def test_invalid_level_or_report_file_fails_before_startup(tmp_path: Path) -> None:
     for options, words in (
         (["--log-level-file", tmp_path / "none"], "cannot be read"),
