@@ -30,6 +30,9 @@ _BYTES_PER_EXTRA_SECOND: Final = 4 * 1024**2
 _CANCEL_TIMEOUT: Final = 2.0
 # The seconds to wait after each cancel request. The server ignores one that overtakes its statement.
 _CANCEL_WAITS: Final = (0.1, 0.4, 1.0, 2.0)
+# The server's source files for warnings about the NOTIFY queue, transaction id wraparound, collation versions, string
+# literals and `plpgsql.extra_warnings`. The warning about a standby has the same SQLSTATE, and texts are translated.
+_HARMLESS_WARNINGS: Final = (b"async.c", b"varsup.c", b"multixact.c", b"pg_locale.c", b"scan.l", b"pl_exec.c")
 
 
 class StatementTimedOut(StatementFailed):
@@ -71,6 +74,11 @@ class Connection:
     def is_stale(self) -> bool:
         """Return whether the server sent anything while the connection was idle, as it does when it disconnects."""
         return bool(self._poll.poll(0))
+
+    @property
+    def has_standard_strings(self) -> bool:
+        """Whether a backslash in a literal is an ordinary character. A reload of the settings can change it."""
+        return self.pgconn.parameter_status(b"standard_conforming_strings") != b"off"
 
     async def prepare(self, sql: str) -> None:
         """Save the server from parsing a statement each time, unless a pooler may share the session."""
@@ -175,7 +183,9 @@ async def poll_until_connected(connection: PGconn | PGcancelConn, poll: Callable
 
 def note_warning(warnings: list[str], notice: PGresult) -> None:
     """Keep the last warning. It is the only sign of a commit that a synchronous standby may lack."""
-    if notice.error_field(pq.DiagnosticField.SEVERITY_NONLOCALIZED) == b"WARNING":
+    field = pq.DiagnosticField
+    is_warning = notice.error_field(field.SEVERITY_NONLOCALIZED) == b"WARNING"
+    if is_warning and notice.error_field(field.SOURCE_FILE) not in _HARMLESS_WARNINGS:
         warnings[:] = [f"the server warned: {_failure(notice)}"]
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import closing
+from math import inf
 from typing import TYPE_CHECKING, Final, final
 
 import psycopg
@@ -24,6 +25,12 @@ CHANNEL: Final = "tenure"
 
 # The server keeps every notification until all listeners have it, so it must disconnect one that stopped reading.
 _LISTEN: Final = f"SET tcp_user_timeout = '60s'; LISTEN {CHANNEL}"
+# To the server, a listener is always idle. PostgreSQL 13 lacks this setting.
+_STAY_CONNECTED: Final = "SELECT set_config(name, '0', false) FROM pg_settings WHERE name = 'idle_session_timeout'"
+
+HINT_PATIENCE: Final = 2.0
+MAX_HINT_PATIENCE: Final = 300.0
+"""Seconds that a missing hint may take before the connection is replaced. They double while that does not help."""
 
 _log = get_logger("tenure.leases.postgres")
 
@@ -38,10 +45,20 @@ class Listener:
         self._url = url
         self._running = trio.Lock()
         self._session = trio.CancelScope()
+        self._expects_hints = False  # whether there is a connection, and reason to believe that it can receive any
+        self._has_received = False
+        self._replacements = 0  # of silent connections, since the last notification
 
     def reconnect(self) -> None:
         """Replace the connection, which may lead to a former primary."""
         self._session.cancel()
+
+    def report_missing_hint(self) -> None:
+        """Make the watches poll until any notification arrives, and replace the connection if none does."""
+        if self._expects_hints and self._session.deadline == inf:
+            self._session.relative_deadline = min(HINT_PATIENCE * 2 ** min(self._replacements, 16), MAX_HINT_PATIENCE)
+            self.is_listening = False
+            self._publish(b"")
 
     async def run(self) -> None:
         """Listen until cancelled. Each store has such a task, and the next takes over when one closes."""
@@ -54,23 +71,30 @@ class Listener:
                         await self._listen()
                 except (LeasesError, StatementFailed, psycopg.OperationalError) as error:
                     _log.debug("Cannot listen for changes of %s, so watches poll: %s", self._url.uid, error)
+                if self._session.deadline <= trio.current_time():
+                    self._replacements += 1
+                    _log.info("Replacing the LISTEN connection to %s, because it has gone silent.", self._url.uid)
                 failures = 1 if trio.current_time() - began > 10 else failures + 1
                 await trio.sleep(backoff_delay(failures, 0.05, 5.0))
 
     async def _listen(self) -> None:
         with closing(await connect(self._url, "listen", is_open=True)) as connection:
-            await connection.execute(_LISTEN, None)
+            await connection.execute(f"{_STAY_CONNECTED}; {_LISTEN}" if connection.is_direct else _LISTEN, None)
             try:
-                self.is_listening = connection.is_direct
+                self._expects_hints = connection.is_direct or self._has_received
+                # If a new connection has not helped, then the writers send no hints.
+                self.is_listening = connection.is_direct and self._replacements < 2
                 self._publish(b"")
                 while True:
                     while (notification := connection.pgconn.notifies()) is not None:
-                        self.is_listening = True  # A pooler in transaction mode accepts LISTEN, but forwards nothing.
+                        # A pooler in transaction mode accepts LISTEN, but forwards nothing.
+                        self.is_listening = self._expects_hints = self._has_received = True
+                        self._session.deadline, self._replacements = inf, 0
                         self._publish(notification.extra)
                     await trio.lowlevel.wait_readable(connection.pgconn.socket)
                     connection.pgconn.consume_input()
             finally:
-                self.is_listening = False
+                self.is_listening = self._expects_hints = False
                 self._publish(b"")
 
     def _publish(self, payload: bytes) -> None:

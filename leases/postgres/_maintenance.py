@@ -69,7 +69,10 @@ class Maintenance:
         if not keys:
             return False
         extra_time = sum(keys.values()) / KEYS_PER_EXTRA_SECOND
-        reply = await session.write(operation, _routines.REVOKE, bigint_array(keys), double(due), extra_time=extra_time)
+        reply = await session.notifier.write(
+            lambda: session.write(operation, _routines.REVOKE, bigint_array(keys), double(due), extra_time=extra_time),
+            lambda: session.write_script(operation, _routines.revoke_without_hint(keys, due), extra_time=extra_time),
+        )
         count, revision = reply.number(), reply.number()
         session.note(revision)
         self._follower.on_commit(revision, [ANY_KEY])

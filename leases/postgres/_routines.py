@@ -6,10 +6,14 @@ no write has begun a new epoch yet. Writers of keys hold one lock until they com
 
 from __future__ import annotations
 
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from ._listener import CHANNEL
+from ._sequences import IdentityColumn
 from ._settings import PLANNER_CLAUSE, SET_PLANNER, lock_timeout_domain, placeholders, write_procedure
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
 
 FORMAT: Final = 1
 
@@ -401,6 +405,25 @@ STATUS: Final = _read(
         || convert_to((SELECT max(id) FROM tenure_store) || ' ' || current_setting('server_version'), 'UTF8');""",
 )
 
+# A lease that got the `owner` of another would share its payloads, and leave it none when it ends. Renumbered owners
+# stay positive for `COLLECT_PAYLOADS`, so they move to a range that no sequence reaches.
+_RENUMBERED: Final = 2**62
+_HIGHEST_OWNER: Final = """greatest((SELECT max(owner) FROM tenure_leases WHERE owner {0}),
+    (SELECT max(owner) FROM tenure_payloads WHERE owner {0}))"""
+OWNERS: Final = IdentityColumn(
+    table="tenure_leases",
+    column="owner",
+    precondition=f"PERFORM tenure_state_{FORMAT}();",
+    probe="(id, ttl, deadline) VALUES (-pg_backend_pid(), 0, 0)",
+    highest=_HIGHEST_OWNER.format(f"< {_RENUMBERED}"),
+    highest_quickly=_HIGHEST_OWNER.format(f"< {_RENUMBERED}"),
+    renumber=f"""DECLARE shift bigint := coalesce({_HIGHEST_OWNER.format(f">= {_RENUMBERED}")}, {_RENUMBERED}); BEGIN
+        UPDATE tenure_leases SET owner = owner + shift WHERE owner BETWEEN following AND highest;
+        UPDATE tenure_payloads SET owner = owner + shift WHERE owner BETWEEN following AND highest;
+    END;""",
+)
+
+# Unless the last argument is from a check of `OWNERS` in this database, the TTL is NULL and the server rejects the row.
 GRANT: Final = _write(
     "grant",
     "lease_id bigint, seconds bigint",
@@ -409,7 +432,7 @@ GRANT: Final = _write(
     {_STATE}
     INSERT INTO tenure_leases (id, ttl, deadline) VALUES (lease_id, seconds, {_CLOCK} + seconds) ON CONFLICT DO NOTHING;
     result := int8send(FOUND::integer);""",
-)
+).replace("$2, $3", f"CASE WHEN {OWNERS.is_checked('$3')} THEN $2::bigint END, $4")
 
 # A lease that is overdue but not deleted yet is renewed, because nobody can have seen it expire. `ids` are sorted.
 KEEP_ALIVE: Final = _write(
@@ -448,11 +471,10 @@ REVOCABLE: Final = _read(
 )
 
 # It checks the deadlines again, because a renewal or a new epoch may have moved them. `ids` are sorted.
-REVOKE: Final = _write(
-    "revoke",
-    "ids bigint[], due float8",
-    "lease_id bigint; revision_ bigint; position bigint; n bigint; revoked bigint := 0; before bigint;",
-    f"""{_BEGIN_WRITE}
+_REVOKE_VARIABLES: Final = (
+    "lease_id bigint; revision_ bigint; position bigint; n bigint; revoked bigint := 0; before bigint;"
+)
+_REVOKE: Final = f"""{_BEGIN_WRITE}
     before := head;
     FOREACH lease_id IN ARRAY ids LOOP
         DELETE FROM tenure_leases WHERE id = lease_id AND deadline <= due;
@@ -465,12 +487,28 @@ REVOKE: Final = _write(
             head := revision_;
             total := total + {REVISION_BYTES};
         END IF;
-    END LOOP;
+    END LOOP;"""
+REVOKE: Final = _write(
+    "revoke",
+    "ids bigint[], due float8",
+    _REVOKE_VARIABLES,
+    f"""{_REVOKE}
     IF head > before THEN
         {_notify("'*'")}
     END IF;
     result := {_numbers("revoked", "head")};""",
 )
+
+
+def revoke_without_hint(ids: Iterable[int], due: float) -> str:
+    """Return a script that does what `REVOKE` does, but does not notify. Its result is in hexadecimal."""
+    return f"""SELECT {SET_PLANNER};
+    DO $$ DECLARE ids bigint[] := ARRAY{list(ids)!r}; due float8 := '{due!r}'; {_VARIABLES} {_REVOKE_VARIABLES}
+    BEGIN{_REVOKE}
+    PERFORM set_config('tenure.result', encode({_numbers("revoked", "head")}, 'hex'), true);
+    END $$;
+    SELECT current_setting('tenure.result')"""
+
 
 # ---------------------------------------------------------------- payloads
 

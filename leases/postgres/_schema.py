@@ -8,7 +8,8 @@ from ._routines import FORMAT, INDEXES, ROUTINES
 from ._settings import SCHEMA_LOCK
 
 HAS_SCHEMA: Final = "SELECT 1 WHERE to_regclass('tenure_store') IS NOT NULL"
-SELECT_SCHEMAS: Final = """SELECT relnamespace::regnamespace::text, quote_ident(current_schema()) FROM pg_class
+SELECT_SCHEMAS: Final = """SET LOCAL quote_all_identifiers = off;
+    SELECT relnamespace::regnamespace::text, quote_ident(current_schema()) FROM pg_class
     WHERE oid = 'tenure_store'::regclass"""
 SELECT_FORMAT: Final = "SELECT format FROM tenure_store"
 
@@ -55,11 +56,12 @@ CREATE TABLE tenure_floors (revision bigint PRIMARY KEY, weight bigint NOT NULL)
 CREATE TABLE tenure_epochs (revision bigint PRIMARY KEY, previous bigint NOT NULL);  -- skips those in between
 -- Its row is stale after a restart, lost in a crash or failover, and has another xmin after a restore from a dump.
 CREATE UNLOGGED TABLE tenure_run (epoch bigint PRIMARY KEY, started timestamptz NOT NULL, writer xid NOT NULL);
-INSERT INTO tenure_store VALUES ({FORMAT}, left(md5(gen_random_uuid()::text), 16), 0);
+INSERT INTO tenure_store VALUES ({FORMAT}, left(encode(sha256(uuid_send(gen_random_uuid())), 'hex'), 16), 0);
 """
 
 # `to_regclass` would answer from a cache that waiting for the lock does not refresh.
 CREATION: Final = f"""DO $create$ BEGIN
+SET LOCAL standard_conforming_strings = on;
 PERFORM pg_advisory_xact_lock({SCHEMA_LOCK});
 PERFORM FROM pg_tables WHERE schemaname = current_schema() AND tablename = 'tenure_store';
 IF NOT FOUND THEN{_TABLES}{"".join(ROUTINES.values())}END IF;

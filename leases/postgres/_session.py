@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final, NamedTuple, final
 
 import trio
@@ -15,11 +16,13 @@ from .._errors import (
     OutcomeUnknown,
     PermissionRefused,
     RevisionNotReached,
+    ServerError,
     StoreUnavailable,
 )
 from . import _routines
 from ._binary import bigint, boolean, decode_rows
 from ._encoding import Reply
+from ._notifier import Notifier
 from ._pool import ConnectionPool
 from ._schema import CREATION, HAS_SCHEMA, MISSING_PRIVILEGES, SELECT_FORMAT, SELECT_SCHEMAS
 from ._settings import lock_timeout, script_settings
@@ -64,14 +67,17 @@ class Session:
         self.url: PostgresUrl = url
         self.uid: str = url.uid
         self.pool: ConnectionPool = ConnectionPool(url)
+        self.notifier: Notifier = Notifier(url.uid)
         self.id: str = ""
         self._lock_timeout = bigint(lock_timeout(url.timeout))
         self.doubts: int = 0
         """Counts the writes that may be visible without being confirmed."""
         self._resolved = 0
         self._confirming = trio.Lock()
-        self._seen = 0  # the highest revision in any reply
-        self._unverified = 0  # the last revision seen before the latest jump
+        self._seen: int = 0  # the highest revision in any reply
+        self._unverified: int = 0  # the last revision seen before the latest jump
+        self._epoch = 0
+        self._checked_copy = b""  # from the last check of the lease owners' sequence, or empty if one is due
 
     async def has_schema(self) -> bool:
         return bool((await self.pool.run("open", HAS_SCHEMA, None)).ntuples)
@@ -87,11 +93,12 @@ class Session:
         if missing := [name for (name,) in decode_rows(await run("open", MISSING_PRIVILEGES, ()))]:
             raise PermissionRefused(self.uid, self.url.user, f"open: it needs {'; '.join(missing)}")
         await self._check_format()
-        [(schema, first)] = decode_rows(await run("open", SELECT_SCHEMAS, ()))
+        [(schema, first)] = decode_rows(await run("open", SELECT_SCHEMAS, None))
         if schema != first:  # Two applications would share their channels and locks without knowing it.
             problem = f"the search_path starts with the schema {first}, but continues with {schema}, which has a store"
             raise NotAStore(self.uid, f"{problem}; name only the schema to use, as in options=-csearch_path={first}")
         self.uid = self.url.uid_in(schema)  # A lease manager tells stores apart by it.
+        await self._check_owners("open")
         await self.status()
         self.pool.is_open = True
 
@@ -125,14 +132,39 @@ class Session:
         self, operation: str, sql: str, *arguments: bytes | None, kind: CallKind = "ordinary", extra_time: float = 0.0
     ) -> Reply:
         """Call a procedure, which commits."""
+        return Reply(await self._write(operation, sql, (*arguments, self._lock_timeout), kind, extra_time))
+
+    async def write_script(self, operation: str, script: str, *, extra_time: float) -> Reply:
+        """Run statements as one transaction. Their result must be in hexadecimal."""
+        result = await self._write(operation, script_settings(self.url.timeout) + script, None, "ordinary", extra_time)
+        return Reply(bytes.fromhex(result.decode()))
+
+    async def grant(self, lease_id: int, ttl: int) -> bool:
+        """Create a lease, unless its id is in use."""
+        arguments = bigint(lease_id), bigint(ttl)
+        if checked := self._checked_copy:
+            with suppress(ServerError):  # The server has restarted, or the address leads to another database now.
+                return bool((await self.write("grant", _routines.GRANT, *arguments, checked)).number())
+        checked = await self._check_owners("grant")
+        return bool((await self.write("grant", _routines.GRANT, *arguments, checked)).number())
+
+    async def _check_owners(self, operation: str) -> bytes:
+        self._checked_copy = await _routines.OWNERS.check(
+            self.url, lambda script, extra_time: self._run(operation, script, None, False, extra_time=extra_time)
+        )
+        return self._checked_copy
+
+    async def _write(
+        self, operation: str, sql: str, arguments: Sequence[bytes | None] | None, kind: CallKind, extra_time: float
+    ) -> bytes:
         if self._resolved < self.doubts and kind != "renewal":  # A renewal that succeeds has waited for the standby.
             await self._confirm(operation)
         try:
-            result = await self._run(operation, sql, (*arguments, self._lock_timeout), True, kind, extra_time)
+            result = await self._run(operation, sql, arguments, True, kind, extra_time)
         except (OutcomeUnknown, trio.Cancelled):
             self.doubts += kind != "renewal"
             raise
-        return Reply(result.get_value(0, 0) or b"")
+        return result.get_value(0, 0) or b""
 
     async def status(self) -> Status:
         """Read the state of the store, and log any loss of revisions that this client has seen."""
@@ -142,6 +174,9 @@ class Session:
         now, next_expiry = reply.seconds(), reply.seconds()
         store_id, _, version = reply.rest().partition(" ")
         self.id = store_id  # It changes if the store is replaced.
+        if self._epoch not in (0, epoch):
+            self._checked_copy = b""  # This spares the next grant an error in the server's log.
+        self._epoch = epoch
         if unverified == self._unverified:  # otherwise the reply may be from before the jump
             self._unverified, self._seen = 0, head if head < checked else max(self._seen, head)
             if (survived or head < checked) and self.pool.is_new_loss(epoch):
@@ -177,7 +212,7 @@ class Session:
         self,
         operation: str,
         sql: str,
-        arguments: Sequence[bytes | None],
+        arguments: Sequence[bytes | None] | None,
         write: bool,
         kind: CallKind = "ordinary",
         extra_time: float = 0.0,

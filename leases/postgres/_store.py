@@ -169,7 +169,7 @@ class PostgresStore(StoreBase):
         check_ttl(ttl, self._limits)
         check_binding(lease_id)
         lease_id = lease_id or id_random().randrange(1, 2**63)
-        if not (await self._session.write("grant", _routines.GRANT, bigint(lease_id), bigint(ttl))).number():
+        if not await self._session.grant(lease_id, ttl):
             raise LeaseExists(self.uid, lease_id)
         return LeaseGrant(lease_id, ttl)
 

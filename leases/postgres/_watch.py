@@ -15,7 +15,7 @@ reader does not make the others read old revisions again. This happens at most o
 With a working `LISTEN`, the task sleeps until a hint names a watched directory. A busy writer asks for a window of
 polling instead of sending a hint for each commit (see `_hints`). Without `LISTEN`, as behind a pooler in transaction
 mode, the task polls, and slows down while nothing changes. In both cases the store's periodic status check wakes it if
-a watch is behind.
+a watch is behind. If that check finds commits that no hint announced, the task polls until the listener works again.
 
 Rejected:
 - Sending the changes in the notifications. Any role can listen, a payload must be shorter than 8,000 bytes, and
@@ -133,6 +133,9 @@ class Follower:
         self._changed_at = -inf
         self._poll_until = -inf
         self._last_window = -inf  # the end of the latest one, for any directory
+        self._checked = 0, 0, inf  # the epoch, the revision and the time of the last periodic check
+        # The highest revisions in the hints before and after that check. Those of other stores must not count for long.
+        self._hinted: tuple[float, float] = 0, 0
         self._ranges: tuple[frozenset[str], bytes] = frozenset(), _NO_RANGES
 
     @asynccontextmanager
@@ -181,12 +184,21 @@ class Follower:
 
     def on_status(self, status: Status | None) -> None:
         """Handle the periodic check of the store, which backs up the hints. It is None if the check failed."""
+        # A network fault that fails the check usually affects every connection.
+        if self._on_notification in self._listener.subscribers and (status is None or self._lacks_hint(status)):
+            self._listener.report_missing_hint()
         now = time.monotonic()
         for watch in self._watches:
             if status is None or (watch.position, watch.epoch) != (status.head, status.epoch):
                 self.wake()
             else:
                 watch.checked_at = now
+
+    def _lacks_hint(self, status: Status) -> bool:
+        """Record a check, and return whether it has found a commit that neither a hint nor a polling window covers."""
+        (epoch, revision, checked_at), hinted = self._checked, self._hinted
+        self._checked, self._hinted = (status.epoch, status.head, trio.current_time()), (hinted[1], 0)
+        return status.epoch == epoch and status.head > max(revision, *hinted) and self._last_window < checked_at
 
     async def listen(self) -> None:
         """Receive hints from the first watch on, if the connections allow it. Runs until cancelled."""
@@ -228,7 +240,10 @@ class Follower:
         return min(max((now - self._changed_at) / 10, MIN_INTERVAL), MAX_INTERVAL)
 
     def _on_notification(self, payload: bytes) -> None:
-        self.on_commit(*decode_hint(payload))
+        revision, directories = decode_hint(payload)
+        if self._hinted[1] < revision < inf:
+            self._hinted = self._hinted[0], revision
+        self.on_commit(revision, directories)
 
     async def _read_log(self, after: int, ranges: bytes) -> Reply:
         try:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import deque
 from contextlib import suppress
 from copy import copy
+from functools import partial
 from math import inf
 from typing import TYPE_CHECKING, Final, final
 
@@ -118,8 +119,9 @@ class Writer:
         """Send the hint that is still due. If that fails, watchers find the changes by polling."""
         if self._hints.due < inf:
             hint = b"%d %b" % (self._revision, self._hints.take(trio.current_time()))
-            with suppress(LeasesError):
-                await self._session.pool.run("notify", _NOTIFY, (hint,))
+            if not self._session.notifier.is_paused:
+                with suppress(LeasesError):
+                    await self._session.pool.run("notify", _NOTIFY, (hint,))
 
     def _take_group(self) -> list[_Request]:
         group: list[_Request] = []
@@ -138,7 +140,8 @@ class Writer:
         hint = self._hints.begin(trio.current_time(), directories)
         try:
             arguments = transaction_arguments(transactions)
-            reply = await session.write(group[0].operation, _routines.WRITE_TRANSACTIONS, *arguments, hint)
+            write = partial(session.write, group[0].operation, _routines.WRITE_TRANSACTIONS, *arguments)
+            reply = await (session.notifier.write(partial(write, hint), partial(write, None)) if hint else write(hint))
         except LeasesError as error:
             self._fail(group, error)
             return

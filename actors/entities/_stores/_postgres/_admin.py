@@ -38,6 +38,8 @@ def begin(where: str, operation: str, *, write: bool) -> Generator[AdminTransact
     try:
         with closing(session):
             transaction.execute(f"BEGIN; {script_settings(url.timeout, mode)}")
+            # Otherwise psycopg doubles the backslash of each `bytea` value in a COPY, which stores other bytes.
+            transaction.execute("SET LOCAL standard_conforming_strings = on")
             # A suspended command must not keep partitions locked. A reader holds no lock that a commit needs.
             idle_timeout = ceil(url.timeout * 1000) if write else 0
             transaction.execute(f"SET LOCAL idle_in_transaction_session_timeout = {idle_timeout}")

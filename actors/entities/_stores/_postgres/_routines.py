@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 from actors.entities._stores._common import MESSAGE_COLUMNS
+from leases.postgres._sequences import IdentityColumn
 from leases.postgres._settings import (
     HAS_SAFE_DEFAULTS,
     PLANNER_CLAUSE,
@@ -165,6 +166,30 @@ COMMIT_BATCH: Final = _procedure(
         ON CONFLICT (id) DO NOTHING;
     END IF;""",
 )
+
+# `seq` orders the messages of a partition that have the same due time. That matters for those that are due immediately,
+# and for dead letters, which a redrive makes so. Retries, which may become dead letters, are among the soonest others.
+_IN_PARTITION: Final = "SELECT seq FROM tenure_entity_messages WHERE partition = name AND"
+MESSAGE_ORDER: Final = IdentityColumn(
+    table="tenure_entity_messages",
+    column="seq",
+    probe="""(id, partition, kind, key, message_type, attempts, error, data)
+        VALUES (int4send(pg_backend_pid()), '', '', '', '', 0, '', '')""",
+    highest="(SELECT max(seq) FROM tenure_entity_messages)",
+    highest_quickly=f"""(WITH RECURSIVE used (name) AS (
+            SELECT min(partition) FROM tenure_entity_messages UNION ALL
+            SELECT (SELECT min(partition) FROM tenure_entity_messages WHERE partition > name)
+            FROM used WHERE name IS NOT NULL)
+        SELECT max(seq) FROM used, LATERAL (
+            ({_IN_PARTITION} due = 0 ORDER BY seq DESC LIMIT 1) UNION ALL
+            ({_IN_PARTITION} due IS NULL ORDER BY due DESC, seq DESC LIMIT 1) UNION ALL
+            ({_IN_PARTITION} due > 0 ORDER BY due, seq LIMIT 20)) latest)""",
+    renumber="UPDATE tenure_entity_messages SET seq = seq - (highest - following + 1);",
+)
+
+# Unless one more argument is from a check of `MESSAGE_ORDER` in this database, it reports every partition as stale.
+_IS_CHECKED: Final = MESSAGE_ORDER.is_checked(f"${COMMIT_BATCH.count('$') + 1}")
+COMMIT_WITH_MESSAGES: Final = COMMIT_BATCH.replace("$2,", f"CASE WHEN {_IS_CHECKED} THEN $2::bigint[] END,")
 
 # For one state and at most one reply, these plain statements take about a quarter less CPU than the procedure. If they
 # write no row, the procedure decides.

@@ -11,6 +11,7 @@ from leases.postgres._settings import SCHEMA_LOCK
 from ._routines import DOMAIN, ROUTINES
 
 HAS_SCHEMA: Final = "SELECT 1 WHERE to_regclass('tenure_entity_meta') IS NOT NULL"
+SELECT_SCHEMA: Final = "SET LOCAL quote_all_identifiers = off; SELECT quote_ident(current_schema())"
 
 # The "C" collation is the fastest, and its indexes stay valid when the operating system's locale data changes.
 _FORMAT_1: Final = """

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import asynccontextmanager, closing
+from functools import partial
 from math import inf
 from typing import TYPE_CHECKING, Final, final
 
@@ -28,7 +29,7 @@ from leases.postgres._settings import lock_timeout, script_settings
 from leases.postgres._url import PostgresUrl
 
 from . import _routines
-from ._schema import HAS_SCHEMA, MIGRATION, MISSING_PRIVILEGES, creation_script
+from ._schema import HAS_SCHEMA, MIGRATION, MISSING_PRIVILEGES, SELECT_SCHEMA, creation_script
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Collection, Mapping, Sequence
@@ -62,6 +63,7 @@ class PostgresEntityStore:
         self._url = url
         self._lock_timeout = bigint(lock_timeout(url.timeout))
         self._pool = ConnectionPool(url, self._set_up)
+        self._checked_copy = b""  # from the last check of the messages' sequence
 
     async def open(self, partitions: int | None) -> None:
         run = self._pool.run
@@ -72,8 +74,9 @@ class PostgresEntityStore:
             await self._change_schema("migrate", MIGRATION)
         if missing := [name for (name,) in decode_rows(await run("open", MISSING_PRIVILEGES, ()))]:
             raise PermissionRefused(self.uid, self._url.user, f"open: it needs {', '.join(missing)}")
-        [(schema,)] = decode_rows(await run("open", "SELECT quote_ident(current_schema())", ()))
+        [(schema,)] = decode_rows(await run("open", SELECT_SCHEMA, None))
         self.uid = self._url.uid_in(schema)
+        await self._check_message_order("open")
         self.id, self.partitions = metadata.id, metadata.partitions
         self._pool.is_open = True
 
@@ -87,6 +90,11 @@ class PostgresEntityStore:
         except PermissionRefused as error:
             advice = f"to {operation} the entity tables, run `tenure entities migrate URL` as their owner"
             raise PermissionRefused(self.uid, error.user, f"{error.operation}; {advice}") from None
+
+    async def _check_message_order(self, operation: str) -> None:
+        self._checked_copy = await _routines.MESSAGE_ORDER.check(
+            self._url, lambda script, extra_time: self._pool.run(operation, script, None, extra_time=extra_time)
+        )
 
     async def _set_up(self, connection: Connection) -> None:
         if self.id:
@@ -142,9 +150,21 @@ class PostgresEntityStore:
         else:
             attempt = bigint(batch.number), boolean(batch.is_recorded)
             parameters = [*fence, *attempt, *batch_arrays(batch), self._lock_timeout]
-            result = await self._pool.run("commit", _routines.COMMIT_BATCH, parameters, write=True)
+            if batch.added:
+                result = await self._commit_with_messages(parameters)
+            else:
+                result = await self._pool.run("commit", _routines.COMMIT_BATCH, parameters, write=True)
         stale = result.get_value(0, 0)
         return [] if stale is None else json.decode(stale, type=list[str])
+
+    async def _commit_with_messages(self, parameters: Sequence[bytes | None]) -> PGresult:
+        commit, checked = partial(self._pool.run, "commit", _routines.COMMIT_WITH_MESSAGES), self._checked_copy
+        result = await commit([*parameters, checked], write=True)
+        if result.get_value(0, 0) is not None:  # The partitions also look stale if the address leads to a new database.
+            await self._check_message_order("commit")
+            if self._checked_copy != checked:
+                return await commit([*parameters, self._checked_copy], write=True)
+        return result
 
     async def due(
         self, partitions: Sequence[str], now: float, limit: int, skip: Collection[EntityId]

@@ -1,0 +1,50 @@
+"""Keep writing while the server rejects `NOTIFY`, as it does when its queue is full."""
+
+from __future__ import annotations
+
+from math import inf
+from typing import TYPE_CHECKING, Final, final
+
+import trio
+
+from lifecycle._util._rate_limited_log import RateLimitedLog
+
+from .._errors import PermissionRefused, ServerError
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from ._encoding import Reply
+
+HINT_PAUSE: Final = 10.0
+"""The seconds for which writes send no hint after the server has rejected one."""
+
+
+@final
+class Notifier:
+    """Decides whether one store's writes notify. The server checks its queue at the commit, so no routine can."""
+
+    def __init__(self, uid: str) -> None:
+        self._resume_at = -inf
+        self._log = RateLimitedLog("tenure.leases.postgres", store=uid)
+
+    @property
+    def is_paused(self) -> bool:
+        return trio.current_time() < self._resume_at
+
+    async def write(self, with_hint: Callable[[], Awaitable[Reply]], without: Callable[[], Awaitable[Reply]]) -> Reply:
+        """Make a write that notifies. If the server rejects it, make the same write without the notification."""
+        if self.is_paused:
+            return await without()
+        try:
+            return await with_hint()
+        except (ServerError, PermissionRefused) as error:  # The write had no effect.
+            problem = str(error).rstrip(".")
+        reply = await without()
+        self._resume_at = trio.current_time() + HINT_PAUSE
+        text = (
+            "Cannot send NOTIFY, so other processes find changes later, by polling: %s. If the queue is full, end the "
+            "session that listens inside a long transaction."
+        )
+        self._log.warning("notify", text, problem)
+        return reply
