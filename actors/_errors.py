@@ -6,8 +6,8 @@ contents, which may be large or private.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
-from typing import TYPE_CHECKING, Self, TypeVar, cast, overload
+from collections.abc import Callable, Iterable, Sequence
+from typing import TYPE_CHECKING, Literal, Self, TypeAlias, TypeVar, cast, overload
 
 import attrs
 
@@ -23,6 +23,10 @@ if TYPE_CHECKING:
 
 E = TypeVar("E", bound=Exception)
 B = TypeVar("B", bound=BaseException)
+
+Progress: TypeAlias = Literal["unknown", "refused", "discarded", "interrupted", "handled"]
+"""How far the message behind an `ActorStopped` got: to a closed mailbox, into the mailbox or stash, into a handler that
+was then cancelled, or through a handler that passed on the error."""
 
 MAX_CAUSES = 64
 """The maximum number of causes in a `RestartLimitExceeded`, unless `max_restarts + 1` is larger."""
@@ -111,6 +115,9 @@ class ActorStopped(ActorError):
 
     path: str
     exit: Exit | None = None
+    origin_: Callable[[], object] = attrs.field(init=False, repr=False, default=lambda: None)
+    """A weak reference to the cell of a local actor. Its path is not unique across systems."""
+    progress_: Progress = attrs.field(init=False, repr=False, default="unknown")
 
     def __str__(self) -> str:
         if self.exit is None:

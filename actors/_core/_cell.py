@@ -56,6 +56,7 @@ if TYPE_CHECKING:
     import contextvars
     from collections.abc import Iterable
 
+    from actors._errors import Progress
     from actors._mailbox._queue import MessageEnvelope
     from actors._mailbox._settings import Mailbox
     from actors._supervision._supervisor import Supervisor
@@ -398,17 +399,26 @@ class Cell(TaskRecord):
         self.abandoned += 1
         uncharge(item)
 
-    def discard(self, item: MessageEnvelope, reason: DeadReason, *, is_late: bool = False) -> None:
+    def stopped_error(self, progress: Progress = "unknown") -> ActorStopped:
+        """Return the error for an operation that this actor no longer accepts."""
+        error = ActorStopped(self.path, self.exit)
+        error.origin_, error.progress_ = weakref.ref(self), progress
+        return error
+
+    def discard(
+        self, item: MessageEnvelope, reason: DeadReason, *, is_late: bool = False, is_started: bool = False
+    ) -> None:
         """Discard an accepted message. An ask fails with `ActorStopped`; a tell becomes a dead letter.
 
-        `is_late` means that the mailbox closed before the message got in.
+        `is_late` means that the mailbox closed before the message got in, and `is_started` that its handler was
+        cancelled.
         """
         uncharge(item)
         message, sender, ask = item
-        if self.system.is_shutting_down_:
-            note_discarded(self.system, self.path, item, is_late=is_late and sender is not self)
+        if self.system.is_shutting_down_ and is_loss(item):
+            note_discarded(self.system, self.path, sender if is_late and sender is not self else None)
         if ask is not None:
-            ask.fail(ActorStopped(self.path, self.exit))
+            ask.fail(self.stopped_error("interrupted" if is_started else "discarded"))
             if ask.abandoned:
                 self.abandoned += 1
         elif not isinstance(item, SystemEnvelope):
@@ -473,17 +483,20 @@ class Cell(TaskRecord):
             self.links.leave_groups()
 
 
-def note_discarded(system: System, path: str, item: MessageEnvelope, *, is_late: bool) -> None:
-    """Count a message to the actor at `path` that a shutdown drops. See `Cell.discard`."""
-    message, sender, _ = item
+def is_loss(item: MessageEnvelope) -> bool:
+    """Return whether a shutdown that drops `item` must report it."""
     # An internal message class sets `is_expendable_` if its sender repeats it or reports its loss.
-    if needs_processing(item) and not hasattr(type(message), "is_expendable_"):
-        what = f"messages to {path} dropped"
-        if is_late and sender is not None:
-            what += f" because it stopped before their sender {sender.path}"
-            if not (path.startswith("//") or sender.path.startswith("//")):  # `needs=` has no effect between nodes.
-                what += " (order them with needs=)"
-        system.note_dropped_(what)
+    return needs_processing(item) and not hasattr(type(item[0]), "is_expendable_")
+
+
+def note_discarded(system: System, recipient: str, late_sender: Cell | None = None, count: int = 1) -> None:
+    """Count messages that a shutdown drops. `late_sender` is the actor that sent them after `recipient` had stopped."""
+    what = f"messages to {recipient} dropped"
+    if late_sender is not None:
+        what += f" because it stopped before their sender {late_sender.path}"
+        if not (recipient.startswith("//") or late_sender.path.startswith("//")):  # `needs=` is local to a node.
+            what += " (order them with needs=)"
+    system.note_dropped_(what, count)
 
 
 def create_mailbox(spec: Mailbox, cell: Cell) -> MessageQueue:

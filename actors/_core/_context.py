@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from datetime import timedelta
 from math import inf
 from typing import TYPE_CHECKING, Generic, TypeVar, TypeVarTuple, final, overload
@@ -16,6 +17,7 @@ from lifecycle._util._context_manager import contextmanager
 from lifecycle._util._durations import to_optional_seconds, to_seconds
 from lifecycle._util._exceptions import leaves, split_failure
 
+from ._cell import note_discarded
 from ._current import CURRENT
 from ._deferred import deferred_of, sender_of
 from ._dispatch import become, unbecome
@@ -267,8 +269,8 @@ class ActorContext(Spawner, Generic[M_contra]):
         """Run `fn(*args)` in a background task that is cancelled when this actor stops or restarts.
 
         An unhandled exception in the task crashes the actor, except the `ActorStopped` of a `send` or `ask` to this
-        actor while it stops, which only ends the task. Asks from the task have the actor as their sender, but are not
-        checked for deadlock.
+        actor while it stops, which only ends the task and is logged. Asks from the task have the actor as their sender,
+        but are not checked for deadlock.
         """
         _check_task_function(fn)
         return self.children_().group().spawn_cancellable(_helper, self.cell_, fn, args, name=name or name_of(fn))
@@ -345,9 +347,17 @@ def _check_task_function(fn: object) -> None:
         )
 
 
-def _is_refusal_of(cell: Cell, error: BaseException) -> bool:
-    """Return whether the actor's own closed mailbox raised `error`. A crash would lose the messages of a drain."""
-    return isinstance(error, ActorStopped) and cell.mailbox.closed and error.path == cell.path
+def _task_raised(cell: Cell, task_name: str, error: Exception) -> None:
+    """Crash the actor, unless it has caused `error` by stopping. A crash would then lose the messages of a drain."""
+    errors = leaves(error)
+    own = [each for each in errors if isinstance(each, ActorStopped) and each.origin_() is cell]
+    if len(own) < len(errors) or not cell.mailbox.closed:
+        task_failed(cell, error)
+    elif not cell.system.is_shutting_down_:
+        text = "is stopping, so its background task %s has ended with ActorStopped. Catch it if that is expected."
+        cell.system.log_(cell, logging.WARNING, text, task_name)
+    elif refused := sum(each.progress_ == "refused" for each in own):  # `Cell.discard` has counted the others.
+        note_discarded(cell.system, cell.path, count=refused)
 
 
 async def _helper(cell: Cell, fn: Callable[..., Awaitable[object]], args: tuple[object, ...]) -> None:
@@ -356,10 +366,7 @@ async def _helper(cell: Cell, fn: Callable[..., Awaitable[object]], args: tuple[
         async with ScopeGuard(cell, "A background task"):
             await fn(*args)
     except Exception as exc:
-        if not all(_is_refusal_of(cell, leaf) for leaf in leaves(exc)):
-            task_failed(cell, exc)
-        elif cell.system.is_shutting_down_:
-            cell.system.note_dropped_(f"messages to {cell.path} dropped")
+        _task_raised(cell, name_of(fn), exc)
     except trio.Cancelled as cancelled:
         cell.system.count_interrupted_(cell, cancelled)
         raise

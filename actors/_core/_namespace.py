@@ -5,7 +5,7 @@ from __future__ import annotations
 from threading import get_ident
 from typing import TYPE_CHECKING, final
 
-from actors._errors import ActorStopped, NameInvalid, NameTaken, SystemStopped, WrongThread
+from actors._errors import NameInvalid, NameTaken, SystemStopped, WrongThread
 from lifecycle import GroupClosed, GroupPoisoned, TaskGroup
 
 if TYPE_CHECKING:
@@ -97,7 +97,7 @@ class ChildNamespace:
                 group.check_open()
             else:
                 if cell.exit is not None or cell.state in ("restarting", "stopping"):
-                    raise ActorStopped(cell.path, cell.exit)
+                    raise cell.stopped_error()
                 if self.task_group is None and cell.group.state == "closed" and cell.ending != "kill":
                     # The actor still processes messages, and closes this group itself when it has finished.
                     self.task_group = TaskGroup(cell.name, cell.group, cell.group.tree, cell)
@@ -109,7 +109,7 @@ class ChildNamespace:
         except (GroupClosed, GroupPoisoned) as exc:
             if cell is None or self.system.stopping.is_set():
                 raise SystemStopped(self.system.name) from exc
-            raise ActorStopped(cell.path, cell.exit) from exc
+            raise cell.stopped_error() from exc
         return group
 
     def child_failed(self, causes: list[Exception]) -> None:

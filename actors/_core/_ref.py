@@ -39,7 +39,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Generic, Never, NoReturn, Self,
 
 from trio.lowlevel import checkpoint, checkpoint_if_cancelled, current_task, reschedule
 
-from actors._errors import ActorStopped, AskCycle, WouldDeadlock, WrongThread
+from actors._errors import AskCycle, WouldDeadlock, WrongThread
 from actors._mailbox._queue import INLINE
 from lifecycle._util._callables import refuse_coroutine
 from lifecycle._util._error_observers import report_received
@@ -237,7 +237,7 @@ class Ref(Generic[M_contra]):
         if box.slice.thread != get_ident():
             raise WrongThread(cell.path)
         if box.closed:
-            raise ActorStopped(cell.path, cell.exit)
+            raise cell.stopped_error("refused")
         asker = current_cell()
         ask = Ask(msg, asker, cell, expires_at)
         asks = begin_ask(asker, ask, True) if asker is not None else None

@@ -26,7 +26,6 @@ from typing import TYPE_CHECKING, Any, Final, cast, final
 
 import trio
 
-from actors._errors import ActorStopped
 from lifecycle import ContractViolation, leaves
 from lifecycle._util._callables import name_of
 from lifecycle._util._exceptions import split_failure
@@ -82,7 +81,7 @@ class Resources:
                 if is_held:  # A manager that this one has entered meanwhile must outlive it.
                     self._holders.append(holder)
         if not is_held:
-            raise ActorStopped(cell.path, cell.exit) if holder.error is None else holder.error
+            raise cell.stopped_error() if holder.error is None else holder.error
         return holder.value
 
     async def exit_failed(self) -> None:
@@ -228,6 +227,6 @@ async def enter(cell: Cell, manager: object) -> Any:
     if cell.task is None:  # An actor without a `started` hook is ready before its task first runs.
         await trio.lowlevel.checkpoint()
     if cell.exit is not None or (cell.state == "restarting" and not cell.has_instance):
-        raise ActorStopped(cell.path, cell.exit)
+        raise cell.stopped_error()
     cell.resources = cell.resources or Resources(cell)
     return await cell.resources.enter(manager)

@@ -262,6 +262,8 @@ async def _must_restart_to_drain(cell: Cell, exit_: Exit) -> bool:
     while not cell.stop_requested or cell.is_draining:
         if exit_.failed and cell.supervision == "undecided":
             return True  # The drain came before the decision, so this counts as a crash during the drain.
+        if _supervisor_of(cell).is_in_use_ and not cell.stop_requested:
+            return True
         if cell.backlog() or recovery_of(cell).restart_waiters or (cell.mailbox.waiting and not cell.mailbox.has_space):
             return True
         if cell.stop_requested:
@@ -300,7 +302,11 @@ def _drain_overruled(cell: Cell) -> bool:
 
 def _check_drained(cell: Cell, exit_: Exit) -> Exit:
     """Report the messages that a drain is about to discard. Return the exit, which is then not *drained*."""
-    draining = cell.ending == "drain" or (cell.supervisor is not None and cell.supervisor.is_draining_)
+    # Nobody else waits for a drain that the actor began itself, so its supervisor treats a crash like any other.
+    is_own_crash = exit_.failed and not cell.stop_requested and cell.supervisor is not None
+    draining = (cell.ending == "drain" and not is_own_crash) or (
+        cell.supervisor is not None and cell.supervisor.is_draining_
+    )
     if draining and cell.is_ready and not cell.body.interrupt_on_stop and (unprocessed := cell.backlog()):
         if exit_.kind != "killed":
             drain_failed(cell, unprocessed)
@@ -386,7 +392,7 @@ def _discard_current(cell: Cell, cause: Exception | None = None) -> None:
     if sender is not INLINE:
         if cause is not None and ask is not None:
             ask.fail(ActorCrashed(cell.path, message, cause))
-        cell.discard(item, "killed")
+        cell.discard(item, "killed", is_started=True)
 
 
 async def _finish(cell: Cell, exit_: Exit) -> Exit:

@@ -96,6 +96,11 @@ class Spawner:
         If a child fails to start, the earlier ones are stopped and `StartFailed` is raised. Raises `InvalidStrategy`
         for an argument of the wrong type. This is a checkpoint.
         """
+        return await self._supervise(strategy, children, name, needs, "supervisor")
+
+    async def _supervise(
+        self, strategy: Strategy, children: tuple[AnyChild, ...], name: str | None, needs: Iterable[AnyRef], stem: str
+    ) -> Supervision:
         from actors._supervision._child import check_arguments
         from actors._supervision._handle import Supervision
         from actors._supervision._supervisor import Supervisor
@@ -104,7 +109,7 @@ class Spawner:
         await trio.lowlevel.checkpoint_if_cancelled()
         cell = start_cell(
             self.children_(), Supervisor, (strategy, *children), name,
-            needs=tuple(needs), transparent=name is None, stem="supervisor",
+            needs=tuple(needs), transparent=name is None, stem=stem,
         )  # fmt: skip
         await await_ready(cell)
         return Supervision(cell)
@@ -128,9 +133,9 @@ class Spawner:
     ) -> Pool[Any]:  # fmt: skip
         """Start `size` identical supervised actors behind a least-loaded router.
 
-        `strategy` defaults to `one_for_one()`. Members are numbered, under `name` if it is given. See `spawn` and
-        `Child` for the other arguments. Raises `InvalidSetting` unless `size` is a positive integer. This is a
-        checkpoint.
+        `strategy` defaults to `one_for_one()`. Members are numbered, under `name` if it is given. An unnamed pool of
+        `Worker` actors has a path like `/Worker-pool-1`. See `spawn` and `Child` for the other arguments. Raises
+        `InvalidSetting` unless `size` is a positive integer. This is a checkpoint.
         """
         from actors._routing._pool import Pool
         from actors._supervision._child import Child
@@ -149,7 +154,7 @@ class Spawner:
         ]
         for child in children:
             child.is_pool_member_ = True
-        supervision = await self.supervise(strategy or one_for_one(), *children, name=name, needs=needs)
+        supervision = await self._supervise(strategy or one_for_one(), tuple(children), name, needs, f"{stem}-pool")
         return Pool[Any](name or stem, supervision, supervision.children())
 
     def find(

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Literal, final
 import trio
 from trio.lowlevel import Abort, wait_task_rescheduled
 
-from actors._errors import ActorStopped, TimerInvalid, TooManyTimers
+from actors._errors import TimerInvalid, TooManyTimers
 from actors._mailbox._queue import TimerEnvelope, timer_of
 
 from ._recovery import task_failed
@@ -169,7 +169,7 @@ class Timers:
         cell.check_thread()
         to.check_thread()
         if cell.exit is not None:
-            raise ActorStopped(cell.path, cell.exit)
+            raise cell.stopped_error()
         delay = check_delay(delay)
         if period is not None:
             check_period(period)

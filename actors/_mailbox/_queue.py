@@ -41,7 +41,7 @@ import trio
 from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
 
 from actors._core._deadlock import TrackedWait, must_await
-from actors._errors import ActorStopped, MailboxFull, MessageDropped, WrongThread
+from actors._errors import MailboxFull, MessageDropped, WrongThread
 
 from ._notices import HeldNotices
 from ._settings import CoalescePolicy, DropStalePolicy
@@ -386,7 +386,7 @@ class MessageQueue:
         """Enqueue a message, blocking if the policy requires it. See `Ref.send`."""
         await trio.lowlevel.checkpoint_if_cancelled()
         if self.closed:
-            raise ActorStopped(self.cell.path, self.cell.exit)
+            raise self.cell.stopped_error("refused")
         if not self.offer(item):
             _, sender, _ = item
             if sender is self.cell and must_await(self.cell, current_task()):
@@ -717,7 +717,7 @@ class MessageQueue:
             elif ask is not None:
                 self.cell.discard(parked.item, "stopped")
             elif parked.task is not None:
-                parked.error = ActorStopped(self.cell.path, self.cell.exit)
+                parked.error = self.cell.stopped_error("refused")
                 parked.wake()
             elif not parked.cancelled:
                 self.cell.discard(parked.item, "stopped", is_late=True)
@@ -744,7 +744,7 @@ class MessageQueue:
     def _refuse_closed(self, item: MessageEnvelope) -> None:
         _, _, ask = item
         if ask is not None:
-            raise ActorStopped(self.cell.path, self.cell.exit)
+            raise self.cell.stopped_error("refused")
         self.cell.discard(item, "stopped", is_late=True)
 
     def _displace_oldest(self, reason: DeadReason) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import weakref
 from typing import TYPE_CHECKING, Any, final
 
+from actors._core._cell import note_discarded
 from actors._core._current import current_cell
 
 if TYPE_CHECKING:
@@ -34,7 +35,4 @@ class Departures:
         """Report that those actors do not get the message that is being sent."""
         system = None if self._system is None else self._system()
         if system is not None and system.report is None:
-            what = f"messages of {kind} {name!r} dropped because their recipients stopped"
-            if (sender := current_cell()) is not None:
-                what += f" before their sender {sender.path} (order them with needs=)"
-            system.note_dropped_(what, self._count)
+            note_discarded(system, f"a recipient of {kind} {name!r}", current_cell(), self._count)

@@ -137,6 +137,8 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         self._declared: dict[Cell, int] = {}
         """The index in `_specs` of each live child that was not added later."""
         self.before_stop_: Callable[[], Awaitable[None]] | None = None
+        self.is_in_use_: bool = False
+        """Whether `before_stop_` is waiting for users of the children, whose calls may bypass the mailboxes."""
         self.on_child_gone_: Callable[[AnyChild], None] | None = None
         self.pool_: Ref[Any] | None = None
         """The pool whose members are the children."""
@@ -558,10 +560,12 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
             return
         for manual in self._manual_restarts.values():
             manual.cancel()
-        if self.context.cell_.ending == "drain":
+        self.is_in_use_ = self.before_stop_ is not None and self.context.system.stopping.is_set()
+        if self.context.cell_.ending == "drain" or self.is_in_use_:
             self.begin_drain_()
         if self.before_stop_ is not None:
             await self.before_stop_()
+        self.is_in_use_ = False
         await self._shutdown.run(self._is_independent)
 
     def _is_independent(self, cell: Cell) -> bool:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from math import inf
-from typing import TYPE_CHECKING, Any, Final, cast, final
+from typing import TYPE_CHECKING, Any, Final, final
 from weakref import WeakSet
 
 import trio
@@ -36,7 +36,6 @@ if TYPE_CHECKING:
     from actors._core._message import Exit
     from actors._core._ref import Ref
     from actors._mailbox._queue import MessageEnvelope
-    from actors.node._remoting._remote_cell import RemoteCell
     from lifecycle import StopMode
 
 _log = get_logger("tenure.actors.node")
@@ -49,14 +48,19 @@ KILL_GRACE: Final = 1.0
 class ForwardedMessage(Ask):
     """A message in flight from a proxy. Even a tell is sent as a request, so that its completion is known."""
 
-    __slots__ = ("_in_flight", "item", "unsent")
+    __slots__ = ("_in_flight", "interrupted", "item", "unsent")
 
     def __init__(self, item: MessageEnvelope, remote_actor: Cell, in_flight: InFlightWindow) -> None:
         message, sender, _ = item
         super().__init__(message, sender, remote_actor)
         self.item = item
         self.unsent = False
-        """Whether the message is known not to have been sent, or to have been refused by a stopping actor."""
+        """Whether the message is known not to have been sent, or to have been refused by a stopping actor.
+
+        That includes its stash, which a local restart also returns to the mailbox.
+        """
+        self.interrupted = False
+        """Whether the remote actor was stopped while it handled the message, which must therefore not be repeated."""
         self._in_flight = in_flight
         trace = trace_of(item)
         if trace is not None:
@@ -78,8 +82,12 @@ class ForwardedMessage(Ask):
         if self.done:
             return
         match error:
-            case NotDelivered():
+            case NotDelivered() | ActorStopped(progress_="refused" | "discarded"):
                 self.unsent = True
+            case ActorStopped(progress_="interrupted"):
+                self.interrupted = True
+            case ActorStopped(progress_="handled"):
+                self.end(error)
             case DeliveryUnknown() | NodeLost():
                 pass  # Resolved when the remote actor's exit arrives.
             case ActorStopped():
@@ -123,9 +131,10 @@ class ForwardedMessage(Ask):
 class InFlightWindow:
     """The messages in flight for one proxy, at most `limit` at a time.
 
-    `on_possible_exit(forwarded, error)` is called after `ActorStopped` or `ActorCrashed`. If the remote actor is itself
-    stopping, the slot stays occupied until it exits. If it only propagated another actor's error, the callback must end
-    the message. `gone(forwarded)` is called when the caller abandons a request.
+    `on_possible_exit(forwarded, error)` is called after `ActorCrashed`, or an `ActorStopped` that does not say how far
+    the message got. If the remote actor is itself stopping, the slot stays occupied until it exits. If it only
+    propagated another actor's error, the callback must end the message. `gone(forwarded)` is called when the caller
+    abandons a request.
     """
 
     def __init__(
@@ -171,15 +180,16 @@ class InFlightWindow:
     def requeue_or_fail(self, cause: Exception | None, *, known: bool, killed: bool) -> None:
         """Resolve the messages in flight after the remote actor has exited.
 
-        If the exit is `known` (reported by its node), every message that it started has a reply, except the current one
-        if it was `killed`. The rest return to the mailbox. Otherwise the outcome of each sent message is unknown, and
-        it fails.
+        If the exit is `known` (reported by its node), every message that it started has a reply, except the
+        interrupted one. That is taken to be the oldest if the actor was `killed` and has not said which. The rest
+        return to the mailbox. Otherwise the outcome of each sent message is unknown, and it fails.
         """
+        killed = killed and not any(forwarded.interrupted for forwarded in self._open)
         items: list[MessageEnvelope] = []
         for forwarded in list(self._open):
             if forwarded.done:
                 self.end(forwarded)
-            elif forwarded.unsent or (known and not killed):
+            elif forwarded.unsent or (known and not killed and not forwarded.interrupted):
                 self._forget(forwarded)
                 forwarded.done = True
                 items.append(forwarded.item)
@@ -272,12 +282,6 @@ class ProxyActor(Actor[Any]):
         now, deadline = trio.current_time(), self.cell.group.deadline
         return min(now + KILL_GRACE, inf if deadline.end == inf else (max(now, deadline.work) + deadline.end) / 2)
 
-    def _on_stopped_or_crashed(self, forwarded: ForwardedMessage, error: Exception) -> None:
-        if not cast("RemoteCell", forwarded.cell).is_stopping:
-            self.on_possible_exit(forwarded, error)
-        elif self._requested_stop != "kill":  # Only a kill interrupts a message, so this one was never started.
-            forwarded.unsent = True
-
     def _mirror_exit(self, exit_: Exit | None, failure: Exception | None) -> Exception | None:
         """Apply the remote actor's exit to the proxy, and return the error to raise, if any."""
         if self._requested_stop == "drain" and not self.in_flight:
@@ -296,7 +300,7 @@ class ProxyActor(Actor[Any]):
 
     async def __call__(self, inbox: Inbox[Any], /) -> None:
         cell = self.cell
-        self.in_flight = InFlightWindow(cell, self._ahead, self._on_stopped_or_crashed, self.abandoned)
+        self.in_flight = InFlightWindow(cell, self._ahead, self.on_possible_exit, self.abandoned)
         failure: Exception | None = None
         remote_actor: Ref[Any] | None = None
         try:

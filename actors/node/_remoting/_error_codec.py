@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import TYPE_CHECKING, Any, Final, cast, get_args
 
 import attrs
 import msgspec
@@ -19,6 +19,7 @@ from actors._errors import (
     NameTaken,
     NoReply,
     NotABody,
+    Progress,
     StartFailed,
     StashFull,
     SystemStopped,
@@ -51,8 +52,8 @@ class EncodedError(Struct, frozen=True):
     text: str = ""
     trace: str = ""
     exit: str = ""
-    is_stopping: bool = False
-    """Whether the asked actor is stopping, rather than passing on another's error. Version 0.2.0 omits it."""
+    progress: str = "unknown"
+    """For `ActorStopped`, how far the request got in the asked actor; see `Progress`. Version 0.2.0 omits it."""
 
 
 class EncodedExit(Struct, frozen=True):
@@ -82,6 +83,7 @@ _EXITS: Final[dict[str, ExitKind]] = {
     "finished": "finished", "stopped": "stopped", "drained": "drained", "killed": "killed", "failed": "failed",
     "lost": "lost",
 }  # fmt: skip
+_PROGRESS: Final[dict[str, Progress]] = {each: each for each in get_args(Progress)}
 
 
 def read_error(data: bytes) -> EncodedError:
@@ -128,7 +130,9 @@ def decode_error(encoded: EncodedError, path: str, message: object) -> Exception
     match encoded.code:
         case "ActorStopped":
             exit_ = Exit(_EXITS[encoded.exit], failure if encoded.kind else None) if encoded.exit in _EXITS else None
-            return ActorStopped(path, exit_)
+            stopped = ActorStopped(path, exit_)
+            stopped.progress_ = _PROGRESS.get(encoded.progress, "unknown")
+            return stopped
         case "ActorCrashed":
             return ActorCrashed(path, message, failure)
         case "StartFailed":

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, final
 import msgspec
 from trio.lowlevel import current_task, reschedule
 
-from actors._core._cell import note_discarded
+from actors._core._cell import is_loss, note_discarded
 from actors._core._dispatch import crashed_inline
 from actors._core._handlers import COROUTINE, PLAIN_HANDLER
 from actors._core._links import links_of
@@ -273,8 +273,8 @@ class FrameDispatcher:
         local.refused += 1
         reason: DeadReason = "stopped" if isinstance(error, ActorStopped) else "refused"
         path = recipient if isinstance(recipient, str) else recipient.path
-        if reason == "stopped" and local.system.is_shutting_down_:
-            note_discarded(local.system, path, (message, sender, None), is_late=True)
+        if reason == "stopped" and local.system.is_shutting_down_ and is_loss((message, sender, None)):
+            note_discarded(local.system, path, sender)
         if isinstance(error, Refused):
             local.warn_undecodable(self._session.node, path, error)
             # Dead letters are retained. A copy has no traceback, which would keep the frame's body alive.
@@ -391,7 +391,6 @@ class FrameDispatcher:
             return
         ask, box, *_ = entry
         box.load -= 1
-        box.cell.is_stopping = encoded.is_stopping
         ask.fail(decode_error(encoded, ask.cell.path, ask.message))
 
     def _cancel(self, frame: Frame) -> None:

@@ -17,6 +17,7 @@ from ._trace import ReceivedHeaders, encode_headers, trace_sent, traced_item
 
 if TYPE_CHECKING:
     from actors._core._cell import Cell
+    from actors._errors import Progress
     from actors._mailbox._queue import MessageEnvelope
     from transport.link import Link
     from transport.wire import NamesReceived
@@ -252,9 +253,9 @@ class FrameSender:
             self._session.local.log_invalid_reply(ask, error)
             self.refuse(ask.request_id, error)
 
-    def refuse(self, serial: int, error: BaseException, *, is_stopping: bool = False) -> None:
+    def refuse(self, serial: int, error: BaseException, progress: Progress = "unknown") -> None:
         """Send an error as the reply to request `serial`."""
-        encoded = replace(encode_error(error), is_stopping=is_stopping)
+        encoded = replace(encode_error(error), progress=progress)
         self.send_reply(Frame(Operation.ERROR, serial, meta=pack(encoded)), _CONTROL)
 
     def send_reply(self, frame: Frame, priority: Lane) -> None:

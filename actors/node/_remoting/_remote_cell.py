@@ -17,7 +17,7 @@ from actors._core._cell import UNAVAILABLE_LOAD, Cell
 from actors._core._deadline import deadline_of
 from actors._core._ref import Ref
 from actors._core._reply import Ask
-from actors._errors import AlreadyReplied, WrongThread
+from actors._errors import ActorStopped, AlreadyReplied, WrongThread
 from actors._mailbox._queue import MessageQueue
 from actors._mailbox._settings import Mailbox
 from actors._mailbox._traced import TracingMixin, with_trace
@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from actors._core._cell import State
     from actors._core._message import Exit
     from actors._core._system import System
+    from actors._errors import Progress
     from actors._mailbox._queue import BlockedSend, MessageEnvelope
     from lifecycle import StopMode
 
@@ -208,7 +209,7 @@ class TracedRemoteQueue(TracingMixin, RemoteQueue):
 class RemoteCell(Cell):
     """The locally known state of a remote actor."""
 
-    __slots__ = ("_path", "address", "adds_classes", "is_observed", "is_stopping", "proxy", "refusal", "session")
+    __slots__ = ("_path", "address", "adds_classes", "is_observed", "proxy", "refusal", "session")
 
     exit: Exit | None
     mailbox: RemoteQueue  # pyright: ignore[reportIncompatibleVariableOverride]  # set once
@@ -226,8 +227,6 @@ class RemoteCell(Cell):
         """The local actor that takes this one's place as the sender or a field of a message."""
         self.refusal: Exception | None = None
         """The error with which the peer rejected a stop request."""
-        self.is_stopping: bool = False
-        """Whether the last error reply said that the actor is stopping. Its exit follows after its cleanup."""
         self.is_observed: bool = False
         """Whether load reports were requested."""
         self.generation = generation
@@ -345,6 +344,14 @@ class RemoteAsk(Ask):
         if not self.done:
             self.done = True
             self.session.answer_failure(self, error)
+
+    def progress(self, error: BaseException) -> Progress:
+        """Return how far the request got before `error`, which tells a proxy whether it can send it again."""
+        if not isinstance(error, ActorStopped):
+            return "unknown"
+        _, _, current = self.cell.current or (None, None, None)
+        is_passed_on = error.origin_() is not self.cell or self.deferred or current is self
+        return "handled" if is_passed_on else error.progress_
 
 
 def ask_deadline(ask: Ask) -> float:

@@ -37,7 +37,6 @@ from weakref import WeakKeyDictionary, WeakValueDictionary
 import trio
 
 from actors._core._message import Exit
-from actors._errors import ActorStopped
 from actors.node._errors import DeliveryUnknown, NodeLost, NotDelivered
 from transport.link import FrameTooLarge, Lane
 from transport.wire import Operation, WireError
@@ -56,6 +55,7 @@ if TYPE_CHECKING:
     from actors._core._cell import Cell
     from actors._core._ref import Ref
     from actors._core._reply import Ask
+    from actors._errors import Progress
     from lifecycle import StopMode
     from transport.link import Link
     from transport.wire import Frame
@@ -419,13 +419,12 @@ class PeerSession:
     def answer_failure(self, ask: RemoteAsk, error: BaseException) -> None:
         """Send the error of an incoming request, if it is still pending."""
         if self.inbound_asks.pop(ask.request_id, None) is ask:
-            is_stopping = isinstance(error, ActorStopped) and error.path == ask.cell.path
-            self.refuse(ask.request_id, error, is_stopping=is_stopping)
+            self.refuse(ask.request_id, error, ask.progress(error))
 
-    def refuse(self, serial: int, error: BaseException, *, is_stopping: bool = False) -> None:
+    def refuse(self, serial: int, error: BaseException, progress: Progress = "unknown") -> None:
         """Send an error reply, if connected."""
         if self._replier is not None:
-            self._replier.refuse(serial, error, is_stopping=is_stopping)
+            self._replier.refuse(serial, error, progress)
 
     def has_ended(self, address: str, cell: Cell) -> None:
         """Report a local actor's exit to the peer, if the peer knows the actor."""

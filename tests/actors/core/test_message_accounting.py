@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import pickle
+import re
+
 import pytest
 import trio
 
@@ -21,7 +24,7 @@ from actors import (
     one_for_one,
     open_system,
 )
-from tests.actors._systems import BreakSlowly, Doer, DoNow, Note, Recorder, Urgent, busy, supervised
+from tests.actors._systems import BreakSlowly, Do, Doer, DoNow, Note, Recorder, Urgent, busy, supervised
 
 
 class Collector(Recorder, Doer):
@@ -121,8 +124,9 @@ async def test_shutdown_reports_the_broadcasts_that_stopped_actors_miss(autojump
             first = await system.spawn(forward, send, name="first", needs=refs if is_needed else [])
             for n in range(3):
                 first.tell(Note(n))
-        reason = "because their recipients stopped before their sender /first (order them with needs=)"
-        assert system.report.annotations == (() if is_needed else (f"messages of {kind} 'news' dropped {reason}: 6",))
+        reason = "because it stopped before their sender /first (order them with needs=)"
+        note = f"messages to a recipient of {kind} 'news' dropped {reason}: 6"
+        assert system.report.annotations == (() if is_needed else (note,))
     assert len(log) == (12 if is_needed else 0)
 
 
@@ -159,6 +163,71 @@ async def test_task_that_sends_to_another_stopped_actor_crashes_its_own(system):
     await other.stop()
     await ref.ask(DoNow(lambda actor: actor.context.start_soon(other.send, DoNow(id))))
     assert isinstance((await ref.wait_stopped()).cause, ActorStopped)
+
+
+async def pause(_):
+    await trio.sleep(1)
+
+
+async def test_task_that_its_stopping_actor_refuses_is_logged(autojump_clock, system, caplog):
+    async def read(context):
+        context.drain()
+        await context.ref.send(DoNow(id))
+
+    ref = await supervised(system, Doer, restart="temporary")
+    ref.tell(DoNow(lambda actor: actor.context.start_soon(read, actor.context)))
+    ref.tell(Do(pause))
+    assert (await ref.wait_stopped()).kind == "drained"
+    (record,) = caplog.records
+    assert record.levelname == "WARNING"
+    assert re.match(rf"actor {ref.path} is stopping, .* background task .*read", record.getMessage())
+
+
+async def test_task_that_sends_to_a_namesake_in_another_system_crashes_its_actor(autojump_clock, system):
+    async def forward(context):
+        context.drain()
+        await namesake.send(DoNow(id))
+
+    ref = await supervised(system, Doer, restart="temporary")
+    async with open_system() as other:
+        namesake = await supervised(other, Doer)
+    assert namesake.path == ref.path
+    ref.tell(DoNow(lambda actor: actor.context.start_soon(forward, actor.context)))
+    ref.tell(Do(pause))
+    assert isinstance((await ref.wait_stopped()).cause, ActorStopped)
+
+
+async def test_error_of_a_stopped_actor_can_be_pickled(system):
+    ref = await system.spawn(Doer)
+    await ref.stop()
+    with pytest.raises(ActorStopped) as raised:
+        await ref.send(DoNow(id))
+    copy = pickle.loads(pickle.dumps(raised.value))
+    assert (copy.path, copy.exit) == (ref.path, raised.value.exit)
+
+
+async def test_request_of_a_task_to_its_own_actor_is_reported_once(autojump_clock):
+    async with open_system() as system:
+        ref = await system.spawn(Doer, name="own")
+        ref.tell(DoNow(lambda actor: actor.context.start_soon(ref.ask, DoNow(id))))
+        ref.tell(Do(pause))
+        await trio.sleep(0.5)
+        system.stop()
+    assert system.report.annotations == ("messages to /own dropped: 1",)
+
+
+@pytest.mark.parametrize(
+    ("restart", "strategy"), [("temporary", {}), ("permanent", {"on": {ZeroDivisionError: "stop"}})]
+)
+async def test_crash_in_a_drain_of_its_own_is_an_ordinary_crash(autojump_clock, restart, strategy):
+    async with open_system() as system:
+        supervision = await system.supervise(one_for_one(**strategy))
+        ref = await supervision.start(Child(Doer, restart=restart))
+        for function in (lambda actor: actor.context.drain()), (lambda _: 1 / 0), id, id:
+            ref.tell(DoNow(function))
+        assert isinstance((await ref.wait_stopped()).cause, ZeroDivisionError)
+        assert system.dead_letters.count == 3
+    assert system.report.is_healthy()
 
 
 @pytest.mark.parametrize("backoff", [None, Backoff(0.05)])

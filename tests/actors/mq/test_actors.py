@@ -152,6 +152,28 @@ async def test_crashed_actors_restart_behind_the_same_handles(a, b, caplog):
     assert "a bug" in caplog.text
 
 
+@pytest.mark.parametrize("mode", ["drain", "stop"])
+@pytest.mark.parametrize("crash_at", [-0.005, 0, 0.5], ids=["in backoff", "together", "later"])
+async def test_producer_that_crashes_at_a_shutdown_restarts_for_its_users(autojump_clock, mode, crash_at):
+    store, stored = MemoryStore(), []
+
+    async def forward(inbox, producer):
+        async for _ in inbox:
+            await trio.sleep(1 + crash_at)
+            store.faults.next("commit", "error", error=ZeroDivisionError("a bug"))
+            await producer.put(b"0")
+            stored.append(producer.ref.generation)
+
+    async with open_system(shutdown_within=10) as system, open_kv_client(store, system=system) as kv:
+        forwarder = await system.spawn(forward, await kv.open_producer("jobs"))
+        forwarder.tell(None)
+        await trio.sleep(1)
+        began = trio.current_time()
+        getattr(system, mode)()
+    assert (stored, system.report.is_healthy()) == ([2], True)
+    assert trio.current_time() - began < 2
+
+
 async def test_direct_calls_count_as_the_actors_traffic(a):
     async with a.kv.producer("jobs") as producer, a.kv.consumer("jobs") as consumer:
         await producer.put_many(numbers(7))

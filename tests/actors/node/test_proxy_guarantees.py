@@ -14,6 +14,7 @@ import trio
 from actors import (
     Actor,
     ActorCrashed,
+    ActorStopped,
     Child,
     Mailbox,
     Ref,
@@ -349,6 +350,71 @@ async def test_slow_cleanup_on_another_node_loses_no_message(autojump_clock, ahe
         await importer.ask(Ping())
         assert importer.generation == 2
     assert [int(line) for line in lines(log) if line.isdigit()] == [*range(50)]
+
+
+@attrs.frozen
+class Work(Request[None]):
+    how: str
+
+
+class Worker(Importer):
+    """Logs each call of its handler. Only the first call for a message does as the message says."""
+
+    @handles(Work)
+    async def work(self, msg: Work) -> None:
+        is_first = msg.how not in lines(self.log)
+        self.write(msg.how)
+        if is_first and msg.how == "stash":
+            self.context.stash()
+        elif is_first and msg.how == "hang":
+            await trio.sleep_forever()
+        elif is_first and msg.how == "pass on":
+            self.context.later(msg).fail(ActorStopped(self.context.path))
+
+
+@pytest.mark.parametrize("is_remote", [False, True])
+@pytest.mark.parametrize("end", ["halt", "crash"])
+async def test_restart_requeues_the_stash_but_no_handled_message(autojump_clock, is_remote, end, tmp_path):
+    log = tmp_path / "log"
+    async with open_pair(b_grants={"a": ["spawn"]}, shutdown_within=LONG, unread_failures=True) as pair:
+        pair.b.allow(Worker)
+        child = Child(pair.a.remote(Worker, at="b", ahead=8) if is_remote else Worker, str(log), name="worker")
+        await pair.here.supervise(one_for_all(), Child(Importer, os.devnull, name="sibling"), child, name="group")
+        worker = pair.here.find("/group/worker", Worker)
+        for message in Work("stash"), Work("pass on"), Work("hang") if end == "halt" else Crash(), Work("queued"):
+            worker.tell(message)
+        await eventually(lambda: "pass on" in lines(log), within=LONG)
+        if end == "halt":
+            await crash(pair.here.find("/group/sibling", Importer))
+        await eventually(lambda: "queued" in lines(log), within=LONG)
+    first = ["stash", "pass on", *(["hang"] if end == "halt" else [])]
+    assert [line for line in lines(log) if line not in LIFE] == [*first, "stash", "queued"]
+
+
+async def test_message_that_a_kill_on_the_other_node_interrupts_is_not_repeated(autojump_clock, tmp_path):
+    log = tmp_path / "log"
+    async with open_pair(b_grants={"a": ["spawn"]}, shutdown_within=LONG, unread_failures=True) as pair:
+        pair.b.allow(Worker)
+        worker = await supervise(pair.here, Child(pair.a.remote(Worker, at="b", ahead=8), str(log)))
+
+        async def kill():
+            await eventually(lambda: "hang" in lines(log), within=LONG)
+            (path,) = [actor.path for actor in pair.there.dump().actors if actor.body == "Worker"]
+            await pair.there.find(path, Worker).kill()
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(kill)
+            with pytest.raises(ActorStopped):
+                await worker.ask(Work("hang"))
+    assert lines(log).count("hang") == 1
+
+
+async def test_error_of_another_stopped_actor_is_passed_on_at_once(elsewhere, tmp_path):
+    async with elsewhere() as (system, wrap):
+        worker = await system.spawn(wrap(Worker), str(tmp_path / "log"))
+        with trio.fail_after(LONG), pytest.raises(ActorStopped):
+            await worker.ask(Work("pass on"))
+        await worker.ask(Ping())
 
 
 async def test_managers_exit_after_a_failed_start(elsewhere, tmp_path):

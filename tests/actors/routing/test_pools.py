@@ -286,3 +286,14 @@ async def test_copy_of_a_ref_is_the_ref_itself(autojump_clock):
             assert copy.copy(ref) is copy.deepcopy(ref) is dataclasses.asdict(message(ref))["ref"] is ref
             with pytest.raises(TypeError, match="Cannot pickle the ref of"):
                 pickle.dumps(ref)
+
+
+async def test_unnamed_pool_is_named_after_its_members(caplog):
+    async with open_system() as system:
+        pool = await system.pool(Recorder, [], size=2)
+        assert [ref.path for ref in (pool, *pool.members)] == ["/Recorder-pool-1", "/Recorder-2", "/Recorder-3"]
+        system.stop()
+        pool.tell(Note(1))
+        await pool.wait_stopped()
+        pool.tell(Note(2))
+    assert "messages to /Recorder-pool-1 dropped" in caplog.text
