@@ -54,6 +54,7 @@ class Connection:
         self.set_up_for: WeakSet[object] = WeakSet()
         """The users of a shared connection that have checked it."""
         self._prepared: dict[str, bytes] = {}
+        self._has_set_strings = False
         self._cancel_waits = iter(_CANCEL_WAITS)
         self._warnings: list[str] = []
         self._poll = select.poll()
@@ -75,10 +76,17 @@ class Connection:
         """Return whether the server sent anything while the connection was idle, as it does when it disconnects."""
         return bool(self._poll.poll(0))
 
-    @property
-    def has_standard_strings(self) -> bool:
-        """Whether a backslash in a literal is an ordinary character. A reload of the settings can change it."""
-        return self.pgconn.parameter_status(b"standard_conforming_strings") != b"off"
+    async def use_standard_strings(self) -> None:
+        """Turn `standard_conforming_strings` on, because the session parses the stored routines with it.
+
+        A direct connection always does, so that a reload of the server's settings cannot turn it off. Poolers keep the
+        value for each client, but some then stop sharing the session, so they get the statement only if it is needed.
+        """
+        if not self._has_set_strings and (
+            self.is_direct or self.pgconn.parameter_status(b"standard_conforming_strings") == b"off"
+        ):
+            await self.execute("SET standard_conforming_strings = on", None)
+            self._has_set_strings = True
 
     async def prepare(self, sql: str) -> None:
         """Save the server from parsing a statement each time, unless a pooler may share the session."""

@@ -152,9 +152,7 @@ class ConnectionPool:
             connection.timeout, shared.is_direct = seconds, connection.is_direct
             write_sent = succeeded = False
             try:
-                # The session parses the routines with this setting. Poolers keep it for each of their clients.
-                if not connection.has_standard_strings:
-                    await connection.execute("SET standard_conforming_strings = on", None)
+                await connection.use_standard_strings()
                 if self._set_up is not None and self not in connection.set_up_for:
                     await self._set_up(connection)
                     connection.set_up_for.add(self)

@@ -187,14 +187,14 @@ async def test_a_running_application_loses_and_repeats_nothing_in_a_cutover(
 
 
 @pytest.mark.parametrize("due", [0.0, None, 1e10], ids=["pending", "dead letter", "retry"])
-async def test_a_sequence_that_is_one_number_behind_is_noticed(postgres_url, due):
+async def test_a_sequence_that_is_slightly_behind_is_noticed(postgres_url, due):
     async with open_entity_store(postgres_url, 8) as store:
-        added = [message(1, partition="Cart/0"), message(2, partition="Cart/1", due=due)]
+        added = [message(1, partition="Cart/0"), *(message(n, partition="Cart/1", due=due) for n in (2, 3))]
         await store.commit(await acquire(store, ["Cart/0"]), batch(added=added))
     sql(postgres_url, "SELECT setval(pg_get_serial_sequence('tenure_entity_messages', 'seq'), 1)")
     async with open_entity_store(postgres_url, 8) as store:
-        await store.commit(await acquire(store, ["Cart/0"]), batch(added=[message(3, partition="Cart/1", due=due)]))
-    assert sql(postgres_url, "SELECT count(DISTINCT seq) FROM tenure_entity_messages") == [(3,)]
+        await store.commit(await acquire(store, ["Cart/0"]), batch(added=[message(4, partition="Cart/1", due=due)]))
+    assert sql(postgres_url, "SELECT count(DISTINCT seq) FROM tenure_entity_messages") == [(4,)]
 
 
 async def test_a_new_lease_inherits_no_payload_that_is_waiting_for_its_deletion(postgres_url, no_checks):

@@ -66,8 +66,9 @@ async def test_a_silent_connection_is_replaced_each_time(postgres_url, monkeypat
             await change()
 
 
-async def test_a_late_hint_costs_no_connection(postgres_url, monkeypatch, replacements):
-    monkeypatch.setattr(_listener, "HINT_PATIENCE", 600)
+async def test_a_late_hint_costs_no_connection(postgres_url, monkeypatch, mock_clock, replacements):
+    monkeypatch.setattr(_listener, "HINT_PATIENCE", 25)
+    mock_clock.rate = 1
     async with watching(postgres_url) as (_, change):
         await until(postgres_url, f"{LISTENER} AND state = 'idle'")
         [(backend,)] = sql(postgres_url, LISTENER)
@@ -78,6 +79,9 @@ async def test_a_late_hint_costs_no_connection(postgres_url, monkeypatch, replac
                 await change()
         finally:
             os.kill(backend, signal.SIGCONT)
+        await change()
+        await trio.sleep(0.5)
+        mock_clock.jump(26)
         await change()
         assert (sql(postgres_url, LISTENER), replacements()) == ([(backend,)], 0)
 

@@ -132,7 +132,7 @@ async def test_the_migration_script_runs_whatever_the_settings(postgres, postgre
     await entities.assert_holds_sample(postgres_url)
 
 
-async def test_a_reload_that_changes_string_literals_reaches_open_connections():
+async def test_a_reload_that_changes_string_literals_does_not_affect_open_connections(caplog):
     with PostgresServer() as server:
         async with open_store(f"{server.url()}?timeout=60") as store:
             await put(store, "key")
@@ -140,6 +140,7 @@ async def test_a_reload_that_changes_string_literals_reaches_open_connections():
             sql(server.url(), "SELECT pg_reload_conf()")
             await until(server.url(), "SELECT 1 WHERE current_setting('standard_conforming_strings') = 'off'")
             assert await store.delete_prefix("k") == 1
+    assert caplog.records == []
 
 
 async def test_a_server_without_md5_works(postgres_url, tmp_path, capsys):
