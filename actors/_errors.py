@@ -115,9 +115,20 @@ class ActorStopped(ActorError):
 
     path: str
     exit: Exit | None = None
-    origin_: Callable[[], object] = attrs.field(init=False, repr=False, default=lambda: None)
-    """A weak reference to the cell of a local actor. Its path is not unique across systems."""
-    progress_: Progress = attrs.field(init=False, repr=False, default="unknown")
+
+    if TYPE_CHECKING:  # At run time these are not fields, which would be public.
+        origin_: Callable[[], object] | None = attrs.field(init=False)
+        """A weak reference to the cell of a local actor."""
+        progress_: Progress = attrs.field(init=False)
+    else:
+        origin_, progress_ = None, "unknown"
+
+    def is_from_(self, cell: object) -> bool:
+        """Return whether the error is about this local actor. Its path is not unique across systems."""
+        return self.origin_ is not None and self.origin_() is cell
+
+    def __reduce__(self) -> tuple[type[Self], tuple[object, ...]]:
+        return type(self), self.args  # A weak reference cannot be pickled.
 
     def __str__(self) -> str:
         if self.exit is None:

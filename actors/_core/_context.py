@@ -350,7 +350,7 @@ def _check_task_function(fn: object) -> None:
 def _task_raised(cell: Cell, task_name: str, error: Exception) -> None:
     """Crash the actor, unless it has caused `error` by stopping. A crash would then lose the messages of a drain."""
     errors = leaves(error)
-    own = [each for each in errors if isinstance(each, ActorStopped) and each.origin_() is cell]
+    own = [each for each in errors if isinstance(each, ActorStopped) and each.is_from_(cell)]
     if len(own) < len(errors) or not cell.mailbox.closed:
         task_failed(cell, error)
     elif not cell.system.is_shutting_down_:

@@ -350,7 +350,7 @@ class RemoteAsk(Ask):
         if not isinstance(error, ActorStopped):
             return "unknown"
         _, _, current = self.cell.current or (None, None, None)
-        is_passed_on = error.origin_() is not self.cell or self.deferred or current is self
+        is_passed_on = not error.is_from_(self.cell) or self.deferred or current is self
         return "handled" if is_passed_on else error.progress_
 
 
