@@ -17,7 +17,7 @@ from lifecycle._util._background import running
 from lifecycle._util._callables import name_of, wraps_async
 from lifecycle._util._environment import simulated_environment
 from lifecycle._util._exceptions import leaves, with_ordinary_errors
-from lifecycle._util._fresh_context import InFreshContext
+from lifecycle._util._fresh_context import InContext, fresh_context
 from lifecycle._util._text import error_text
 from lifecycle._util._thread_limit import NO_THREAD, is_thread_limit
 
@@ -154,13 +154,13 @@ class JobHandler(Generic[J]):
         return result
 
 
-class _Call(InFreshContext[None]):
+class _Call(InContext):
     """Awaits an attempt in its own context, and measures its longest step."""
 
     __slots__ = ("longest_step",)
 
     def __init__(self, coroutine: Coroutine[Any, Any, None]) -> None:
-        super().__init__(coroutine)
+        super().__init__(coroutine, fresh_context())
         self.longest_step: float = 0.0
 
     def send(self, value: object = None) -> object:

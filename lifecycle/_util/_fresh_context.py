@@ -3,55 +3,83 @@
 from __future__ import annotations
 
 import sys
-from contextvars import Context, copy_context
+from contextvars import Context, ContextVar, copy_context
 from functools import cache
-from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
+from operator import attrgetter
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from trio.lowlevel import current_task
 
 if TYPE_CHECKING:
-    from collections.abc import Coroutine, Generator
-    from contextvars import ContextVar
+    from collections.abc import Awaitable, Coroutine, Generator
 
-T = TypeVar("T")
+_NOTHING: Final = object()
+_DECIMAL_SETTINGS: Final = attrgetter("prec", "rounding", "Emin", "Emax", "capitals", "clamp", "traps")
 
 
 def fresh_context(source: Context | None = None) -> Context:
     """Return a copy of `source`, or of the current context, with its own decimal context."""
     context = copy_context() if source is None else source.copy()
-    context.run(copy_decimal_context)
+    if "decimal" in sys.modules and _decimal_variable() in context:  # That module is slow to import.
+        context.run(copy_decimal_context)
     return context
 
 
 def copy_decimal_context() -> None:
     """Stop sharing the inherited decimal context, which programs change in place, as in `getcontext().prec = 6`."""
-    if "decimal" in sys.modules:  # It is slow to import.
-        for variable in _decimal_variables():
-            if (inherited := variable.get(None)) is not None:
-                variable.set(inherited.copy())
+    if "decimal" in sys.modules and (inherited := _decimal_variable().get(None)) is not None:
+        _decimal_variable().set(inherited.copy())
+
+
+def template_context() -> Context:
+    """Return a copy of the current context from which `fresh_context` is as cheap as possible.
+
+    It lacks a decimal context that has the default settings, because `decimal` creates an equal one on demand.
+    """
+    context = copy_context()
+    if "decimal" not in sys.modules or (inherited := context.get(_decimal_variable())) is None:
+        return context
+    if _DECIMAL_SETTINGS(inherited) != _DECIMAL_SETTINGS(sys.modules["decimal"].DefaultContext):
+        return context
+    template = Context()
+    for variable, value in context.items():
+        if variable is not _decimal_variable():
+            template.run(variable.set, value)
+    return template
 
 
 @cache
-def _decimal_variables() -> tuple[ContextVar[Any], ...]:
+def _decimal_variable() -> ContextVar[Any]:
     import decimal
 
     probe = Context()
     probe.run(decimal.getcontext)
-    return tuple(probe)
+    return next(iter(probe), ContextVar[Any]("unused"))  # Python can be built to keep it per thread instead.
 
 
-class InFreshContext(Generic[T]):
-    """Awaits a coroutine in the current Trio task, but in a `fresh_context`. That is cheaper than a new task.
+def start_in_fresh_context(coroutine: Coroutine[Any, Any, None]) -> Awaitable[None] | None:
+    """Run the first step of a coroutine in a `fresh_context`. Unless it has finished, await the result at once.
 
-    Assigning `Task.context` is not enough, because it takes effect only at the task's next step. The `cr_` attributes
-    keep the coroutine's frames in task stacks.
+    This saves most of the cost of `InContext` for a coroutine that usually does not wait.
+    """
+    context = fresh_context()
+    request = context.run(next, coroutine.__await__(), _NOTHING)
+    return None if request is _NOTHING else InContext(coroutine, context, request)
+
+
+class InContext:
+    """Awaits a coroutine in the current Trio task, but in another context. That is cheaper than a new task.
+
+    Assigning `Task.context` is not enough, because it takes effect only at the task's next step. `request` is what a
+    coroutine that has started already has yielded to Trio. The `cr_` attributes keep its frames in task stacks.
     """
 
-    __slots__ = ("_coroutine", "_task", "context")
+    __slots__ = ("_coroutine", "_request", "_task", "context")
 
-    def __init__(self, coroutine: Coroutine[Any, Any, T]) -> None:
-        self.context: Context = fresh_context()
+    def __init__(self, coroutine: Coroutine[Any, Any, None], context: Context, request: object = _NOTHING) -> None:
+        self.context: Context = context
         self._coroutine = coroutine
+        self._request = request
         self._task = current_task()
 
     @property
@@ -62,10 +90,13 @@ class InFreshContext(Generic[T]):
     def cr_await(self) -> object:
         return getattr(self._coroutine, "cr_await", None)
 
-    def __await__(self) -> Generator[Any, Any, T]:
-        return cast("Generator[Any, Any, T]", self)
+    def __await__(self) -> Generator[Any, Any, None]:
+        return cast("Generator[Any, Any, None]", self)
 
     def send(self, value: object = None) -> object:
+        if self._request is not _NOTHING:
+            request, self._request = self._request, _NOTHING
+            return request
         task = self._task
         outer, task.context = task.context, self.context
         try:

@@ -162,16 +162,18 @@ class Cart(Entity[Plain | Awaiting, Nothing]):
         self.seen.append(work())
 
 
-async def test_turns_see_neither_their_caller_nor_an_earlier_turn(autojump_clock):
-    seen = []
+@pytest.mark.parametrize("precision", [20, decimal.DefaultContext.prec])
+async def test_turns_see_neither_their_caller_nor_an_earlier_turn(autojump_clock, precision):
+    seen, clean = [], ("startup", precision, *CLEAN[2:])
     start_up()
+    decimal.getcontext().prec = precision
     async with open_system() as system, open_entities(system, partial(Cart, seen), store="embedded:") as entities:
         TENANT.set("request")
         for key in "ab":
             for message in Plain(), Plain(), Awaiting(), Awaiting(), Plain():
                 await entities.ref(Cart, key).ask(message)
-    assert seen == [CLEAN] * 10
-    assert state() == ("request", *CLEAN[1:])
+    assert seen == [clean] * 10
+    assert state() == ("request", *clean[1:])
 
 
 async def test_scheduled_runs_start_clean(autojump_clock):

@@ -51,7 +51,7 @@ from actors.entities._partition_map import decode_text
 from actors.entities._stores._protocol import StoredReply, StoredState
 from lifecycle._util._callables import refuse_coroutine
 from lifecycle._util._exceptions import clear_locals, split_cancelled, with_ordinary_errors
-from lifecycle._util._fresh_context import InFreshContext, fresh_context
+from lifecycle._util._fresh_context import fresh_context, start_in_fresh_context
 from lifecycle._util._text import describe_error
 from lifecycle._util._tracebacks import application_line
 
@@ -91,7 +91,8 @@ class EntityActor(Actor[Call], PubliclyNamed):
 
     @handles(Call)
     async def run_turn(self, call: Call) -> None:
-        await InFreshContext(self.activation.run_turn(call))
+        if (rest := start_in_fresh_context(self.activation.run_turn(call))) is not None:
+            await rest
 
 
 class _Rejected(Exception):

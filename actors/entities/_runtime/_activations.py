@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections import OrderedDict
-from contextvars import copy_context
 from itertools import count
 from typing import TYPE_CHECKING, Any, Final, final
 from urllib.parse import quote
@@ -13,6 +12,7 @@ import trio
 from actors._errors import ActorStopped, SystemStopped
 from actors._supervision._child import Child
 from actors.entities._errors import TooManyRequests, path_of
+from lifecycle._util._fresh_context import template_context
 
 from ._activation import Activation, EntityActor
 from ._isolation import Isolation
@@ -60,7 +60,7 @@ class ActivationTable:
         self._supervision = supervision
         supervision.on_child_gone_(self._actor_ended)
         # An entity must not inherit the context variables of the request that activates it.
-        self._variables = copy_context()
+        self._variables = template_context()
         # The class name appears in metrics and on the dashboard.
         self._actor_classes = {kind: type(kind, (EntityActor,), {}) for kind in context.types}
         self._serials = count(1)
