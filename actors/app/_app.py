@@ -152,7 +152,7 @@ class App:
     ) -> Job[P, R] | Callable[[Callable[P, R]], Job[P, R]]:  # fmt: skip
         """Register a function as a background job: `@app.job` or `@app.job(retries=5)`. A `def` runs in a thread.
 
-        Each parameter needs the annotation of a serializable type; see `transport.wire.Messages`. The return value is
+        A parameter without an annotation takes JSON data; see `transport.wire.Messages` for types. The return value is
         discarded. A deploy can change every option but `name`.
 
         Args:

@@ -1,8 +1,8 @@
 """The validated parts of an app: its jobs, schedules, entities and actors.
 
-`ArgumentCodec` serializes a job's arguments, each as the annotated type of its parameter. Only the arguments that the
-caller passed are stored, by name. A worker therefore applies its own defaults, and needs only the parameters that were
-set.
+`ArgumentCodec` serializes a job's arguments, each as the annotated type of its parameter, or as plain data if there is
+none. Only the arguments that the caller passed are stored, by name. A worker therefore applies its own defaults, and
+needs only the parameters that were set.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from actors._supervision._backoff import Backoff
 from lifecycle._util._callables import call_target, layers, own_signature
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._validation import is_integer, is_number
-from transport.wire._values import UnknownFields, ValueCodec
+from transport.wire._values import UnknownFields, ValueCodec, shown_value
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -149,6 +149,8 @@ class ArgumentCodec:
         self._signature = _signature(function)
         scope = next((vars_ for one in layers(function)[::-1] if (vars_ := getattr(one, "__globals__", None))), None)
         self._codecs = {each.name: self._codec(each, scope or {}) for each in self._signature.parameters.values()}
+        self.secret = ",".join(name for name, codec in self._codecs.items() if codec.has_secrets)
+        """The parameters whose types contain a secret, with commas."""
         self._parameters = tuple(self._signature.parameters.values())
         self._named = [each.name for each in self._parameters if each.kind is each.POSITIONAL_OR_KEYWORD]
         self._required = {each.name for each in self._parameters if each.default is each.empty}
@@ -156,9 +158,8 @@ class ArgumentCodec:
 
     def _codec(self, parameter: inspect.Parameter, scope: dict[str, Any]) -> ValueCodec:
         prefix = f"Invalid parameter {parameter.name!r} of job {self._name}"
-        if parameter.annotation is parameter.empty:
-            raise InvalidSetting(f"{prefix}: it has no type annotation. Add one, such as `{parameter.name}: str`.")
-        holder = type("Holder", (), {"__annotations__": {"value": parameter.annotation}})
+        annotation = Any if parameter.annotation is parameter.empty else parameter.annotation
+        holder = type("Holder", (), {"__annotations__": {"value": annotation}})
         try:
             kind: Any = typing.get_type_hints(holder, scope, scope, include_extras=True)["value"]
         except Exception as error:
@@ -185,6 +186,10 @@ class ArgumentCodec:
             except ValueError as error:
                 raise TypeError(f"Cannot enqueue {self._name}: invalid argument {name!r}: {error}") from None
         return encoded
+
+    def show(self, name: str, data: bytes) -> object:
+        """Return a stored argument as plain data, with its secrets masked. Raises `ValueError`."""
+        return self._codecs[name].show(data) if name in self._codecs else shown_value(data)
 
     def _bind(self, args: tuple[object, ...], kwargs: Mapping[str, object]) -> Mapping[str, object]:
         if self._is_plain:  # `Signature.bind` would be a tenth of the cost of an enqueue.

@@ -225,9 +225,14 @@ class Job(Generic[P, R_co]):
 
     def _request(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> JobRequest:
         job = self._definition
-        arguments = job.arguments.encode(args, kwargs)
+        arguments, secret = job.arguments.encode(args, kwargs), job.arguments.secret or msgspec.UNSET
         return JobRequest(
-            channel=job.channel, id=_new_id(), arguments=arguments, priority=self._priority, delay=self._delay
+            channel=job.channel,
+            id=_new_id(),
+            arguments=arguments,
+            priority=self._priority,
+            delay=self._delay,
+            secret=secret,
         )
 
 

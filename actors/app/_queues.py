@@ -16,6 +16,7 @@ import trio
 from actors._errors import ActorError
 from actors.mq import ChannelError, ChannelSettings, ClientClosed, Outgoing, PayloadDamaged, PutInterrupted
 from actors.mq._channel._retry import REFUSALS, StoreRetry
+from actors.mq._payload._codec import SECRET_HEADER
 from leases import InstantStore, LeasesError, NewerFormat, StoreUnavailable
 from lifecycle._util._error_classes import exported_from
 from lifecycle._util._struct import Struct
@@ -73,6 +74,8 @@ class JobRequest(Struct, kw_only=True):
     delay: float = 0.0
     at: float | None = None
     """Its scheduled time, including the delay. None means that the delay counts from the put."""
+    secret: str | msgspec.UnsetType = msgspec.UNSET
+    """The parameters whose arguments may hold secrets, with commas."""
 
     def failure(self, problem: str, *, may_be_stored: bool = False) -> EnqueueFailed:
         """Return the error for its caller."""
@@ -81,7 +84,10 @@ class JobRequest(Struct, kw_only=True):
     def schedule(self, now: float) -> tuple[dict[str, str | float], float]:
         """Return its headers and delay. Only a delayed job waits for `at`, which may be from a clock that is ahead."""
         at = now + self.delay if self.at is None else self.at
-        return {ID_HEADER: self.id, TIME_HEADER: at}, max(0.0, at - now) if self.delay else 0.0
+        headers: dict[str, str | float] = {ID_HEADER: self.id, TIME_HEADER: at}
+        if isinstance(self.secret, str):
+            headers[SECRET_HEADER] = self.secret
+        return headers, max(0.0, at - now) if self.delay else 0.0
 
     def outgoing(self, now: float) -> Outgoing:
         """Return it as a message."""

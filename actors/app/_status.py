@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING, Final, final
 import attrs
 
 from actors.mq import ChannelNotFound, NoMessage
-from transport.wire._values import plain_value
+from actors.mq._payload._codec import SECRET_HEADER
+from transport.wire._values import MASK, shown_value
 
 from ._definition import CRON_PREFIX
 from ._queues import ID_HEADER
@@ -23,7 +24,7 @@ if TYPE_CHECKING:
 
     from actors.mq import ChannelClient, ChannelSnapshot, FailedMessage
 
-    from ._definition import JobDefinition
+    from ._definition import ArgumentCodec, JobDefinition
 
 _PAGE: Final = 200
 
@@ -70,7 +71,7 @@ class FailedJob:
 
     id: str
     arguments: dict[str, object]
-    """The arguments that the caller passed, by parameter name, as plain data."""
+    """The arguments that the caller passed, by parameter name, as plain data with secrets masked."""
     error: str
     location: str = ""
     """The application's line that raised the error, as `FILE:LINE in FUNCTION`, or empty if unknown."""
@@ -112,7 +113,8 @@ class JobMonitor:
             letters = await self._client.dead_letters(job.channel, limit=limit, after=after.letter if after else None)
         except ChannelNotFound:
             return []
-        return [*map(_failed_job, letters)]
+        definition = self._definitions.get(job.name) if job.is_defined else None
+        return [_failed_job(letter, None if definition is None else definition.arguments) for letter in letters]
 
     async def retry(self, job: JobStatus, id: str | None = None) -> int:
         """Enqueue one failed job again, or all that fit, and return their number. It is 0 for an unknown `id`.
@@ -172,12 +174,12 @@ def _with_counts(status: JobStatus, snapshot: ChannelSnapshot | None, concurrenc
     )
 
 
-def _failed_job(letter: FailedMessage) -> FailedJob:
-    info, payload = letter.fate, letter.payload
+def _failed_job(letter: FailedMessage, codec: ArgumentCodec | None) -> FailedJob:
+    info, payload, secret = letter.fate, letter.payload, str(letter.headers.get(SECRET_HEADER, ""))
     fields: dict[str, object] = payload if isinstance(payload, dict) else {}  # pyright: ignore[reportUnknownVariableType]
     return FailedJob(
         id=str(letter.headers.get(ID_HEADER, letter.id)),
-        arguments={name: _plain(value) for name, value in fields.items()},
+        arguments={name: _shown(name, value, secret, codec) for name, value in fields.items()},
         error=letter.problem or ("" if info is None else info.error or info.reason),
         location="" if info is None else info.location,
         attempts=0 if info is None else info.deliveries,
@@ -186,7 +188,10 @@ def _failed_job(letter: FailedMessage) -> FailedJob:
     )
 
 
-def _plain(value: object) -> object:
-    with suppress(ValueError):
-        return plain_value(value) if isinstance(value, bytes) else value
-    return value
+def _shown(name: str, value: object, secret: str, codec: ArgumentCodec | None) -> object:
+    """Mask the secrets that the job's writer or this version declares, or the whole value if their place is unknown."""
+    was_secret, is_secret = name in secret.split(","), codec is not None and name in codec.secret.split(",")
+    if isinstance(value, bytes) and (is_secret or not was_secret):
+        with suppress(ValueError):
+            return shown_value(value) if codec is None else codec.show(name, value)
+    return MASK if was_secret or is_secret else value

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from functools import cached_property, lru_cache, partial
+from functools import lru_cache, partial
 from inspect import signature
 from typing import TYPE_CHECKING, Any, Union, final, get_args, get_origin
 
@@ -76,15 +76,13 @@ class EntityType:
             )
         self._state_type: Callable[[], Any] = state_type
         try:
-            default = self.new_state()
-            self.default_data: bytes = self._state_codec.encode(default)
+            self.default_data: bytes = self._state_codec.encode(self.new_state())
         except (InvalidSetting, NameInvalid, NotABody, LifecycleError, TransportError):
             raise  # A default built one of Tenure's objects, whose own error is more specific.
         except (TypeError, ValueError) as error:
             raise InvalidSetting(
                 f"The state of {cls.__name__} needs a valid default for every field: {error}"
             ) from None
-        self._state_attributes = frozenset[str](getattr(default, "__dict__", ()))
         self._by_class = _message_types(cls, protocol)
         self.messages: dict[str, MessageType] = {message.name: message for message in self._by_class.values()}
         if len(self.messages) < len(self._by_class):
@@ -110,10 +108,6 @@ class EntityType:
             data = self._state_codec.encode(state)
         except ValueError as error:
             raise InvalidState(path_of(entity), f"it cannot be serialized ({error})") from error
-        if not self._state_attributes.issuperset(getattr(state, "__dict__", ())):
-            for name in sorted(vars(state).keys() - self._state_attributes):
-                if not name.startswith("_") and not isinstance(getattr(type(state), name, None), cached_property):
-                    raise InvalidState(path_of(entity), f"{name!r} is not an annotated field, so it would be lost")
         # The schema does not count, so that a state that was stored without one still fits.
         if len(data) > self._max_state_bytes and (size := len(_without_schema(data))) > self._max_state_bytes:
             problem = f"its size of {size} bytes exceeds max_state_bytes={self._max_state_bytes}"

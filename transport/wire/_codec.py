@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import cache, partial
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 import msgspec
 
 from lifecycle._util._struct import Struct
 
+from ._builtins import builtin_scalar, pack
 from ._hooks import Hooks
+from ._invalid import TOO_DEEP, InvalidValue, explain
+from ._trial import check_unchanged, find_cause, is_plain
 from ._type_check import Kind, UnsupportedType, class_of, field_kinds, unwrap
 from ._union_tags import TagRemover, UntaggedResolver
-from ._value_check import ValueChecker, check_unchanged
+from ._value_check import ValueChecker
 
 if TYPE_CHECKING:
     from transport._framing._frame import Buffer
@@ -20,22 +24,21 @@ if TYPE_CHECKING:
 Write: TypeAlias = Callable[[Any], tuple[bytes, bytes]]
 Read: TypeAlias = "Callable[[bytes, Buffer], Any]"
 
+_SPARE_FRAMES: Final = 100
+"""How much deeper the reader's stack may be than the writer's."""
+
 
 class TypeCodec(Struct, frozen=True):
     """The serializer and deserializer of one type."""
 
     name: str
     write: Write
-    """Returns the packed fields and the body. May raise any exception for an invalid value."""
+    """Returns the packed fields and the body. Raises `InvalidValue`, or any exception of the value's own code."""
     read: Read
     """The inverse of `write`. May raise any exception for invalid input."""
-    check: Callable[[Any], None]
-    """Raises `InvalidValue` for a value that would arrive changed. Call it before `write`."""
     checker: ValueChecker
     untag: Callable[[bytes], bytes]
     """Removes union tags from fields that are declared as one class here, for a second attempt to `read`."""
-    packs: bool = False
-    """Whether `pack` can replace `write` as a fast path."""
     unpack: Callable[[bytes], Any] | None = None
     """A fast path for `read`, if msgspec can decode the type directly."""
     has_references: bool = False
@@ -49,45 +52,91 @@ def build_codec(
 
     With `for_storage`, bytes stay in the fields, and a value is written as it would be after loading, with sorted sets.
     """
+    # Hooks are not shared, so a codec never depends on what was registered, or rejected, before it.
+    new_hooks = partial(Hooks, untagged, for_storage=for_storage, allows_references=allows_references)
     try:
-        # Hooks are not shared, so a codec never depends on what was registered, or rejected, before it.
-        hooks = Hooks(untagged, for_storage=for_storage, allows_references=allows_references)
-        return _build_codec(name, kind, hooks, not for_storage)
+        return _build_codec(name, kind, new_hooks(), cache(partial(new_hooks, copies=True)), for_storage)
     except UnsupportedType:
         raise
     except Exception as error:
         raise UnsupportedType(f"unsupported type ({type(error).__name__}: {error})") from error
 
 
-def _build_codec(name: str, kind: Kind, hooks: Hooks, has_body: bool) -> TypeCodec:
+def _build_codec(name: str, kind: Kind, hooks: Hooks, copying: Callable[[], Hooks], for_storage: bool) -> TypeCodec:
     packs, unpacks = hooks.packs(kind), hooks.decoding.is_simple(kind)
     checker, remover = ValueChecker(kind), TagRemover()
+    lossless, check, needs_trial = checker.lossless, checker.check, not is_plain(kind)
+    fields = field_kinds(kind) if class_of(kind) and not for_storage else {}
+    bodies = [field for field, of in fields.items() if unwrap(of) is bytes]
+    is_body = unwrap(kind) is bytes and not for_storage
+
+    def functions(hooks: Hooks) -> tuple[Write, Read]:
+        if is_body:
+            return _write_body, _read_body
+        return _with_body(unwrap(kind), bodies, hooks) if bodies else _without_body(kind, hooks)
+
+    write_unchecked, read = functions(hooks)
+    copying_functions = cache(lambda: functions(copying()))
+    packs = packs and not (bodies or is_body)
+
+    def write(value: Any) -> tuple[bytes, bytes]:
+        conversions, irregular = checker.conversions, checker.irregular
+        if type(value) not in lossless:
+            check(value)
+        try:
+            if checker.conversions == conversions and not needs_trial:
+                return (pack(value), b"") if packs else write_unchecked(value)
+            return write_with_trial(value, checker.irregular != irregular)
+        except InvalidValue:
+            raise
+        except RecursionError:
+            raise InvalidValue(TOO_DEEP) from None
+        except Exception as error:
+            cause = find_cause(value, kind, partial(_attempt, copying(), {}))
+            raise cause or InvalidValue(explain(error)) from error
+
+    def write_with_trial(value: Any, is_irregular: bool) -> tuple[bytes, bytes]:
+        write = copying_functions()[0] if is_irregular else write_unchecked
+        written = write(value)
+        if not (needs_trial or is_irregular or for_storage):
+            return written
+        is_deep = is_irregular and hooks.decoding.recursive
+        decoded = _call_deeper(_SPARE_FRAMES, read, *written) if is_deep else read(*written)
+        rewritten = write(decoded)
+        # Equal values may still differ in their bytes, for example in the order of a set.
+        if is_irregular or (needs_trial and rewritten != written):
+            check_unchanged(value, decoded)
+        return rewritten if for_storage else written
 
     def untag(data: bytes) -> bytes:
         return pack(remover.remove(msgspec.msgpack.decode(data), kind))
 
-    if has_body and unwrap(kind) is bytes:
-        return TypeCodec(name, _write_body, _read_body, checker.check, checker, untag)
-    fields = field_kinds(kind) if has_body and class_of(kind) else {}
-    bodies = [field for field, of in fields.items() if unwrap(of) is bytes]
-    write, read = _with_body(unwrap(kind), bodies, hooks) if bodies else _without_body(kind, hooks)
-    if checker.has_init_logic:
-        write, packs = _with_trial_decode(write, read, normalizes=not has_body), False
-    unpack = msgspec.msgpack.Decoder(kind).decode if unpacks and not bodies else None
-    has_references = hooks.encoding.has_references
-    return TypeCodec(name, write, read, checker.check, checker, untag, packs and not bodies, unpack, has_references)
+    unpack = msgspec.msgpack.Decoder(kind).decode if unpacks and not (bodies or is_body) else None
+    return TypeCodec(name, write, read, checker, untag, unpack, hooks.encoding.has_references)
 
 
-def _with_trial_decode(write: Write, read: Read, *, normalizes: bool) -> Write:
-    def write_verified(value: Any) -> tuple[bytes, bytes]:
+def _call_deeper(frames: int, function: Callable[..., Any], *args: object) -> Any:
+    return _call_deeper(frames - 1, function, *args) if frames else function(*args)
+
+
+def _attempt(hooks: Hooks, built: dict[int, tuple[Kind, Write, Read]], value: Any, kind: Kind) -> None:
+    """Write and read one part of a checked value. Raises `InvalidValue`."""
+    if id(kind) not in built:  # Not every annotation is hashable.
+        built[id(kind)] = kind, *_without_body(kind, hooks)
+    _, write, read = built[id(kind)]
+    try:
         written = write(value)
-        decoded = read(*written)
-        rewritten = write(decoded)
-        if rewritten != written:  # Equal values may still differ here, for example in the order of a set.
-            check_unchanged(value, decoded)
-        return rewritten if normalizes else written
-
-    return write_verified
+    except OverflowError:
+        raise InvalidValue("the integer exceeds 64 bits; use a str or a Decimal") from None
+    except UnicodeEncodeError:
+        raise InvalidValue("the string has an unpaired surrogate, which UTF-8 cannot encode; use bytes") from None
+    except Exception as error:
+        raise InvalidValue(explain(error)) from error
+    try:
+        read(*written)
+    except Exception as error:
+        remedy = "correct the value, or relax the constraint"
+        raise InvalidValue(f"it could not be loaded again ({explain(error)}); {remedy}") from error
 
 
 def _without_body(kind: Kind, hooks: Hooks) -> tuple[Write, Read]:
@@ -107,10 +156,9 @@ def _with_body(kind: Kind, bodies: list[str], hooks: Hooks) -> tuple[Write, Read
 
     def write(value: Any) -> tuple[bytes, bytes]:
         fields = write_fields(value)
-        body = fields[first]
-        if body.__class__ is not bytes:
-            raise TypeError(f"the field {first!r} must be bytes, got {body.__class__.__qualname__}")
-        fields[first] = None
+        body, fields[first] = fields[first], None
+        if type(body) is not bytes:
+            body = _as_body(body, first)
         return pack(fields), body
 
     def read(data: bytes, body: Buffer) -> Any:
@@ -124,9 +172,13 @@ def _with_body(kind: Kind, bodies: list[str], hooks: Hooks) -> tuple[Write, Read
 
 
 def _write_body(value: Any) -> tuple[bytes, bytes]:
-    if value.__class__ is not bytes:
-        raise TypeError(f"expected bytes, got {value.__class__.__qualname__}")
-    return _NIL, value
+    return _NIL, value if type(value) is bytes else _as_body(value)
+
+
+def _as_body(value: object, *path: str) -> bytes:
+    if type(body := builtin_scalar(value)) is not bytes:
+        raise InvalidValue(f"it must be bytes, got {type(value).__qualname__}; call bytes() on it", *path)
+    return body
 
 
 def _read_body(data: bytes, body: Buffer) -> bytes:
@@ -134,6 +186,5 @@ def _read_body(data: bytes, body: Buffer) -> bytes:
     return bytes(body)
 
 
-pack: Final = msgspec.msgpack.Encoder().encode
 _unpack_nothing: Final = msgspec.msgpack.Decoder(type(None)).decode
 _NIL: Final = b"\xc0"

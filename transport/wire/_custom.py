@@ -1,13 +1,16 @@
-"""The types that are serialized with hooks: those that an application registers, and actor refs."""
+"""The types that are serialized with hooks: those that an application registers, secrets and actor refs."""
 
 from __future__ import annotations
 
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar, final
+from functools import lru_cache
+from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar, final, get_type_hints
 
 import msgspec
 
-from lifecycle._util._annotations import runtime_class
+from lifecycle._util._annotations import base_arguments, runtime_class
+
+from ._builtins import pack
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -60,11 +63,39 @@ class CustomType:
         cls: Any = value.__class__
         if cls.__eq__ is not object.__eq__ and (value == value) is True:  # Not an array or NaN.
             return bool(value == restored)
-        ours, theirs = (msgspec.msgpack.encode(self.unstructure(one)) for one in (value, restored))
+        ours, theirs = (pack(self.unstructure(one)) for one in (value, restored))
         return type(value) is type(restored) and ours == theirs
 
     def _describe(self, hook: str, error: Exception) -> str:
         return f"the {hook} hook of {self.cls.__name__} raised {type(error).__name__}: {error}"
+
+
+def is_secret(cls: type[Any]) -> bool:
+    """Return whether `cls` hides a value behind `get_secret_value()`, as Pydantic's `SecretStr` does."""
+    return callable(getattr(cls, "get_secret_value", None))
+
+
+@final
+class SecretType(CustomType):
+    """A secret class that is not registered. It is serialized as the value that it hides."""
+
+    def __init__(self, kind: Any) -> None:
+        cls: Any = runtime_class(kind)
+        owner = next(base for base in cls.__mro__ if "get_secret_value" in vars(base))
+        if getattr(owner, "__parameters__", ()):
+            as_type = next((one for one, *_ in base_arguments(kind, owner) if not isinstance(one, TypeVar)), Any)
+        else:
+            as_type = get_type_hints(cls.get_secret_value).get("return", Any)
+        super().__init__(cls, as_type, _reveal, lambda data, _: cls(data))
+
+
+def _reveal(secret: Any) -> object:
+    if (value := secret.get_secret_value()) is None:  # An optional field would load it as no secret.
+        raise ValueError("the secret holds None; make the field optional instead")
+    return value
+
+
+secret_type: Final[Callable[[Any], SecretType]] = lru_cache(maxsize=1024)(SecretType)
 
 
 class References(Protocol):
@@ -133,9 +164,12 @@ INHERITING: Final[set[type[Any]]] = set()
 
 
 def nearest(cls: type[Any]) -> CustomType | None:
-    """Return the registration of `cls` or of its nearest registered base class. A ref needs none."""
-    custom = next((REGISTERED[base] for base in cls.__mro__ if base in REGISTERED), None) if REGISTERED else None
-    return reference_type(cls) if custom is None and getattr(cls, "is_reference_", None) is True else custom
+    """Return the registration of `cls` or of its nearest registered base class. Refs and secrets need none."""
+    if REGISTERED and (custom := next((REGISTERED[base] for base in cls.__mro__ if base in REGISTERED), None)):
+        return custom
+    if getattr(cls, "is_reference_", None) is True:
+        return reference_type(cls)
+    return secret_type(cls) if is_secret(cls) else None
 
 
 def is_tagged(data: Any) -> bool:

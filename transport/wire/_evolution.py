@@ -11,7 +11,7 @@ from decimal import Decimal
 from types import NoneType
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, final
 
-from ._codec import pack
+from ._builtins import pack
 from ._custom import TYPE_KEY, VALUE_KEY, is_tagged
 from ._pydantic import ROOT, UNSET, is_root_model
 from ._schema import UNKNOWN, Record, Schema, Shape, StoredSchema, fingerprint
@@ -90,9 +90,11 @@ class Adapter:
         if declared.records:
             self.non_instances.append(path)
         if cls is dict:
-            keys, values = (written.keys or UNKNOWN, declared.keys or UNKNOWN), written.values or UNKNOWN
+            keys = written.keys or UNKNOWN, declared.keys or UNKNOWN
             return {
-                self.adapt(key, *keys, path): self.adapt(value, values, declared.values or UNKNOWN, _join(path, key))
+                self.adapt(key, *keys, path): self.adapt(
+                    value, written.value(key), declared.value(key), _join(path, key)
+                )
                 for key, value in data.items()
             }
         if cls is list:

@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar, Union, final
 
 import msgspec
 
-from ._codec import TypeCodec, pack
+from ._builtins import SEQUENCES, pack
+from ._codec import TypeCodec
 from ._custom import nearest
 from ._pydantic import is_model
 from ._type_check import (
@@ -28,7 +29,6 @@ from ._type_check import (
 if TYPE_CHECKING:
     from transport._framing._frame import Buffer
 
-_SEQUENCES: Final = (list, tuple, set, frozenset)
 _unpack_variants: Final = msgspec.msgpack.Decoder(dict[str, msgspec.Raw]).decode
 
 
@@ -56,18 +56,16 @@ class Variants:
     def as_codec(self) -> TypeCodec:
         """Return a codec that also covers the variants that are added later."""
         first = next(iter(self.codecs.values()))
-        return TypeCodec(
-            first.name, self._write, self._read, lambda _: None, first.checker, self._untag, has_references=True
-        )
+        return TypeCodec(first.name, self._write, self._read, first.checker, self._untag, has_references=True)
 
     def _write(self, value: object) -> tuple[bytes, bytes]:
-        fitting: list[tuple[bool, str, bytes, bytes]] = []
+        fitting: list[tuple[int, str, bytes, bytes]] = []
         errors: list[Exception] = []
         for label, codec in list(self.codecs.items()):  # Writing a ref can add a variant.
             conversions = codec.checker.conversions
             try:
-                codec.check(value)
-                fitting.append((codec.checker.conversions != conversions, label, *codec.write(value)))
+                fields, body = codec.write(value)
+                fitting.append((codec.checker.conversions - conversions, label, fields, body))
             except Exception as error:
                 errors.append(error)
         if not fitting:
@@ -123,7 +121,7 @@ def _collect(kind: Kind, values: list[Any], found: dict[Any, list[Any]]) -> None
             found[one] += values
             continue
         cls, arguments = origin_of(one) or one, arguments_of(one)
-        accepted = _SEQUENCES if cls in _SEQUENCES else cls if isinstance(cls, type) else ()
+        accepted = SEQUENCES if cls in SEQUENCES else cls if isinstance(cls, type) else ()
         matching: list[Any] = [value for value in values if isinstance(value, accepted)]
         values = [value for value in values if not isinstance(value, accepted)]
         if not matching or not getattr(one, "__parameters__", ()):
@@ -138,7 +136,7 @@ def _collect(kind: Kind, values: list[Any], found: dict[Any, list[Any]]) -> None
         elif cls is tuple and Ellipsis not in arguments:
             for index, argument in enumerate(arguments):
                 _collect(argument, [item for value in matching for item in list(value)[index : index + 1]], found)
-        elif cls in _SEQUENCES:
+        elif cls in SEQUENCES:
             _collect(arguments[0], [item for value in matching for item in value], found)
 
 
@@ -147,7 +145,7 @@ def _union_of(values: list[Any], *, is_key: bool = False) -> Kind:
     for value in values:
         cls = value.__class__
         custom = None if has_own_format(cls) else nearest(cls)
-        groups[custom.cls if custom else list if cls in _SEQUENCES else cls].append(value)
+        groups[custom.cls if custom else list if cls in SEQUENCES else cls].append(value)
     kinds: list[Kind] = []
     for cls, group in groups.items():
         if cls is list and {type(one) for one in group} == {tuple} and len(set(map(len, group))) == 1:

@@ -7,7 +7,7 @@ against the field types, so cattrs never coerces "no" to a bool or 1.9 to an int
 from __future__ import annotations
 
 import types
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, Final, NotRequired, TypeAlias, TypedDict, Union, cast, final
 
@@ -16,8 +16,10 @@ from cattrs import Converter
 from cattrs.fns import identity
 from cattrs.gen import make_dict_structure_fn, make_dict_unstructure_fn, override
 
+from ._builtins import SEQUENCES, builtin_data, builtin_dict, pack
 from ._custom import TYPE_KEY, VALUE_KEY
-from ._pydantic import is_model, read_model, write_model
+from ._invalid import explain
+from ._pydantic import dataclass_reader, is_model, is_pydantic_dataclass, read_model, write_model
 from ._type_check import (
     Kind,
     TypeChecker,
@@ -26,7 +28,9 @@ from ._type_check import (
     class_of,
     custom_of,
     field_kinds,
+    is_map,
     is_tagged_union,
+    is_typed_dict,
     members,
     nested_kinds,
     origin_of,
@@ -34,7 +38,7 @@ from ._type_check import (
     unwrap,
 )
 from ._union_tags import UntaggedResolver
-from ._value_check import CustomMembers
+from ._value_check import CustomMembers, declares_lists
 
 Writer: TypeAlias = Callable[[Any], Any]
 Reader: TypeAlias = Callable[[Any, Any], Any]
@@ -48,9 +52,15 @@ class UnionMismatch(ValueError):
 
 @final
 class Hooks:
-    """A cache of writers and readers by type. Its methods raise `UnsupportedType`."""
+    """A cache of writers and readers by type. Its methods raise `UnsupportedType`.
 
-    def __init__(self, untagged: UntaggedResolver, *, for_storage: bool, allows_references: bool) -> None:
+    With `copies`, the writers copy every container, so that they also accept subclasses and other mappings.
+    """
+
+    def __init__(
+        self, untagged: UntaggedResolver, *, for_storage: bool, allows_references: bool, copies: bool = False
+    ) -> None:
+        self._copies = copies
         self._untagged = untagged
         self._for_storage = for_storage
         self.encoding = TypeChecker(reading=False, allows_references=allows_references)
@@ -63,6 +73,8 @@ class Hooks:
         """Return whether msgspec encodes `kind` without a writer."""
         if not self.encoding.is_simple(kind):
             return False
+        if self._copies:
+            return not any(one is Any or class_of(one) or origin_of(one) in (dict, *SEQUENCES) for one in members(kind))
         return not (self._for_storage and any(origin_of(one) in (set, frozenset) for one in nested_kinds(kind)))
 
     def writer(self, kind: Kind) -> Writer:
@@ -92,7 +104,7 @@ class Hooks:
         """Return a function that converts an instance to a dict of fields."""
         if is_model(kind):
             return partial(write_model, for_storage=self._for_storage)
-        if self._for_storage and self.encoding.is_simple(kind):  # Its field names may be reserved by cattrs.
+        if self.encoding.is_simple(kind):  # Its field names may be reserved by cattrs.
             writers = [(name, self.writer(field)) for name, field in field_kinds(kind).items()]
             return lambda value: {name: write(getattr(value, name)) for name, write in writers}
         hooks = {name: override(unstruct_hook=self.writer(field)) for name, field in field_kinds(kind).items()}
@@ -102,6 +114,12 @@ class Hooks:
         """Return a function that builds an instance from a dict of fields."""
         if is_model(kind):
             return partial(read_model, kind)
+        if is_pydantic_dataclass(class_of(kind)):  # Its `__init__` may take aliases in place of the field names.
+            readers, build = (
+                {name: self.reader(of) for name, of in field_kinds(kind).items()},
+                dataclass_reader(class_of(kind)),
+            )
+            return lambda fields: build({name: readers[name](value, None) for name, value in fields.items()})
         hooks = {name: override(struct_hook=self.reader(field)) for name, field in field_kinds(kind).items()}
         read = make_dict_structure_fn(kind, self._converter, **_by_name(hooks))
         return cast("Callable[[Fields], Any]", read)
@@ -114,6 +132,8 @@ class Hooks:
 
     def _make_writer(self, kind: Kind) -> Writer:
         kinds = members(kind)
+        if kinds == [Any]:
+            return builtin_data if self._copies else identity
         if any(map(custom_of, kinds)):
             return self._custom_writer(kinds)
         if len(kinds) > 1:
@@ -121,20 +141,26 @@ class Hooks:
         kind = kinds[0]
         if class_of(kind) is not None:
             return self.write_fields(kind)
+        if is_typed_dict(kind):
+            by_key, other = {name: self.writer(field) for name, field in field_kinds(kind).items()}, self.writer(Any)
+            return lambda value: {key: by_key.get(key, other)(one) for key, one in builtin_dict(value).items()}
         origin, arguments = origin_of(kind), arguments_of(kind)
         if origin is dict:
             write_key, write_value = map(self.writer, arguments)
+            if self._copies:
+                copy = partial(builtin_dict, of_lists=declares_lists(arguments[1]))
+                return lambda value: {write_key(key): write_value(one) for key, one in copy(value).items()}
             if write_key is not identity:
                 return lambda value: {write_key(key): write_value(one) for key, one in value.items()}
             return lambda value: {key: write_value(one) for key, one in value.items()}
-        if origin is tuple and arguments[-1] is not Ellipsis:
+        if origin is tuple and Ellipsis not in arguments:
             writers = [self.writer(one) for one in arguments]
             return lambda value: [write(one) for write, one in zip(writers, value, strict=True)]
         write_item = self.writer(arguments[0])
         if self._for_storage and origin in (set, frozenset):
             if unwrap(arguments[0]) in (int, str):
                 return sorted
-            return lambda value: sorted(map(write_item, value), key=msgspec.msgpack.encode)
+            return lambda value: sorted(map(write_item, value), key=pack)
         return lambda value: [write_item(one) for one in value]
 
     def _custom_writer(self, kinds: list[Kind]) -> Writer:
@@ -156,7 +182,7 @@ class Hooks:
         """Tag every class of a union that has several. The order must not matter, because `A | B == B | A`."""
         classes = [one for one in kinds if class_of(one) is not None]
         containers = [
-            (dict if origin_of(one) is dict else (list, tuple, set, frozenset), self.writer(one))
+            (Mapping if is_map(one) else SEQUENCES, self.writer(one))
             for one in kinds
             if class_of(one) is None and not self.packs(one)
         ]
@@ -181,13 +207,17 @@ class Hooks:
         if self.decoding.is_simple(kind):
             return kind
         kinds = members(kind)
+        if kinds == [Any]:
+            return Any
         if len(kinds) > 1:
-            is_optional = not any(class_of(one) for one in kinds) and not is_tagged_union(kinds)
+            is_optional = _is_optional(kinds) and not any(class_of(one) for one in kinds)
             one = self.unpacked(_non_none_member(kinds)) if is_optional else msgspec.Raw
             return one if one is msgspec.Raw else one | None
         kind = kinds[0]
         if custom := custom_of(kind):
             return custom.as_type
+        if is_typed_dict(kind):
+            return dict[str, msgspec.Raw]
         if class_of(kind) is not None:
             return msgspec.Raw if kind in self.decoding.recursive else self._fields(kind)
         origin, arguments = origin_of(kind), arguments_of(kind)
@@ -211,11 +241,15 @@ class Hooks:
 
     def _make_reader(self, kind: Kind) -> Reader:
         kinds = members(kind)
+        if kinds == [Any]:
+            return _same
         if len(kinds) > 1:
             return self._tagged_reader(kinds) if is_tagged_union(kinds) else self._union_reader(kinds)
         kind = kinds[0]
         if custom := custom_of(kind):
             return lambda value, _: custom.structure(value, kind)
+        if is_typed_dict(kind):
+            return self._typed_dict_reader(kind)
         if class_of(kind) is not None:
             read_fields = self.read_fields(kind)
             if kind not in self.decoding.recursive:
@@ -234,6 +268,27 @@ class Hooks:
             return lambda value, _: make([read(one, _) for read, one in zip(readers, value, strict=True)])
         read_item = self.reader(arguments[0])
         return lambda value, _: make([read_item(one, _) for one in value])
+
+    def _raw_reader(self, kind: Kind) -> Callable[[msgspec.Raw], Any]:
+        unpack, read = msgspec.msgpack.Decoder(self.unpacked(kind)).decode, self.reader(kind)
+        return unpack if read is _same else lambda raw: read(unpack(raw), None)
+
+    def _typed_dict_reader(self, kind: Kind) -> Reader:
+        readers = {name: self._raw_reader(field) for name, field in field_kinds(kind).items()}
+        needed, other = required(kind), self._raw_reader(Any)
+
+        def read(items: dict[str, msgspec.Raw], _: Any) -> Fields:
+            if not items.keys() >= needed:
+                raise KeyError(min(needed - items.keys()))
+            fields: Fields = {}
+            for key, raw in items.items():
+                try:
+                    fields[key] = readers.get(key, other)(raw)
+                except msgspec.ValidationError as error:
+                    raise msgspec.ValidationError(f"{explain(error)} in the key {key[:100]!r}") from None
+            return fields
+
+        return read
 
     def _tagged_reader(self, kinds: list[Kind]) -> Reader:
         """Return the reader of a union in which the values of registered types are tagged."""
@@ -262,6 +317,8 @@ class Hooks:
     def _union_reader(self, kinds: list[Kind]) -> Reader:
         classes = [one for one in kinds if class_of(one) is not None]
         others = [one for one in kinds if class_of(one) is None]
+        if not classes and not _is_optional(kinds):
+            return self._container_union_reader(kinds)
         if not classes:
             one = _non_none_member(kinds)
             read = self.reader(one)
@@ -274,7 +331,7 @@ class Hooks:
 
         def read_one(raw: msgspec.Raw, _: Any) -> Any:
             begin = memoryview(raw)[0]
-            if 0x80 <= begin <= 0x8F or begin in _LONG_MAPS:
+            if begin in _MAPS:
                 cls = declared[0] if len(named) == 1 else self._untagged.resolve(declared, _unpack_map(raw).keys())
                 return named[cls.__name__](raw)
             if len(named) > 1 and begin == _PAIR:
@@ -288,19 +345,24 @@ class Hooks:
 
         return read_one
 
+    def _container_union_reader(self, kinds: list[Kind]) -> Reader:
+        """Return the reader of a union of scalars with at most one map and one array."""
+        readers: dict[int, Callable[[msgspec.Raw], Any]] = {}
+        scalars: list[Kind] = []
+        for one in kinds:
+            if is_map(one) or origin_of(one) in SEQUENCES:
+                readers |= dict.fromkeys(_MAPS if is_map(one) else _ARRAYS, self._raw_reader(one))
+            else:
+                scalars.append(one)
+        other = self._raw_reader(Union[tuple(scalars or kinds[:1])])  # noqa: UP007
+        return lambda raw, _: readers.get(memoryview(raw)[0], other)(raw)
+
     def _class_reader(self, kind: Kind) -> Callable[[msgspec.Raw], Any]:
         """Return a function that builds an instance from its encoded fields."""
         if self.decoding.is_simple(kind):
             return msgspec.msgpack.Decoder(kind).decode
         unpack, read_fields = self.unpack_fields(kind), self.read_fields(kind)
         return lambda raw: read_fields(unpack(raw))
-
-
-def explain(error: Exception) -> str:
-    """Return a short description of a serialization error."""
-    if isinstance(error, KeyError) and error.args:
-        return f"Object missing required field `{error.args[0]}`"[:MAX_ERROR_LENGTH]
-    return str(error)[:MAX_ERROR_LENGTH] or type(error).__name__
 
 
 _alias: Final = cast("Callable[[type, tuple[Kind, ...]], Kind]", types.GenericAlias)
@@ -327,12 +389,13 @@ def _same(value: Any, _: Any) -> Any:
     return value
 
 
+def _is_optional(kinds: list[Kind]) -> bool:
+    return len(kinds) == 2 and types.NoneType in kinds
+
+
 def _non_none_member(kinds: list[Kind]) -> Kind:
     return next(one for one in kinds if one is not types.NoneType)
 
-
-MAX_ERROR_LENGTH: Final = 300
-"""Maximum characters in an error description, which may contain text from a peer."""
 
 _unpack_choice: Final = msgspec.msgpack.Decoder(tuple[str, msgspec.Raw]).decode
 _unpack_map: Final = msgspec.msgpack.Decoder(dict[str, msgspec.Raw]).decode
@@ -340,4 +403,5 @@ _unpack_text: Final = msgspec.msgpack.Decoder(str).decode
 _MAP_OF_TWO: Final = 0x82
 _NIL: Final = 0xC0
 _PAIR: Final = 0x92
-_LONG_MAPS: Final = (0xDE, 0xDF)
+_MAPS: Final = frozenset({*range(0x80, 0x90), 0xDE, 0xDF})
+_ARRAYS: Final = frozenset({*range(0x90, 0xA0), 0xDC, 0xDD})

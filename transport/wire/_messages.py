@@ -12,10 +12,10 @@ from transport._framing._errors import ClassNotAdded, ClassUnfit, ClassUnknown, 
 from transport._framing._frame import LONGEST_NAME
 
 from ._atoms import HEAD, head_of
-from ._codec import TypeCodec, build_codec, pack
+from ._codec import TypeCodec, build_codec
 from ._custom import TYPE_KEY, call_with
 from ._generics import Variants, label_of
-from ._hooks import explain
+from ._invalid import explain
 from ._type_check import UnsupportedType, class_of, origin_of, unwrap
 from ._union_tags import UntaggedResolver
 
@@ -35,9 +35,9 @@ class Messages:
     """A registry of message classes and their reply types, by wire name. Links can share one registry.
 
     A message is an attrs class or a dataclass. Fields may be None, bool, int, float, str, bytes, datetime, date, time,
-    timedelta, Decimal, UUID, enums, literals, lists, tuples, sets, frozensets, dicts, nested or generic classes, and
-    unions of these. `register_type` adds other field types, and a node's messages can have `Ref` fields. Validators
-    and converters run on received values.
+    timedelta, Decimal, UUID, enums, literals, lists, tuples, sets, frozensets, dicts, `TypedDict`s, secrets, nested or
+    generic classes, unions of these, and `Any` for plain data such as JSON. `register_type` adds other field types, and
+    a node's messages can have `Ref` fields. Validators and converters run on received values.
 
     A Pydantic 2 model can be a message, a reply or a field. Pydantic serializes and validates its fields.
     """
@@ -145,11 +145,7 @@ class Messages:
             return call_with(references_, self.write, message, names)
         head = names.heads.get(codec.name) or names.head(codec.name)
         try:
-            codec.check(message)
-            if codec.packs:
-                fields, body = pack(message), b""
-            else:
-                fields, body = codec.write(message)
+            fields, body = codec.write(message)
         except Exception as error:
             raise MessageUnfit(codec.name, explain(error)) from error
         if len(fields) > self._max_bytes:
@@ -182,7 +178,6 @@ class Messages:
         if codec.has_references and references_ is not None:
             return call_with(references_, self.write_answer, message, answer)
         try:
-            codec.check(answer)
             packed, body = codec.write(answer)
         except Exception as error:
             raise MessageUnfit(codec.name, f"invalid reply: {explain(error)}") from error

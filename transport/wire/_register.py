@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import types
-import typing
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from lifecycle._util._annotations import runtime_class
 from lifecycle._util._callables import check_synchronous, own_signature
 
 from ._custom import INHERITING, REGISTERED, CustomType, nearest
-from ._type_check import TypeChecker, UnsupportedType, class_of, custom_of, has_own_format, members, nested_kinds
+from ._type_check import UnsupportedType, has_own_format, is_builtin, is_typed_dict, members
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -67,7 +66,7 @@ def register_type(
 
 
 def _check_types(cls: Any, as_type: Any) -> None:
-    if runtime_class(cls) is not cls or cls in (None, object) or typing.is_typeddict(cls):
+    if runtime_class(cls) is not cls or cls in (None, object) or is_typed_dict(cls):
         raise TypeError(f"cls must be a class without type arguments, and not object or a TypedDict (got {cls!r})")
     if has_own_format(cls):
         raise TypeError(
@@ -75,11 +74,10 @@ def _check_types(cls: Any, as_type: Any) -> None:
             "the types that are not supported, such as those of its fields."
         )
     try:
-        TypeChecker(reading=True).is_simple(as_type)
-        is_plain = not any(class_of(one) or custom_of(one) for one in nested_kinds(as_type))
+        is_plain = is_builtin(as_type)
     except UnsupportedType as unsupported:
         raise TypeError(f"Invalid as_type {as_type!r}: {unsupported.problem}") from None
-    if not is_plain or types.NoneType in members(as_type):
+    if not is_plain or types.NoneType in members(as_type) or Any in members(as_type):
         raise TypeError(f"as_type must be a built-in type or a container of those, and not optional (got {as_type!r})")
 
 

@@ -24,10 +24,11 @@ import attrs
 import msgspec
 from msgspec.msgpack import Ext
 
-from ._codec import build_codec, pack
-from ._custom import is_tagged
+from ._builtins import pack
+from ._codec import build_codec
+from ._custom import is_secret, is_tagged
 from ._generics import label_of
-from ._pydantic import ROOT, UNSET, is_model, is_root_model, pack_as_field
+from ._pydantic import ROOT, UNSET, declared_classes, is_model, is_root_model, pack_as_field
 from ._type_check import (
     Kind,
     UnsupportedType,
@@ -38,13 +39,15 @@ from ._type_check import (
     has_init_logic,
     has_own_init,
     is_tagged_union,
+    is_typed_dict,
     members,
     origin_of,
+    written_members,
 )
 from ._union_tags import UntaggedResolver
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
+    from collections.abc import Callable, Iterator
 
 SCHEMA_KEY: Final = "schema"
 """The key within `UNSET`. Pydantic's paths there are empty or start with a dot."""
@@ -78,6 +81,14 @@ class Shape(msgspec.Struct, omit_defaults=True, rename=lambda name: name[0]):
     """The name of a registered type whose values have no tag."""
     tagged: list[str] = []
     """The names of the registered types in a union."""
+    fields: dict[str, Shape] = {}
+    """The declared keys of a `TypedDict` outside a Pydantic model. It is stored as a plain dictionary."""
+    secret: bool = False
+    """Whether the value may be a secret, which must not be shown."""
+
+    def value(self, key: Any) -> Shape:
+        """Return the shape of a value of a dictionary."""
+        return self.fields.get(key) or self.values or UNKNOWN
 
     def item(self, index: int) -> Shape:
         """Return the shape of an item of an array."""
@@ -145,19 +156,22 @@ class Schema:
             data[UNSET] = {**data.pop(UNSET, {}), SCHEMA_KEY: self.extension}
             return True
         if cls is dict:
-            return any(self.attach(value, shape.values or UNKNOWN) for value in reversed(data.values()))
+            return any(self.attach(value, shape.value(key)) for key, value in reversed(data.items()))
         if cls is list and len(shape.records) > 1:
             return self.attach(data[1], shape)
         return cls is list and any(self.attach(data[at], shape.item(at)) for at in reversed(range(len(data))))
 
-    def _shape(self, declared: Iterable[Kind], in_model: bool, enclosing: tuple[Kind, ...] = ()) -> Shape:
+    def _shape(self, declared: list[Kind], in_model: bool, enclosing: tuple[Kind, ...] = ()) -> Shape:
         """Describe the union of `declared`. A Pydantic field can have any type; unknown ones are left out."""
         shape, items, keys, values = Shape(), list[Kind](), list[Kind](), list[Kind]()
-        kinds = [one for kind in declared for one in _members(kind)]
+        if in_model and not all(_members(kind, in_model) for kind in declared):  # A recursive alias is not described.
+            shape.secret = any(map(has_secrets, declared))
+        kinds = [one for kind in declared for one in _members(kind, in_model)]
         for kind in kinds:  # The list grows during the loop.
             cls: Any = origin_of(kind) or kind
             arguments = arguments_of(kind)
             self._types.append(getattr(cls, "__name__", ""))
+            shape.secret |= issubclass(type(cls), type) and is_secret(cls)
             if origin_of(kind) is Literal and in_model and len(kinds) == len(arguments) == 1:
                 shape.literal = fingerprint(pack(arguments[0]))
             elif not issubclass(type(cls), type):
@@ -170,8 +184,15 @@ class Schema:
                     shape.custom = cls.__name__
             elif in_model and is_root_model(cls):  # It is stored as its bare value, and may contain itself.
                 if cls not in enclosing:
-                    kinds += _members(cls.model_fields["root"].annotation)
+                    kinds += _members(cls.model_fields["root"].annotation, in_model)
                     enclosing = (*enclosing, cls)
+            elif is_typed_dict(kind) and not in_model:
+                shape.values = Shape()
+                if kind in enclosing:  # Shapes form a tree, so the deeper levels are not described.
+                    shape.secret |= has_secrets(kind)
+                else:
+                    fields = field_kinds(kind).items()
+                    shape.fields = {name: self._shape([one], False, (*enclosing, kind)) for name, one in fields}
             elif class_of(kind) or hasattr(cls, "_field_defaults") or hasattr(cls, "__required_keys__"):
                 shape.records.append(self._record(kind, in_model))
             elif Enum in cls.__mro__:
@@ -251,9 +272,14 @@ def _pydantic_hooks(node: Any) -> Iterator[str]:
             yield from _pydantic_hooks(child)
 
 
-def _members(kind: Kind) -> list[Kind]:
+def has_secrets(kind: Kind) -> bool:
+    """Return whether a type declares a secret at any depth."""
+    return any(map(is_secret, declared_classes(kind)))
+
+
+def _members(kind: Kind, in_model: bool) -> list[Kind]:
     try:
-        return members(kind)
+        return written_members(kind) if in_model else members(kind)
     except UnsupportedType:  # Pydantic supports recursive aliases.
         return []
 

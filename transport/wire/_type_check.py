@@ -10,7 +10,7 @@ import typing
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum, Flag
-from typing import Any, Final, Literal, TypeAlias, TypeVar, Union, final
+from typing import Annotated, Any, Final, Literal, NotRequired, Required, TypeAlias, TypeVar, Union, final
 from uuid import UUID
 
 import attrs
@@ -18,14 +18,26 @@ import msgspec
 
 from lifecycle._util._annotations import evaluate, expand, is_alias, runtime_class, substitute
 
-from ._custom import INHERITING, NOT_STORABLE, CustomType, ReferenceType, nearest
+from ._custom import INHERITING, NOT_STORABLE, CustomType, ReferenceType, SecretType, nearest, secret_type
 from ._pydantic import is_model
 
 SCALAR_TYPES: Final = frozenset(
     {types.NoneType, bool, int, float, str, bytes, datetime, date, time, timedelta, Decimal, UUID}
 )
+PLAIN_SCALARS: Final = frozenset({types.NoneType, bool, int, float, str, bytes})
+"""With lists, and dictionaries that have string keys, these are the plain data that `Any` stands for."""
 KEY_TYPES: Final = frozenset({int, str, bytes, datetime, date, UUID})
 """The supported dict key types, in addition to enums and literals."""
+
+_BARE: Final[dict[Any, Any]] = {
+    list: list[Any],
+    tuple: tuple[Any, ...],
+    set: set[Any],
+    frozenset: frozenset[Any],
+    dict: dict[str, Any],
+}
+_QUALIFIERS: Final = ("Final", "Required", "NotRequired", "ReadOnly")
+"""By name, because `typing_extensions` has its own."""
 
 _MAX_GENERIC_NESTING: Final = 16
 _NO_DEFAULT: Final = (attrs.NOTHING, dataclasses.MISSING)
@@ -63,13 +75,33 @@ def arguments_of(kind: Kind) -> tuple[Kind, ...]:
 
 
 def unwrap(kind: Kind) -> Kind:
-    """Strip `Annotated`, `NewType` and type aliases from a type."""
-    while True:
+    """Strip `Annotated`, `NewType`, type aliases and qualifiers such as `Final` from a type."""
+    while not _is_json_value(kind):
         if is_alias(origin_of(kind) or kind):
             _check_alias(kind, ())
-        if (inner := expand(kind)) is kind:
+        if (inner := peel(kind)) is kind:
             return types.NoneType if kind is None else kind
         kind = inner
+    return Any
+
+
+def peel(kind: Kind) -> Kind:
+    """Remove the outermost of the layers that `unwrap` strips."""
+    return expand(kind) if (inner := _unqualified(kind)) is kind else inner
+
+
+def _unqualified(kind: Kind) -> Kind:
+    """Remove the qualifiers that are valid only for a field or a key, and keep the constraints."""
+    origin, arguments = origin_of(kind) or kind, arguments_of(kind)
+    if origin is Annotated and arguments:
+        return kind if (inner := _unqualified(arguments[0])) is arguments[0] else Annotated[(inner, *arguments[1:])]
+    if type(origin).__name__.endswith("SpecialForm") and getattr(origin, "__name__", None) in _QUALIFIERS:
+        return _unqualified(arguments[0]) if arguments else Any
+    return kind
+
+
+def _is_json_value(kind: Kind) -> bool:
+    return is_alias(kind) and kind is getattr(sys.modules.get("pydantic.types"), "JsonValue", None)
 
 
 def _check_alias(kind: Kind, enclosing: tuple[Kind, ...]) -> None:
@@ -79,8 +111,10 @@ def _check_alias(kind: Kind, enclosing: tuple[Kind, ...]) -> None:
         for argument in (origin_of(kind), *arguments_of(kind)) if arguments_of(kind) else ():
             _check_alias(argument, enclosing)
         return
+    if _is_json_value(kind):
+        return
     if kind in enclosing:
-        raise UnsupportedType(f"the type alias {kind} is recursive; use a class that refers to itself")
+        raise UnsupportedType(f"the type alias {kind} is recursive; use Any for JSON, or a class that refers to itself")
     try:
         value = kind.__value__
     except Exception as error:
@@ -88,13 +122,40 @@ def _check_alias(kind: Kind, enclosing: tuple[Kind, ...]) -> None:
     _check_alias(value, (*enclosing, kind))
 
 
-def members(kind: Kind) -> list[Kind]:
+def written_members(kind: Kind) -> list[Kind]:
     """Return the distinct members of a union, or a one-item list for any other type."""
     kind = unwrap(kind)
     if origin_of(kind) in (Union, types.UnionType):
-        found = [one for member in arguments_of(kind) for one in members(member)]
+        found = [one for member in arguments_of(kind) for one in written_members(member)]
         return [one for index, one in enumerate(found) if one not in found[:index]]
     return [kind]
+
+
+def members(kind: Kind) -> list[Kind]:
+    """Like `written_members`, but a bare container holds `Any`, and `Any` includes the other plain types."""
+    kinds = [_with_item_types(one) for one in written_members(kind)]
+    if Any in kinds:
+        return [one for one in kinds if one not in (*PLAIN_SCALARS, _BARE[list], _BARE[dict])]
+    return kinds
+
+
+def _with_item_types(kind: Kind) -> Kind:
+    origin, arguments = origin_of(kind) or kind, arguments_of(kind)
+    if origin is dict and len(arguments) == 2 and arguments[0] is Any:
+        return types.GenericAlias(dict, (str, arguments[1]))
+    # `typing.Tuple` has no `__args__`, as opposed to `tuple[()]`.
+    return _BARE[origin] if isinstance(origin, type) and origin in _BARE and not hasattr(kind, "__args__") else kind
+
+
+def is_typed_dict(kind: Kind) -> bool:
+    """Return whether an unwrapped type is a `TypedDict`, also one from `typing_extensions`."""
+    cls = origin_of(kind) or kind
+    return isinstance(cls, type) and dict in cls.__mro__ and hasattr(cls, "__required_keys__")
+
+
+def is_map(kind: Kind) -> bool:
+    """Return whether an unwrapped type is a `dict` or a `TypedDict`."""
+    return origin_of(kind) is dict or is_typed_dict(kind)
 
 
 def class_of(kind: Kind) -> Any:
@@ -117,8 +178,10 @@ def has_own_format(cls: type[Any]) -> bool:
 def custom_of(kind: Kind) -> CustomType | None:
     """Return the registered hooks that apply to the declared type `kind`, or None."""
     cls = runtime_class(unwrap(kind))
-    if cls is None or (custom := nearest(cls)) is None or has_own_format(cls):
+    if cls is None or has_own_format(cls) or (custom := nearest(cls)) is None:
         return None
+    if isinstance(custom, SecretType):
+        return secret_type(unwrap(kind))
     if custom.cls is not cls and not isinstance(custom, ReferenceType):
         INHERITING.add(cls)
     return custom
@@ -126,13 +189,19 @@ def custom_of(kind: Kind) -> CustomType | None:
 
 def field_kinds(kind: Kind) -> dict[str, Kind]:
     """Return the types of the serialized fields by name. Raises `UnsupportedType` if one cannot be determined."""
+    if is_typed_dict(kind):
+        return {name: _unqualified(hint) for name, hint in _key_kinds(kind).items()}
     hints = _hints(unwrap(kind))
     for field in _fields(kind):
-        if field.init and field.name not in hints:
-            if field.type is None:
-                raise UnsupportedType("the field has no type annotation", field.name)
-            hints[field.name] = _evaluate(field.name, field.type, class_of(kind))  # attr.ib(type=...)
-    return {field.name: hints[field.name] for field in _fields(kind) if field.init}
+        if field.init and field.name not in hints:  # attr.ib(type=...)
+            hints[field.name] = Any if field.type is None else _evaluate(field.name, field.type, class_of(kind))
+    return {field.name: _unqualified(hints[field.name]) for field in _fields(kind) if field.init}
+
+
+def _key_kinds(kind: Kind) -> dict[str, Kind]:
+    cls = origin_of(kind) or kind
+    filling: dict[Any, Kind] = dict(zip(getattr(cls, "__parameters__", ()), arguments_of(kind), strict=False))
+    return {name: substitute(_evaluate(name, hint, cls), filling) for name, hint in own_annotations(cls).items()}
 
 
 def sent_fields(kind: Kind) -> list[str]:
@@ -148,7 +217,7 @@ def nested_kinds(kind: Kind) -> list[Kind]:
     for one in kinds:  # The list grows during the loop.
         if isinstance(custom_of(one), ReferenceType):
             continue  # Its type argument describes other messages.
-        for inner in field_kinds(one).values() if class_of(one) else arguments_of(one):
+        for inner in field_kinds(one).values() if class_of(one) or is_typed_dict(one) else arguments_of(one):
             kinds += [member for member in members(inner) if member not in kinds]
     return kinds
 
@@ -160,13 +229,25 @@ def omitted_fields(kind: Kind) -> list[str]:
 
 
 def required(kind: Kind) -> set[str]:
-    """Return the names of the fields without a default."""
+    """Return the names of the fields without a default, or the required keys of a `TypedDict`."""
+    if is_typed_dict(kind):
+        declared = (origin_of(kind) or kind).__required_keys__
+        return {name for name, field in _key_kinds(kind).items() if _is_required(field, name in declared)}
     return {
         field.name
         for field in _fields(kind)
         if any(field.default is nothing for nothing in _NO_DEFAULT)
         and getattr(field, "default_factory", dataclasses.MISSING) is dataclasses.MISSING
     }
+
+
+def _is_required(kind: Kind, by_default: bool) -> bool:
+    """Python does not see `Required` and `NotRequired` in an annotation that is a string."""
+    while (origin := origin_of(kind)) is Annotated or _unqualified(kind) is not kind:
+        if origin in (Required, NotRequired):
+            return origin is Required
+        kind = (*arguments_of(kind), Any)[0]
+    return by_default
 
 
 def _fields(kind: Kind) -> tuple[Any, ...]:
@@ -216,17 +297,23 @@ class TypeChecker:
     def is_simple(self, kind: Kind) -> bool:
         """Return whether msgspec handles `kind` without hooks. Raises `UnsupportedType` if it is not serializable."""
         kinds = members(kind)
+        if Any in kinds:
+            if others := [one for one in kinds if one is not Any]:
+                raise UnsupportedType(f"{_text(others[0])} cannot be distinguished from Any in a union")
+            return kind is Any  # msgspec does not know that `JsonValue` is the same.
         if len(kinds) > 1:
             return self._is_simple_union(kind, kinds)
         kind = kinds[0]
         if isinstance(kind, type) and kind in SCALAR_TYPES:
             return True
         origin, arguments = origin_of(kind), arguments_of(kind)
-        if class_of(kind) is not None:
+        if class_of(kind) is not None or is_typed_dict(kind):
             return self._is_simple_class(kind)
         if (custom := custom_of(kind)) is not None:
             if isinstance(custom, ReferenceType):
                 self._check_reference(kind, custom.cls)
+            elif isinstance(custom, SecretType) and not is_builtin(custom.as_type):
+                raise UnsupportedType(f"{_text(kind)} must hold a built-in type; make its secret fields SecretStr")
             return False
         if origin in (list, set, frozenset, tuple, dict):
             _check_arguments(kind)
@@ -263,8 +350,13 @@ class TypeChecker:
         others = [one for one in kinds if one is not types.NoneType and class_of(one) is None]
         if len(others) + len(classes) == 1:
             return False
+        if not classes:  # A map, an array and a scalar can be told apart.
+            if sum(map(is_map, others)) > 1:
+                raise UnsupportedType("the dictionaries of the union cannot be distinguished; use dict[str, Any]")
+            _check_by_msgspec(Union[tuple(dict if is_map(one) else _without_items(one) for one in kinds)])  # noqa: UP007
+            return False
         for one in others:
-            if not self.is_simple(one) or origin_of(one) is dict:
+            if not self.is_simple(one) or is_map(one):
                 raise UnsupportedType(f"{_text(one)} cannot be distinguished from the other types of the union")
             if len(classes) > 1 and origin_of(one) is not None and origin_of(one) is not Literal:
                 raise UnsupportedType(f"{_text(one)} cannot be distinguished from the classes of the union")
@@ -281,7 +373,7 @@ class TypeChecker:
         for one in filter(custom_of, kinds):
             self.is_simple(one)
         others = [one for one in kinds if not custom_of(one)]
-        if any(origin_of(one) is dict for one in others):
+        if any(map(is_map, others)):
             raise UnsupportedType(f"a dict cannot be distinguished from {names[0]} in a union")
         if others:
             self.is_simple(Union[tuple(others)])  # noqa: UP007
@@ -291,7 +383,7 @@ class TypeChecker:
             self.recursive.add(kind)
             return False
         if kind not in self._simple:
-            if sum(class_of(one) is class_of(kind) for one in self._open) > _MAX_GENERIC_NESTING:
+            if sum(runtime_class(one) is runtime_class(kind) for one in self._open) > _MAX_GENERIC_NESTING:
                 raise UnsupportedType("the generic class contains itself with ever larger type arguments")
             self._open.add(kind)
             try:
@@ -305,12 +397,27 @@ class TypeChecker:
         if is_model(cls):
             self.has_references = True  # Only Pydantic knows its fields.
             return False
+        if is_typed_dict(kind):  # msgspec would drop the keys that it does not declare.
+            self._check_fields(kind)
+            return False
         hints = _hints(kind)
         for name, hint in hints.items():
             if hint is dataclasses.InitVar or isinstance(hint, dataclasses.InitVar):
                 raise UnsupportedType("an InitVar is not stored, so it cannot be serialized", name)
         # msgspec writes whatever is in a __dict__, leaves out names with an underscore, and calls no __init__.
         simple = self._reading or bool(cls.__dictoffset__ == 0)
+        simple &= cls.__new__ is object.__new__  # Without `__new__`, a subclass of `dict` crashes the interpreter.
+        simple &= self._check_fields(kind)
+        simple &= hints.keys() >= set(sent_fields(kind))  # msgspec does not see attr.ib(type=...).
+        for field in _fields(kind):
+            has_own_way = (
+                getattr(field, "converter", None) is not None or getattr(field, "alias", field.name) != field.name
+            )
+            simple &= field.init and not has_own_way and not field.name.startswith("_")
+        return simple and not has_own_init(cls) and not _caches_hash(cls) and _is_known_to_msgspec(kind)
+
+    def _check_fields(self, kind: Kind) -> bool:
+        simple = True
         for name, field in field_kinds(kind).items():
             try:
                 simple &= self.is_simple(field)
@@ -318,13 +425,7 @@ class TypeChecker:
                 raise UnsupportedType(unsupported.problem, name, *unsupported.path) from unsupported
             except Exception as error:
                 raise UnsupportedType(f"unsupported type ({error})", name) from error
-            simple &= name in hints  # msgspec does not see attr.ib(type=...).
-        for field in _fields(kind):
-            has_own_way = (
-                getattr(field, "converter", None) is not None or getattr(field, "alias", field.name) != field.name
-            )
-            simple &= field.init and not has_own_way and not field.name.startswith("_")
-        return simple and not has_own_init(cls) and not _caches_hash(cls) and _is_known_to_msgspec(kind)
+        return simple
 
     def _check_hashable(self, kind: Kind) -> None:
         for one in members(kind):
@@ -349,16 +450,24 @@ class TypeChecker:
         self.is_simple(kind)
 
 
+def is_builtin(kind: Kind) -> bool:
+    """Return whether `kind` consists of built-in types. Raises `UnsupportedType`."""
+    is_simple = TypeChecker(reading=True).is_simple(kind)
+    return is_simple and not any(map(class_of, nested_kinds(kind)))
+
+
+def _without_items(kind: Kind) -> Kind:
+    return origin_of(kind) if origin_of(kind) in _BARE else kind
+
+
 def is_tagged_union(kinds: list[Kind]) -> bool:
     """Return whether a union has a registered type and a further member other than None."""
     return sum(one is not types.NoneType for one in kinds) > 1 and any(map(custom_of, kinds))
 
 
 def _check_arguments(kind: Kind) -> None:
-    """Raise `UnsupportedType` unless a container type names its item types."""
+    """Raise `UnsupportedType` unless a container type has the right number of item types."""
     origin, arguments = origin_of(kind), arguments_of(kind)
-    if not hasattr(kind, "__args__"):  # `typing.Tuple`, as opposed to `tuple[()]`.
-        raise UnsupportedType(_unsupported_reason(origin))
     if origin is not tuple:
         valid = len(arguments) == (2 if origin is dict else 1)
     else:
@@ -369,7 +478,6 @@ def _check_arguments(kind: Kind) -> None:
 
 def has_init_logic(cls: Any) -> bool:
     """Return whether constructing `cls` runs user code that may change its fields."""
-    # A Pydantic model gets its trial decode in `write_model`.
     return not is_model(cls) and (
         has_own_init(cls)
         or hasattr(cls, "__attrs_post_init__")
@@ -418,10 +526,8 @@ def _unsupported_reason(kind: Kind) -> str:
             f"the type variable {kind.__name__} has no value; use a concrete type where the class is declared, as in "
             "Actor[Batch[int]], or a subclass such as `class IntBatch(Batch[int])`"
         )
-    if kind is Any or kind is object:
-        return f"{name} is not supported; use a concrete type"
-    if kind in (list, set, frozenset, tuple, dict):
-        return f"{name} needs an item type; write {name}[...]"
+    if kind is object:
+        return f"{name} is not supported; use a concrete type, or Any for JSON and other plain data"
     if isinstance(kind, type) and issubclass(kind, Flag):
         return f"{name} is a flag enum; use int, or register it with transport.wire.register_type()"
     if getattr(origin_of(kind), "__module__", "") == "collections.abc":

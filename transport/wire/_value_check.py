@@ -6,48 +6,41 @@ would get something else, such as a base class in place of a subclass, or would 
 
 from __future__ import annotations
 
-import types
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
+from functools import cache
 from typing import Any, Final, Literal, NamedTuple, Union, final
 from uuid import UUID
 
 import msgspec
 
+from ._attributes import extra_attributes, public_extras, slots_of
+from ._builtins import SEQUENCES, builtin_data, builtin_dict, builtin_scalar, pack, type_of
 from ._custom import CustomType
+from ._invalid import InvalidValue, Key
+from ._pydantic import is_model
 from ._type_check import (
+    PLAIN_SCALARS,
     Kind,
     arguments_of,
     class_of,
     custom_of,
     field_kinds,
-    has_init_logic,
+    is_map,
+    is_typed_dict,
     members,
     origin_of,
-    sent_fields,
+    required,
 )
 
-_LOSSLESS: Final = frozenset({types.NoneType, bool, int, float, str, bytes, date, timedelta, Decimal, UUID})
+LOSSLESS: Final = PLAIN_SCALARS | {date, timedelta, Decimal, UUID}
 
-_CONTAINERS: Final[dict[Any, Any]] = {
-    list: (list, tuple, set, frozenset),
-    tuple: (list, tuple, set, frozenset),
-    set: (set, frozenset, list, tuple),
-    frozenset: (set, frozenset, list, tuple),
-    dict: dict,
-}
-"""The runtime types that each declared container accepts. The declared container is the one that arrives."""
+MAX_DEPTH: Final = 64
+"""The nesting limit of plain data, as for a channel's payload. A recursive class that is nested deeper gets a trial."""
 
-
-class InvalidValue(ValueError):
-    """A value would arrive changed. `path` holds the names of the fields that lead to it."""
-
-    def __init__(self, problem: str, *path: str) -> None:
-        super().__init__(f"field {'.'.join(path)!r}: {problem}" if path else problem)
-        self.problem = problem
-        self.path = path
+_PLAIN_DATA: Final = "None, bool, int, float, str, bytes, list, or dict with str keys"
 
 
 class _Rule(NamedTuple):
@@ -82,7 +75,7 @@ class CustomMembers:
         self._other_classes = {origin_of(one) or one for one in others}
 
     def __call__(self, value: object) -> CustomMember | None:
-        if type(value) in self._other_classes:
+        if type_of(value) in self._other_classes:
             return None
         return next((member for member in self.members if isinstance(value, member.cls)), None)
 
@@ -93,45 +86,90 @@ class ValueChecker:
 
     def __init__(self, kind: Kind) -> None:
         self._records: dict[Kind, Callable[[Any], None]] = {}
+        self._open: set[Kind] = set()
+        self._depth: list[None] = []  # Unlike a counter, a list loses no update between threads.
         self.conversions = 0
-        """Counts the checked scalars that will arrive as another type, such as 1 for a `float`."""
-        self.check = self._rule(kind).check
-        self.has_init_logic = any(has_init_logic(class_of(record)) for record in self._records)
-        """Whether decoding runs user code that may change a field, which only a trial decode can show."""
+        """Counts the checked values that will arrive as another type, such as 1 for a `float`, and irregular ones."""
+        self.irregular = 0
+        """Counts the checked values that need conversion to built-in containers and a full comparison after a trial."""
+        self.lossless, self.check = self._rule(kind)
+
+    def _count_irregular(self) -> None:
+        self.irregular += 1
+        self.conversions += 1
 
     def _rule(self, kind: Kind) -> _Rule:
         kinds = members(kind)
+        if kinds == [Any]:
+            return _Rule(PLAIN_SCALARS, self._check_plain_data)
         if any(map(custom_of, kinds)):
             return self._custom_rule(CustomMembers(kinds))
         records = {class_of(one): self._record(one) for one in kinds if class_of(one)}
         if len(kinds) == len(records) == 1:
             return _Rule(frozenset(), *records.values())
-        containers = [
-            (_CONTAINERS[origin_of(one)], self._container(one)) for one in kinds if origin_of(one) in _CONTAINERS
+        # Any sequence is accepted for any other. The declared container is the one that arrives.
+        containers: list[tuple[Any, Callable[[Any], None]]] = [
+            (Mapping if is_map(one) else SEQUENCES, self._container(one))
+            for one in kinds
+            if is_map(one) or origin_of(one) in SEQUENCES
         ]
-        scalars = [one for one in kinds if not class_of(one) and origin_of(one) not in _CONTAINERS]
-        lossless = frozenset(one for one in scalars if one in _LOSSLESS or isinstance(one, type(Enum)))
+        exact = {
+            cls: check for accepted, check in containers for cls in ((dict,) if accepted is Mapping else SEQUENCES)
+        } | records
+        scalars = [one for one in kinds if not class_of(one) and not is_map(one) and origin_of(one) not in SEQUENCES]
+        lossless = frozenset(one for one in scalars if one in LOSSLESS or isinstance(one, type(Enum)))
         literals = {value for one in scalars if origin_of(one) is Literal for value in arguments_of(one)}
         decode = msgspec.msgpack.Decoder(Union[tuple(scalars)]).decode if scalars else None  # noqa: UP007
         expected = " | ".join(one.__name__ if isinstance(one, type) else str(one) for one in kinds)
 
         def check(value: Any) -> None:
-            cls = value.__class__
+            cls = type_of(value)
+            if cls in exact:
+                return exact[cls](value)
             if cls in lossless or (cls is str and value in literals):
                 return None
-            if cls in records:
-                return records[cls](value)
-            for accepted, check_items in containers:
-                if isinstance(value, accepted):
-                    return check_items(value)
             if decode is not None and _round_trips(value, decode):
                 self.conversions += cls not in scalars and not (cls is int and value in literals)
                 return None
+            if value.__class__ in records:  # A lazy proxy.
+                self._count_irregular()
+                return records[value.__class__](value)
+            for accepted, check_items in containers:
+                if isinstance(value, accepted):
+                    self._count_irregular()
+                    return check_items(value)
             if len(records) > 1 and class_of(cls):
-                raise InvalidValue(f"{cls.__qualname__} is not in the union {expected}")
-            raise InvalidValue(f"this {cls.__qualname__} value cannot be serialized exactly as {expected}")
+                raise InvalidValue(f"{cls.__qualname__} is not in the union {expected}; add it")
+            problem = f"this {cls.__qualname__} value cannot be serialized exactly as {expected}"
+            raise InvalidValue(f"{problem}; {_remedy(value, 'convert it, or declare its type')}")
 
         return _Rule(lossless, check)
+
+    def _check_plain_data(self, value: Any, depth: int = 0) -> None:
+        cls = type_of(value)
+        if cls is not dict and cls is not list:
+            # An enum would lose its class, and nothing declares that a bare value is meant.
+            if not issubclass(cls, Enum) and type(builtin_scalar(value)) in PLAIN_SCALARS:
+                return
+            if not issubclass(cls, Mapping | list):
+                remedy = _remedy(value, "pass its .value" if issubclass(cls, Enum) else "convert it")
+                raise InvalidValue(
+                    f"{cls.__qualname__} is not plain data ({_PLAIN_DATA}); {remedy}, or declare its type"
+                )
+            self._count_irregular()
+            value = list(value) if issubclass(cls, list) else builtin_dict(value)
+        if depth >= MAX_DEPTH:
+            raise InvalidValue(f"it contains itself or is nested over {MAX_DEPTH} levels deep; flatten it")
+        is_dict = type_of(value) is dict
+        if is_dict and not _TEXT.issuperset(map(type, value)):
+            _check_text_keys(value)
+        if not PLAIN_SCALARS.issuperset(map(type, value.values() if is_dict else value)):
+            for key, item in value.items() if is_dict else enumerate(value):
+                if type(item) not in PLAIN_SCALARS:
+                    try:
+                        self._check_plain_data(item, depth + 1)
+                    except InvalidValue as error:
+                        raise error.within(Key(key)) from None
 
     def _custom_rule(self, find: CustomMembers) -> _Rule:
         others = self._rule(find.others) if find.others else None
@@ -142,63 +180,125 @@ class ValueChecker:
                 if others is not None:
                     return others.check(value)
                 expected = " | ".join(one.cls.__name__ for one in find.members)
-                raise InvalidValue(f"expected {expected}, got {type(value).__qualname__}")
+                raise InvalidValue(f"expected {expected}, got {type_of(value).__qualname__}")
             name = member.custom.cls.__name__
             try:
+                irregular = self.irregular
                 checks[member.custom](data := member.custom.unstructure(value, member.kind))
-                is_same = member.custom.is_same(value, member.read(msgspec.msgpack.encode(data)))
+                packed = pack(data if self.irregular == irregular else builtin_data(data))
+                is_same = member.custom.is_same(value, member.read(packed))
             except InvalidValue as error:
                 raise InvalidValue(f"the unstructure hook of {name} returned an invalid value: {error}") from None
             except ValueError as error:
                 raise InvalidValue(str(error)) from error
             if not is_same:
-                raise InvalidValue(f"the hooks of {name} do not restore an equal {type(value).__qualname__} value")
+                raise InvalidValue(f"the hooks of {name} do not restore an equal {type_of(value).__qualname__} value")
             return None
 
         return _Rule(others.lossless if others else frozenset(), check)
 
     def _record(self, kind: Kind) -> Callable[[Any], None]:
-        if kind in self._records:
-            return self._records[kind]
+        """Return the check of a class or a `TypedDict`."""
+        if kind in self._open:
+            return self._recursive(kind)
+        if kind not in self._records:
+            self._open.add(kind)  # Its fields may refer to it.
+            fields = {name: self._rule(field) for name, field in field_kinds(kind).items()}
+            self._open.remove(kind)
+            self._records[kind] = (self._typed_dict if is_typed_dict(kind) else self._instance)(kind, fields)
+        return self._records[kind]
+
+    def _recursive(self, kind: Kind) -> Callable[[Any], None]:
+        """Decoding takes more stack than checking, so only a trial can show that a deep value loads."""
+        depth, check = self._depth, cache(lambda: self._records[kind])
+
+        def check_nested(value: Any) -> None:
+            depth.append(None)
+            try:
+                if len(depth) > MAX_DEPTH:
+                    self._count_irregular()
+                check()(value)
+            finally:
+                depth.pop()
+
+        return check_nested
+
+    def _instance(self, kind: Kind, fields: dict[str, _Rule]) -> Callable[[Any], None]:
+        """The check is generated, because a loop over the fields would take as long as encoding them twice."""
         cls = class_of(kind)
-        fields: list[tuple[str, frozenset[Any], Callable[[Any], None]]] = []
 
-        def check(record: Any) -> None:
-            if record.__class__ is not cls:
-                found = record.__class__.__qualname__
-                raise InvalidValue(f"expected exactly {cls.__qualname__}, got {found}; declare a union to allow both")
-            for name, lossless, check_field in fields:
-                value = getattr(record, name)
-                if type(value) not in lossless:
+        def check_attributes(record: Any) -> None:
+            if issubclass(cls, (dict, *SEQUENCES)) or extra_attributes(record):
+                self._count_irregular()
+
+        scope: dict[str, Any] = {"cls": cls, "wrong_class": _wrong_class, "check_attributes": check_attributes}
+        scope["InvalidValue"] = InvalidValue
+        source = ["def check(record):", "  if record.__class__ is not cls: raise wrong_class(record, cls)"]
+        for index, (name, (lossless, check)) in enumerate(fields.items()):
+            scope |= {f"lossless{index}": lossless, f"check{index}": check}
+            source += [
+                f"  if type(value := record.{name}) not in lossless{index}:",
+                f"    try: check{index}(value)",
+                f"    except InvalidValue as error: raise error.within({name!r}) from error.__cause__",
+            ]
+        if not is_model(cls):
+            if issubclass(cls, (dict, *SEQUENCES)) or public_extras(cls, slots_of(cls)):
+                source.append("  check_attributes(record)")
+            elif cls.__dictoffset__:
+                source.append(
+                    f"  if len(record.__dict__) != {len(fields.keys() - slots_of(cls))}: check_attributes(record)"
+                )
+        exec(compile("\n".join(source), f"<check of {cls.__qualname__}>", "exec"), scope)
+        generated: Callable[[Any], None] = scope["check"]
+        return generated
+
+    def _typed_dict(self, kind: Kind, fields: dict[str, _Rule]) -> Callable[[Any], None]:
+        """A `TypedDict` allows further keys, so those are kept as plain data."""
+        needed, other, name = required(kind), self._rule(Any), (origin_of(kind) or kind).__name__
+
+        def check(value: Any) -> None:
+            value = builtin_dict(value)
+            if not _TEXT.issuperset(map(type, value)):
+                _check_text_keys(value)
+            if not value.keys() >= needed:
+                problem = f"{name} requires this key; add it, or declare it as NotRequired"
+                raise InvalidValue(problem, Key(min(needed - value.keys())))
+            for key, item in value.items():
+                lossless, check_item = fields.get(key, other)
+                if type(item) not in lossless:
                     try:
-                        check_field(value)
+                        check_item(item)
                     except InvalidValue as error:
-                        raise InvalidValue(error.problem, name, *error.path) from error.__cause__
+                        raise error.within(Key(key)) from error.__cause__
 
-        self._records[kind] = check  # Before the fields, which may refer to this class.
-        for name, field in field_kinds(kind).items():
-            rule = self._rule(field)
-            fields.append((name, rule.lossless, rule.check))
         return check
 
     def _container(self, kind: Kind) -> Callable[[Any], None]:
+        if is_typed_dict(kind):
+            return self._record(kind)
         origin, arguments = origin_of(kind), arguments_of(kind)
         rules = [self._rule(one) for one in arguments if one is not Ellipsis]
+        of_lists = origin is dict and declares_lists(arguments[1])
 
         def check_dict(value: Any) -> None:
-            _check_each(value, rules[0])
-            _check_each(value.values(), rules[1])
+            if type_of(value) is not dict:
+                value = builtin_dict(value, of_lists=of_lists)
+            _check_each(value, rules[0], value)
+            _check_each(value.values(), rules[1], value)
 
         def check_fixed_tuple(value: Any) -> None:
             if len(value) != len(rules):
                 raise InvalidValue(f"expected {len(rules)} items, got {len(value)}")
-            for item, rule in zip(value, rules, strict=True):
-                rule.check(item)
+            for index, (item, rule) in enumerate(zip(value, rules, strict=True)):
+                try:
+                    rule.check(item)
+                except InvalidValue as error:
+                    raise error.within(Key(index)) from error.__cause__
 
         def check_set(value: Any) -> None:
             _check_each(value, rules[0])
-            if value.__class__ is not origin and len(set(value)) != len(value):
-                raise InvalidValue("expected a set, got a sequence with duplicates")
+            if type_of(value) is not origin and len(set(value)) != len(value):
+                raise InvalidValue("expected a set, got a sequence with duplicates; remove them, or declare a list")
 
         if origin is dict:
             return check_dict
@@ -209,48 +309,53 @@ class ValueChecker:
         return lambda value: _check_each(value, rules[0])
 
 
-def _check_each(values: Any, rule: _Rule) -> None:
+_TEXT: Final = frozenset({str})
+
+
+def _wrong_class(record: object, cls: type[object]) -> InvalidValue:
+    found = record.__class__.__qualname__
+    return InvalidValue(f"expected exactly {cls.__qualname__}, got {found}; declare a union to allow both")
+
+
+def _check_text_keys(value: dict[Any, Any]) -> None:
+    for key in value:
+        if isinstance(key, Enum) or not issubclass(type(key), str):
+            problem = f"the key is {type(key).__qualname__}, but plain data has only str keys"
+            raise InvalidValue(f"{problem}; convert it, or declare the key type, as in dict[int, Any]", Key(key))
+
+
+def _check_each(values: Any, rule: _Rule, keys: Any = None) -> None:
     lossless, check = rule
     if not lossless.issuperset(map(type, values)):
         for value in values:
-            check(value)
+            try:
+                check(value)
+            except InvalidValue as error:
+                index = next((at for at, one in enumerate(values) if one is value), 0)
+                raise error.within(Key(index if keys is None else list(keys)[index])) from error.__cause__
+
+
+def declares_lists(kind: Kind) -> bool:
+    """Return whether the values of a dictionary are declared as sequences."""
+    return any(origin_of(one) in SEQUENCES for one in members(kind))
+
+
+def _remedy(value: object, otherwise: str) -> str:
+    """Name the conversion for a lazy translation, whose class name says nothing about it."""
+    is_lazy_text = any(base.__name__ in ("Promise", "LazyString", "LazyProxy") for base in type_of(value).__mro__)
+    return "call str() on it" if is_lazy_text else otherwise
 
 
 def _round_trips(value: Any, decode: Callable[[bytes], Any]) -> bool:
     """Return whether a scalar is decoded to an equal one. An aware datetime is equal if it is the same instant."""
     try:
-        decoded = decode(msgspec.msgpack.encode(value))
+        decoded = decode(pack(value))
     except (msgspec.MsgspecError, TypeError, ValueError, OverflowError):
         return False
     if isinstance(value, datetime) and value.utcoffset() is not None:
-        return not decoded - value  # `==` between zones is always false in a repeated daylight-saving hour.
+        return (
+            isinstance(decoded, datetime) and not value - decoded
+        )  # `==` is false in a repeated daylight-saving hour.
     if isinstance(value, datetime | time) and value.tzinfo is not None and value.utcoffset() is None:
         return False  # The zone has no offset without a date, so it is dropped, and `==` does not notice.
-    return bool(decoded == value)
-
-
-def check_unchanged(sent: Any, decoded: Any, *path: str) -> None:
-    """Raise `InvalidValue` if a trial decode of `sent` changed a serialized field."""
-    cls = sent.__class__
-    if cls in _LOSSLESS and sent == decoded:
-        return
-    if decoded.__class__ is cls and class_of(cls):
-        for name in sent_fields(cls):
-            check_unchanged(getattr(sent, name), getattr(decoded, name), *path, name)
-    elif issubclass(cls, dict) and len(sent) == len(decoded):
-        check_unchanged(list(sent.items()), list(decoded.items()), *path)
-    elif issubclass(cls, _CONTAINERS[list]) and len(sent) == len(decoded):
-        if issubclass(sent.__class__, set | frozenset) or decoded.__class__ in (set, frozenset):
-            # Items that compare by identity, or contain NaN, are left over and are paired by their contents.
-            sent, decoded = set(sent) - set(decoded), set(decoded) - set(sent)
-            sent, decoded = sorted(sent, key=_sort_key), sorted(decoded, key=_sort_key)
-        for one, other in zip(sent, decoded, strict=True):
-            check_unchanged(one, other, *path)
-    elif sent != decoded and _sort_key(sent) != _sort_key(decoded):
-        raise InvalidValue(
-            "a converter or initializer would change the value again on the receiver; make it idempotent", *path
-        )
-
-
-def _sort_key(value: object) -> bytes:
-    return msgspec.msgpack.encode(value, enc_hook=repr)
+    return bool(decoded == value or (type_of(decoded) is type(builtin_scalar(value)) and decoded != decoded))

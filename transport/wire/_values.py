@@ -10,20 +10,34 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, final
 
 import msgspec
 
-from ._codec import build_codec, pack
+from ._builtins import builtin_dict, pack
+from ._codec import build_codec
 from ._evolution import Adapter, UnknownFields, check_fields_kept, check_values_kept
-from ._hooks import UnionMismatch, explain
+from ._hooks import UnionMismatch
+from ._invalid import InvalidValue, explain
+from ._masking import MASK, mask_secrets
 from ._pydantic import UNSET, is_model
-from ._schema import SCHEMA_KEY, UNKNOWN, Schema, StoredSchema, detach_schema
-from ._type_check import UnsupportedType, class_of, omitted_fields
+from ._schema import SCHEMA_KEY, UNKNOWN, Schema, StoredSchema, detach_schema, has_secrets
+from ._type_check import UnsupportedType, class_of, is_typed_dict, nested_kinds, omitted_fields
 from ._union_tags import UntaggedResolver
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-__all__ = ["Loaded", "UnknownFields", "ValueCodec", "plain_value"]
+__all__ = [
+    "MASK",
+    "InvalidValue",
+    "Loaded",
+    "UnknownFields",
+    "ValueCodec",
+    "builtin_dict",
+    "plain_value",
+    "secret_marker",
+    "shown_value",
+]
 
 _unpack: Final = msgspec.msgpack.Decoder().decode
+_UNSET: Final = UNSET.encode()
 
 
 class Loaded(NamedTuple):
@@ -42,11 +56,13 @@ class ValueCodec:
 
     __slots__ = (
         "_codec",
+        "_has_open_maps",
         "_header",
         "_max_bytes",
         "_read",
         "_schema",
         "_suffix",
+        "has_secrets",
         "omitted_fields",
     )
 
@@ -68,20 +84,17 @@ class ValueCodec:
         self._max_bytes = max_bytes
         self.omitted_fields = omitted_fields(annotation)
         """The fields that are not serialized, because they have `init=False`."""
+        self.has_secrets = has_secrets(annotation)
+        self._has_open_maps = any(one is Any or is_typed_dict(one) for one in nested_kinds(annotation))
+        """Whether a map can have any key and value, so that another type's schema would be read as data."""
 
     def encode(self, value: object, is_limited: bool = True) -> bytes:
         """Serialize `value` as its declared type.
 
         The size limit, which applies if `is_limited`, does not count the schema.
         """
-        codec = self._codec
-        checker = codec.checker
-        conversions = checker.conversions
         try:
-            codec.check(value)
-            data = pack(value) if codec.packs else codec.write(value)[0]
-            if checker.conversions != conversions:  # Such as 1 in a `float` field, which is loaded as 1.0.
-                data = codec.write(self._read(data))[0]
+            data = self._codec.write(value)[0]
             size = len(data)
             if self._header is not None:
                 header, fields, entry = self._header
@@ -103,7 +116,7 @@ class ValueCodec:
 
     def decode(self, data: bytes) -> Any:
         """Deserialize a value that any release may have written. Raises `ValueError` if it would be changed."""
-        if data.endswith(self._suffix):
+        if data.endswith(self._suffix) and not (self._has_open_maps and not self._suffix and _UNSET in data):
             try:
                 return self._read(data)
             except Exception:  # `load` explains it.
@@ -114,6 +127,10 @@ class ValueCodec:
             raise
         except ValueError as error:
             raise ValueError(f"{error}; it needs classes that match those that wrote it") from error
+
+    def show(self, data: bytes) -> Any:
+        """Like `shown_value`, but also mask what this type declares as secret."""
+        return shown_value(data, self._schema)
 
     def load(self, data: bytes, upgrade: Callable[[Any], Any] | None = None) -> Loaded:
         """Deserialize with all checks. `upgrade` converts the plain value first; its errors propagate.
@@ -170,6 +187,23 @@ class ValueCodec:
 def plain_value(data: bytes) -> Any:
     """Return a stored value as plain data, without its schema. Raises `ValueError` if it is not MessagePack."""
     return _split(data)[0]
+
+
+def shown_value(data: bytes, *declared: Schema) -> Any:
+    """Like `plain_value`, but with `MASK` in place of the secrets that its schema or one of `declared` lists."""
+    plain, written = _split(data)
+    schemas: list[Schema | StoredSchema] = [*declared, written] if written else [*declared]
+    for schema in schemas:
+        plain = mask_secrets(plain, [schema.root], schema.records)
+    return plain
+
+
+def secret_marker(annotation: object) -> Callable[[bytes], bytes] | None:
+    """Return a function that adds a schema for `shown_value` to a message's fields, or None if it has no secrets."""
+    if not has_secrets(annotation):
+        return None
+    schema = Schema(annotation)
+    return lambda data: pack(plain) if schema.attach(plain := _unpack(data), schema.root) else data
 
 
 def _split(data: bytes) -> tuple[Any, StoredSchema | None]:

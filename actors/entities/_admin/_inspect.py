@@ -13,7 +13,7 @@ import msgspec
 from actors.entities._partition_map import CHANNEL_PREFIX, decode_text
 from actors.entities._stores._common import MESSAGE_COLUMNS
 from actors.entities._stores._protocol import IMMEDIATELY, StoredMessage
-from transport.wire._values import plain_value
+from transport.wire._values import MASK, shown_value
 
 from ._session import AdminError, open_spool, open_transaction, readable
 
@@ -29,6 +29,8 @@ _GROUPS: Final = {
     "pending": "due IS NOT NULL AND reminder IS NULL",
     "dead_letters": "due IS NULL",
 }
+_SECRET_SIGNS: Final = (b"\xa6secret", b"\xa1s\xc3")
+"""The MessagePack of `JobRequest.secret` and of `Shape.secret`. A match in other data only hides more."""
 _SUMMARY: Final = msgspec.json.Decoder(tuple[str, bytes, int | None, int | None, int, int, int])
 
 
@@ -88,12 +90,17 @@ def _describe(message: StoredMessage) -> dict[str, object]:
         "id": message.id.hex(),
         "reminder": None if message.reminder is None else decode_text(message.reminder),
         "message_type": message.message_type,
-        "message": _to_json(message.data) if message.kind.startswith(CHANNEL_PREFIX) else _decode(message.data),
+        "message": _outgoing(message.data) if message.kind.startswith(CHANNEL_PREFIX) else _decode(message.data),
         "due": None if message.due is None else _format_due(message.due),
         "every": _to_json(message.every),
         "attempts": message.attempts,
         "error": message.error,
     }
+
+
+def _outgoing(data: bytes) -> object:
+    """Return a job or a channel message from the outbox as binary data, unless that may reveal a secret."""
+    return MASK if any(sign in data for sign in _SECRET_SIGNS) else _to_json(data)
 
 
 def _format_due(due: float) -> str:
@@ -105,7 +112,7 @@ def _format_due(due: float) -> str:
 
 def _decode(data: bytes) -> object:
     try:
-        return _to_json(plain_value(data))
+        return _to_json(shown_value(data))
     except (msgspec.DecodeError, ValueError, TypeError, RecursionError) as error:
         return {"invalid_messagepack": str(error), "base64": base64.b64encode(data).decode()}
 

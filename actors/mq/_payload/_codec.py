@@ -45,6 +45,9 @@ FORMAT = 1
 EXTENDED_FORMAT = 2
 """The format of all other payloads, and the newest that this version reads."""
 
+SECRET_HEADER = "tenure-secret"
+"""The header that lists, with commas, the keys of a mapping payload whose values must not be shown."""
+
 Headers: TypeAlias = Mapping[str, Scalar]
 """Message headers: a flat mapping of names to scalars."""
 Payload: TypeAlias = Buffer | Scalar | Mapping[str, object] | list[Any] | tuple[object, ...] | TypedMessage
@@ -186,6 +189,13 @@ def _write_payload(payload: object, buffers: Buffers) -> tuple[int, object]:
     cls = type(payload)
     if isinstance(payload, Mapping):
         values = cast("Mapping[str, object]", payload)
+        if cls is not dict:
+            from transport.wire._values import InvalidValue, builtin_dict
+
+            try:
+                values = builtin_dict(values)
+            except InvalidValue as error:
+                raise PayloadRefused(error.place, "the key has several values; put a dict of lists") from error
         try:
             return FORMAT, _write_all("payload", values, buffers)
         except PayloadRefused:

@@ -70,6 +70,7 @@ class _ClassCodec:
 
     def __init__(self, kind: Any) -> None:
         from transport import wire
+        from transport.wire._values import secret_marker
 
         cls: type[object] = runtime_class(kind) or kind
         self._cls = cls
@@ -82,13 +83,18 @@ class _ClassCodec:
             field = error.field.removeprefix("(answer)").removeprefix(".")
             cause = wire.ClassUnfit(cls.__name__, field, error.problem)
             raise PayloadRefused(field or None, f"{cls.__name__}: {error.problem}") from cause
+        self._mark_secrets = secret_marker(kind)
 
     def serialize(self, value: object) -> SerializedObject:
         try:
-            return SerializedObject(self._cls.__name__, *self._messages.write_answer(_Carrier, value))
+            fields, body = self._messages.write_answer(_Carrier, value)
         except self._invalid as error:
-            field = ".".join(getattr(error.__cause__, "path", ()))
+            field = getattr(error.__cause__, "field", "")
             raise PayloadRefused(field or None, self._describe(error.problem, field)) from error
+        if self._mark_secrets is not None and len(fields := self._mark_secrets(fields)) > MAX_FIELD_BYTES:
+            problem = f"serialized fields are {len(fields)} bytes, limit is {MAX_FIELD_BYTES}"
+            raise PayloadRefused(None, self._describe(f"{problem}; put large data into a field of bytes"))
+        return SerializedObject(self._cls.__name__, fields, body)
 
     def deserialize(self, stored: SerializedObject) -> object:
         try:
@@ -98,7 +104,7 @@ class _ClassCodec:
 
     def _describe(self, problem: str, field: str = "") -> str:
         """Remove the parts of a wire error that do not apply to channels."""
-        problem = problem.removeprefix("invalid reply: ").removeprefix(f"field {field!r}: ")
+        problem = problem.removeprefix("invalid reply: ").removeprefix(f"field {field!r}").lstrip(": ")
         return f"invalid {self._cls.__name__}: {problem.removesuffix(', or set `longest`')}"
 
 

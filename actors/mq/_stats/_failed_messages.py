@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import heapq
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import attrs
 
 from actors.mq._channel._keys import DEAD, PAGE_SIZE, ChannelKeys
 from actors.mq._channel._records import Batch, DeadLetterInfo, Meta, read, size_of
 from actors.mq._errors import ChannelNotFound, PayloadDamaged
-from actors.mq._payload._codec import Content, Scalar, Unpacked, unpack
+from actors.mq._payload._codec import SECRET_HEADER, Content, Scalar, Unpacked, unpack
 from actors.mq._payload._typed import SerializedObject, decode_as
 from leases import LeaseNotFound, NewerFormat, RecordDamaged
 
@@ -52,15 +52,18 @@ class FailedMessage:
     def describe_(self) -> tuple[str | None, object, bytes]:
         """Return a typed message's class name, its fields and its first `bytes` field, without needing the class.
 
-        For other messages the name is None and the payload comes second.
+        For other messages the name is None and the payload comes second. Secrets are masked.
         """
-        payload: object = self.payload
+        from transport.wire._values import MASK, shown_value
+
+        payload: Any = self.payload
+        if SECRET_HEADER in self.headers and payload.__class__ is dict:
+            secrets = str(self.headers[SECRET_HEADER]).split(",")
+            payload = {key: MASK if key in secrets else value for key, value in payload.items()}
         if not isinstance(payload, SerializedObject):
             return None, payload, b""
-        from transport.wire._values import plain_value
-
         try:
-            return payload.name, plain_value(payload.fields), payload.body
+            return payload.name, shown_value(payload.fields), payload.body
         except ValueError:
             return payload.name, payload.fields, payload.body
 

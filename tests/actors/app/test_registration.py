@@ -5,7 +5,6 @@ from __future__ import annotations
 import inspect
 import socket
 import sys
-from typing import Any
 
 import pytest
 
@@ -21,8 +20,7 @@ def app():
     return App("shop", store="embedded:")
 
 
-def unannotated(order): ...
-def anything(order: Any): ...
+def anything(order: object): ...
 def a_socket(connection: socket.socket): ...
 def undefined(order: Missing): ...  # noqa: F821
 def generator():
@@ -32,7 +30,6 @@ def generator():
 @pytest.mark.parametrize(
     ("function", "text"),
     [
-        (unannotated, "'order' of job unannotated: it has no type annotation"),
         (anything, "'order' of job anything: it cannot be serialized"),
         (a_socket, "'connection' of job a_socket: it cannot be serialized"),
         (undefined, "'Missing' is not defined.*TYPE_CHECKING"),

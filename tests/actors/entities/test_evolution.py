@@ -6,7 +6,7 @@ import dataclasses
 import uuid
 from datetime import UTC, datetime
 from decimal import Decimal
-from typing import Any, ClassVar, TypeVar
+from typing import ClassVar, TypeVar
 
 import attrs
 import pydantic
@@ -193,7 +193,7 @@ class UnstoredField(Holder[dict[str, Tree | None]]): ...
 class Untyped(Entity): ...
 
 
-class Unserializable(Holder[dict[str, Any]]): ...
+class Unserializable(Holder[dict[str, object]]): ...
 
 
 class NoDefault(Holder[Write]): ...
@@ -207,7 +207,7 @@ class Incomplete(Entity[Read, int]): ...
     [
         ([int], "subclass of Entity"),
         ([Untyped], "declare its types"),
-        ([Unserializable], "Cannot serialize the state.*Any"),
+        ([Unserializable], "Cannot serialize the state.*object"),
         ([NoDefault], "default for every field"),
         ([UnstoredField], "Tree.visits has init=False"),
         ([Incomplete], "Read"),

@@ -219,8 +219,8 @@ class Colour(enum.Enum):
 @pytest.mark.parametrize(
     ("message", "problem"),
     [
-        (Deposit(2**64), "ints"),
-        (Deposit(5, "\ud800"), "surrogates"),
+        (Deposit(2**64), "'amount': the integer exceeds 64 bits"),
+        (Deposit(5, "\ud800"), "unpaired surrogate"),
         (Deposit(object()), "object"),  # type: ignore[arg-type]
         (Put("a", "text"), "'job': this str value"),  # type: ignore[arg-type]
         (Deposit(5, "x" * LONGEST_META), "put large data into a field of bytes"),

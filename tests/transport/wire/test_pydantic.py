@@ -11,7 +11,7 @@ from uuid import UUID, uuid4
 
 import attrs
 import pytest
-from pydantic import AfterValidator, BaseModel, Field, HttpUrl, RootModel, SecretStr, computed_field, create_model
+from pydantic import AfterValidator, BaseModel, Field, HttpUrl, RootModel, computed_field, create_model
 
 from transport.wire import MessageRefused, Messages, MessageUnfit, NamesReceived, NamesSent
 
@@ -77,7 +77,7 @@ def test_unset_fields_stay_unset():
 
 @pytest.mark.parametrize(
     ("kind", "value"),
-    [(SecretStr, "password"), (Any, UUID(int=1)), (Any, ITEM), (Annotated[int, AfterValidator(lambda n: n + 1)], 1)],
+    [(Any, UUID(int=1)), (Any, ITEM), (Annotated[int, AfterValidator(lambda n: n + 1)], 1)],
 )
 def test_value_that_would_change_is_rejected_by_field_name(kind, value):
     with pytest.raises(MessageUnfit, match=r"Holder\.value"):

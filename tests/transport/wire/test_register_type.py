@@ -5,6 +5,7 @@ from __future__ import annotations
 import ipaddress
 from dataclasses import dataclass
 from pathlib import Path, PosixPath, PurePath
+from typing import Any
 
 import attrs
 import cattrs
@@ -184,7 +185,7 @@ def test_registration_never_changes_an_existing_format():
 
 
 def test_invalid_arguments_are_rejected_and_a_repeated_call_is_not():
-    for cls, as_type in (object, str), (list[int], str), (Path, dict), (Path, str | None), (Path, Cat), (Path, Money):
+    for cls, as_type in (object, str), (list[int], str), (Path, Any), (Path, str | None), (Path, Cat), (Path, Money):
         with pytest.raises(TypeError):
             register_type(cls, as_type)
     for _ in range(2):

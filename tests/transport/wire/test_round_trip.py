@@ -260,6 +260,10 @@ def test_nested_field_can_be_widened_to_a_union():
         (Classic, Classic(Credit(1))),
         (frozenset[Key], frozenset({Key(1)})),
         (tuple[()], ()),
+        (Untyped, Untyped([1, "a"])),
+        (typing.Final[int], 1),
+        *((getattr(typing, cls.__name__.title()), cls([1, "a"])) for cls in (list, tuple, set)),
+        (typing.Dict, {"a": [1]}),  # noqa: UP006
         (Annotated[Classic, "note"], Classic(Credit(1))),
         (list[Annotated[int, ["unhashable"]]], [1]),
     ],
@@ -290,11 +294,9 @@ def test_documented_conversions(kind, value, arrives):
 @pytest.mark.parametrize(
     "kind",
     [
-        *(getattr(typing, name) for name in ("List", "Dict", "Tuple", "Set", "FrozenSet")),
         dict[str],
         dict[str | date, int],
         tuple[int, *tuple[str, ...]],
-        Untyped,
         "Undefined",
         dataclasses.InitVar[int],
     ],

@@ -174,11 +174,10 @@ def test_supported_values_round_trip(kind: Any, value: Any, slots: bool) -> None
 
 
 REFUSED: list[tuple[Any, str]] = [
-    (Any, "use a concrete type"),
+    (Any | Circle, "cannot be distinguished from Any"),
     (object, "use a concrete type"),
     (T, "use a concrete type"),
     (Box, "use a concrete type"),
-    (list, r"write list\[...\]"),
     (collections.abc.Sequence[int], "use list, tuple"),
     (collections.abc.Callable[[int], int], "use list, tuple"),
     (type[int], "supported built-in type"),

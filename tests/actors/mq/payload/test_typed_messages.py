@@ -7,7 +7,6 @@ import dataclasses
 from collections import OrderedDict
 from datetime import UTC, datetime
 from decimal import Decimal
-from typing import Any
 
 import attrs
 import pytest
@@ -40,7 +39,7 @@ class Order:
 
 @attrs.frozen
 class Untyped:
-    extra: Any
+    extra: object
 
 
 ORDER = Order([Line("tea", Decimal("1.10"))], datetime(2026, 1, 2, tzinfo=UTC), b"pdf")

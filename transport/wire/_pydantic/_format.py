@@ -1,33 +1,37 @@
-"""Serialize Pydantic 2 models with Pydantic's own serializers and validators. Only the application imports Pydantic."""
+"""Convert Pydantic models to plain data and back."""
 
 from __future__ import annotations
 
-import sys
-from datetime import datetime
+from contextlib import suppress
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from ._custom import REGISTERED, TYPE_KEY, VALUE_KEY, active_reference_types, is_tagged, nearest
+from transport.wire._custom import (
+    REGISTERED,
+    TYPE_KEY,
+    VALUE_KEY,
+    active_reference_types,
+    is_secret,
+    is_tagged,
+    nearest,
+)
+from transport.wire._invalid import explain
+
+from ._classes import is_model, is_root_model
+from ._compare import Comparison, fields_of
+from ._union_members import find_markers, restore_classes
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
 
 # Pydantic field names cannot start with an underscore, so these keys are free.
 ROOT: Final = "__root__"
 UNSET: Final = "__unset__"
 
-
-def is_model(cls: object) -> bool:
-    """Return whether `cls` is a Pydantic 2 model class."""
-    base = getattr(sys.modules.get("pydantic.main"), "BaseModel", None)
-    return isinstance(cls, type) and base in cls.__mro__ and hasattr(cls, "model_validate")
-
-
-def is_root_model(cls: object) -> bool:
-    """Return whether `cls` is a subclass of Pydantic's `RootModel`."""
-    return getattr(cls, "__pydantic_root_model__", False) and is_model(cls)
+_MARKERS: Final = "classes"
+"""The key within `UNSET`, which releases without markers ignore. The paths there are empty or start with a dot."""
 
 
 def write_model(model: Any, *, for_storage: bool = False) -> dict[str, Any]:
@@ -39,19 +43,27 @@ def write_model(model: Any, *, for_storage: bool = False) -> dict[str, Any]:
     fields = _dump(model)
     # Defaults are sent, because a default factory would give the receiver another value. Listing them keeps
     # `model_dump(exclude_unset=True)` correct there.
-    unset = {
+    unset: dict[str, Any] = {
         path: sorted(names)
         for path, one in _models_in(model)
         if (names := one.__class__.model_fields.keys() - one.model_fields_set)
     }
-    bookkeeping = {UNSET: unset} if unset else {}
-    packed = _pack(fields | bookkeeping)
+    packed = _pack_model(fields, unset)
     restored = read_model(cls, msgspec.msgpack.decode(packed))
-    _check_equal(model, restored, cls.__name__)
+    if lost := Comparison(model, restored).lost:
+        packed = _pack_model(_sort_sets(fields), unset, find_markers(fields, lost, _set_order))
+        restored = read_model(cls, msgspec.msgpack.decode(packed), built := set[type[Any]]())
+        Comparison(model, restored, built)
     if for_storage:
-        packed = _pack(_sort_sets(_dump(restored)) | bookkeeping)
+        fields = _dump(restored)
+        packed = _pack_model(_sort_sets(fields), unset, find_markers(fields, lost, _set_order) if lost else None)
     # Decoded again, because a validator may have modified its input.
     return msgspec.msgpack.decode(packed, type=dict[str, Any])
+
+
+def _pack_model(fields: dict[str, Any], unset: dict[str, Any], markers: object = None) -> bytes:
+    bookkeeping = unset | {_MARKERS: markers} if markers else unset
+    return _pack(fields | {UNSET: bookkeeping} if bookkeeping else fields)
 
 
 def pack_as_field(value: Any, kind: Any) -> bytes:
@@ -68,7 +80,7 @@ def pack_as_field(value: Any, kind: Any) -> bytes:
 def _dump(model: Any) -> dict[str, Any]:
     # Python mode keeps binary data and non-finite floats, which JSON mode would not.
     fields: Any = model.model_dump(round_trip=True, by_alias=False, warnings=False)
-    return {ROOT: fields} if model.__pydantic_root_model__ or fields.__class__ is not dict else fields
+    return {ROOT: fields} if is_root_model(type(model)) or fields.__class__ is not dict else fields
 
 
 def _pack(data: Any) -> bytes:
@@ -79,6 +91,8 @@ def _to_plain(value: object) -> Any:
     """Convert a value that MessagePack lacks. Pydantic comes first, so registering a type never changes a format."""
     from pydantic_core import PydanticSerializationError, to_jsonable_python
 
+    if is_secret(type(value)):  # Pydantic would write asterisks.
+        return getattr(value, "get_secret_value")()  # noqa: B009
     try:
         return to_jsonable_python(value)
     except PydanticSerializationError as error:
@@ -116,50 +130,61 @@ def _sort_sets(data: Any) -> Any:
     return list(map(_sort_sets, data)) if cls is list or cls is tuple else data
 
 
-def read_model(cls: Any, fields: dict[str, Any]) -> Any:
-    """Validate the output of `write_model`, which is consumed. Raises Pydantic's `ValidationError`."""
+def _set_order(item: object) -> bytes:
+    return _pack(_sort_sets(item))
+
+
+def read_model(cls: Any, fields: dict[str, Any], built: set[type[Any]] | None = None) -> Any:
+    """Validate the output of `write_model`, which is consumed. Raises `ValueError`.
+
+    `built` receives the classes that its markers have restored.
+    """
     unset = fields.pop(UNSET, None)
     if (REGISTERED or active_reference_types()) and _checks_instances(cls):
         fields = _structure_tagged(fields)
-    # Strict mode would reject the wire forms of tuples, UUIDs and enums.
-    model = cls.model_validate(fields.get(ROOT, fields), strict=False, by_alias=False, by_name=True)
+    model = None
+    if unset and _MARKERS in unset:
+        classes: set[type[Any]] = set()
+        with suppress(ValueError):  # A field's type may have changed since it was marked.
+            model = _validate(cls.model_validate, restore_classes(fields, unset[_MARKERS], cls, classes))
+            if built is not None:
+                built |= classes
+    if model is None:
+        model = _validate(cls.model_validate, fields)
     if unset:
         for path, one in _models_in(model):
             one.model_fields_set.difference_update(unset.get(path, ()))
     return model
 
 
-def _children(value: Any) -> dict[Any, Any] | None:
-    """Return the fields of a model or the items of an ordered container, or None for any other value."""
-    cls = value.__class__
-    if is_model(cls):
-        return {name: getattr(value, name) for name in cls.model_fields} | dict(value.model_extra or ())
-    if issubclass(cls, dict):
-        return dict(value)
-    return dict(enumerate(list[Any](value))) if issubclass(cls, list | tuple) else None
+def dataclass_reader(cls: Any) -> Callable[[dict[str, Any]], Any]:
+    """Return a function that builds a Pydantic dataclass from its fields by name, and raises `ValueError`."""
+    from pydantic import TypeAdapter
+    from pydantic_core import ArgsKwargs
+
+    validate = TypeAdapter[Any](cls).validate_python
+    return lambda fields: _validate(validate, {ROOT: ArgsKwargs((), fields)})  # What `__init__` passes to validators.
+
+
+def _validate(validate: Callable[..., Any], fields: dict[str, Any]) -> Any:
+    try:
+        # Strict mode would reject the wire forms of tuples, UUIDs and enums.
+        return validate(fields.get(ROOT, fields), strict=False, by_alias=False, by_name=True)
+    except ValueError as error:
+        problem = explain(error)
+    raise ValueError(problem)  # Without the original, whose text may quote a secret.
 
 
 def _models_in(value: Any, path: str = "") -> Iterator[tuple[str, Any]]:
-    if is_model(value.__class__):
+    cls = value.__class__
+    children: Any = ()
+    if is_model(cls):
         yield path, value
-    for key, child in (_children(value) or {}).items():
-        yield from _models_in(child, f"{path}.{key}")
-
-
-def _check_equal(sent: Any, decoded: Any, path: str) -> None:
-    """Compare field by field, because `==` on models includes private attributes and fails for NaN."""
-    ours, theirs = _children(sent), _children(decoded)
-    if sent.__class__ is decoded.__class__ and ours is not None and theirs is not None and ours.keys() == theirs.keys():
-        for key, child in ours.items():
-            _check_equal(child, theirs[key], f"{path}.{key}")
-        return
-    custom = nearest(sent.__class__) if isinstance(decoded, sent.__class__) else None
-    if custom.is_same(sent, decoded) if custom else sent == decoded or (sent != sent and decoded != decoded):
-        return
-    # `==` between zones is always false in a repeated daylight-saving hour.
-    if all(isinstance(one, datetime) and one.tzinfo for one in (sent, decoded)) and not sent - decoded:
-        return
-    raise ValueError(
-        f"{path}: this {sent.__class__.__qualname__} value would arrive changed; check for a secret or excluded field, "
-        "an imprecise field type, or a validator that is not idempotent"
-    )
+        children = fields_of(value).items()
+    elif issubclass(cls, dict):
+        children = dict(value).items()
+    elif issubclass(cls, list | tuple):
+        children = enumerate(value)
+    for key, child in children:
+        if child.__class__ not in (str, int, float, bool):
+            yield from _models_in(child, f"{path}.{key}")

@@ -1,0 +1,93 @@
+"""A waiting job runs after its annotations have changed, and beside the last release."""
+
+from __future__ import annotations
+
+import dataclasses
+import inspect
+from datetime import date
+from decimal import Decimal
+from pathlib import Path
+from typing import Any, TypedDict
+
+import pydantic
+import pytest
+
+from actors.app import App
+from tests._releases import extract_release
+from tests._subprocess import ROOT, Child, environment
+from tests.actors.app._support import until
+
+from ._generated import Plan, describe
+
+
+@dataclasses.dataclass
+class Line:
+    sku: str
+    due: date | None = None
+
+
+class Keys(TypedDict):
+    sku: str
+
+
+class Holder(TypedDict):
+    line: Line
+    other: dict
+
+
+def model(**fields):
+    return pydantic.create_model("Model", **{name: (kind, ...) for name, kind in fields.items()})
+
+
+WIDE, NARROW = model(price=float | Decimal, plan=Plan | str), model(price=Decimal, plan=str)
+
+
+def version(url, kind, received):
+    async def record(body):
+        received.append(body)
+
+    parameter = inspect.Parameter("body", inspect.Parameter.POSITIONAL_OR_KEYWORD, annotation=kind)
+    record.__signature__ = inspect.Signature([parameter])
+    app = App("shop", url)
+    return app, app.job(record)
+
+
+@pytest.mark.parametrize(
+    ("written", "value", "declared", "arrives"),
+    [
+        (Any, {"sku": "a", "due": "2030-01-02"}, Line, Line("a", date(2030, 1, 2))),
+        (dict, {"sku": "a", "more": 1}, Keys, {"sku": "a", "more": 1}),
+        (Keys, {"sku": "a"}, Any, {"sku": "a"}),
+        (Line, Line("a"), dict, {"sku": "a", "due": None}),
+        (list[Line], [Line("a")], list[Keys], [{"sku": "a", "due": None}]),
+        (Holder, {"line": Line("a"), "other": {"b": 1}}, Holder, {"line": Line("a"), "other": {"b": 1}}),
+        (str, "a", pydantic.SecretStr, pydantic.SecretStr("a")),
+        (WIDE, WIDE(price=Decimal("1.10"), plan=Plan.PRO), NARROW, NARROW(price=Decimal("1.10"), plan="pro")),
+    ],
+    ids=lambda value: type(value).__name__,
+)
+async def test_later_annotation_reads_a_waiting_job(tmp_path, written, value, declared, arrives):
+    url, received = f"sqlite:{tmp_path}/shop.db", []
+    app, job = version(url, written, received)
+    async with app.open(jobs=[]):
+        await job.enqueue(value)
+    async with version(url, declared, received)[0].open():
+        await until(lambda: received)
+    assert describe(received) == describe([arrives])
+
+
+@pytest.mark.system
+def test_releases_read_each_others_arguments(tmp_path):
+    def run(code, command):
+        arguments = Path(__file__).with_name("_versions.py"), f"sqlite:{tmp_path}/shop.db", command
+        with Child(*arguments, cwd=code, env=environment() | {"PYTHONPATH": str(code)}) as child:
+            status, output, errors = child.finish()
+        assert status == 0, errors
+        return output.strip()
+
+    release = extract_release("89f4a21d", tmp_path / "release")
+    as_released = "Order(price=10.5, plan='pro', extra={'a': [1]}) one two"
+    exact = "Order(price=Decimal('10.50'), plan=<Plan.PRO: 'pro'>, extra={'a': [1]}) one two"
+    for writer, reader, expected in (release, ROOT, as_released), (ROOT, release, as_released), (ROOT, ROOT, exact):
+        run(writer, "enqueue")
+        assert run(reader, "run") == expected

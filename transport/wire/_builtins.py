@@ -1,0 +1,77 @@
+"""Convert subclasses of built-in types, and other mappings, to the built-in types.
+
+msgspec refuses a subclass of a scalar. Of a container it writes the raw storage, which need not be what the subclass
+shows: Django's `QueryDict` stores lists, and an `OrderedDict` keeps its order elsewhere.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
+from typing import Any, Final, cast
+
+import msgspec
+
+from ._invalid import InvalidValue, Key
+
+SEQUENCES: Final = (list, tuple, set, frozenset)
+
+type_of: Final[Callable[[object], Any]] = type
+"""`type`, for values that are `Any`. Unlike `__class__`, a lazy proxy cannot fake it."""
+
+# These read the value itself, even if the subclass overrides `__str__` or a similar method.
+_CONVERTERS: Final[dict[type[Any], Callable[[Any], Any]]] = {
+    str: str.__str__,
+    int: int.__int__,
+    float: float.__float__,
+    bytes: lambda value: bytes(memoryview(value)),
+    Decimal: Decimal,
+    datetime: lambda value: datetime.combine(datetime.date(value), datetime.timetz(value)),
+    date: lambda value: date.fromordinal(date.toordinal(value)),
+    time: lambda value: datetime.combine(date.min, value).timetz(),
+    timedelta: timedelta.__pos__,
+}
+
+
+def builtin_scalar(value: object) -> Any:
+    """Return a scalar as an instance of its built-in base class. Any other value is returned as it is."""
+    convert = next((_CONVERTERS[base] for base in type(value).__mro__ if base in _CONVERTERS), None)
+    return value if convert is None or type(value) is bool else convert(value)
+
+
+def _encode_subclass(value: object) -> Any:
+    if (converted := builtin_scalar(value)) is value:
+        raise TypeError(f"{type(value).__qualname__} cannot be serialized; convert it to the declared type")
+    return converted
+
+
+pack: Final = msgspec.msgpack.Encoder(enc_hook=_encode_subclass).encode
+
+
+def builtin_dict(value: Mapping[Any, Any], *, of_lists: bool = False) -> dict[Any, Any]:
+    """Return the items of a mapping. Raises `InvalidValue` if a `dict` would lose some.
+
+    Form data and query strings can have several values for a key. With `of_lists`, each key has the list of them.
+    """
+    if type_of(value) is dict:
+        return cast("dict[Any, Any]", value)
+    # Django, Werkzeug and Starlette have `getlist`, and aiohttp has `getall`.
+    get_all: Any = getattr(type(value), "getlist", None) or getattr(type(value), "getall", None)
+    if get_all is None:
+        return dict(value.items())
+    lists = {key: list(get_all(value, key)) for key in value}
+    if of_lists:
+        return lists
+    for key, items in lists.items():
+        if len(items) != 1:
+            problem = f"this {type(value).__qualname__} has {len(items)} values for the key, but a dict holds one"
+            raise InvalidValue(f"{problem}; declare it as dict[str, list[str]]", Key(key))
+    return {key: items[0] for key, items in lists.items()}
+
+
+def builtin_data(value: Any) -> Any:
+    """Return checked plain data with built-in containers at every depth."""
+    if issubclass(type_of(value), Mapping):
+        return {key: builtin_data(item) for key, item in builtin_dict(value).items()}
+    return list(map(builtin_data, value)) if issubclass(type(value), list) else value

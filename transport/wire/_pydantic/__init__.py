@@ -1,0 +1,23 @@
+"""Serialize Pydantic 2 models with Pydantic's own serializers and validators. Only the application imports Pydantic.
+
+`_classes` inspects classes, and `_format` writes and reads models. `_compare` checks each written model against its
+restored copy, and `_union_members` stores the classes that a union would otherwise lose.
+"""
+
+from __future__ import annotations
+
+from ._classes import declared_classes, is_model, is_pydantic_dataclass, is_root_model
+from ._format import ROOT, UNSET, dataclass_reader, pack_as_field, read_model, write_model
+
+__all__ = [
+    "ROOT",
+    "UNSET",
+    "dataclass_reader",
+    "declared_classes",
+    "is_model",
+    "is_pydantic_dataclass",
+    "is_root_model",
+    "pack_as_field",
+    "read_model",
+    "write_model",
+]

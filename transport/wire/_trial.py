@@ -1,0 +1,172 @@
+"""Verify by a trial decode that a value loads again, and find the part of it that does not.
+
+Design: Every value gets a trial, unless `is_plain` knows that decoding runs nothing that could refuse or change it. A
+class feature that is not listed there therefore costs time, and never data.
+"""
+
+from __future__ import annotations
+
+import inspect
+import types
+from collections.abc import Callable, Iterator, Mapping
+from datetime import datetime
+from enum import Enum
+from typing import Annotated, Any, Final
+
+import attrs
+import msgspec
+
+from ._attributes import check_attributes_kept
+from ._builtins import SEQUENCES, builtin_dict, builtin_scalar, type_of
+from ._invalid import InvalidValue, Key
+from ._pydantic import is_model
+from ._type_check import (
+    Kind,
+    arguments_of,
+    class_of,
+    custom_of,
+    field_kinds,
+    is_typed_dict,
+    members,
+    nested_kinds,
+    origin_of,
+    peel,
+    sent_fields,
+)
+from ._value_check import LOSSLESS, declares_lists
+
+_HOOKS: Final = ("__new__", "__getattribute__", "__post_init__", "__attrs_pre_init__", "__attrs_post_init__")
+
+
+def is_plain(kind: Kind) -> bool:
+    """Return whether each value that `ValueChecker` accepts as `kind` is known to load unchanged.
+
+    Pydantic models and registered types count as plain, because they have trials of their own.
+    """
+    if _is_annotated(kind):
+        return False
+    for one in nested_kinds(kind):
+        if class_of(one) or is_typed_dict(one):
+            if any(map(_is_annotated, field_kinds(one).values())) or not (is_typed_dict(one) or _is_plain_class(one)):
+                return False
+        elif origin_of(one) in (dict, set, frozenset):
+            if datetime in nested_kinds(arguments_of(one)[0]):  # Two keys may become equal in UTC.
+                return False
+        elif isinstance(one, type(Enum)) and any("_missing_" in vars(base) for base in one.__mro__ if base is not Enum):
+            return False
+    return True
+
+
+def _is_annotated(kind: Kind) -> bool:
+    """Return whether `Annotated`, which may hold a constraint, occurs in `kind` outside the fields of classes."""
+    if members(kind) == [Any] or custom_of(kind):
+        return origin_of(kind) is Annotated
+    if origin_of(kind) is Annotated:
+        return True
+    inner = peel(kind)
+    return _is_annotated(inner) if inner is not kind else any(map(_is_annotated, arguments_of(kind)))
+
+
+def _is_plain_class(kind: Kind) -> bool:
+    """Return whether instances only hold their fields, and are built by the generated `__init__`."""
+    cls, names = class_of(kind), sent_fields(kind)
+    if is_model(cls):
+        return True
+    code = getattr(cls.__init__, "__code__", None)
+    if code is None or code.co_argcount + code.co_kwonlyargcount != len(names) + 1:
+        return False
+    if attrs.has(cls):
+        is_generated, is_frozen = code.co_filename.startswith("<attrs generated"), attrs.inspect(cls).is_frozen
+        if any(field.validator or field.converter for field in attrs.fields(cls)):
+            return False
+    else:
+        is_generated, is_frozen = code.co_qualname.startswith("__create_fn__"), cls.__dataclass_params__.frozen
+    hooks = _HOOKS if is_frozen else (*_HOOKS, "__setattr__")
+    class_attributes = [inspect.getattr_static(cls, name, None) for name in names]
+    return (
+        is_generated
+        and type(cls).__call__ is type.__call__
+        and not any(hook in vars(base) for base in cls.__mro__[:-1] for hook in hooks)
+        and all(type(one) is types.MemberDescriptorType or not hasattr(one, "__get__") for one in class_attributes)
+    )
+
+
+def check_unchanged(sent: Any, decoded: Any) -> None:
+    """Raise `InvalidValue` if a trial decode changed `sent`, apart from converting it to the declared types."""
+    cls = sent.__class__
+    if cls in LOSSLESS and sent == decoded:
+        return
+    pairs: list[tuple[str | Key, Any, Any]] = []
+    if is_record := decoded.__class__ is cls and class_of(cls):
+        if is_model(cls):
+            return
+        pairs += [(name, getattr(sent, name), getattr(decoded, name)) for name in sent_fields(cls)]
+        check_attributes_kept(sent, decoded)
+    if issubclass(cls, Mapping) and issubclass(type_of(decoded), dict):
+        items = builtin_dict(decoded)
+        ours = builtin_dict(sent, of_lists=any(isinstance(one, SEQUENCES) for one in items.values()))
+        is_same = len(ours) == len(items)
+        for (key, one), (other_key, other) in zip(ours.items(), items.items(), strict=False):
+            pairs += [(Key(key), key, other_key), (Key(key), one, other)]
+    elif issubclass(cls, SEQUENCES) and issubclass(type_of(decoded), SEQUENCES):
+        is_same = len(sent) == len(decoded)
+        if issubclass(cls, set | frozenset) or decoded.__class__ in (set, frozenset):
+            # Items that compare by identity, or contain NaN, are left over and are paired by their contents.
+            sent, decoded = set(sent) - set(decoded), set(decoded) - set(sent)
+            sent, decoded = sorted(sent, key=_sort_key), sorted(decoded, key=_sort_key)
+        pairs += [(Key(index), *pair) for index, pair in enumerate(zip(sent, decoded, strict=False))]
+    else:
+        is_same = is_record or sent == decoded or _sort_key(sent) == _sort_key(decoded)
+    if not is_same:
+        raise InvalidValue("it would change when it is loaded; make each converter and initializer idempotent")
+    for key, one, other in pairs:
+        try:
+            check_unchanged(one, other)
+        except InvalidValue as error:
+            raise error.within(key) from error.__cause__
+
+
+def _sort_key(value: object) -> bytes:
+    return msgspec.msgpack.encode(value, enc_hook=lambda one: repr(builtin_scalar(one)))
+
+
+def find_cause(value: Any, kind: Kind, attempt: Callable[[Any, Kind], None]) -> InvalidValue | None:
+    """Return the error of the innermost part of a checked value for which `attempt` raises `InvalidValue`.
+
+    The errors of msgspec and of validators often lack a path. Searching afterward costs valid values nothing.
+    """
+    try:
+        attempt(value, kind)
+    except InvalidValue as error:
+        for key, part, part_kind in _parts(value, kind):
+            if (cause := find_cause(part, part_kind, attempt)) is not None:
+                return cause.within(key)
+        return InvalidValue(error.problem, *_invalid_fields(value)) if not error.path else error
+    return None
+
+
+def _parts(value: Any, kind: Kind) -> Iterator[tuple[str | Key, Any, Kind]]:
+    """Yield the key, value and declared type of each field or item."""
+    for one in members(kind):
+        origin, arguments = origin_of(one), arguments_of(one)
+        if class_of(one) is value.__class__:
+            yield from ((name, getattr(value, name), field) for name, field in field_kinds(one).items())
+        elif issubclass(type_of(value), Mapping) and (one is Any or origin is dict or is_typed_dict(one)):
+            keys, values = arguments if origin is dict else (str, Any)
+            fields = field_kinds(one) if is_typed_dict(one) else {}
+            for key, item in builtin_dict(value, of_lists=declares_lists(values)).items():
+                yield from ((Key(key), key, keys), (Key(key), item, fields.get(key, values)))
+        elif issubclass(type_of(value), SEQUENCES) and (one is Any or origin in SEQUENCES):
+            is_fixed = origin is tuple and Ellipsis not in arguments
+            yield from ((Key(at), item, (*arguments, Any)[at if is_fixed else 0]) for at, item in enumerate(value))
+
+
+def _invalid_fields(record: Any) -> list[str]:
+    """Return the name of the first attrs field whose validator refuses it, if there is one."""
+    for field in attrs.fields(type_of(record)) if attrs.has(type_of(record)) else ():
+        try:
+            if field.validator is not None:
+                field.validator(record, field, getattr(record, field.name))
+        except Exception:
+            return [field.name]
+    return []
