@@ -15,7 +15,9 @@ def is_interruption(error: BaseException) -> bool:
     """Return whether an exception stops the current task from outside, as opposed to being a failure of its job."""
     if isinstance(error, trio.Cancelled):  # one that no scope would catch was kept and raised again by the handler
         return trio.current_effective_deadline() == -inf
-    return with_ordinary_errors(error) is error if isinstance(error, GeneratorExit) else is_from_signal(error)
+    if isinstance(error, (KeyboardInterrupt, GeneratorExit)):
+        return with_ordinary_errors(error) is error
+    return is_from_signal(error)
 
 
 def is_permanent(error: BaseException) -> bool:

@@ -52,9 +52,6 @@ class Servers:
     def read(cls, parameters: dict[str, str]) -> Servers:
         """Complete `parameters` from the service file and the environment. Blocks. Raises `ValueError`."""
         options = _effective_options(parameters)
-        wanted = options.get("target_session_attrs") or "any"
-        if wanted not in ("any", "read-write", "primary", "prefer-standby"):
-            raise ValueError(f"a store needs the primary; set target_session_attrs=read-write (got {wanted!r})")
         try:
             timeout = float(options.get("connect_timeout") or 0)
         except ValueError:

@@ -83,7 +83,7 @@ def with_ordinary_errors(exc: BaseException, *, in_group: bool = False, exits: b
     `ProcessPoolExecutor` raises its worker's `KeyboardInterrupt` or `SystemExit` in the parent. A nursery wraps the
     `GeneratorExit` of an async generator that yielded inside it. `asyncio.CancelledError` cancels no Trio task, and
     neither does another library's `BaseException`. If there is no such part, the result is `exc` itself. With `exits`,
-    every `KeyboardInterrupt` and `SystemExit` is such a part, unless it `is_from_signal`.
+    every `SystemExit` is such a part, unless it `is_from_signal`.
 
     Call this in the frame that has caught `exc`, or a `GeneratorExit` that closes that frame looks like a raised one.
     """
@@ -103,17 +103,12 @@ def with_ordinary_errors(exc: BaseException, *, in_group: bool = False, exits: b
         result = ChildProcessError(f"A worker process raised {type(exc).__name__}")
     elif isinstance(exc, getattr(sys.modules.get("asyncio"), "CancelledError", ())):  # importing asyncio is slow
         result = RuntimeError("Code that runs on Trio raised asyncio.CancelledError. Catch it where it calls asyncio.")
-    elif _must_propagate(exc) and not (exits and is_exit_by_code(exc)):
+    elif _must_propagate(exc) and not (exits and isinstance(exc, SystemExit) and not is_from_signal(exc)):
         return exc
     else:
         result = RuntimeError(f"Code raised a BaseException that is not an Exception ({describe_error(exc)})")
     result.__cause__ = exc
     return result.with_traceback(exc.__traceback__)
-
-
-def is_exit_by_code(exc: BaseException) -> bool:
-    """Return whether `exc` is a `KeyboardInterrupt` or `SystemExit` that no signal has caused."""
-    return isinstance(exc, (KeyboardInterrupt, SystemExit)) and not is_from_signal(exc)
 
 
 def _must_propagate(exc: BaseException) -> bool:

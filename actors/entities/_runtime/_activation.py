@@ -288,6 +288,9 @@ class Activation:
             raise
         except BaseException as error:
             if not isinstance(failure := with_ordinary_errors(error, exits=True), Exception):
+                if isinstance(failure, (KeyboardInterrupt, SystemExit)):
+                    text = "Entity %s raised %r while handling %s, which stops the system"
+                    self._table.context.log.warning("exit", text, path_of(self.entity), error, call.message_type)
                 if failure is error:
                     raise
                 raise failure from None  # a cancellation, and what the handler raised meanwhile
@@ -306,9 +309,8 @@ class Activation:
             message_type, instance, message = self._begin(call)
             self._succeed(turn, message_type, instance, message_type.handler(instance, message))
         except BaseException as error:  # noqa: ASYNC103 (a cancellation is no Exception)
-            if not isinstance(
-                error := with_ordinary_errors(error, exits=True), Exception
-            ):  # Ctrl-C goes to the caller.
+            # Ctrl-C goes to the caller.
+            if not isinstance(error := with_ordinary_errors(error, exits=True), Exception):
                 self._roll_back()
                 self._give_back()
                 raise

@@ -135,7 +135,7 @@ class Importer(Entity[Fail | FailInline | Count, Counter]):
         return self.state.turns
 
 
-@pytest.mark.parametrize("kind", [SystemExit, KeyboardInterrupt, Abort])
+@pytest.mark.parametrize("kind", [SystemExit, Abort])
 @pytest.mark.parametrize("loop", LOOPS)
 def test_exit_fails_only_its_job(loop, kind, caplog):
     app, ran = App("shop", "embedded:"), []
@@ -173,20 +173,37 @@ def test_exit_fails_only_its_job(loop, kind, caplog):
     assert all(BaseExceptionGroup("", [record.exc_info[1]]).subgroup(kind) for record in errors)
 
 
-@pytest.mark.parametrize("kind", [SystemExit, KeyboardInterrupt])
 @pytest.mark.parametrize("loop", LOOPS)
-def test_exit_fails_only_its_turn(loop, kind):
+def test_exit_fails_only_its_turn(loop):
     app = App("shop", "embedded:")
-    app.entity(Importer, kind)
+    app.entity(Importer, SystemExit)
 
     async def main():
         async with app.open():
             for key, message in ("trio", Fail()), ("asyncio", Fail()), ("a", FailInline()), ("a", FailInline()):
-                with pytest.raises(ActorCrashed, match=kind.__name__):
+                with pytest.raises(ActorCrashed, match="SystemExit"):
                     await app.ref(Importer, key).ask(message)
                 assert await app.ref(Importer, key).ask(Count()) == 0
 
     run_on(loop, main)
+
+
+@pytest.mark.parametrize("place", [directly, in_gather, in_callback])
+def test_keyboard_interrupt_in_a_job_stops_the_program(place, caplog):
+    app = App("shop", "embedded:")
+
+    @app.job(loop="asyncio", retries=0)
+    async def interrupted() -> None:
+        await place(KeyboardInterrupt)
+
+    async def main():
+        async with app.open():
+            await interrupted.enqueue()
+            await until(lambda: "failed job" in caplog.text)
+
+    with pytest.raises((KeyboardInterrupt, BaseExceptionGroup)):
+        trio.run(main)
+    assert "was interrupted, so the job returns to its queue" in caplog.text
 
 
 @on_any_loop

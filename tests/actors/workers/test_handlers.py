@@ -120,7 +120,6 @@ class Unprintable(Exception):
 ERRORS = [
     SystemExit(2),
     SystemExit(0),
-    KeyboardInterrupt(),
     asyncio.CancelledError(),
     GeneratorExit(),
     BaseExceptionGroup("from a nursery in a closed generator", [GeneratorExit()]),

@@ -104,11 +104,10 @@ async def test_load_balance_hosts(postgres, postgres_url, service, balance, expe
     assert len(hosts) == expected
 
 
-async def test_a_store_is_never_opened_against_target_session_attrs(postgres_url):
-    for value in "any", "primary", "read-write", "prefer-standby":
+async def test_a_store_finds_the_primary_whatever_target_session_attrs_says(postgres_url):
+    for value in "any", "primary", "read-write", "prefer-standby", "standby", "read-only":
         await connect(f"{postgres_url}&target_session_attrs={value}")
-    for option in "target_session_attrs=standby", "target_session_attrs=read-only", "connect_timeout=soon":
-        await fails(StoreUrlInvalid, option.partition("=")[2], connect, f"{postgres_url}&{option}")
+    await fails(StoreUrlInvalid, "soon", connect, f"{postgres_url}&connect_timeout=soon")
 
 
 async def test_a_service_overrides_the_defaults_of_tenure(postgres, postgres_url, service):
