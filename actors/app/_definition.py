@@ -37,6 +37,7 @@ DEFAULT_CAPACITY: Final = 1_000_000
 DEFAULT_CONCURRENCY: Final = 8
 
 MAX_ARGUMENT_BYTES: Final = 16_000_000
+_NIL: Final = b"\xc0"
 _VARIADIC: Final = (inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD)
 
 
@@ -154,6 +155,8 @@ class ArgumentCodec:
         self._parameters = tuple(self._signature.parameters.values())
         self._named = [each.name for each in self._parameters if each.kind is each.POSITIONAL_OR_KEYWORD]
         self._required = {each.name for each in self._parameters if each.default is each.empty}
+        self._optional = {each.name for each in self._parameters if each.default is None}
+        """These take None whatever their annotation is, as in `user_id: int = None`."""
         self._is_plain = all(each.kind in (each.POSITIONAL_OR_KEYWORD, each.KEYWORD_ONLY) for each in self._parameters)
 
     def _codec(self, parameter: inspect.Parameter, scope: dict[str, Any]) -> ValueCodec:
@@ -182,7 +185,7 @@ class ArgumentCodec:
         encoded: dict[str, bytes] = {}
         for name, value in self._bind(args, kwargs).items():
             try:
-                encoded[name] = self._codecs[name].encode(value)
+                encoded[name] = _NIL if value is None and name in self._optional else self._codecs[name].encode(value)
             except ValueError as error:
                 raise TypeError(f"Cannot enqueue {self._name}: invalid argument {name!r}: {error}") from None
         return encoded
@@ -214,7 +217,9 @@ class ArgumentCodec:
         for parameter in self._parameters:
             name, kind = parameter.name, parameter.kind
             value: Any = parameter.default
-            if name in stored:
+            if name in self._optional and stored.get(name) == _NIL:
+                value = None
+            elif name in stored:
                 try:
                     value = self._codecs[name].decode(stored[name])
                 except UnknownFields as error:

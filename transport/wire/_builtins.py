@@ -6,7 +6,8 @@ shows: Django's `QueryDict` stores lists, and an `OrderedDict` keeps its order e
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+import sys
+from collections.abc import Callable, Container, Mapping
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from typing import Any, Final, cast
@@ -20,6 +21,9 @@ SEQUENCES: Final = (list, tuple, set, frozenset)
 type_of: Final[Callable[[object], Any]] = type
 """`type`, for values that are `Any`. Unlike `__class__`, a lazy proxy cannot fake it."""
 
+# Bound at import, because freezegun replaces the classes in every module with its subclasses.
+_combine, _date_of, _from_ordinal = datetime.combine, datetime.date, date.fromordinal
+
 # These read the value itself, even if the subclass overrides `__str__` or a similar method.
 _CONVERTERS: Final[dict[type[Any], Callable[[Any], Any]]] = {
     str: str.__str__,
@@ -27,15 +31,19 @@ _CONVERTERS: Final[dict[type[Any], Callable[[Any], Any]]] = {
     float: float.__float__,
     bytes: lambda value: bytes(memoryview(value)),
     Decimal: Decimal,
-    datetime: lambda value: datetime.combine(datetime.date(value), datetime.timetz(value)),
-    date: lambda value: date.fromordinal(date.toordinal(value)),
-    time: lambda value: datetime.combine(date.min, value).timetz(),
+    datetime: lambda value: _combine(_date_of(value), datetime.timetz(value)),
+    date: lambda value: _from_ordinal(date.toordinal(value)),
+    time: lambda value: _combine(date.min, value).timetz(),
     timedelta: timedelta.__pos__,
 }
 
 
 def builtin_scalar(value: object) -> Any:
     """Return a scalar as an instance of its built-in base class. Any other value is returned as it is."""
+    if issubclass(type(value), getattr(sys.modules.get("numpy"), "generic", ())):
+        scalar: Any = value
+        if scalar.dtype.kind in "biuf" and scalar.itemsize <= 8:  # Most NumPy numbers have no built-in base class.
+            return scalar.item()
     convert = next((_CONVERTERS[base] for base in type(value).__mro__ if base in _CONVERTERS), None)
     return value if convert is None or type(value) is bool else convert(value)
 
@@ -49,10 +57,11 @@ def _encode_subclass(value: object) -> Any:
 pack: Final = msgspec.msgpack.Encoder(enc_hook=_encode_subclass).encode
 
 
-def builtin_dict(value: Mapping[Any, Any], *, of_lists: bool = False) -> dict[Any, Any]:
+def builtin_dict(value: Mapping[Any, Any], *, of_lists: bool | Container[Any] = False) -> dict[Any, Any]:
     """Return the items of a mapping. Raises `InvalidValue` if a `dict` would lose some.
 
-    Form data and query strings can have several values for a key. With `of_lists`, each key has the list of them.
+    Form data and query strings can have several values for a key. Each key in `of_lists`, or every key if that
+    is True, has the list of them.
     """
     if type_of(value) is dict:
         return cast("dict[Any, Any]", value)
@@ -60,14 +69,15 @@ def builtin_dict(value: Mapping[Any, Any], *, of_lists: bool = False) -> dict[An
     get_all: Any = getattr(type(value), "getlist", None) or getattr(type(value), "getall", None)
     if get_all is None:
         return dict(value.items())
-    lists = {key: list(get_all(value, key)) for key in value}
-    if of_lists:
-        return lists
-    for key, items in lists.items():
+    converted = {key: list(get_all(value, key)) for key in value}
+    for key, items in converted.items():
+        if of_lists is True or (of_lists and key in of_lists):
+            continue
         if len(items) != 1:
             problem = f"this {type(value).__qualname__} has {len(items)} values for the key, but a dict holds one"
             raise InvalidValue(f"{problem}; declare it as dict[str, list[str]]", Key(key))
-    return {key: items[0] for key, items in lists.items()}
+        converted[key] = items[0]
+    return converted
 
 
 def builtin_data(value: Any) -> Any:

@@ -80,13 +80,13 @@ def _build_codec(name: str, kind: Kind, hooks: Hooks, copying: Callable[[], Hook
     packs = packs and not (bodies or is_body)
 
     def write(value: Any) -> tuple[bytes, bytes]:
-        conversions, irregular = checker.conversions, checker.irregular
+        conversions, irregular, doubtful = checker.conversions, checker.irregular, checker.doubtful
         if type(value) not in lossless:
             check(value)
         try:
             if checker.conversions == conversions and not needs_trial:
                 return (pack(value), b"") if packs else write_unchecked(value)
-            return write_with_trial(value, checker.irregular != irregular)
+            return write_with_trial(value, checker.irregular != irregular, checker.doubtful != doubtful)
         except InvalidValue:
             raise
         except RecursionError:
@@ -95,16 +95,16 @@ def _build_codec(name: str, kind: Kind, hooks: Hooks, copying: Callable[[], Hook
             cause = find_cause(value, kind, partial(_attempt, copying(), {}))
             raise cause or InvalidValue(explain(error)) from error
 
-    def write_with_trial(value: Any, is_irregular: bool) -> tuple[bytes, bytes]:
+    def write_with_trial(value: Any, is_irregular: bool, is_doubtful: bool) -> tuple[bytes, bytes]:
         write = copying_functions()[0] if is_irregular else write_unchecked
         written = write(value)
-        if not (needs_trial or is_irregular or for_storage):
+        if not (needs_trial or is_doubtful or for_storage):
             return written
-        is_deep = is_irregular and hooks.decoding.recursive
+        is_deep = is_doubtful and hooks.decoding.recursive
         decoded = _call_deeper(_SPARE_FRAMES, read, *written) if is_deep else read(*written)
-        rewritten = write(decoded)
+        rewritten = write(decoded) if needs_trial else write_unchecked(decoded)  # A converter may build a subclass.
         # Equal values may still differ in their bytes, for example in the order of a set.
-        if is_irregular or (needs_trial and rewritten != written):
+        if is_doubtful or (needs_trial and rewritten != written):
             check_unchanged(value, decoded)
         return rewritten if for_storage else written
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from contextvars import ContextVar
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar, final, get_type_hints
@@ -71,8 +72,12 @@ class CustomType:
 
 
 def is_secret(cls: type[Any]) -> bool:
-    """Return whether `cls` hides a value behind `get_secret_value()`, as Pydantic's `SecretStr` does."""
-    return callable(getattr(cls, "get_secret_value", None))
+    """Return whether `cls` has `get_secret_value()`, as Pydantic's `SecretStr` does, or is Starlette's `Secret`."""
+    return callable(getattr(cls, "get_secret_value", None)) or _is_starlette_secret(cls)
+
+
+def _is_starlette_secret(cls: type[Any]) -> bool:
+    return getattr(sys.modules.get("starlette.datastructures"), "Secret", None) in cls.__mro__
 
 
 @final
@@ -81,6 +86,9 @@ class SecretType(CustomType):
 
     def __init__(self, kind: Any) -> None:
         cls: Any = runtime_class(kind)
+        if _is_starlette_secret(cls):
+            super().__init__(cls, str, str, lambda data, _: cls(data))
+            return
         owner = next(base for base in cls.__mro__ if "get_secret_value" in vars(base))
         if getattr(owner, "__parameters__", ()):
             as_type = next((one for one, *_ in base_arguments(kind, owner) if not isinstance(one, TypeVar)), Any)

@@ -89,6 +89,12 @@ class Adapter:
             return self._adapt_instance(*instance, written, declared, path)
         if declared.records:
             self.non_instances.append(path)
+        elif cls is dict and written.records and self._is_exact:  # A class has become plain data.
+            fields = {name: one for index in written.records for name, one in self._written[index].fields.items()}
+            if ROOT in data:
+                return self.adapt(data[ROOT], fields.get(ROOT, UNKNOWN), declared, path)
+            data = {name: value for name, value in data.items() if name != UNSET}
+            written = Shape(keys=written.keys, values=written.values, fields=fields)
         if cls is dict:
             keys = written.keys or UNKNOWN, declared.keys or UNKNOWN
             return {

@@ -38,7 +38,7 @@ from ._type_check import (
     unwrap,
 )
 from ._union_tags import UntaggedResolver
-from ._value_check import CustomMembers, declares_lists
+from ._value_check import CustomMembers, list_keys
 
 Writer: TypeAlias = Callable[[Any], Any]
 Reader: TypeAlias = Callable[[Any, Any], Any]
@@ -143,18 +143,23 @@ class Hooks:
             return self.write_fields(kind)
         if is_typed_dict(kind):
             by_key, other = {name: self.writer(field) for name, field in field_kinds(kind).items()}, self.writer(Any)
-            return lambda value: {key: by_key.get(key, other)(one) for key, one in builtin_dict(value).items()}
+            copy = partial(builtin_dict, of_lists=list_keys(kind))
+            return lambda value: {key: by_key.get(key, other)(one) for key, one in copy(value).items()}
         origin, arguments = origin_of(kind), arguments_of(kind)
         if origin is dict:
             write_key, write_value = map(self.writer, arguments)
             if self._copies:
-                copy = partial(builtin_dict, of_lists=declares_lists(arguments[1]))
+                copy = partial(builtin_dict, of_lists=list_keys(kind))
+                if write_key is write_value is identity:
+                    return copy
                 return lambda value: {write_key(key): write_value(one) for key, one in copy(value).items()}
             if write_key is not identity:
                 return lambda value: {write_key(key): write_value(one) for key, one in value.items()}
             return lambda value: {key: write_value(one) for key, one in value.items()}
         if origin is tuple and Ellipsis not in arguments:
             writers = [self.writer(one) for one in arguments]
+            if all(write is identity for write in writers):
+                return list
             return lambda value: [write(one) for write, one in zip(writers, value, strict=True)]
         write_item = self.writer(arguments[0])
         if self._for_storage and origin in (set, frozenset):

@@ -17,18 +17,20 @@ from contextlib import suppress
 from enum import Enum
 from functools import partial
 from hashlib import blake2b
-from types import CodeType, FunctionType, ModuleType
+from types import CodeType, FunctionType, ModuleType, NoneType
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, final, get_type_hints
 
 import attrs
 import msgspec
 from msgspec.msgpack import Ext
 
+from lifecycle._util._annotations import substitute
+
 from ._builtins import pack
 from ._codec import build_codec
 from ._custom import is_secret, is_tagged
 from ._generics import label_of
-from ._pydantic import ROOT, UNSET, declared_classes, is_model, is_root_model, pack_as_field
+from ._pydantic import ROOT, UNSET, declared_classes, extra_kind, is_model, is_root_model, pack_as_field
 from ._type_check import (
     Kind,
     UnsupportedType,
@@ -195,12 +197,15 @@ class Schema:
                     shape.fields = {name: self._shape([one], False, (*enclosing, kind)) for name, one in fields}
             elif class_of(kind) or hasattr(cls, "_field_defaults") or hasattr(cls, "__required_keys__"):
                 shape.records.append(self._record(kind, in_model))
+                shape.secret |= is_model(cls) and has_secrets(extra_kind(cls))
             elif Enum in cls.__mro__:
                 self._types.append(repr([member.value for member in cls]))
                 types = (int, str) if len(cls) <= _MAX_TEXT_MEMBERS else (int,)
                 shape.enum |= {name: one.value for name, one in cls.__members__.items() if type(one.value) in types}
             elif origin_of(kind) is tuple and Ellipsis not in arguments:
                 shape.positions = [self._shape([one], in_model, enclosing) for one in arguments]
+                # Pydantic allows further arrays in the union, whose items these positions would hide.
+                shape.secret |= sum(one is not NoneType for one in kinds) > 1 and any(map(has_secrets, kinds))
             elif issubclass(cls, Mapping):
                 keys, values = [*keys, *arguments[:1]], [*values, *(arguments[1:] or [Any])]
             elif issubclass(cls, Collection):
@@ -292,7 +297,11 @@ def _field_kinds(kind: Kind) -> dict[str, Kind]:
         return {ROOT: fields["root"]} if is_root_model(cls) else fields
     hints: dict[str, Kind]
     try:
-        hints = field_kinds(kind) if class_of(kind) else get_type_hints(cls)
+        if class_of(kind) or is_typed_dict(kind):
+            hints = field_kinds(kind)
+        else:
+            filling: dict[Any, Kind] = dict(zip(getattr(cls, "__parameters__", ()), arguments_of(kind), strict=False))
+            hints = {name: substitute(hint, filling) for name, hint in get_type_hints(cls).items()}
     except Exception:  # Pydantic also resolves the local names of a function.
         hints = dict.fromkeys(getattr(cls, "__annotations__", ()), Any)
     return {name: hints.get(name, Any) for name in cls._fields} if tuple in cls.__mro__ else hints

@@ -11,6 +11,7 @@ import types
 from collections.abc import Callable, Iterator, Mapping
 from datetime import datetime
 from enum import Enum
+from functools import lru_cache
 from typing import Annotated, Any, Final
 
 import attrs
@@ -18,6 +19,7 @@ import msgspec
 
 from ._attributes import check_attributes_kept
 from ._builtins import SEQUENCES, builtin_dict, builtin_scalar, type_of
+from ._custom import nearest
 from ._invalid import InvalidValue, Key
 from ._pydantic import is_model
 from ._type_check import (
@@ -26,6 +28,7 @@ from ._type_check import (
     class_of,
     custom_of,
     field_kinds,
+    has_own_format,
     is_typed_dict,
     members,
     nested_kinds,
@@ -33,7 +36,7 @@ from ._type_check import (
     peel,
     sent_fields,
 )
-from ._value_check import LOSSLESS, declares_lists
+from ._value_check import LOSSLESS, list_keys
 
 _HOOKS: Final = ("__new__", "__getattribute__", "__post_init__", "__attrs_pre_init__", "__attrs_post_init__")
 
@@ -94,17 +97,18 @@ def _is_plain_class(kind: Kind) -> bool:
 def check_unchanged(sent: Any, decoded: Any) -> None:
     """Raise `InvalidValue` if a trial decode changed `sent`, apart from converting it to the declared types."""
     cls = sent.__class__
-    if cls in LOSSLESS and sent == decoded:
-        return
     pairs: list[tuple[str | Key, Any, Any]] = []
-    if is_record := decoded.__class__ is cls and class_of(cls):
-        if is_model(cls):
+    names = _field_names(cls) if decoded.__class__ is cls else None
+    if names is not None:
+        if not names and is_model(cls):
             return
-        pairs += [(name, getattr(sent, name), getattr(decoded, name)) for name in sent_fields(cls)]
+        pairs += [(name, getattr(sent, name), getattr(decoded, name)) for name in names]
         check_attributes_kept(sent, decoded)
-    if issubclass(cls, Mapping) and issubclass(type_of(decoded), dict):
+    if names is None and (custom := nearest(cls)) and isinstance(decoded, custom.cls) and not has_own_format(cls):
+        is_same = custom.is_same(sent, decoded)
+    elif issubclass(type_of(decoded), dict) and issubclass(cls, Mapping):
         items = builtin_dict(decoded)
-        ours = builtin_dict(sent, of_lists=any(isinstance(one, SEQUENCES) for one in items.values()))
+        ours = builtin_dict(sent, of_lists={key for key, one in items.items() if isinstance(one, SEQUENCES)})
         is_same = len(ours) == len(items)
         for (key, one), (other_key, other) in zip(ours.items(), items.items(), strict=False):
             pairs += [(Key(key), key, other_key), (Key(key), one, other)]
@@ -116,14 +120,21 @@ def check_unchanged(sent: Any, decoded: Any) -> None:
             sent, decoded = sorted(sent, key=_sort_key), sorted(decoded, key=_sort_key)
         pairs += [(Key(index), *pair) for index, pair in enumerate(zip(sent, decoded, strict=False))]
     else:
-        is_same = is_record or sent == decoded or _sort_key(sent) == _sort_key(decoded)
+        is_same = names is not None or sent == decoded or _sort_key(sent) == _sort_key(decoded)
     if not is_same:
         raise InvalidValue("it would change when it is loaded; make each converter and initializer idempotent")
     for key, one, other in pairs:
-        try:
-            check_unchanged(one, other)
-        except InvalidValue as error:
-            raise error.within(key) from error.__cause__
+        if type(one) not in LOSSLESS or type(one) is not type(other) or one != other:
+            try:
+                check_unchanged(one, other)
+            except InvalidValue as error:
+                raise error.within(key) from error.__cause__
+
+
+@lru_cache(maxsize=1024)
+def _field_names(cls: Any) -> list[str] | None:
+    """A Pydantic model has a comparison of its own."""
+    return [] if is_model(cls) else sent_fields(cls) if class_of(cls) else None
 
 
 def _sort_key(value: object) -> bytes:
@@ -154,7 +165,7 @@ def _parts(value: Any, kind: Kind) -> Iterator[tuple[str | Key, Any, Kind]]:
         elif issubclass(type_of(value), Mapping) and (one is Any or origin is dict or is_typed_dict(one)):
             keys, values = arguments if origin is dict else (str, Any)
             fields = field_kinds(one) if is_typed_dict(one) else {}
-            for key, item in builtin_dict(value, of_lists=declares_lists(values)).items():
+            for key, item in builtin_dict(value, of_lists=list_keys(one)).items():
                 yield from ((Key(key), key, keys), (Key(key), item, fields.get(key, values)))
         elif issubclass(type_of(value), SEQUENCES) and (one is Any or origin in SEQUENCES):
             is_fixed = origin is tuple and Ellipsis not in arguments

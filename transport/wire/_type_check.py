@@ -18,6 +18,7 @@ import msgspec
 
 from lifecycle._util._annotations import evaluate, expand, is_alias, runtime_class, substitute
 
+from ._attributes import slots_of
 from ._custom import INHERITING, NOT_STORABLE, CustomType, ReferenceType, SecretType, nearest, secret_type
 from ._pydantic import is_model
 
@@ -201,7 +202,12 @@ def field_kinds(kind: Kind) -> dict[str, Kind]:
 def _key_kinds(kind: Kind) -> dict[str, Kind]:
     cls = origin_of(kind) or kind
     filling: dict[Any, Kind] = dict(zip(getattr(cls, "__parameters__", ()), arguments_of(kind), strict=False))
-    return {name: substitute(_evaluate(name, hint, cls), filling) for name, hint in own_annotations(cls).items()}
+    hints = own_annotations(cls)  # They include the inherited ones, with the type variables of the bases.
+    kinds = {name: substitute(_evaluate(name, hint, cls), filling) for name, hint in hints.items()}
+    for base in filter(is_typed_dict, getattr(cls, "__orig_bases__", ())):
+        written, inherited = own_annotations(origin_of(base) or base), _key_kinds(substitute(base, filling))
+        kinds |= {name: one for name, one in inherited.items() if hints[name] == written[name]}
+    return kinds
 
 
 def sent_fields(kind: Kind) -> list[str]:
@@ -404,8 +410,9 @@ class TypeChecker:
         for name, hint in hints.items():
             if hint is dataclasses.InitVar or isinstance(hint, dataclasses.InitVar):
                 raise UnsupportedType("an InitVar is not stored, so it cannot be serialized", name)
-        # msgspec writes whatever is in a __dict__, leaves out names with an underscore, and calls no __init__.
-        simple = self._reading or bool(cls.__dictoffset__ == 0)
+        # msgspec writes all of a __dict__ and the slots, leaves out names with an underscore, and calls no __init__.
+        has_other_slots = any(not name.startswith("_") for name in slots_of(cls).difference(sent_fields(kind)))
+        simple = self._reading or not (cls.__dictoffset__ or has_other_slots)
         simple &= cls.__new__ is object.__new__  # Without `__new__`, a subclass of `dict` crashes the interpreter.
         simple &= self._check_fields(kind)
         simple &= hints.keys() >= set(sent_fields(kind))  # msgspec does not see attr.ib(type=...).

@@ -6,6 +6,7 @@ would get something else, such as a base class in place of a subclass, or would 
 
 from __future__ import annotations
 
+from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
@@ -39,6 +40,9 @@ LOSSLESS: Final = PLAIN_SCALARS | {date, timedelta, Decimal, UUID}
 
 MAX_DEPTH: Final = 64
 """The nesting limit of plain data, as for a channel's payload. A recursive class that is nested deeper gets a trial."""
+
+_DICTS: Final = (dict, defaultdict, Counter)
+"""The mappings whose raw storage, which msgspec writes, is what they show."""
 
 _PLAIN_DATA: Final = "None, bool, int, float, str, bytes, list, or dict with str keys"
 
@@ -89,13 +93,19 @@ class ValueChecker:
         self._open: set[Kind] = set()
         self._depth: list[None] = []  # Unlike a counter, a list loses no update between threads.
         self.conversions = 0
-        """Counts the checked values that will arrive as another type, such as 1 for a `float`, and irregular ones."""
+        """Counts the checked values that will arrive as another type, such as 1 for a `float`, and those below."""
         self.irregular = 0
-        """Counts the checked values that need conversion to built-in containers and a full comparison after a trial."""
+        """Counts the checked values that must be copied to built-in containers."""
+        self.doubtful = 0
+        """Counts the checked values that need a trial and a full comparison."""
         self.lossless, self.check = self._rule(kind)
 
     def _count_irregular(self) -> None:
         self.irregular += 1
+        self.conversions += 1
+
+    def _count_doubtful(self) -> None:
+        self.doubtful += 1
         self.conversions += 1
 
     def _rule(self, kind: Kind) -> _Rule:
@@ -114,7 +124,7 @@ class ValueChecker:
             if is_map(one) or origin_of(one) in SEQUENCES
         ]
         exact = {
-            cls: check for accepted, check in containers for cls in ((dict,) if accepted is Mapping else SEQUENCES)
+            cls: check for accepted, check in containers for cls in (_DICTS if accepted is Mapping else SEQUENCES)
         } | records
         scalars = [one for one in kinds if not class_of(one) and not is_map(one) and origin_of(one) not in SEQUENCES]
         lossless = frozenset(one for one in scalars if one in LOSSLESS or isinstance(one, type(Enum)))
@@ -141,7 +151,7 @@ class ValueChecker:
             if len(records) > 1 and class_of(cls):
                 raise InvalidValue(f"{cls.__qualname__} is not in the union {expected}; add it")
             problem = f"this {cls.__qualname__} value cannot be serialized exactly as {expected}"
-            raise InvalidValue(f"{problem}; {_remedy(value, 'convert it, or declare its type')}")
+            raise InvalidValue(f"{problem}; {_remedy(value, 'convert it')}, or declare its type")
 
         return _Rule(lossless, check)
 
@@ -216,7 +226,7 @@ class ValueChecker:
             depth.append(None)
             try:
                 if len(depth) > MAX_DEPTH:
-                    self._count_irregular()
+                    self._count_doubtful()
                 check()(value)
             finally:
                 depth.pop()
@@ -229,7 +239,7 @@ class ValueChecker:
 
         def check_attributes(record: Any) -> None:
             if issubclass(cls, (dict, *SEQUENCES)) or extra_attributes(record):
-                self._count_irregular()
+                self._count_doubtful()
 
         scope: dict[str, Any] = {"cls": cls, "wrong_class": _wrong_class, "check_attributes": check_attributes}
         scope["InvalidValue"] = InvalidValue
@@ -256,8 +266,10 @@ class ValueChecker:
         """A `TypedDict` allows further keys, so those are kept as plain data."""
         needed, other, name = required(kind), self._rule(Any), (origin_of(kind) or kind).__name__
 
+        of_lists = list_keys(kind)
+
         def check(value: Any) -> None:
-            value = builtin_dict(value)
+            value = builtin_dict(value, of_lists=of_lists)
             if not _TEXT.issuperset(map(type, value)):
                 _check_text_keys(value)
             if not value.keys() >= needed:
@@ -278,10 +290,10 @@ class ValueChecker:
             return self._record(kind)
         origin, arguments = origin_of(kind), arguments_of(kind)
         rules = [self._rule(one) for one in arguments if one is not Ellipsis]
-        of_lists = origin is dict and declares_lists(arguments[1])
+        of_lists = list_keys(kind)
 
         def check_dict(value: Any) -> None:
-            if type_of(value) is not dict:
+            if type_of(value) not in _DICTS:
                 value = builtin_dict(value, of_lists=of_lists)
             _check_each(value, rules[0], value)
             _check_each(value.values(), rules[1], value)
@@ -335,15 +347,27 @@ def _check_each(values: Any, rule: _Rule, keys: Any = None) -> None:
                 raise error.within(Key(index if keys is None else list(keys)[index])) from error.__cause__
 
 
-def declares_lists(kind: Kind) -> bool:
-    """Return whether the values of a dictionary are declared as sequences."""
+def list_keys(kind: Kind) -> bool | set[str]:
+    """Return the keys of a mapping that are declared as sequences, in the form that `builtin_dict` takes."""
+    if is_typed_dict(kind):
+        return {name for name, field in field_kinds(kind).items() if _allows_sequence(field)}
+    return origin_of(kind) is dict and _allows_sequence(arguments_of(kind)[1])
+
+
+def _allows_sequence(kind: Kind) -> bool:
     return any(origin_of(one) in SEQUENCES for one in members(kind))
 
 
 def _remedy(value: object, otherwise: str) -> str:
-    """Name the conversion for a lazy translation, whose class name says nothing about it."""
-    is_lazy_text = any(base.__name__ in ("Promise", "LazyString", "LazyProxy") for base in type_of(value).__mro__)
-    return "call str() on it" if is_lazy_text else otherwise
+    """Name the conversion for a lazy translation, an array, request headers, a query or another iterable."""
+    cls = type_of(value)
+    if any(base.__name__ in ("Promise", "LazyString", "LazyProxy") for base in cls.__mro__):
+        return "call str() on it"
+    is_other = class_of(cls) or cls is not value.__class__ or issubclass(cls, (str, bytes, bytearray, Mapping, Enum))
+    names = dir(type_of(value))
+    if is_other or issubclass(cls, SEQUENCES) or "__iter__" not in names:
+        return otherwise
+    return f"call {'.tolist' if 'tolist' in names else 'dict' if 'keys' in names else 'list'}() on it"
 
 
 def _round_trips(value: Any, decode: Callable[[bytes], Any]) -> bool:

@@ -6,23 +6,33 @@ import dataclasses
 import functools
 import inspect
 import sys
-from datetime import date, time
+from collections import OrderedDict, deque
+from collections.abc import Sequence
+from datetime import UTC, date, datetime, time
 from decimal import Decimal
+from enum import StrEnum
 from typing import Annotated, Any, Final, Generic, NotRequired, Required, TypedDict, TypeVar
+from zoneinfo import ZoneInfo
 
 import attrs
 import msgspec
+import numpy as np
 import pydantic
 import pytest
 from dateutil import tz
 from django.template import Context, Engine
 from django.utils.datastructures import MultiValueDict
 from django.utils.functional import SimpleLazyObject, lazy
+from freezegun import freeze_time
 from multidict import MultiDict
 from starlette.datastructures import FormData
 
 from actors import InvalidSetting
+from actors.app import App
 from actors.mq import PayloadRefused, open_kv_client
+from actors.testing import eventually
+from transport.wire import register_type
+from transport.wire._values import ValueCodec
 
 from ._generated import Plan, describe
 
@@ -39,6 +49,47 @@ class Line(TypedDict):
 
 class Page(TypedDict, Generic[T], total=False):
     items: Required[list[T]]
+
+
+class Dates(Page[date]):
+    title: str
+
+
+class Search(TypedDict):
+    a: list[str]
+
+
+@attrs.define
+class Report:
+    rows: int
+
+    @functools.cached_property
+    def average(self):
+        return 1 / self.rows
+
+
+class Vector:
+    """Like an array, it has no truth value for `==`."""
+
+    def __init__(self, items):
+        self.items = items
+
+    def __eq__(self, other):
+        return np.array(self.items) == np.array(other.items)
+
+    def __repr__(self):
+        return f"Vector({self.items})"
+
+    __hash__ = None
+
+
+register_type(Vector, list[int], unstructure=lambda vector: vector.items)
+
+
+@dataclasses.dataclass
+class Point:
+    vector: Vector
+    weight: Annotated[float, "in kilograms"]
 
 
 @dataclasses.dataclass
@@ -92,6 +143,25 @@ class Order(pydantic.BaseModel, use_enum_values=True):
     extra: Any = None
 
 
+class Row(pydantic.BaseModel):
+    """It has the signature of SQLModel."""
+
+    id: int
+
+    @classmethod
+    def model_validate(cls, obj, *, strict=None, from_attributes=None, context=None):
+        return super().model_validate(obj, strict=strict)
+
+
+def model(**fields):
+    """Return a model class and an instance, from a pair of a type and a value for each field."""
+    cls = pydantic.create_model("Model", **{name: (kind, ...) for name, (kind, _) in fields.items()})
+    return cls, cls(**{name: value for name, (_, value) in fields.items()})
+
+
+OtherPlan = StrEnum("Plan", ["FREE"])
+
+
 def changed(record, **attributes):
     for name, value in attributes.items():
         object.__setattr__(record, name, value)
@@ -119,6 +189,17 @@ async def test_json_arrives_unchanged(deliver, kind):
         (Note, changed(Note("a b"), words=["a", "b"], _cache=1)),
         (Aliased, Aliased(NAME="a")),
         (Node, nested(80, Node)),
+        (Dates, {"items": [date.max], "title": "a"}),
+        (Report, Report(0)),
+        (Report, changed(Report(2), average=0.5)),
+        (Row, Row(id=1)),
+        model(due=(datetime | date, date.max)),
+        model(due=(date | str, date.max), at=(datetime, datetime(2030, 1, 1, tzinfo=UTC))),
+        model(old=(Plan | str, Plan.PRO), new=(OtherPlan | str, OtherPlan.FREE)),
+        model(recent=(deque[int], deque([1], maxlen=3))),
+        model(recent=(dict[str, Annotated[deque[int], pydantic.PlainSerializer(list)]], {"a": deque([1], maxlen=3)})),
+        model(ids=(Sequence[int], (1, 2))),
+        model(zone=(ZoneInfo, "Europe/Berlin")),
     ],
     ids=lambda value: type(value).__name__,
 )
@@ -137,6 +218,11 @@ FORMS = [lambda pairs: MultiValueDict({"a": [value for _, value in pairs]}), For
         (UNANNOTATED, {TEMPLATE: [TEMPLATE]}, {"Ada": ["Ada"]}),
         (Note, SimpleLazyObject(lambda: Note(TEMPLATE)), Note("Ada")),
         (Derived, changed(Derived([1]), items=[1, 2]), Derived([1, 2])),
+        (Point, Point(Vector([1, 2]), 1), Point(Vector([1, 2]), 1.0)),
+        (dict[str, Vector], OrderedDict(a=Vector([1, 2])), {"a": Vector([1, 2])}),
+        (tuple[int, float, bool], (np.int64(1), np.float32(0.5), np.True_), (1, 0.5, True)),
+        (UNANNOTATED, {"count": np.uint8(1)}, {"count": 1}),
+        *((Search, form([("a", "1"), ("a", "2")]), {"a": ["1", "2"]}) for form in FORMS),
         (Order, Order(), Order(plan="pro", total=0.0)),
         *((kind, form([("a", "1")]), {"a": "1"}) for form in FORMS for kind in (UNANNOTATED, dict[str, str])),
         *((dict[str, list[str]], form([("a", "1"), ("a", "2")]), {"a": ["1", "2"]}) for form in FORMS),
@@ -145,6 +231,27 @@ FORMS = [lambda pairs: MultiValueDict({"a": [value for _, value in pairs]}), For
 )
 async def test_value_arrives_as_the_declared_type(deliver, kind, value, arrives):
     assert describe(await deliver(kind, value)) == describe(arrives)
+
+
+def test_frozen_time_arrives_as_the_declared_type():
+    codec = ValueCodec(tuple[datetime, date], 100)
+    with freeze_time("2030-01-02"):  # It also stops the clock of the event loop, so no app runs here.
+        data = codec.encode((datetime.now(UTC), date.today()))
+    assert describe(codec.decode(data)) == describe((datetime(2030, 1, 2, tzinfo=UTC), date(2030, 1, 2)))
+
+
+async def test_parameter_takes_its_default_of_none(autojump_clock, monkeypatch):
+    monkeypatch.delenv("TENURE_STORE", raising=False)
+    app, received = App("shop", "embedded:"), []
+
+    @app.job
+    async def notify(user_id: int = None):  # noqa: RUF013
+        received.append(user_id)
+
+    async with app.open():
+        await notify.enqueue(None)
+        await eventually(lambda: received)
+    assert received == [None]
 
 
 CYCLE = {}
@@ -167,6 +274,8 @@ BAG["key"] = 1
         (Any, "x" * 16_000_001, "exceeds the limit"),
         (Node, nested(sys.getrecursionlimit() // 4, Node), "nested too deeply"),
         (str, lazy(str, str)("a"), r"call str\(\) on it"),
+        (list[int], range(3), r"call list\(\) on it"),
+        (Any, {"a": np.zeros(2)}, r"at a: .*call \.tolist\(\) on it"),
         (Line, {"sku": "a", "parts": [{}]}, r"at parts\[0\]\.sku: Line requires this key"),
         (Line, {"sku": "a", "due": "soon"}, "at due: this str value cannot be serialized exactly as date"),
         (Page[int], {}, "at items: Page requires this key"),

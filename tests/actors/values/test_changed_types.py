@@ -39,6 +39,16 @@ def model(**fields):
     return pydantic.create_model("Model", **{name: (kind, ...) for name, kind in fields.items()})
 
 
+class Customer(pydantic.BaseModel):
+    name: str = "ada"
+
+
+@dataclasses.dataclass
+class Sale:
+    customer: Customer
+
+
+Ids = pydantic.RootModel[list[int]]
 WIDE, NARROW = model(price=float | Decimal, plan=Plan | str), model(price=Decimal, plan=str)
 
 
@@ -61,6 +71,9 @@ def version(url, kind, received):
         (Line, Line("a"), dict, {"sku": "a", "due": None}),
         (list[Line], [Line("a")], list[Keys], [{"sku": "a", "due": None}]),
         (Holder, {"line": Line("a"), "other": {"b": 1}}, Holder, {"line": Line("a"), "other": {"b": 1}}),
+        (Customer, Customer(), dict, {"name": "ada"}),
+        (list[Sale], [Sale(Customer())], Any, [{"customer": {"name": "ada"}}]),
+        (Ids, Ids([1]), Any, [1]),
         (str, "a", pydantic.SecretStr, pydantic.SecretStr("a")),
         (WIDE, WIDE(price=Decimal("1.10"), plan=Plan.PRO), NARROW, NARROW(price=Decimal("1.10"), plan="pro")),
     ],

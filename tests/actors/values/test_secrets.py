@@ -9,12 +9,14 @@ import re
 import sys
 import traceback
 from types import ModuleType
-from typing import NamedTuple, TypedDict
+from typing import Generic, NamedTuple, TypeVar
 
 import pydantic
 import pytest
 import trio
 from pydantic import Secret, SecretBytes, SecretStr
+from starlette.datastructures import Secret as Setting
+from typing_extensions import TypedDict
 
 from actors import Request, handles
 from actors.app import App
@@ -22,7 +24,9 @@ from actors.cli import main
 from actors.entities import Entity
 from actors.mq import open_kv_client
 from tests.actors.app._support import failed_jobs
+from transport.wire import register_type
 
+T = TypeVar("T")
 KEY = SecretStr("hunter2")
 
 
@@ -56,6 +60,75 @@ class Hook(pydantic.BaseModel):
 class Folder(TypedDict):
     key: SecretStr
     folders: list[Folder]
+
+
+class Entry(TypedDict, Generic[T]):
+    value: T
+
+
+class Item(NamedTuple, Generic[T]):
+    value: T
+
+
+class Renamed(pydantic.BaseModel):
+    key: SecretStr = pydantic.Field(alias="api_key")
+
+    @pydantic.model_serializer
+    def rename(self):
+        return {"token": self.key}
+
+    @pydantic.model_validator(mode="before")
+    @classmethod
+    def restore(cls, data):
+        return {"key": data["token"]} if "token" in data else data
+
+
+class Flattened(pydantic.BaseModel):
+    key: SecretStr
+
+    @pydantic.model_serializer
+    def flatten(self):
+        return self.key.get_secret_value()
+
+    @pydantic.model_validator(mode="before")
+    @classmethod
+    def restore(cls, data):
+        return {"key": data} if isinstance(data, str) else data
+
+
+class Extras(pydantic.BaseModel, extra="allow"):
+    __pydantic_extra__: dict[str, SecretStr]
+
+
+class Token:
+    def __init__(self, text):
+        self._text = text
+
+    def __eq__(self, other):
+        return self._text == other._text
+
+    def get_secret_value(self) -> str:
+        return self._text
+
+    __hash__ = None
+
+
+class RegisteredToken(Token): ...
+
+
+register_type(RegisteredToken, str, unstructure=Token.get_secret_value)
+
+
+class Unusual(pydantic.BaseModel, arbitrary_types_allowed=True):
+    user: str = "ada"
+    entry: Entry[SecretStr] = {"value": KEY}
+    item: Item[SecretStr] = Item(KEY)
+    renamed: Renamed = Renamed(api_key=KEY)
+    flattened: Flattened = Flattened(key=KEY)
+    extras: Extras = Extras(more=KEY)
+    either: list[SecretStr] | tuple[int, int] = [KEY]
+    token: Token = Token("hunter2")
+    registered: RegisteredToken = RegisteredToken("hunter2")
 
 
 LOGIN = Login("ada", KEY)
@@ -131,6 +204,21 @@ async def test_failed_job_shows_no_secret(app, tmp_path, capsys, caplog):
     assert "**********" in await shown(capsys, "jobs", "crm:app", "--failed")
 
 
+async def test_secret_setting_of_starlette_is_masked(app, tmp_path, capsys):
+    received = []
+
+    @app.job(retries=0)
+    async def sync(key: Setting):
+        received.append(key)
+        raise ConnectionError
+
+    async with app.open():
+        await sync.enqueue(Setting("hunter2"))
+        await wait_for_failure(f"sqlite:{tmp_path}/crm.db", "sync")
+    assert [(type(key), str(key)) for key in received] == [(Setting, "hunter2")]
+    assert "key='**********'" in await shown(capsys, "jobs", "crm:app", "--failed")
+
+
 async def test_argument_that_became_secret_is_masked(app, tmp_path, capsys):
     @app.job(name="sync", retries=0)
     async def before(key: str):
@@ -146,7 +234,7 @@ async def test_argument_that_became_secret_is_masked(app, tmp_path, capsys):
     assert "key='**********'" in await shown(capsys, "jobs", "crm:app", "--failed")
 
 
-@pytest.mark.parametrize("payload", [LOGIN, HOOK], ids=["dataclass", "model"])
+@pytest.mark.parametrize("payload", [LOGIN, HOOK, Unusual()], ids=["dataclass", "model", "unusual"])
 async def test_dead_letter_shows_no_secret(tmp_path, capsys, payload):
     url = f"sqlite:{tmp_path}/kv.db"
     async with open_kv_client(url) as kv, kv.producer("c", max_deliveries=1) as producer, kv.consumer("c") as consumer:

@@ -6,7 +6,7 @@ restored copy, and `_union_members` stores the classes that a union would otherw
 
 from __future__ import annotations
 
-from ._classes import declared_classes, is_model, is_pydantic_dataclass, is_root_model
+from ._classes import declared_classes, extra_kind, is_model, is_pydantic_dataclass, is_root_model
 from ._format import ROOT, UNSET, dataclass_reader, pack_as_field, read_model, write_model
 
 __all__ = [
@@ -14,6 +14,7 @@ __all__ = [
     "UNSET",
     "dataclass_reader",
     "declared_classes",
+    "extra_kind",
     "is_model",
     "is_pydantic_dataclass",
     "is_root_model",

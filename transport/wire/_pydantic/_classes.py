@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import dataclasses
 import sys
+from collections import deque
+from collections.abc import Sequence
 from contextlib import suppress
 from functools import lru_cache
 from typing import Any, Literal, get_args, get_origin, get_type_hints
 
 import attrs
 
-from lifecycle._util._annotations import expand, runtime_class
+from lifecycle._util._annotations import evaluate, expand, runtime_class
 
 
 def is_model(cls: object) -> bool:
@@ -51,10 +53,20 @@ def declared_classes(kind: Any) -> frozenset[type[Any]]:
     return frozenset(found)
 
 
+def extra_kind(model: Any) -> Any:
+    """Return the annotation of a model's extra fields, or `Any`."""
+    for base in model.__mro__ if model.model_config.get("extra") == "allow" else ():
+        with suppress(Exception):
+            return evaluate(base.__annotations__["__pydantic_extra__"], base)
+    return Any
+
+
 def _field_annotations(cls: Any) -> list[Any]:
     if is_model(cls):
         cls.model_rebuild(raise_errors=False)  # Pydantic resolves forward references on first use.
-        return [field.annotation for field in cls.model_fields.values()]
+        return [*(field.annotation for field in cls.model_fields.values()), extra_kind(cls)]
+    if cls is Sequence:  # Pydantic keeps the class of the value.
+        return [tuple, deque]
     if attrs.has(cls):
         return [*get_type_hints(cls).values(), *(field.type for field in attrs.fields(cls))]
     has_fields = dataclasses.is_dataclass(cls) or hasattr(cls, "_fields") or hasattr(cls, "__required_keys__")

@@ -1,15 +1,16 @@
 """Compare a model with its restored copy.
 
 `==` cannot do this. It includes private attributes and fails for NaN, but ignores the class of a number or of an enum
-member, the zone of a `time`, and dataclass fields with `compare=False`.
+member, the zone of a `time`, the `maxlen` of a `deque`, and dataclass fields with `compare=False`.
 """
 
 from __future__ import annotations
 
 import dataclasses
-from collections import deque
+from collections import OrderedDict, deque
 from collections.abc import Collection, Mapping, Set
-from datetime import datetime, time
+from datetime import date, datetime, time
+from enum import Enum
 from typing import Any, Final, TypeAlias, final
 
 from transport.wire._attributes import check_attributes_kept
@@ -50,7 +51,7 @@ class Comparison:
                 self.lost |= {one for one in classes_of(*field) if _is_marked(one)} if is_container else {lost}
                 return
             # If Pydantic converts the instance itself, as with `use_enum_values`, an equal result is all it can give.
-            if lost not in self._restored or _has_lost_zone(sent, decoded):
+            if lost not in self._restored or _has_lost_zone(sent, decoded) or _has_lost_limit(sent, decoded):
                 raise _changed(sent, decoded)
         pairs = _pairs(sent, decoded)
         if pairs is None:
@@ -73,10 +74,13 @@ def _lost_class(sent: Any, decoded: Any, field: Field) -> type[Any] | None:
     """Return the class that `field` declares for `sent`, if `decoded` does not have it."""
     if _has_lost_zone(sent, decoded):
         return time
-    if type_of(sent) is type_of(decoded):
+    if _has_lost_limit(sent, decoded):
+        return deque
+    if type_of(sent) is type_of(decoded) or (isinstance(sent, Enum) and field[0].model_config.get("use_enum_values")):
         return None
     declared = next((base for base in type_of(sent).__mro__ if base in classes_of(*field)), object)
-    return declared if _is_marked(declared) and not isinstance(decoded, declared) else None
+    is_kept = isinstance(decoded, declared) and not (declared is date and isinstance(decoded, datetime))
+    return declared if _is_marked(declared) and not is_kept else None
 
 
 def _is_marked(cls: type[Any]) -> bool:
@@ -108,7 +112,7 @@ def _pairs(sent: Any, decoded: Any) -> list[tuple[Any, Any, Any]] | None:
         return [(name, value, theirs[name]) for name, value in ours.items()]
     if issubclass(cls, Mapping) and issubclass(other, Mapping):
         ours, theirs = builtin_dict(sent), builtin_dict(decoded)
-        if len(ours) != len(theirs):
+        if len(ours) != len(theirs) or (cls is other is OrderedDict and _is_reordered(ours, theirs)):
             raise _changed(sent, decoded)
         # A `TypedDict` is loaded in the order of its class.
         keys = _matched(ours, theirs)
@@ -118,6 +122,11 @@ def _pairs(sent: Any, decoded: Any) -> list[tuple[Any, Any, Any]] | None:
             pairs = _matched(sent, decoded) if issubclass(cls, set | frozenset) else zip(sent, decoded, strict=True)
             return [(index, *pair) for index, pair in enumerate(pairs)]
     return None
+
+
+def _is_reordered(ours: dict[Any, Any], theirs: dict[Any, Any]) -> bool:
+    """Pydantic 2.11 dumps an `OrderedDict` in the order of insertion, whatever `move_to_end` has done since."""
+    return ours.keys() == theirs.keys() and list(ours) != list(theirs)
 
 
 def _matched(ours: Any, theirs: Any) -> list[tuple[Any, Any]]:
@@ -137,6 +146,10 @@ def _has_lost_zone(sent: Any, decoded: Any) -> bool:
     )
 
 
+def _has_lost_limit(sent: Any, decoded: Any) -> bool:
+    return type_of(sent) is type_of(decoded) is deque and sent.maxlen is not None and decoded.maxlen is None
+
+
 def _is_equal(sent: Any, decoded: Any) -> bool:
     if (custom := nearest(type_of(sent)) if isinstance(decoded, type_of(sent)) else None) is not None:
         return custom.is_same(sent, decoded)
@@ -149,8 +162,12 @@ def _changed(sent: object, decoded: object) -> InvalidValue:
     name, other = type_of(sent).__qualname__, type_of(decoded).__qualname__
     if _has_lost_zone(sent, decoded):
         return InvalidValue("this time would lose its zone; use a ZoneInfo or a fixed offset")
+    if _has_lost_limit(sent, decoded):
+        return InvalidValue("this deque would lose its maxlen; set that in a validator")
     if name != other:
-        remedy = "declare its exact type, and give a union of classes a discriminator"
+        is_union = _is_record(type_of(sent))
+        remedy = "give a union of classes a discriminator" if is_union else "validate defaults and assignments"
+        remedy = f"declare its exact type, and {remedy}"
         return InvalidValue(f"this {name} value would arrive as {other}; {remedy}")
     causes = "an excluded field, a serializer that loses data, or a validator that is not idempotent"
     return InvalidValue(f"this {name} value would arrive changed; check for {causes}")

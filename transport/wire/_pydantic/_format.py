@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import inspect
+from collections import deque
 from contextlib import suppress
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any, Final
+from zoneinfo import ZoneInfo
 
 import msgspec
 
+from transport.wire._builtins import type_of
 from transport.wire._custom import (
     REGISTERED,
     TYPE_KEY,
@@ -16,10 +20,11 @@ from transport.wire._custom import (
     is_secret,
     is_tagged,
     nearest,
+    secret_type,
 )
 from transport.wire._invalid import explain
 
-from ._classes import is_model, is_root_model
+from ._classes import classes_of, is_model, is_root_model
 from ._compare import Comparison, fields_of
 from ._union_members import find_markers, restore_classes
 
@@ -32,6 +37,9 @@ UNSET: Final = "__unset__"
 
 _MARKERS: Final = "classes"
 """The key within `UNSET`, which releases without markers ignore. The paths there are empty or start with a dot."""
+
+_OPTIONS: Final[dict[str, Any]] = {"strict": False, "by_alias": False, "by_name": True}
+"""Strict mode would reject the wire forms of tuples, UUIDs and enums."""
 
 
 def write_model(model: Any, *, for_storage: bool = False) -> dict[str, Any]:
@@ -51,12 +59,14 @@ def write_model(model: Any, *, for_storage: bool = False) -> dict[str, Any]:
     packed = _pack_model(fields, unset)
     restored = read_model(cls, msgspec.msgpack.decode(packed))
     if lost := Comparison(model, restored).lost:
-        packed = _pack_model(_sort_sets(fields), unset, find_markers(fields, lost, _set_order))
+        packed = _pack_model(_sort_sets(fields), unset, find_markers(fields, model, lost, _set_order))
         restored = read_model(cls, msgspec.msgpack.decode(packed), built := set[type[Any]]())
         Comparison(model, restored, built)
     if for_storage:
         fields = _dump(restored)
-        packed = _pack_model(_sort_sets(fields), unset, find_markers(fields, lost, _set_order) if lost else None)
+        packed = _pack_model(
+            _sort_sets(fields), unset, find_markers(fields, restored, lost, _set_order) if lost else None
+        )
     # Decoded again, because a validator may have modified its input.
     return msgspec.msgpack.decode(packed, type=dict[str, Any])
 
@@ -87,19 +97,23 @@ def _pack(data: Any) -> bytes:
     return msgspec.msgpack.encode(data, enc_hook=_to_plain)
 
 
-def _to_plain(value: object) -> Any:
+def _to_plain(value: Any) -> Any:
     """Convert a value that MessagePack lacks. Pydantic comes first, so registering a type never changes a format."""
+    from pydantic import NameEmail
     from pydantic_core import PydanticSerializationError, to_jsonable_python
 
-    if is_secret(type(value)):  # Pydantic would write asterisks.
-        return getattr(value, "get_secret_value")()  # noqa: B009
     try:
-        return to_jsonable_python(value)
+        plain = to_jsonable_python(value)
     except PydanticSerializationError as error:
-        if (custom := nearest(type(value))) is None:
-            name = type(value).__name__
+        if (custom := nearest(type_of(value))) is None:
+            if isinstance(value, ZoneInfo | NameEmail):  # Only a field of that type has their serializer.
+                return str(value)
+            if type_of(value) is deque:  # Pydantic 2.11.
+                return list(value)
+            name = type_of(value).__name__
             raise ValueError(f"{error}; call transport.wire.register_type({name}, ...) at import time") from error
-    return {TYPE_KEY: custom.cls.__name__, VALUE_KEY: custom.unstructure(value)}
+        return {TYPE_KEY: custom.cls.__name__, VALUE_KEY: custom.unstructure(value)}
+    return value.get_secret_value() if is_secret(type_of(value)) else plain  # Pydantic writes asterisks.
 
 
 @lru_cache(maxsize=1024)
@@ -108,17 +122,23 @@ def _checks_instances(cls: Any) -> bool:
     return "'is-instance'" in repr(cls.__pydantic_core_schema__) or not cls.__pydantic_complete__
 
 
-def _structure_tagged(data: Any) -> Any:
+@lru_cache(maxsize=1024)
+def _secret_classes(cls: Any) -> list[type[Any]]:
+    return list(filter(is_secret, classes_of(cls)))
+
+
+def _structure_tagged(data: Any, cls: Any) -> Any:
     if is_tagged(data):
         found = [custom for custom in REGISTERED.values() if custom.cls.__name__ == data[TYPE_KEY]]
-        found = found or [custom for custom in active_reference_types() if custom.cls.__name__ == data[TYPE_KEY]]
+        unregistered = [*active_reference_types(), *map(secret_type, _secret_classes(cls))]
+        found = found or [custom for custom in unregistered if custom.cls.__name__ == data[TYPE_KEY]]
         if len(found) > 1:
             raise ValueError(f"two registered classes are named {data[TYPE_KEY]}, so a Pydantic model can use neither")
         if found:
             return found[0].structure(found[0].decode(msgspec.msgpack.encode(data[VALUE_KEY])), found[0].cls)
     if data.__class__ is dict:
-        return {key: _structure_tagged(value) for key, value in data.items()}
-    return list(map(_structure_tagged, data)) if data.__class__ is list else data
+        return {key: _structure_tagged(value, cls) for key, value in data.items()}
+    return [_structure_tagged(one, cls) for one in data] if data.__class__ is list else data
 
 
 def _sort_sets(data: Any) -> Any:
@@ -140,17 +160,17 @@ def read_model(cls: Any, fields: dict[str, Any], built: set[type[Any]] | None = 
     `built` receives the classes that its markers have restored.
     """
     unset = fields.pop(UNSET, None)
-    if (REGISTERED or active_reference_types()) and _checks_instances(cls):
-        fields = _structure_tagged(fields)
+    if (REGISTERED or active_reference_types() or _secret_classes(cls)) and _checks_instances(cls):
+        fields = _structure_tagged(fields, cls)
     model = None
     if unset and _MARKERS in unset:
         classes: set[type[Any]] = set()
         with suppress(ValueError):  # A field's type may have changed since it was marked.
-            model = _validate(cls.model_validate, restore_classes(fields, unset[_MARKERS], cls, classes))
+            model = _validate(_model_validator(cls), restore_classes(fields, unset[_MARKERS], cls, classes))
             if built is not None:
                 built |= classes
     if model is None:
-        model = _validate(cls.model_validate, fields)
+        model = _validate(_model_validator(cls), fields)
     if unset:
         for path, one in _models_in(model):
             one.model_fields_set.difference_update(unset.get(path, ()))
@@ -162,14 +182,21 @@ def dataclass_reader(cls: Any) -> Callable[[dict[str, Any]], Any]:
     from pydantic import TypeAdapter
     from pydantic_core import ArgsKwargs
 
-    validate = TypeAdapter[Any](cls).validate_python
+    validate = partial(TypeAdapter[Any](cls).validate_python, **_OPTIONS)
     return lambda fields: _validate(validate, {ROOT: ArgsKwargs((), fields)})  # What `__init__` passes to validators.
 
 
-def _validate(validate: Callable[..., Any], fields: dict[str, Any]) -> Any:
+@lru_cache(maxsize=1024)
+def _model_validator(cls: Any) -> Callable[[Any], Any]:
+    """SQLModel overrides `model_validate`, and does not take every option."""
+    known = inspect.signature(cls.model_validate).parameters
+    takes_all = any(one.kind is one.VAR_KEYWORD for one in known.values())
+    return partial(cls.model_validate, **{name: one for name, one in _OPTIONS.items() if takes_all or name in known})
+
+
+def _validate(validate: Callable[[Any], Any], fields: dict[str, Any]) -> Any:
     try:
-        # Strict mode would reject the wire forms of tuples, UUIDs and enums.
-        return validate(fields.get(ROOT, fields), strict=False, by_alias=False, by_name=True)
+        return validate(fields.get(ROOT, fields))
     except ValueError as error:
         problem = explain(error)
     raise ValueError(problem)  # Without the original, whose text may quote a secret.
