@@ -150,7 +150,7 @@ class ArgumentCodec:
         self._signature = _signature(function)
         scope = next((vars_ for one in layers(function)[::-1] if (vars_ := getattr(one, "__globals__", None))), None)
         self._codecs = {each.name: self._codec(each, scope or {}) for each in self._signature.parameters.values()}
-        self.secret = ",".join(name for name, codec in self._codecs.items() if codec.has_secrets)
+        self.secret: str = ",".join(name for name, codec in self._codecs.items() if codec.has_secrets)
         """The parameters whose types contain a secret, with commas."""
         self._parameters = tuple(self._signature.parameters.values())
         self._named = [each.name for each in self._parameters if each.kind is each.POSITIONAL_OR_KEYWORD]

@@ -292,6 +292,8 @@ def _members(kind: Kind, in_model: bool) -> list[Kind]:
 def _field_kinds(kind: Kind) -> dict[str, Kind]:
     cls = origin_of(kind) or kind
     if is_model(cls):
+        if not any(map(is_model, cls.__bases__)):
+            raise UnsupportedType("BaseModel has no fields; declare the model's class, or a union of classes")
         cls.model_rebuild(raise_errors=False)  # Pydantic resolves forward references on first use.
         fields = {name: field.rebuild_annotation() for name, field in cls.model_fields.items()}
         return {ROOT: fields["root"]} if is_root_model(cls) else fields

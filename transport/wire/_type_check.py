@@ -539,5 +539,8 @@ def _unsupported_reason(kind: Kind) -> str:
         return f"{name} is a flag enum; use int, or register it with transport.wire.register_type()"
     if getattr(origin_of(kind), "__module__", "") == "collections.abc":
         return f"{name} is abstract; use list, tuple, set, frozenset or dict"
+    if cls is not None and cls.__module__.startswith("pydantic"):
+        remedy = f"declare a built-in type such as str, or call transport.wire.register_type({cls.__name__}, ...)"
+        return f"{name} is supported only in a field of a Pydantic model; {remedy}"
     reason = f"{name} is not an attrs class, a dataclass, a Pydantic model or a supported built-in type"
     return f"{reason}; call transport.wire.register_type({cls.__name__}, ...) at import time" if cls else reason

@@ -84,7 +84,7 @@ class ValueCodec:
         self._max_bytes = max_bytes
         self.omitted_fields = omitted_fields(annotation)
         """The fields that are not serialized, because they have `init=False`."""
-        self.has_secrets = has_secrets(annotation)
+        self.has_secrets: bool = has_secrets(annotation)
         self._has_open_maps = any(one is Any or is_typed_dict(one) for one in nested_kinds(annotation))
         """Whether a map can have any key and value, so that another type's schema would be read as data."""
 

@@ -162,6 +162,17 @@ def model(**fields):
 OtherPlan = StrEnum("Plan", ["FREE"])
 
 
+class Booking(pydantic.BaseModel):
+    at: pydantic.AwareDatetime
+
+    @pydantic.field_validator("at")
+    @classmethod
+    def check_hour(cls, at):
+        if at.hour < 9:
+            raise ValueError("too early")
+        return at
+
+
 def changed(record, **attributes):
     for name, value in attributes.items():
         object.__setattr__(record, name, value)
@@ -285,6 +296,8 @@ BAG["key"] = 1
         (list[Annotated[int, msgspec.Meta(ge=0)]], [1, -1], r"at \[1\]: it could not be loaded again.*>= 0"),
         (Order, Order(at=time(9, tzinfo=tz.gettz("Europe/Berlin"))), r"Order\.at: this time would lose its zone"),
         (Order, Order(extra={"a": Decimal(1)}), r"Order\.extra\.a: this Decimal value would arrive as str"),
+        (Order, Order(extra=MultiValueDict({"a": ["1"]})), r"Order\.extra: .*pass dict\(form\.items\(\)\)"),
+        (Booking, Booking(at="2027-01-04T10:00+09:00"), r"Booking\.at: .*too early.*aware datetimes in UTC"),
         *((dict, form([("a", "1"), ("a", "2")]), r"at a: .*2 values.*dict\[str, list\[str\]\]") for form in FORMS),
     ],
     ids=lambda value: type(value).__name__,
@@ -294,7 +307,15 @@ async def test_refusal_gives_the_path_and_a_remedy(deliver, kind, value, text):
         await deliver(kind, value)
 
 
-@pytest.mark.parametrize(("kind", "text"), [(object, "Any for JSON"), (Line | Page[int], r"use dict\[str, Any\]")])
+@pytest.mark.parametrize(
+    ("kind", "text"),
+    [
+        (object, "Any for JSON"),
+        (pydantic.BaseModel, "declare the model's class"),
+        (pydantic.HttpUrl, "such as str"),
+        (Line | Page[int], r"use dict\[str, Any\]"),
+    ],
+)
 async def test_unsupported_type_is_refused_at_the_decorator(deliver, kind, text):
     with pytest.raises(InvalidSetting, match=text):
         await deliver(kind, None)

@@ -111,6 +111,12 @@ def _pairs(sent: Any, decoded: Any) -> list[tuple[Any, Any, Any]] | None:
             raise _changed(sent, decoded)
         return [(name, value, theirs[name]) for name, value in ours.items()]
     if issubclass(cls, Mapping) and issubclass(other, Mapping):
+        if (
+            cls is not other and dict in cls.__mro__ and hasattr(type_of(sent), "getlist")
+        ):  # Pydantic reads its storage.
+            raise InvalidValue(
+                f"a model cannot hold a {cls.__qualname__}; pass dict(form.items()) or dict(form.lists())"
+            )
         ours, theirs = builtin_dict(sent), builtin_dict(decoded)
         if len(ours) != len(theirs) or (cls is other is OrderedDict and _is_reordered(ours, theirs)):
             raise _changed(sent, decoded)
@@ -125,7 +131,6 @@ def _pairs(sent: Any, decoded: Any) -> list[tuple[Any, Any, Any]] | None:
 
 
 def _is_reordered(ours: dict[Any, Any], theirs: dict[Any, Any]) -> bool:
-    """Pydantic 2.11 dumps an `OrderedDict` in the order of insertion, whatever `move_to_end` has done since."""
     return ours.keys() == theirs.keys() and list(ours) != list(theirs)
 
 
@@ -170,4 +175,5 @@ def _changed(sent: object, decoded: object) -> InvalidValue:
         remedy = f"declare its exact type, and {remedy}"
         return InvalidValue(f"this {name} value would arrive as {other}; {remedy}")
     causes = "an excluded field, a serializer that loses data, or a validator that is not idempotent"
+    causes += " (it runs again with aware datetimes in UTC)" if isinstance(sent, date | time) else ""
     return InvalidValue(f"this {name} value would arrive changed; check for {causes}")

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import inspect
-from collections import deque
+from collections import OrderedDict, deque
 from contextlib import suppress
+from copy import deepcopy
 from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any, Final
 from zoneinfo import ZoneInfo
@@ -47,6 +48,16 @@ def write_model(model: Any, *, for_storage: bool = False) -> dict[str, Any]:
 
     With `for_storage`, the result is that for the restored model, with sorted sets.
     """
+    try:
+        return _write_model(model, for_storage)
+    except ValueError:
+        if OrderedDict not in classes_of(model.__class__):
+            raise
+    # Pydantic 2.11 dumps an `OrderedDict` in the order of insertion. A copy has its items inserted in order.
+    return _write_model(deepcopy(model), for_storage)
+
+
+def _write_model(model: Any, for_storage: bool) -> dict[str, Any]:
     cls = model.__class__
     fields = _dump(model)
     # Defaults are sent, because a default factory would give the receiver another value. Listing them keeps
@@ -57,7 +68,11 @@ def write_model(model: Any, *, for_storage: bool = False) -> dict[str, Any]:
         if (names := one.__class__.model_fields.keys() - one.model_fields_set)
     }
     packed = _pack_model(fields, unset)
-    restored = read_model(cls, msgspec.msgpack.decode(packed))
+    try:
+        restored = read_model(cls, msgspec.msgpack.decode(packed))
+    except ValueError as error:
+        remedy = "correct the value or the validator, which runs again with aware datetimes in UTC"
+        raise ValueError(f"it could not be loaded again ({str(error)[:180]}); {remedy}") from None
     if lost := Comparison(model, restored).lost:
         packed = _pack_model(_sort_sets(fields), unset, find_markers(fields, model, lost, _set_order))
         restored = read_model(cls, msgspec.msgpack.decode(packed), built := set[type[Any]]())
@@ -106,7 +121,8 @@ def _to_plain(value: Any) -> Any:
         plain = to_jsonable_python(value)
     except PydanticSerializationError as error:
         if (custom := nearest(type_of(value))) is None:
-            if isinstance(value, ZoneInfo | NameEmail):  # Only a field of that type has their serializer.
+            # Only a field of that type has their serializer.
+            if isinstance(value, ZoneInfo | NameEmail) or type_of(value).__module__ == "ipaddress":
                 return str(value)
             if type_of(value) is deque:  # Pydantic 2.11.
                 return list(value)
