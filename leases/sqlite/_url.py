@@ -35,6 +35,8 @@ class SqliteUrl:
             name = (path.lstrip("/") if shown.endswith(path) else "") or "PATH"
             problem = f"the path is ambiguous; write 'sqlite:{name}' (relative) or 'sqlite:/{name}' (absolute)"
             raise StoreUrlInvalid(shown, problem)
+        if "://" in path and "@" in url:  # Later errors would show its password.
+            raise StoreUrlInvalid(shown, "the path is another URL; remove the 'sqlite:' before it")
         if query and not all(option.lower().startswith("timeout=") for option in query.split("&")):
             raise StoreUrlInvalid(shown, "the only valid option is timeout=SECONDS")
         try:

@@ -45,6 +45,7 @@ FORMS = [
     "etcd://{host}?tls=true;password={password}",
     "etcd://{host}/shop&password={password}",
     "sqlite://shop:{password}@{host}/shop",
+    "sqlite:postgresql://shop:{password}@{host}/shop",
     "sqlite:shop.db?password={password}",
 ]
 
