@@ -110,6 +110,7 @@ class Shop:
         self.writer = MetadataWriter.of(system.service, "shop")
         self.accepted = 0
         self.done = Done()
+        self.submitting = trio.Lock()
 
     async def start(self, producer: Producer, consuming: ChannelClient, crashes: Crashes) -> None:
         """Start the actors. They stop in reverse order, so each one outlasts those that send to it."""
@@ -143,7 +144,8 @@ class Shop:
         """Add an order to the file. The worker acknowledges the message when this returns, or else retries it."""
         self.done.add(message.decode(int))
         writer = self.system.find("/shop/writer", MetadataIo)
-        receipt = await writer.ask(SubmitNext("done", self.folder / "done", self.done.to_json()))
+        async with self.submitting:  # Otherwise another handler's older copy could reach the writer after this one.
+            receipt = await writer.ask(SubmitNext("done", self.folder / "done", self.done.to_json()))
         assert isinstance(receipt, MetadataReceipt), receipt
         await receipt.durable()
 

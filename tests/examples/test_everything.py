@@ -69,7 +69,7 @@ async def test_shutdown_under_load_leaves_each_order_on_disk_or_queued(tmp_path,
 
     async def record_slowly(shop, message):  # slower than the intake, so that the channel has a backlog
         shops.append(shop)
-        await trio.sleep(0.5)
+        await trio.sleep_until((trio.current_time() // 0.5 + 1) * 0.5)  # The handlers then write at the same time.
         await record(shop, message)
 
     monkeypatch.setattr(everything.Shop, "record", record_slowly)
@@ -90,6 +90,7 @@ async def test_shutdown_under_load_leaves_each_order_on_disk_or_queued(tmp_path,
     in_channel = set()
     missing = set(range(1, shop.accepted + 1)) - in_tube
     recorded = everything.Done.from_json(read_envelope(LocalFiles(), tmp_path / "done")[1])
+    assert recorded == shop.done
     missing = {order for order in missing if order not in recorded}
     async with open_channels(shop.store, payload=payloads) as client, client.consumer("orders") as orders:
         with trio.fail_after(TIMEOUT):
@@ -98,7 +99,6 @@ async def test_shutdown_under_load_leaves_each_order_on_disk_or_queued(tmp_path,
                 in_channel.add(message.decode(int))
                 await message.ack()
     assert in_tube or in_channel, "expected a backlog at shutdown"
-    assert len(recorded) == len(shop.done)
 
 
 @pytest.mark.system

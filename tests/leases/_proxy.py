@@ -112,13 +112,13 @@ class TcpProxy:
         self.accepted += 1
         scope = trio.CancelScope()
         try:
-            server = await trio.open_tcp_stream(*self._target)
+            server = await trio.open_tcp_stream(*(target := self._target))
         except OSError:
             _reset(client)
             client.socket.close()
             return
         link = _Link(client, server, scope)
-        if self.rejecting:
+        if self.rejecting or target != self._target:  # It may have been retargeted and healed during the connect.
             link.sever(reset=True)
         self._links.add(link)
         try:

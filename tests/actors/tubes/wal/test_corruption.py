@@ -100,6 +100,8 @@ async def test_torn_write_is_discarded_and_logged(tmp_path: Path, caplog: pytest
     group = len(harness.recorder.history)
     for cut in range(1, 180, 7):  # truncate part or all of the last record
         torn = good[: last.used - cut] + bytes(len(good) - last.used + cut)
+        if torn == good:  # The record depends on the clock, and happens to end with a zero byte.
+            continue
         path.write_bytes(torn)
         caplog.clear()
         saved = found(tmp_path)
