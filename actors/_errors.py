@@ -25,8 +25,8 @@ E = TypeVar("E", bound=Exception)
 B = TypeVar("B", bound=BaseException)
 
 Progress: TypeAlias = Literal["unknown", "refused", "discarded", "interrupted", "handled"]
-"""How far the message behind an `ActorStopped` got: to a closed mailbox, into the mailbox or stash, into a handler that
-was then cancelled, or through a handler that passed on the error."""
+"""The delivery state of the message that caused an `ActorStopped`: refused by a closed mailbox, discarded from the
+mailbox or stash, interrupted in its handler, or handled by a handler that propagated the error."""
 
 MAX_CAUSES = 64
 """The maximum number of causes in a `RestartLimitExceeded`, unless `max_restarts + 1` is larger."""

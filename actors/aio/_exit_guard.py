@@ -65,7 +65,7 @@ class ExitGuard:
             if is_from_signal(error):
                 raise
             task = getattr(callback, "__self__", None)
-            if isinstance(task, asyncio.Task) and task.done():  # It has the exception, for whoever awaits it.
+            if isinstance(task, asyncio.Task) and task.done():  # Awaiting the task raises the exception.
                 return
             if self.on_exit is not None:
                 self.on_exit(error)

@@ -25,7 +25,7 @@ Write: TypeAlias = Callable[[Any], tuple[bytes, bytes]]
 Read: TypeAlias = "Callable[[bytes, Buffer], Any]"
 
 _SPARE_FRAMES: Final = 100
-"""How much deeper the reader's stack may be than the writer's."""
+"""Stack frames added to the trial decode of a deeply nested value, because the reader's stack may be deeper."""
 
 
 class TypeCodec(Struct, frozen=True):

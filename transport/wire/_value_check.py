@@ -234,7 +234,7 @@ class ValueChecker:
         return check_nested
 
     def _instance(self, kind: Kind, fields: dict[str, _Rule]) -> Callable[[Any], None]:
-        """The check is generated, because a loop over the fields would take as long as encoding them twice."""
+        """The check is generated, because it runs for every instance, and a loop over the fields is slower."""
         cls = class_of(kind)
 
         def check_attributes(record: Any) -> None:
@@ -377,9 +377,8 @@ def _round_trips(value: Any, decode: Callable[[bytes], Any]) -> bool:
     except (msgspec.MsgspecError, TypeError, ValueError, OverflowError):
         return False
     if isinstance(value, datetime) and value.utcoffset() is not None:
-        return (
-            isinstance(decoded, datetime) and not value - decoded
-        )  # `==` is false in a repeated daylight-saving hour.
+        # `==` between zones is always false in a repeated daylight-saving hour.
+        return isinstance(decoded, datetime) and not value - decoded
     if isinstance(value, datetime | time) and value.tzinfo is not None and value.utcoffset() is None:
         return False  # The zone has no offset without a date, so it is dropped, and `==` does not notice.
     return bool(decoded == value or (type_of(decoded) is type(builtin_scalar(value)) and decoded != decoded))

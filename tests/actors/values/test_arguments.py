@@ -144,7 +144,7 @@ class Order(pydantic.BaseModel, use_enum_values=True):
 
 
 class Row(pydantic.BaseModel):
-    """It has the signature of SQLModel."""
+    """A model that overrides `model_validate` with SQLModel's signature."""
 
     id: int
 

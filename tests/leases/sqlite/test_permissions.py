@@ -1,4 +1,4 @@
-"""Who may read a store's files."""
+"""File permissions of SQLite stores."""
 
 from __future__ import annotations
 
