@@ -1,0 +1,243 @@
+"""The rows of the job table, and the arguments and results of its calls.
+
+Times are seconds since the epoch by the store's clock, and durations are seconds. A queue has the name of its job, or
+`cron:NAME` for a schedule.
+"""
+
+from __future__ import annotations
+
+from enum import IntEnum
+from typing import Final, Literal, NamedTuple
+
+from lifecycle._util._struct import Struct
+
+FORMAT: Final = 1
+
+WORKER_TTL: Final = 20.0
+"""Seconds without a heartbeat after which a worker's jobs can be rescued."""
+
+ISOLATE_AFTER: Final = 2
+"""The crashes after which a job is a suspect."""
+MAX_SUSPECT_DELAY: Final = 300.0
+
+MAX_ATTEMPT_RECORDS: Final = 10
+
+KEEP_FINISHED: Final = 3600.0
+MAX_FINISHED: Final = 100_000
+MIN_KEEP_FINISHED: Final = 60.0
+"""A succeeded job stays for `KEEP_FINISHED`, so that a repeated insert finds it. Beyond `MAX_FINISHED` of one app, the
+oldest go earlier, but not before `MIN_KEEP_FINISHED`."""
+
+COUNT_EVERY: Final = 100
+"""An insert counts its queue with the probability `COUNT_EVERY / capacity` per job, so a small capacity is exact."""
+
+MAX_PAGE_BYTES: Final = 16 * 1024**2
+
+
+class State(IntEnum):
+    """The stored state of a job. `at` is the time by which the jobs of a state are sorted."""
+
+    SCHEDULED = 0
+    """Waits until `at`, because of a delay or a retry."""
+    READY = 1
+    """Due since `at`."""
+    SUSPECT = 2
+    """Like `READY`, but after `ISOLATE_AFTER` crashes. A process runs one such job at a time."""
+    RUNNING = 3
+    """Claimed by a worker. `at` is unchanged, so a job that is returned keeps its place."""
+    INCOMING = 4
+    """Reserved for a job whose lock key has not been looked at."""
+    BLOCKED = 5
+    """Reserved for a job that waits for its lock key."""
+    HELD = 6
+    """On its way from or to a channel. Only the calls for transfers see it."""
+    FAILED = 7
+    """Failed for good at `at`."""
+    SUCCEEDED = 8
+    """Succeeded at `at`. Its arguments are gone."""
+    CANCELLED = 9
+    """Reserved for a job that was cancelled at `at`."""
+
+
+UNFINISHED: Final = (State.SCHEDULED, State.READY, State.SUSPECT, State.RUNNING, State.INCOMING, State.BLOCKED)
+"""The states that count toward a queue's capacity."""
+
+
+class NewJob(NamedTuple):
+    """A job to insert."""
+
+    id: str
+    queue: str
+    arguments: bytes
+    """A MessagePack map of parameter names to serialized arguments."""
+    capacity: int
+    """The capacity of its queue, if this insert creates that."""
+    priority: int = 0
+    delay: float = 0.0
+    scheduled_at: float | None = None
+    """The time to report to the job. None means the time of the insert plus `delay`."""
+    secret: str = ""
+    """The parameters whose arguments may hold secrets, with commas."""
+
+
+class ClaimedJob(NamedTuple):
+    """A job that a worker has claimed. `runs` counts its claims, including this one, and is the fencing token."""
+
+    id: str
+    queue: str
+    runs: int
+    failures: int
+    crashes: int
+    scheduled_at: float
+    arguments: bytes
+
+
+class Failure(Struct, frozen=True, kw_only=True):
+    """The error of an attempt. The texts may contain any character."""
+
+    error_type: str = ""
+    error: str = ""
+    """One line, with the type and the text."""
+    location: str = ""
+    """The application's line that raised it, as `FILE:LINE in FUNCTION`."""
+    traceback: str = ""
+
+
+class AttemptRecord(Failure, frozen=True, kw_only=True):
+    """An attempt that failed, or whose worker died. It is stored as a JSON object with these field names."""
+
+    worker: str = ""
+    started_at: float | None = None
+    ended_at: float | None = None
+    crashed: bool = False
+    """Whether its worker died. The fields of `Failure` are then empty."""
+
+
+class Settlement(NamedTuple):
+    """The end of a claim.
+
+    A job that is "waiting" is scheduled after `delay`. Without a delay or a failure, it returns to its old place.
+    """
+
+    id: str
+    runs: int
+    outcome: Literal["succeeded", "failed", "waiting"]
+    delay: float = 0.0
+    failure: Failure | None = None
+    """If present, it is counted in `failures` and recorded in `attempts`."""
+
+
+class Survey(NamedTuple):
+    """What a worker may claim. It can name queues that the worker does not serve."""
+
+    ready: list[str]
+    """Queues with a `READY` job. A store may omit one that it has reported and that no claim has emptied since."""
+    suspect: list[str]
+    """Queues with a `SUSPECT` job."""
+    wait: float
+    """Seconds until the next survey, unless a hint comes first: the next due time or the next poll, or infinity."""
+
+
+class Beat(NamedTuple):
+    """The result of a heartbeat."""
+
+    is_member: bool
+    """False if the worker's row is gone, because it was taken for dead."""
+    rescued: int
+    """The number of jobs that this call has taken from dead workers."""
+
+
+class Cleanup(NamedTuple):
+    """The result of `JobStore.clean_up`."""
+
+    dropped: dict[str, int]
+    """By queue, the failed jobs that were deleted because of its `max_failed`."""
+    has_more: bool
+
+
+class QueueDeclaration(NamedTuple):
+    """The settings that an app's code gives a queue."""
+
+    name: str
+    capacity: int
+    max_running: int | None
+    """The limit for running jobs over all workers."""
+    is_served: bool
+
+
+class WorkerDeclaration(NamedTuple):
+    """A process that serves jobs."""
+
+    id: int
+    """Random, from 1 to 2**62."""
+    name: str
+    """`HOST:PID`."""
+    queues: tuple[str, ...]
+    threads: int
+    """The most `def` jobs that it normally runs at a time, each of which may hold a connection of its own."""
+
+
+class WorkerRecord(NamedTuple):
+    """A worker whose row exists and whose last heartbeat is less than `WORKER_TTL` old."""
+
+    id: int
+    name: str
+    joined_at: float
+
+
+class QueueRecord(Struct, frozen=True, kw_only=True):
+    """A queue with its settings and its exact counts. `HELD` jobs are not counted."""
+
+    name: str
+    id: int
+    """A number from 1 that is unique in the store and does not change."""
+    age: float
+    """Seconds since it was created."""
+    capacity: int
+    max_running: int | None
+    max_failed: int | None
+    settings: str
+    """Other settings as JSON, which the table only stores, or empty."""
+    waiting: int
+    """Unfinished jobs that are neither `SCHEDULED` nor `RUNNING`."""
+    scheduled: int
+    running: int
+    failed: int
+    oldest: float | None
+    """Seconds since the enqueue of the oldest job that is running or due. Of each priority, only the first is read."""
+    oldest_failed: float | None
+    """Seconds since the oldest failed job failed."""
+    finished: int
+    """The jobs that have succeeded, failed for good or been discarded while unfinished, as reported by heartbeats."""
+    dropped: int
+    """The failed jobs that `max_failed` has deleted."""
+    workers: tuple[WorkerRecord, ...]
+
+
+class StoredJob(Struct, frozen=True, kw_only=True):
+    """A whole row."""
+
+    id: str
+    queue: str
+    state: State
+    at: float
+    arguments: bytes
+    """As in `NewJob`, or empty once it has succeeded."""
+    enqueued_at: float
+    scheduled_at: float
+    priority: int = 0
+    secret: str = ""
+    failures: int = 0
+    crashes: int = 0
+    attempts: tuple[AttemptRecord, ...] = ()
+    """The last `MAX_ATTEMPT_RECORDS`, oldest first."""
+    message_id: str = ""
+    """Its id in the channel that it was imported from."""
+
+
+class HeldJob(NamedTuple):
+    """A job in a transfer. The state of `job` is the one that it gets when it is released."""
+
+    job: StoredJob
+    source: str
+    token: int
