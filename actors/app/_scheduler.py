@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final, Never, final
 
@@ -11,11 +12,11 @@ import trio
 from actors._core._inbox import Inbox
 from actors.mq import ChannelError, ChannelNotFound
 from actors.mq._channel._retry import StoreRetry
-from leases import NO_LEASE, LeasesError, Put
+from leases import NO_LEASE, InstantStore, LeasesError, Put
 from lifecycle._util._rate_limited_log import RateLimitedLog
 
 from ._queues import EnqueueFailed, JobRequest
-from ._ticks import plan, read_record, record_key
+from ._ticks import CHECK_INTERVAL, is_displaced, plan, read_record, record_key
 
 if TYPE_CHECKING:
     from leases import Leases
@@ -26,9 +27,6 @@ if TYPE_CHECKING:
 
 LOCK_TTL: Final = 15
 STOP_TIMEOUT: Final = 5.0
-
-CLOCK_POLL_INTERVAL: Final = 30.0
-"""Seconds between readings of the wall clock, which can be set at any time."""
 
 MAX_UNFINISHED: Final = 10
 MAX_UNFINISHED_AGE: Final = 60.0
@@ -93,14 +91,23 @@ class Scheduler:
                 self._since = min(self._since, now)
                 if (left := self._cron.after(self._since) - now) <= 0:
                     break
-                with trio.move_on_after(min(max(left, 0.001), CLOCK_POLL_INTERVAL)):
+                with trio.move_on_after(min(max(left, 0.001), CHECK_INTERVAL)):
                     await stopping.wait()
+                if left > CHECK_INTERVAL and not stopping.is_set() and await self._is_displaced():
+                    break
+
+    async def _is_displaced(self) -> bool:
+        """Return whether a process with another expression has written the record, if the store says so promptly."""
+        if not isinstance(self._stores.control, InstantStore):  # which has no other process, and skips days in tests
+            with trio.move_on_after(STOP_TIMEOUT / 2), suppress(LeasesError):
+                return is_displaced(self._cron, await self._read())
+        return False
 
     async def _advance(self, is_last: bool) -> None:
         now = self._stores.clock.now()
-        if self._is_first or (await self._plan(now, is_last))[0]:
+        if self._is_first or is_displaced(self._cron, seen := await self._read()) or self._plan(seen, now, is_last)[0]:
             async with self._leases.claim(self._key, ttl=LOCK_TTL) as lock:
-                ticks, record = await self._plan(now, is_last)
+                ticks, record = self._plan(await self._read(), now, is_last)
                 if ticks and not await self._is_overloaded(len(ticks)):
                     for tick in ticks:
                         if tick not in self._unrecorded:
@@ -112,8 +119,10 @@ class Scheduler:
         self._since, self._is_first = now, False
         self._unrecorded.clear()
 
-    async def _plan(self, now: float, is_last: bool) -> tuple[list[float], TickRecord]:
-        record = await read_record(self._stores.control, self._stores.cluster, self._job.name)
+    async def _read(self) -> TickRecord | None:
+        return await read_record(self._stores.control, self._stores.cluster, self._job.name)
+
+    def _plan(self, record: TickRecord | None, now: float, is_last: bool) -> tuple[list[float], TickRecord]:
         catch_up = self._job.catch_up
         return plan(self._cron, record, self._since, now, catch_up=catch_up, is_first=self._is_first, is_last=is_last)
 

@@ -3,6 +3,10 @@
 The store records the spans of wall-clock time whose ticks have been enqueued. Each process adds the time that its own
 clock passes through, under a lock, so each tick is enqueued once by the first process to reach it.
 
+The record also says since when its expression has applied without a break, and no earlier tick is caught up. A process
+that finds another expression there replaces it. While two expressions run side by side, they replace each other, so the
+record names the one that ran last. Release 89f4a21d drops that time, but only while it adds a span up to the present.
+
 A single high-water mark was rejected. A process whose clock is ahead would move it past ticks that others are still
 going to reach, and a clock that was once wrong by a year would stop the schedule for that year.
 """
@@ -37,6 +41,9 @@ MAX_SKEW: Final = 600.0
 
 MAX_SPANS: Final = 8
 
+CHECK_INTERVAL: Final = 30.0
+"""Seconds between readings of the wall clock, which can be set at any time, and of the record's expression."""
+
 
 class TickRecord(Struct, frozen=True, kw_only=True):
     """The stored progress of a schedule, as JSON. `schedule` is the expression and zone of the last writer."""
@@ -45,6 +52,8 @@ class TickRecord(Struct, frozen=True, kw_only=True):
     schedule: str
     spans: tuple[Span, ...]
     last_tick: float | None = None
+    applies_since: float | None = None
+    """The time before which `schedule` has missed no tick, because another expression applied."""
 
 
 def record_key(app: str, job: str) -> str:
@@ -79,6 +88,15 @@ def _identity(schedule: str) -> str:
     return re.sub(r"'[^']*/zoneinfo/", "'", zone_name(schedule))
 
 
+def is_displaced(cron: Cron, record: TickRecord | None) -> bool:
+    """Return whether the record's last writer had another expression or zone."""
+    return record is not None and _identity(record.schedule) != _identity(_schedule(cron))
+
+
+def _schedule(cron: Cron) -> str:
+    return f"{cron.expression} {zone_name(cron.zone)}"
+
+
 def plan(
     cron: Cron, record: TickRecord | None, since: float, now: float, *, catch_up: bool, is_first: bool, is_last: bool
 ) -> tuple[list[float], TickRecord]:
@@ -87,11 +105,13 @@ def plan(
     The process has dealt with its own time up to `since`, or started then if this `is_first` call. It stops after the
     one that `is_last`.
     """
-    schedule, spans = f"{cron.expression} {zone_name(cron.zone)}", () if record is None else record.spans
+    spans = () if record is None else record.spans
     since = min(since, now)
+    applies_since = _applies_since(cron, record, since, now, is_first)
     missed_since = since
-    if is_first and record is not None and _identity(record.schedule) == _identity(schedule):
-        missed_since = min(since, max((end for start, end in spans if start <= since), default=since))
+    if is_first:
+        recorded = max((end for start, end in spans if start <= since), default=since)
+        missed_since = min(since, recorded if applies_since is None else max(recorded, applies_since))
     if next(_open_ticks(cron, spans, since, now - MAX_LATENESS), None) is not None:
         since = now
     if catch_up and (latest := _latest_tick(cron, missed_since, since)) is not None:
@@ -100,7 +120,20 @@ def plan(
     until = ahead if is_last and ahead - now <= MAX_SKEW else now
     ticks = [*_open_ticks(cron, spans, since, until)]
     last_tick = ticks[-1] if ticks else None if record is None else record.last_tick
-    return ticks, TickRecord(schedule=schedule, spans=_merged(cron, [*spans, (since, until)], now), last_tick=last_tick)
+    if ticks or is_first:  # Otherwise the span could only hide a tick of another expression.
+        spans = _merged(cron, [*spans, (since, until)], now)
+    return ticks, TickRecord(schedule=_schedule(cron), spans=spans, last_tick=last_tick, applies_since=applies_since)
+
+
+def _applies_since(cron: Cron, record: TickRecord | None, since: float, now: float, is_first: bool) -> float | None:
+    # A process that was displaced while it ran may be the old one of a deploy. The other expression then applies, and
+    # says so again at its next check.
+    undisputed = now + 2 * CHECK_INTERVAL
+    if is_displaced(cron, record):
+        return since if is_first else undisputed
+    if record is None or record.applies_since is None:
+        return None
+    return min(record.applies_since, undisputed)  # It may be from a clock that was far ahead.
 
 
 def _open_ticks(cron: Cron, spans: Sequence[Span], since: float, until: float) -> Iterator[float]:

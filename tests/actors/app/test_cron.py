@@ -12,7 +12,8 @@ import pytz
 import trio
 
 from actors.app import App, current_job
-from actors.app._ticks import TickRecord, plan
+from actors.app._scheduler import Scheduler
+from actors.app._ticks import TickRecord, plan, record_key
 from leases import LeasesError
 from lifecycle import Cron
 from tests._scale import sample, scaled
@@ -201,6 +202,106 @@ async def test_a_first_deploy_and_a_new_expression_run_no_past_tick(simulation):
     assert old.ticks == new.ticks == []
 
 
+@pytest.mark.parametrize("change", [{"expression": "2 0 * * *"}, {"expression": "2 1 * * *", "zone": "Europe/Berlin"}])
+async def test_a_new_expression_runs_no_past_tick_however_many_processes_start_together(simulation, change):
+    old, new = Schedule("2 1 * * *"), Schedule(**change)
+    host = await start(simulation, "old", old.app)
+    await trio.sleep_until(200)
+    await host.stop()
+    # By their own clocks, each has started before the one that wrote the record.
+    for number in range(3):
+        await start_with_skew(simulation, f"new-{number}", new.app, -5 * number)
+        await trio.sleep(1)
+    await trio.sleep(100)
+    assert old.ticks == new.ticks == []
+
+
+@pytest.mark.parametrize("ending", ["stop", "crash"])
+@pytest.mark.parametrize(("old_ends", "missed"), [(130, 140), (130, 600), (100, 110)])
+async def test_a_rollback_runs_no_tick_from_the_time_of_the_other_expression(simulation, ending, old_ends, missed):
+    old, new = Schedule(f"0,{missed % 60} 2,{missed // 60} 0 * * *"), Schedule("0 12 * * *")
+    host = await start(simulation, "old", old.app)
+    await trio.sleep_until(95)
+    await start(simulation, "new", new.app)
+    await trio.sleep_until(old_ends)
+    await host.stop() if ending == "stop" else host.crash()
+    await trio.sleep_until(missed + 5)
+    before = sorted(old.ticks + new.ticks)
+    await host.restart()
+    await trio.sleep(4)
+    assert sorted(old.ticks + new.ticks) == before
+
+
+async def test_an_expression_that_was_withdrawn_runs_no_past_tick_when_it_returns(simulation):
+    old, new = Schedule("0 12 * * *"), Schedule("5 0 * * *")
+    await start(simulation, "old", old.app)
+    await trio.sleep(5)
+    canary = await start(simulation, "new", new.app)
+    await trio.sleep(5)
+    await canary.stop()
+    await trio.sleep_until(400)
+    await canary.restart()
+    await trio.sleep(5)
+    assert old.ticks == new.ticks == []
+
+
+@pytest.mark.parametrize("ending", ["stop", "crash"])
+async def test_two_expressions_run_side_by_side_and_the_last_one_catches_up(simulation, ending):
+    old, new = Schedule("* * * * *"), Schedule("30 */2 * * * *")
+    first = await start(simulation, "old", old.app)
+    await trio.sleep_until(40)
+    second = await start(simulation, "new", new.app)
+    await trio.sleep_until(305)
+    await first.stop()
+    await trio.sleep(5 if ending == "stop" else 35)
+    await second.stop() if ending == "stop" else second.crash()
+    await trio.sleep_until(520)
+    await second.restart()
+    await trio.sleep(30)
+    assert sorted(old.ticks + new.ticks) == [60, 120, 150, 180, 240, 270, 300, 510]
+
+
+@pytest.mark.parametrize("step", ["enqueue", "record"])
+async def test_a_process_that_has_lost_the_lock_neither_enqueues_nor_records(simulation, monkeypatch, step):
+    """It is paused just before the step, and takes that step before any other task of its process runs."""
+    schedule, enqueued, stalls = Schedule("* * * * *"), [], [step]
+    is_overloaded, request = Scheduler._is_overloaded, Scheduler._request
+
+    async def stall(before):
+        if before in stalls:
+            stalls.clear()
+            east.pause()
+            await trio.sleep(1)
+
+    async def stall_before_enqueue(self, ticks):
+        store, commit = self._stores.control, type(self._stores.control).commit
+
+        async def stall_before_record(self, compares, writes, *more, **options):
+            if self is not store or record_key("shop", "report") not in [getattr(each, "key", "") for each in writes]:
+                return await commit(self, compares, writes, *more, **options)
+            with trio.CancelScope(shield=True):
+                await stall("record")
+                return await commit(self, compares, writes, *more, **options)
+
+        if stalls:
+            monkeypatch.setattr(type(store), "commit", stall_before_record)
+        with trio.CancelScope(shield=True):
+            overloaded = await is_overloaded(self, ticks)
+            await stall("enqueue")
+        return overloaded
+
+    monkeypatch.setattr(Scheduler, "_is_overloaded", stall_before_enqueue)
+    monkeypatch.setattr(Scheduler, "_request", lambda self, tick: enqueued.append(tick) or request(self, tick))
+    east = await start(simulation, "east", schedule.app)
+    await trio.sleep(10)
+    await start_with_skew(simulation, "west", schedule.app, -2)
+    await trio.sleep_until(130)
+    before = len(enqueued)
+    east.resume()
+    await trio.sleep(30)
+    assert (stalls, enqueued[-1] - MIDNIGHT.timestamp(), len(enqueued)) == ([], 120, before)
+
+
 @pytest.mark.parametrize(("outage", "ticks"), [(40, [20, 40, 60, 80]), (200, [20, 220, 240])])
 async def test_a_short_store_outage_delays_ticks_and_a_long_one_is_downtime(simulation, outage, ticks):
     schedule = Schedule("*/20 * * * * *")
@@ -219,8 +320,8 @@ async def test_a_clock_that_was_far_ahead_does_not_stop_the_schedule(simulation)
     host = await start(simulation, "east", schedule.app)
     await trio.sleep(70)
     host.set_clock_skew(365 * 86_400)
-    await trio.sleep(120)
-    host.set_clock_skew(0)
+    await trio.sleep(100)
+    host.set_clock_skew(0)  # A process notices this within a minute.
     await trio.sleep_until(370)
     assert schedule.ticks[-3:] == [240, 300, 360]
     assert len(schedule.ticks) == len(set(schedule.ticks))
