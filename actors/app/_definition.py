@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 Loop: TypeAlias = Literal["trio", "asyncio"]
 
 CRON_PREFIX: Final = "cron:"
-"""A schedule's channel is of another kind than a job's, so a function that changes between the two needs a new one."""
+"""A schedule's queue has other limits than a job's, so a function that changes between the two needs a new one."""
 
 DEFAULT_CAPACITY: Final = 1_000_000
 DEFAULT_CONCURRENCY: Final = 8
@@ -97,7 +97,7 @@ class JobDefinition:
 
     @property
     def channel(self) -> str:
-        """The name of its channel, in the cluster that has the app's name."""
+        """The name of its queue, and of its channel in the cluster that has the app's name."""
         return self.name if self.cron is None else CRON_PREFIX + self.name
 
 
@@ -121,6 +121,11 @@ class Registry:
         self.jobs: dict[str, JobDefinition] = {}
         self.actors: dict[str, ActorDefinition] = {}
         self.entities: dict[type[object], Callable[[], Any]] = {}
+
+    def capacity(self, queue: str) -> int:
+        """Return the capacity of a queue, which an outbox may name although this version of the app lacks its job."""
+        job = self.jobs.get(queue.removeprefix(CRON_PREFIX))
+        return DEFAULT_CAPACITY if job is None else job.capacity
 
     def check_unused(self, name: str) -> None:
         """Raise `InvalidSetting` if a job or an actor has this name."""

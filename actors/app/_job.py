@@ -237,4 +237,5 @@ class Job(Generic[P, R_co]):
 
 
 def _new_id() -> str:
-    return id_random().randbytes(12).hex()
+    """Return 24 hexadecimal digits. They begin with the time, so that inserts touch few pages of the index."""
+    return f"{int(wall_time() * 1000) & (2**44 - 1):011x}{id_random().getrandbits(52):013x}"

@@ -1,43 +1,46 @@
-"""Put jobs into their channels, directly or from the outbox of the entities.
-
-In a channel, a job is a mapping of parameter names to serialized arguments, with the headers `id` and `at`.
-"""
+"""A job on its way into a queue, and the errors of getting it there, whichever store holds the queue."""
 
 from __future__ import annotations
 
-from collections import defaultdict
-from math import inf
+from abc import ABC, abstractmethod
 from typing import TYPE_CHECKING, Final, final
 
 import attrs
 import msgspec
-import trio
 
 from actors._errors import ActorError
-from actors.mq import ChannelError, ChannelSettings, ClientClosed, Outgoing, PayloadDamaged, PutInterrupted
-from actors.mq._channel._retry import REFUSALS, StoreRetry
-from actors.mq._payload._codec import SECRET_HEADER
-from leases import InstantStore, LeasesError, NewerFormat, StoreUnavailable
+from leases import (
+    CertificateRefused,
+    InstantStore,
+    LeaseContractViolation,
+    LoginRefused,
+    NewerFormat,
+    NotAStore,
+    OutcomeUnknown,
+    PermissionRefused,
+)
+from leases._jobs._values import NewJob
 from lifecycle._util._error_classes import exported_from
 from lifecycle._util._struct import Struct
 
-from ._definition import CRON_PREFIX, DEFAULT_CAPACITY
+from ._definition import CRON_PREFIX
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from actors.mq import ChannelClient, ChannelOptions, Producer
-    from leases import CoordinationStore
+    from actors.mq import ChannelClient
+    from leases import CoordinationStore, LeasesError
 
     from ._definition import Registry
 
-ID_HEADER: Final = "id"
-TIME_HEADER: Final = "at"
-
 ENQUEUE_TIMEOUT: Final = 30.0
 
-PERMANENT_ERRORS: Final = (*REFUSALS, NewerFormat)
+PERMANENT_ERRORS: Final = (
+    LoginRefused, PermissionRefused, CertificateRefused, NotAStore, LeaseContractViolation, NewerFormat,
+)  # fmt: skip
 """Store errors that waiting does not fix."""
+
+_encode: Final = msgspec.msgpack.Encoder().encode
 
 
 @exported_from("actors.app")
@@ -64,7 +67,7 @@ class EnqueueFailed(ActorError):
 
 
 class JobRequest(Struct, kw_only=True):
-    """A job that is not in its channel yet. In MessagePack, this is its stored form in the outbox."""
+    """A job that is not in its queue yet. In MessagePack, this is its stored form in the outbox."""
 
     format: int = 1
     channel: str
@@ -73,7 +76,7 @@ class JobRequest(Struct, kw_only=True):
     priority: int = 0
     delay: float = 0.0
     at: float | None = None
-    """Its scheduled time, including the delay. None means that the delay counts from the put."""
+    """Its scheduled time, including the delay. None means that the delay counts from the time it is stored."""
     secret: str | msgspec.UnsetType = msgspec.UNSET
     """The parameters whose arguments may hold secrets, with commas."""
 
@@ -81,18 +84,50 @@ class JobRequest(Struct, kw_only=True):
         """Return the error for its caller."""
         return EnqueueFailed(self.channel.removeprefix(CRON_PREFIX), self.id, may_be_stored, problem)
 
-    def schedule(self, now: float) -> tuple[dict[str, str | float], float]:
-        """Return its headers and delay. Only a delayed job waits for `at`, which may be from a clock that is ahead."""
-        at = now + self.delay if self.at is None else self.at
-        headers: dict[str, str | float] = {ID_HEADER: self.id, TIME_HEADER: at}
-        if isinstance(self.secret, str):
-            headers[SECRET_HEADER] = self.secret
-        return headers, max(0.0, at - now) if self.delay else 0.0
+    def delay_left(self, now: float) -> float:
+        """Return the seconds until it is due. Only a delayed job waits for `at`, which may be from a faster clock."""
+        return max(0.0, self.at - now) if self.delay and self.at is not None else self.delay
 
-    def outgoing(self, now: float) -> Outgoing:
-        """Return it as a message."""
-        headers, delay = self.schedule(now)
-        return Outgoing(self.arguments, headers, delay=delay, priority=self.priority)
+    def row(self, registry: Registry, now: float) -> NewJob:
+        """Return it as a row of the job table."""
+        capacity, secret = registry.capacity(self.channel), self.secret if isinstance(self.secret, str) else ""
+        arguments = _encode(self.arguments)
+        return NewJob(self.id, self.channel, arguments, capacity, self.priority, self.delay_left(now), self.at, secret)
+
+
+@final
+class EnqueueOutcome:
+    """What the unsuccessful tries to store one job in the store `uid` have shown. Sans-I/O."""
+
+    __slots__ = ("_request", "_uid", "error", "is_full", "may_be_stored")
+
+    def __init__(self, request: JobRequest, uid: str) -> None:
+        self._request = request
+        self._uid = uid
+        self.may_be_stored: bool = False
+        self.is_full: bool = False
+        self.error: LeasesError | None = None
+
+    def refused(self) -> None:
+        """Record that the queue is full."""
+        self.is_full, self.error = True, None
+
+    def failed(self, error: LeasesError) -> None:
+        """Record an error of the store. Raises `EnqueueFailed` unless another try can succeed."""
+        self.error = error
+        self.may_be_stored |= isinstance(error, OutcomeUnknown)
+        if isinstance(error, PERMANENT_ERRORS):
+            raise self._request.failure(str(error), may_be_stored=self.may_be_stored) from error
+
+    def timed_out(self) -> EnqueueFailed:
+        """Return the error for a caller that has waited for `ENQUEUE_TIMEOUT`."""
+        if self.error is not None:
+            problem = f"the store was unavailable for {ENQUEUE_TIMEOUT:g} s ({self.error})"
+        elif self.is_full:
+            problem = f"its queue was full for {ENQUEUE_TIMEOUT:g} s. Start more workers, or raise the job's capacity="
+        else:
+            problem = f"the store {self._uid} did not accept it within {ENQUEUE_TIMEOUT:g} s"
+        return self._request.failure(problem, may_be_stored=self.may_be_stored)
 
 
 def failover_time(store: CoordinationStore) -> int:
@@ -103,57 +138,24 @@ def failover_time(store: CoordinationStore) -> int:
     return 86_400 if isinstance(store, InstantStore) else 20
 
 
-def channel_options(client: ChannelClient, channel: str, capacity: int) -> ChannelOptions:
-    """Return the settings of a job's channel. A schedule's has one consumer at a time, so its runs cannot overlap."""
-    is_schedule, ttl = channel.startswith(CRON_PREFIX), failover_time(client.stores.control)
-    return {"kind": "mpsc" if is_schedule else "mpmc", "ttl": ttl, "retention": inf, "capacity": capacity}
+class JobQueues(ABC):
+    """The queues of a running app. The outbox of the entities uses this as a `Producer`."""
 
-
-@final
-class JobQueues:
-    """The producers of an app's channels. Each is opened when it is first needed, and again if it has closed."""
-
-    def __init__(self, client: ChannelClient, registry: Registry) -> None:
+    def __init__(self, client: ChannelClient) -> None:
         self.client: ChannelClient = client
-        self._registry = registry
-        self._producers: dict[str, Producer] = {}
-        self._opening = defaultdict[str, trio.Lock](trio.Lock)
-        self._open_errors: dict[str, LeasesError] = {}
 
-    async def open_all(self) -> None:
-        """Open the producers of all jobs, which is no longer possible during a shutdown. Raises store errors."""
-        for job in self._registry.jobs.values():
-            with trio.move_on_after(ENQUEUE_TIMEOUT) as scope:
-                await self._producer(job.channel)
-            if scope.cancelled_caught:
-                uid, problem = self.client.stores.control.uid, f"no reply within {ENQUEUE_TIMEOUT:g} s"
-                raise self._open_errors.get(job.channel) or StoreUnavailable(uid, "open", problem)
-
+    @abstractmethod
     async def enqueue(self, request: JobRequest, within: float = ENQUEUE_TIMEOUT) -> None:
         """Store a job, or give up after `within` seconds. Raises `EnqueueFailed`."""
-        producer, cause = None, None
-        with trio.move_on_after(within):
-            try:
-                producer = await self._producer(request.channel)
-                headers, delay = request.schedule(self.client.stores.clock.now())
-                await producer.put(request.arguments, headers=headers, delay=delay, priority=request.priority)
-                return
-            except trio.Cancelled as cancelled:
-                cause = cancelled.__cause__
-                raise
-            except (ChannelError, LeasesError) as error:
-                raise request.failure(str(error), may_be_stored=_is_in_doubt(error.__cause__)) from error
-        if (failure := self._open_errors.get(request.channel)) is not None:
-            problem = f"the store was unavailable for {ENQUEUE_TIMEOUT:g} s ({failure})"
-        elif producer is not None and producer.is_full_ and not _is_in_doubt(cause):
-            problem = f"its queue was full for {ENQUEUE_TIMEOUT:g} s. Start more workers, or raise the job's capacity="
-        else:
-            problem = f"the store {self.client.stores.control.uid} did not accept it within {ENQUEUE_TIMEOUT:g} s"
-        raise request.failure(problem, may_be_stored=_is_in_doubt(cause)) from failure
 
-    # The outbox of the entities uses these two methods of a `Producer`. It passes the jobs of one channel at a time.
+    @abstractmethod
+    async def put_many(self, requests: Sequence[JobRequest]) -> None:
+        """Store jobs of one queue in order, waiting through outages and while the queue is full."""
 
     def deserialize_(self, data: bytes, _headers: object) -> JobRequest:
+        """Read a job from the outbox. Raises `PayloadDamaged`."""
+        from actors.mq import PayloadDamaged
+
         try:
             request = msgspec.msgpack.decode(data, type=JobRequest)
         except msgspec.MsgspecError as error:
@@ -161,39 +163,3 @@ class JobQueues:
         if request.format != 1:
             raise PayloadDamaged(f"the job has format {request.format}, which needs a newer Tenure", request.format)
         return request
-
-    async def put_many(self, requests: Sequence[JobRequest]) -> None:
-        producer, now = await self._producer(requests[0].channel), self.client.stores.clock.now()
-        await producer.put_many([each.outgoing(now) for each in requests])
-
-    async def _producer(self, channel: str) -> Producer:
-        """Return an open producer, retrying through outages. Raises channel errors and permanent store errors."""
-        retry = None
-        while (producer := self._producers.get(channel)) is None or producer.is_closed:
-            async with self._opening[channel]:
-                if self._producers.get(channel) is not producer:
-                    continue
-                try:
-                    self._producers[channel] = await self._open(channel)
-                    self._open_errors.pop(channel, None)
-                except PERMANENT_ERRORS:
-                    raise
-                except LeasesError as error:
-                    self._open_errors[channel] = error
-                    retry = retry or StoreRetry(self.client.stores, repr(channel), "enqueue jobs")
-                    await retry.wait(error)
-        return producer
-
-    async def _open(self, channel: str) -> Producer:
-        job = self._registry.jobs.get(channel.removeprefix(CRON_PREFIX))  # The outbox may hold a newer release's job.
-        options = channel_options(self.client, channel, DEFAULT_CAPACITY if job is None else job.capacity)
-        try:
-            return await self.client.open_tolerant_producer_(channel, ChannelSettings.of(options))
-        except ActorError as error:
-            if isinstance(error, ChannelError):
-                raise
-            raise ClientClosed(self.client.stores.instance) from error  # The system is shutting down.
-
-
-def _is_in_doubt(cause: BaseException | None) -> bool:
-    return isinstance(cause, PutInterrupted) and cause.outcome == "unknown"

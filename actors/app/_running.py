@@ -28,10 +28,11 @@ from lifecycle._util._logs import get_logger
 from lifecycle._util._rate_limited_log import RateLimitedLog
 
 from ._bridge import Bridge, BridgedRef
+from ._channels._queues import ChannelQueues
+from ._channels._worker import JobWorker
 from ._queues import JobQueues, failover_time
 from ._scheduler import Scheduler
 from ._status import JobMonitor
-from ._worker import JobWorker
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Iterator
@@ -84,8 +85,8 @@ async def serve(
     async with AsyncExitStack() as stack:
         client = await stack.enter_async_context(open_channels(url, cluster=registry.name, system=system))
         leases = Leases(client.stores.control, client.stores.manager, client.stores.hub)
-        app = RunningApp(system, Bridge(system.name), JobQueues(client, registry))
-        await app.queues.open_all()
+        app = RunningApp(system, Bridge(system.name), queues := ChannelQueues(client, registry))
+        await queues.open_all()
         stack.enter_context(announce(app))
         stack.enter_context(system.showing_("jobs", JobMonitor(client, registry.jobs)))
         cluster = None

@@ -22,7 +22,8 @@ from lifecycle._util._fork import hold_during_fork
 from lifecycle._util._logs import get_logger
 
 from ._bridge import Bridge
-from ._queues import ENQUEUE_TIMEOUT, PERMANENT_ERRORS, JobQueues
+from ._channels._queues import ChannelQueues
+from ._queues import ENQUEUE_TIMEOUT, PERMANENT_ERRORS
 
 if TYPE_CHECKING:
     from ._definition import Registry
@@ -77,7 +78,7 @@ class _Sender:
     """One run of the thread. `previous` is the one that it replaces, which may still be closing."""
 
     def __init__(self, registry: Registry, store: str, previous: _Sender | None) -> None:
-        self.opened = Future[tuple[Bridge, JobQueues]]()
+        self.opened = Future[tuple[Bridge, ChannelQueues]]()
         self.users = set[object]()
         self.used_at = time.monotonic()
         self.is_closing = False
@@ -100,7 +101,7 @@ class _Sender:
 
     async def _serve(self, registry: Registry, store: str) -> None:
         async with open_channels(store, cluster=registry.name) as client:
-            self.opened.set_result((Bridge(registry.name), JobQueues(client, registry)))
+            self.opened.set_result((Bridge(registry.name), ChannelQueues(client, registry)))
             while self.users or not self._should_close():  # noqa: ASYNC110
                 await trio.sleep(_POLL_INTERVAL)
 

@@ -15,8 +15,8 @@ from actors.mq import ChannelNotFound, NoMessage
 from actors.mq._payload._codec import SECRET_HEADER
 from transport.wire._values import MASK, shown_value
 
+from ._channels._queues import ID_HEADER
 from ._definition import CRON_PREFIX
-from ._queues import ID_HEADER
 from ._ticks import read_record, zone_name
 
 if TYPE_CHECKING:

@@ -1,0 +1,1 @@
+"""Jobs as channel messages, on etcd, which has no job table."""
