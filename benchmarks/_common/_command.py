@@ -6,6 +6,7 @@ import argparse
 import json
 import sys
 from collections.abc import Mapping, Sequence
+from fnmatch import fnmatchcase
 from pathlib import Path
 
 from benchmarks._common import _idle
@@ -22,7 +23,7 @@ def parser(name: str, description: str, quick: str = "smaller cases") -> argpars
     made = argparse.ArgumentParser(prog=f"python -m benchmarks.{name}", description=description)
     made.add_argument("--quick", action="store_true", help=quick)
     made.add_argument("--json", type=Path, metavar="FILE", help="also write the results to FILE")
-    made.add_argument("--rounds", type=int, help=argparse.SUPPRESS)
+    made.add_argument("--rounds", type=int, metavar="N", help="how often to run each case")
     made.add_argument("--scale", type=float, help=argparse.SUPPRESS)
     return made
 
@@ -30,13 +31,22 @@ def parser(name: str, description: str, quick: str = "smaller cases") -> argpars
 def parse_figures(
     common: argparse.ArgumentParser, argv: Sequence[str] | None, figures: Sequence[Figure]
 ) -> tuple[argparse.Namespace, list[Figure]]:
-    """Parse the command line with an added `--only` option. Return the options and the figures to measure."""
-    known = [figure.name for figure in figures]
+    """Parse the command line with `--only` and `--skip` added. Return the options and the figures to measure."""
     common.add_argument(
-        "--only", nargs="+", choices=known, default=known, metavar="KEY", help="measure only these figures"
+        "--only", nargs="+", default=["*"], metavar="KEY", help="measure only these; * matches any text"
     )
+    common.add_argument("--skip", nargs="+", default=[], metavar="KEY", help="do not measure these")
     options = common.parse_args(argv)
-    return options, [figure for figure in figures if figure.name in options.only]
+    known = [figure.name for figure in figures]
+
+    def matching(patterns: Sequence[str]) -> set[str]:
+        for pattern in patterns:
+            if not any(fnmatchcase(name, pattern) for name in known):
+                common.error(f"no figure matches {pattern!r}; choose from {', '.join(known)}")
+        return {name for name in known for pattern in patterns if fnmatchcase(name, pattern)}
+
+    selected = matching(options.only) - matching(options.skip)
+    return options, [figure for figure in figures if figure.name in selected]
 
 
 def size(options: argparse.Namespace) -> tuple[int, float]:

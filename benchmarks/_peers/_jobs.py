@@ -1,9 +1,12 @@
 """The protocol of the job scripts. It runs in each library's environment, so it uses only the standard library.
 
-A script is started as `SCRIPT producer|worker URL`. It answers each input line with one line of JSON.
+A script is started as `SCRIPT ROLE URL`, and has `TENURE_BENCH_TYPES` job types. It answers each input line with one
+line of JSON.
 
-    producer    `ready`; `enqueue JOBS TASKS PAUSE` enqueues one job at a time from each task
-    worker      `ready` creates the schema; `start`; `wait JOBS` waits until this many have run in total; `count`
+    producer    `ready`; `enqueue JOBS TASKS PAUSE [delayed|unserved]` enqueues one job at a time from each task
+    sync        the same, with the library's blocking call
+    worker      `install` creates the schema; `start`; `wait JOBS` waits until this many have run in total;
+                `count JOBS` reports the runs, the unfinished jobs, and the median latency of the last JOBS
 """
 
 from __future__ import annotations
@@ -11,6 +14,7 @@ from __future__ import annotations
 import json
 import os
 import random
+import statistics
 import sys
 import threading
 import time
@@ -18,20 +22,29 @@ from collections.abc import Awaitable, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import NamedTuple
 
+TYPES = [f"noop_{number}" for number in range(int(os.environ.get("TENURE_BENCH_TYPES", "1")))]
+
 _STAMP_LENGTH = 24
 _PADDING = os.urandom(500).hex()
 
 
 class Order(NamedTuple):
-    """`tasks` concurrent producers each enqueue `each` jobs. Before each, they sleep for about `pause` seconds."""
+    """`tasks` concurrent producers each enqueue `each` jobs, about `pause` seconds apart.
+
+    Only Tenure's script has an `obstacle`, which makes them jobs that do not run: "delayed" or "unserved".
+    """
 
     each: int
     tasks: int
     pause: float
+    obstacle: str = ""
 
-    def pauses(self) -> Iterator[float]:
-        """Yield the pause before each job of one task. They vary, to cover every phase of a worker's polling."""
-        return (self.pause and self.pause * random.uniform(1, 1.25) for _ in range(self.each))
+    def jobs(self) -> Iterator[tuple[float, str]]:
+        """Yield the sleep before each job of one task, and its type. Sleeps vary, to cover every phase of a poll."""
+        due = time.monotonic()
+        for number in range(self.each):
+            due += self.pause and self.pause * random.uniform(0.88, 1.12)
+            yield self.pause and max(0.0, due - time.monotonic()), TYPES[number % len(TYPES)]
 
 
 def argument() -> str:
@@ -59,29 +72,29 @@ class Tally:
             self._reached.clear()
 
 
-def produce_in_threads(orders: Iterator[Order], enqueue: Callable[[str], object]) -> None:
-    """Serve orders with a blocking function."""
+def produce_in_threads(orders: Iterator[Order], enqueue: Callable[[str, str], object]) -> None:
+    """Serve orders with a blocking function of the job's type and argument."""
 
     def produce(order: Order) -> None:
-        for pause in order.pauses():
+        for pause, name in order.jobs():
             if pause:
                 time.sleep(pause)
-            enqueue(argument())
+            enqueue(name, argument())
 
     with ThreadPoolExecutor(16) as threads:  # The threads outlive an order, and so do their connections.
         for order in orders:
             list(threads.map(produce, [order] * order.tasks))
 
 
-async def produce_in_tasks(orders: Iterator[Order], enqueue: Callable[[int, str], Awaitable[object]]) -> None:
-    """Serve orders on asyncio. `enqueue` also receives the number of its task."""
+async def produce_in_tasks(orders: Iterator[Order], enqueue: Callable[[int, str, str], Awaitable[object]]) -> None:
+    """Serve orders on asyncio. `enqueue` first receives the number of its task."""
     import asyncio
 
     async def produce(order: Order, task: int) -> None:
-        for pause in order.pauses():
+        for pause, name in order.jobs():
             if pause:
                 await asyncio.sleep(pause)
-            await enqueue(task, argument())
+            await enqueue(task, name, argument())
 
     while order := await asyncio.to_thread(next, orders, None):
         await asyncio.gather(*(produce(order, task) for task in range(order.tasks)))
@@ -91,11 +104,15 @@ def main(
     version: str,
     *,
     produce: Callable[[str, Iterator[Order]], None],
+    produce_sync: Callable[[str, Iterator[Order]], None] | None = None,
     work: Callable[[str, Tally], None],
     count_unfinished: Callable[[str], int],
     install: Callable[[str], None] = lambda _: None,
 ) -> None:
-    """Play the role that the command line names. Each function takes the URL, and `work` never returns."""
+    """Play the role that the command line names. Each function takes the URL, and `work` never returns.
+
+    A library whose only call blocks needs no `produce_sync`.
+    """
     role, url = sys.argv[1:]
     out = os.fdopen(os.dup(1), "w")
     os.dup2(2, 1)  # keep library output out of the reply stream
@@ -104,30 +121,34 @@ def main(
         print(json.dumps({"pid": os.getpid(), "version": version, **fields}), file=out, flush=True)
 
     def orders() -> Iterator[Order]:
-        for command, *numbers in map(str.split, sys.stdin):
+        for command, *words in map(str.split, sys.stdin):
             if command == "enqueue":
-                yield Order(int(numbers[0]) // int(numbers[1]), int(numbers[1]), float(numbers[2]))
+                yield Order(int(words[0]) // int(words[1]), int(words[1]), float(words[2]), *words[3:])
             reply()
 
     def answer_for_worker() -> None:
         try:
             for command, *numbers in map(str.split, sys.stdin):
-                if command == "start":
+                counts = {}
+                if command == "install":
+                    install(url)
+                elif command == "start":
                     started.set()
                 elif command == "wait":
                     tally.wait(int(numbers[0]))
-                counts = (
-                    {"unfinished": count_unfinished(url), "latencies": tally.latencies} if command == "count" else {}
-                )
+                elif command == "count":
+                    latency = statistics.median(tally.latencies[-int(numbers[0]) :])
+                    counts = {"unfinished": count_unfinished(url), "runs": len(tally.latencies), "latency": latency}
                 reply(**counts)
         finally:
             os._exit(0)
 
     if role == "producer":
         produce(url, orders())
+    elif role == "sync":
+        (produce_sync or produce)(url, orders())
     else:
         tally, started = Tally(), threading.Event()
-        install(url)
         threading.Thread(target=answer_for_worker, daemon=True).start()
         started.wait()
         work(url, tally)

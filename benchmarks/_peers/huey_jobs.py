@@ -9,7 +9,7 @@ import os
 from collections.abc import Callable
 from importlib.metadata import version
 
-from _jobs import Tally, main, produce_in_threads
+from _jobs import TYPES, Tally, main, produce_in_threads
 from huey import SqliteHuey
 
 POLL_INTERVAL = float(os.environ.get("TENURE_BENCH_POLL", "0.05"))
@@ -19,12 +19,12 @@ def connect(url: str) -> SqliteHuey:
     return SqliteHuey(filename=url.removeprefix("sqlite:"), results=False, fsync=True, timeout=60)
 
 
-def register(huey: SqliteHuey, tally: Tally) -> Callable[[str], object]:
-    @huey.task()
+def register(huey: SqliteHuey, tally: Tally) -> Callable[[str, str], object]:
     def noop(text: str) -> None:
         tally.record(text)
 
-    return noop
+    tasks = {name: huey.task(name=name)(noop) for name in TYPES}
+    return lambda name, text: tasks[name](text)
 
 
 def work(url: str, tally: Tally) -> None:

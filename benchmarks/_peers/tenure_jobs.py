@@ -1,37 +1,53 @@
-"""A no-op job in Tenure, through `App` with default settings; see `_jobs.py`."""
+"""A no-op job in Tenure, through `App` with default settings; see `_jobs.py`.
+
+It uses only public names, so that it also runs on an earlier release.
+"""
 
 from __future__ import annotations
 
+import io
+import json
+import os
 from collections.abc import Iterator
+from contextlib import redirect_stdout
 from importlib.metadata import version
 
 import trio
-from _jobs import Order, Tally, argument, main
+from _jobs import TYPES, Order, Tally, argument, main, produce_in_threads
 
+from actors import cli
 from actors.app import App
-from actors.mq import open_channels
 
 app = App("bench")
 tallies: list[Tally] = []
 
 
-@app.job
 async def noop(text: str) -> None:
     tallies[0].record(text)
 
 
+jobs = {name: app.job(name=name)(noop) for name in TYPES}
+
+
 async def produce(url: str, orders: Iterator[Order]) -> None:
+    obstacles = {"delayed": jobs[TYPES[0]].options(delay=86_400), "unserved": app.job(name="unserved")(noop)}
+
     async def enqueue(order: Order) -> None:
-        for pause in order.pauses():
+        for pause, name in order.jobs():
             if pause:
                 await trio.sleep(pause)
-            await noop.enqueue(argument())
+            await (obstacles[order.obstacle] if order.obstacle else jobs[name]).enqueue(argument())
 
     async with app.open(store=url, jobs="none"):
         while order := await trio.to_thread.run_sync(next, orders, None):
             async with trio.open_nursery() as nursery:
                 for _ in range(order.tasks):
                     nursery.start_soon(enqueue, order)
+
+
+def produce_sync(url: str, orders: Iterator[Order]) -> None:
+    os.environ["TENURE_STORE"] = url
+    produce_in_threads(orders, lambda name, text: jobs[name].enqueue_sync(text))
 
 
 async def work(url: str, tally: Tally) -> None:
@@ -45,16 +61,18 @@ async def install(url: str) -> None:
         pass
 
 
-async def count_unfinished(url: str) -> int:
-    async with open_channels(url, cluster=app.name) as kv:
-        return (await kv.channel(noop.name)).messages
+def count_unfinished(url: str) -> int:
+    with redirect_stdout(io.StringIO()) as output:
+        assert cli.main(["jobs", "__main__:app", "--store", url, "--json"]) == 0
+    return sum(job["backlog"] + job["running"] + job["failed"] for job in json.loads(output.getvalue()))
 
 
 if __name__ == "__main__":
     main(
         version("tenure"),
         produce=lambda url, orders: trio.run(produce, url, orders),
+        produce_sync=produce_sync,
         work=lambda url, tally: trio.run(work, url, tally),
-        count_unfinished=lambda url: trio.run(count_unfinished, url),
+        count_unfinished=count_unfinished,
         install=lambda url: trio.run(install, url),
     )

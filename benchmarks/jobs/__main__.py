@@ -1,4 +1,4 @@
-"""`python -m benchmarks.jobs [--quick] [--only KEY ...] [--json FILE]`: a no-op job in `App` and in other queues.
+"""`python -m benchmarks.jobs [--only KEY ...] [--baseline FOLDER]`: a no-op job in `App` and in other queues.
 
 It compares the CPU time of clients and servers together, and needs Linux. See `README.md`.
 """
@@ -6,8 +6,9 @@ It compares the CPU time of clients and servers together, and needs Linux. See `
 from __future__ import annotations
 
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
+from pathlib import Path
 from typing import Final
 
 import attrs
@@ -16,26 +17,30 @@ from benchmarks._common import _command
 from benchmarks._common._harness import Results, TimeSource, interleave
 from benchmarks._common._results import Figure, document, table
 from benchmarks.jobs._cases import cases
-from benchmarks.tubes._tables import ExtraRatio
+from benchmarks.tubes._tables import ExtraRatio, ExtraValue
 
 DESCRIPTIONS: Final = {
     "1": "one producer",
     "16": "16 producers in one process",
     "processes": "8 producer processes",
+    "sync": "8 producer processes, with the blocking call",
     "backlog": "draining a backlog from 16 producers",
     "backlog_1": "draining a backlog from one producer",
+    "paced": "50 jobs per second, of 20 types",
     "latency": "time from enqueue to start in an idle process",
 }
 TARGETS: Final = {
-    "sqlite_1_vs_huey": 0.4,
-    "sqlite_16_vs_huey": 3,
-    "sqlite_latency_vs_huey": 0.4,
-    "postgres_1_vs_pgqueuer": 1,
-    "postgres_16_vs_pgqueuer": 6,
-    "postgres_processes_vs_pgqueuer": 0.6,
-    "postgres_backlog_vs_pgqueuer": 1,
+    "huey": {"1": 0.65, "16": 3, "processes": 0.3, "sync": 1, "backlog": 3.5, "paced": 0.35, "latency": 0.2},
+    "pgqueuer": {"1": 1.8, "16": 6, "processes": 1.8, "sync": 2, "backlog": 1.5, "paced": 0.9, "latency": 1},
+    "baseline": dict.fromkeys(DESCRIPTIONS.keys() - {"latency"}, 1),
 }
 STORES: Final = ("sqlite", "postgres")
+OBSTACLES: Final = {
+    "delayed": "behind 100,000 delayed jobs",
+    "unserved": "behind 100,000 jobs that no process serves",
+    "snapshot": "after 100,000 jobs under an open snapshot",
+}
+RUN_ONCE: Final = ("idle_300", "million")
 
 
 @attrs.frozen
@@ -49,9 +54,25 @@ class WorstCost(Figure):
 
 
 def _versus(store: str, peer: str, workload: str) -> Figure:
-    name = f"{store}_{workload}_vs_{peer}"
-    fields = name, DESCRIPTIONS[workload], f"{store}.{workload}", f"{peer}.{workload}", TARGETS.get(name)
+    theirs = f"baseline_{store}" if peer == "baseline" else peer
+    name, target = f"{store}_{workload}_vs_{peer}", TARGETS.get(peer, {}).get(workload)
+    fields = name, DESCRIPTIONS[workload], f"{store}.{workload}", f"{theirs}.{workload}", target
     return ExtraRatio(*fields, key="latency_ms") if workload == "latency" else Figure(*fields)
+
+
+def _at_scale(store: str) -> Iterator[Figure]:
+    for obstacle, where in OBSTACLES.items():
+        if obstacle != "snapshot" or store == "postgres":
+            pair = f"{store}.behind_{obstacle}", f"{store}.behind_nothing"
+            yield Figure(f"{store}_{obstacle}_cost", f"CPU time per job {where}", *pair, 1.3, "cost")
+            yield ExtraRatio(f"{store}_{obstacle}_paced_cost", "the same at 50 per second", *pair, 1.3, key="paced_us")
+    pair = f"{store}.start_300", f"{store}.start_3"
+    yield Figure(f"{store}_start_300_cost", "start time with 300 job types / with 3", *pair, 2, "cost", "wall")
+    idle, million = f"{store}.idle_300", f"{store}.million"
+    yield ExtraValue(f"{store}_idle_300", "percent of a core, idle with 300 job types", idle, "", 1, key="percent")
+    yield ExtraValue(f"{store}_million_megabytes", "peak size over a million jobs", million, "", 450, key="megabytes")
+    if store == "postgres":
+        yield ExtraValue(f"{store}_million_connections", "peak of one process", million, "", 5, key="connections")
 
 
 _TENFOLD: Final = "CPU time per job with 100,000 waiting / with 10,000"
@@ -59,26 +80,38 @@ FIGURES: Final = (
     *(_versus("sqlite", "huey", workload) for workload in DESCRIPTIONS),
     _versus("sqlite", "huey_1ms", "latency"),
     *(_versus("postgres", peer, one) for peer in ("pgqueuer", "procrastinate", "dramatiq") for one in DESCRIPTIONS),
+    *(_versus(store, "baseline", one) for store in STORES for one in DESCRIPTIONS if one in TARGETS["baseline"]),
     *(
         Figure(f"{store}_backlog_10x_cost", _TENFOLD, f"{store}.backlog_100k", f"{store}.backlog_10k", None, "cost")
         for store in STORES
     ),
     WorstCost("backlog_10x_cost", "the higher of the two", "backlog_100k", "backlog_10k", 1.2, "cost"),
+    *(figure for store in STORES for figure in _at_scale(store)),
 )
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Run the benchmark and report the results. Returns 0 even if a target is missed."""
+    """Run the benchmark and report the results. Returns 1 if a case of Tenure fails, but 0 if it misses a target."""
     parser = _command.parser("jobs", "Measure jobs from enqueue to acknowledgment.", "one round of smaller cases")
+    parser.add_argument("--baseline", type=Path, metavar="FOLDER", help="also compare with this checkout of Tenure")
     options, figures = _command.parse_figures(parser, argv, FIGURES)
+    baseline = options.baseline and options.baseline.resolve()
+    if baseline is None:
+        figures = [one for one in figures if not one.name.endswith("_vs_baseline")]
+    elif not (baseline / "actors" / "app").is_dir():
+        parser.error(f"{baseline} is not a checkout of Tenure that has actors.app")
     rounds, scale = options.rounds or (1 if options.quick else 3), options.scale or (0.5 if options.quick else 1.0)
     wanted = {name for one in figures for name in (one.ours, one.theirs)}
     wanted |= {f"{store}.{workload}" for store in STORES for workload in wanted}
     left_out: dict[str, str] = {}
     with ExitStack() as stack:
-        found = cases(stack, wanted, quick=options.quick, left_out=left_out)
-        scaled = [attrs.evolve(case, n=max(1, round(case.n * scale))) for case in found]
-        results = interleave(scaled, rounds, progress=_command.progress)
+        found = cases(stack, wanted, scale=scale, baseline=baseline, quick=options.quick, left_out=left_out)
+        results = interleave(
+            [one for one in found if not one.name.endswith(RUN_ONCE)], rounds, progress=_command.progress
+        )
+        once = interleave([one for one in found if one.name.endswith(RUN_ONCE)], 1)
+    results.samples |= once.samples
+    results.failed |= once.failed
     latencies = {name: ms for name in results.samples if (ms := results.extra(name, "latency_ms")) is not None}
     print(table(results, (), left_out, figures))
     for name, milliseconds in latencies.items():
@@ -86,7 +119,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     if options.json is not None:
         about = document(results, quick=options.quick, rounds=rounds, scale=scale, left_out=left_out, figures=figures)
         _command.write({**about, "latency_ms": latencies}, options.json)
-    return 0
+    return int(any(name.startswith(STORES) for name in results.failed))
 
 
 if __name__ == "__main__":

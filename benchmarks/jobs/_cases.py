@@ -2,118 +2,163 @@
 
 from __future__ import annotations
 
-import os
 import sys
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, nullcontext
 from functools import partial
+from pathlib import Path
 from typing import Final
 
 import attrs
 import pytest
 
-from benchmarks._common._harness import Case, CaseFailed
+from benchmarks._common import _command
+from benchmarks._common._harness import Case, CaseFailed, Sample
+from benchmarks._common._processes import ROOT
 from benchmarks._environments import SCRIPTS, Peer, ensure_environment
 from benchmarks.channels._servers import running
-from benchmarks.jobs._workloads import Library, Workload
+from benchmarks.jobs import _scale
+from benchmarks.jobs._deployment import Library, Store
+from benchmarks.jobs._workloads import Backlog, Stream
 from tests._postgres import PostgresServer, sql
 
 PEERS: Final = {
     "huey": Peer("huey", "huey_jobs.py", "huey>=3.5,<4"),
-    "pgqueuer": Peer("pgqueuer", "pgqueuer_jobs.py", "pgqueuer[asyncpg]>=1.6,<2 uvloop"),
+    "pgqueuer": Peer("pgqueuer", "pgqueuer_jobs.py", "pgqueuer[asyncpg]>=1.6,<2 psycopg[binary] uvloop"),
     "procrastinate": Peer("procrastinate", "procrastinate_jobs.py", "procrastinate>=3.10,<4 psycopg[binary] uvloop"),
     "dramatiq": Peer("dramatiq", "dramatiq_jobs.py", "dramatiq[redis]>=2.2,<3 hiredis"),
 }
 TENURE: Final = (sys.executable, str(SCRIPTS / "tenure_jobs.py"))
 
+
+@attrs.frozen
+class Workload:
+    """A function of a library and a size. The workloads of one `family` are compared, so they run consecutively.
+
+    With `has_own_server`, PostgreSQL is started for it, with all default settings.
+    """
+
+    run: Callable[[Library, int], Sample]
+    size: int
+    family: str = ""
+    has_own_server: bool = False
+
+
 WORKLOADS: Final = {
-    "1": Workload(),
-    "16": Workload(tasks=16),
-    "processes": Workload(processes=8),
-    "backlog": Workload(tasks=16, is_backlog=True),
-    "backlog_1": Workload(is_backlog=True),
-    "latency": Workload(pause=0.4),
-    "backlog_10k": Workload(tasks=16, is_backlog=True),
-    "backlog_100k": Workload(tasks=16, is_backlog=True),
+    "1": Workload(Stream(), 1500),
+    "16": Workload(Stream(tasks=16), 9000),
+    "processes": Workload(Stream(processes=8), 1500),
+    "sync": Workload(Stream(processes=8, role="sync"), 1500),
+    "backlog": Workload(Backlog(16), 9000),
+    "backlog_1": Workload(Backlog(1), 3000),
+    "paced": Workload(Stream(pause=0.02, types=20), 200),
+    "latency": Workload(Stream(pause=0.45), 9),
+    "backlog_10k": Workload(Backlog(16), 10_000, "tenfold"),
+    "backlog_100k": Workload(Backlog(16), 100_000, "tenfold"),
+    **{
+        f"behind_{obstacle}": Workload(partial(_scale.behind, obstacle), 100_000, "behind")
+        for obstacle in ("nothing", "delayed", "unserved", "snapshot")
+    },
+    "start_3": Workload(partial(_scale.start, 3), 3, "start"),
+    "start_300": Workload(partial(_scale.start, 300), 3, "start"),
+    "idle_300": Workload(partial(_scale.idle, 300), 20, has_own_server=True),
+    "million": Workload(_scale.growth, 1_000_000, has_own_server=True),
 }
-
-_PEER_JOBS: Final = {"1": 1500, "16": 1500, "processes": 1500, "backlog": 9000, "backlog_1": 3000, "latency": 9}
-_TENURE_JOBS: Final = {**_PEER_JOBS, "16": 9000, "backlog_10k": 10_000, "backlog_100k": 100_000}
-JOBS: Final = {
-    "sqlite": _TENURE_JOBS,
-    "huey": {**_PEER_JOBS, "backlog": 3000},
-    "huey_1ms": {"latency": 9},
-    "postgres": _TENURE_JOBS,
-    "pgqueuer": _PEER_JOBS,
-    "procrastinate": {**dict.fromkeys(_PEER_JOBS, 500), "latency": 9},
-    "dramatiq": {**_PEER_JOBS, "backlog": 3000},
+SMALLER: Final = {
+    **{f"{peer}.16": 1500 for peer in PEERS},
+    "huey.backlog": 3000,
+    "dramatiq.backlog": 3000,
+    **{f"procrastinate.{name}": 500 for name in ("1", "16", "processes", "sync", "backlog", "backlog_1")},
 }
-"""The number of jobs by library and workload. A peer that takes one job at a time gets a shorter backlog."""
+"""The numbers of jobs of peers that take one at a time, or that commit each enqueue separately."""
 
 
-def cases(stack: ExitStack, wanted: set[str], *, quick: bool, left_out: dict[str, str]) -> list[Case]:
-    """Return the cases whose names are `wanted`. Their servers run until `stack` closes.
+def cases(
+    stack: ExitStack, wanted: set[str], *, scale: float, baseline: Path | None, quick: bool, left_out: dict[str, str]
+) -> list[Case]:
+    """Return the cases whose names are `wanted`, as `LIBRARY.WORKLOAD`. Their servers run until `stack` closes.
 
     If a peer or a server is unavailable, its cases are skipped and the reason goes into `left_out`.
     """
     libraries = _libraries(stack, {name.partition(".")[0] for name in wanted}, quick, left_out)
-    return [
-        Case(
-            f"{name}.{workload}",
-            workload.removesuffix("_10k").removesuffix("_100k"),
-            jobs,
-            partial(WORKLOADS[workload].run, library),
-            optional=library.command != TENURE,
-            fixed=True,
-        )
-        for name, library in libraries.items()
-        for workload, jobs in JOBS[name].items()
-        if f"{name}.{workload}" in wanted
-    ]
+    for store in libraries.keys() & {"sqlite", "postgres"} if baseline else ():
+        libraries[f"baseline_{store}"] = attrs.evolve(libraries[store], variables={"PYTHONPATH": str(baseline)})
+    found: list[Case] = []
+    for key, workload in WORKLOADS.items():
+        for library_name, library in sorted(libraries.items()):
+            if (name := f"{library_name}.{key}") in wanted:
+                has_own_server = workload.has_own_server and library_name == "postgres"
+                used = attrs.evolve(library, open_store=_own_server) if has_own_server else library
+                family = ("sqlite" if library.open_store is _sqlite_file else "server") + (workload.family or key)
+                size = max(1, round(SMALLER.get(name, workload.size) * scale))
+                found.append(Case(name, family, size, partial(_run, name, workload, used), optional=True, fixed=True))
+    return found
+
+
+def _run(name: str, workload: Workload, library: Library, size: int) -> Sample:
+    try:
+        sample = workload.run(library, size)
+    except CaseFailed as failure:
+        _command.progress(f"  {name} failed: {failure}")
+        raise
+    cost = {"cpu_us": sample.cpu / sample.n * 1e6} if sample.cpu and sample.n > 1 else {}
+    values = {"wall_s": sample.wall, **cost, **sample.extra}
+    _command.progress(f"  {name}: {', '.join(f'{key} {value:.4g}' for key, value in values.items())}")
+    return sample
 
 
 def _libraries(stack: ExitStack, wanted: set[str], quick: bool, left_out: dict[str, str]) -> dict[str, Library]:
     commands: dict[str, list[str]] = {}
     for name, peer in PEERS.items():
         try:
-            if quick and not peer.ready():
-                raise CaseFailed("no environment yet; a run without --quick creates it")
-            ensure_environment(peer)
-            commands[name] = peer.command()
+            if any(each.startswith(name) for each in wanted):
+                if quick and not peer.ready():
+                    raise CaseFailed("no environment yet; a run without --quick creates it")
+                ensure_environment(peer)
+                commands[name] = peer.command()
         except CaseFailed as failure:
             left_out[name] = str(failure)
-    found = {"sqlite": Library(TENURE, _sqlite_file)}
+    this_checkout = {"PYTHONPATH": str(ROOT)}
+    found = {"sqlite": Library(TENURE, _sqlite_file, this_checkout)}
     if "huey" in commands:
         found["huey"] = Library(commands["huey"], _sqlite_file)
-        found["huey_1ms"] = attrs.evolve(found["huey"], env={**os.environ, "TENURE_BENCH_POLL": "0.001"})
+        found["huey_1ms"] = Library(commands["huey"], _sqlite_file, {"TENURE_BENCH_POLL": "0.001"})
     try:
         # Autovacuum would charge the cleanup of one case to another.
         server = stack.enter_context(PostgresServer(parent=tempfile.gettempdir(), autovacuum="off"))
     except pytest.skip.Exception as missing:
         left_out["postgres"] = str(missing)
     else:
-        found["postgres"] = Library(TENURE, partial(_database, server), server.process_id)
+        found["postgres"] = Library(TENURE, partial(_database, server), this_checkout)
         for name in commands.keys() & {"pgqueuer", "procrastinate"}:
-            found[name] = attrs.evolve(found["postgres"], command=commands[name])
-    if "dramatiq" in commands and "dramatiq" in wanted:
+            found[name] = Library(commands[name], partial(_database, server))
+    if "dramatiq" in commands:
         try:
             redis = stack.enter_context(running("durable"))["durable"]
         except CaseFailed as failure:
             left_out["dramatiq"] = str(failure)
         else:
-            found["dramatiq"] = Library(commands["dramatiq"], partial(nullcontext, redis.url), redis.pid)
-    return {name: found[name] for name in JOBS if name in found}
+            found["dramatiq"] = Library(commands["dramatiq"], partial(nullcontext, Store(redis.url, redis.pid)))
+    return found
 
 
 @contextmanager
-def _sqlite_file() -> Iterator[str]:
+def _sqlite_file() -> Iterator[Store]:
     with tempfile.TemporaryDirectory(prefix="tenure-jobs-") as folder:
-        yield f"sqlite:{folder}/jobs.db"
+        yield Store(f"sqlite:{folder}/jobs.db")
 
 
 @contextmanager
-def _database(server: PostgresServer) -> Iterator[str]:
+def _database(server: PostgresServer) -> Iterator[Store]:
     url = server.create_database()
-    yield url
-    sql(server.url(), f"DROP DATABASE {url.rpartition('/')[2]} WITH (FORCE)")
+    try:
+        yield Store(url, server.process_id)
+    finally:
+        sql(server.url(), f"DROP DATABASE {url.rpartition('/')[2]} WITH (FORCE)")
+
+
+@contextmanager
+def _own_server() -> Iterator[Store]:
+    with PostgresServer(parent=tempfile.gettempdir()) as server:
+        yield Store(server.create_database(), server.process_id)

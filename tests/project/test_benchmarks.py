@@ -605,6 +605,21 @@ def test_the_command_for_jobs_measures_the_selected_keys(tmp_path: Path, capsys:
     assert found["sqlite_latency_vs_huey"] or any(name.startswith("huey") for name in left_out)
 
 
+@pytest.mark.system
+def test_the_command_for_jobs_measures_scale_and_a_baseline(tmp_path: Path) -> None:
+    target, checkout = tmp_path / "figures.json", Path(jobs.__file__).parents[2]
+    keys = ["--only", "postgres_*_cost", "*_million_*", "sqlite_idle_300", "sqlite_sync_vs_baseline", "--skip", "*10x*"]
+    assert jobs.main(["--quick", "--scale", "0.001", "--baseline", str(checkout), *keys, "--json", str(target)]) == 0
+    found = json.loads(target.read_text())
+    assert "postgres_backlog_10x_cost" not in found
+    for key in "sqlite_million_megabytes", "sqlite_idle_300", "sqlite_sync_vs_baseline":
+        assert found[key] > 0
+    if "postgres" not in found["environment"]["left_out"]:
+        for key in "delayed", "unserved_paced", "snapshot", "start_300":
+            assert found[f"postgres_{key}_cost"] > 0
+        assert 1 <= found["postgres_million_connections"] <= 5
+
+
 def test_the_command_for_the_page_gives_every_key(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     target = tmp_path / "figures.json"
     assert page.main(["--quick", "--rounds", "1", "--scale", "0.02", "--json", str(target)]) == 0
