@@ -1,7 +1,8 @@
 """A durable service on one store URL: background jobs, cron schedules, entities and supervised actors.
 
-Start with `App`. It adds no engine: a job is a channel with a worker (`_worker`), a schedule puts its ticks into such a
-channel (`_scheduler`), and a singleton holds a distributed lock. `_running` composes the tree.
+Start with `App`. A job is a row of the job table (`_table`), or on etcd a channel message (`_channels`). `_attempts`
+calls its function. A schedule enqueues its ticks as jobs (`_scheduler`), and a singleton holds a distributed lock.
+`_running` composes the tree.
 """
 
 from __future__ import annotations

@@ -7,6 +7,8 @@ from datetime import timedelta, tzinfo
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, ParamSpec, TypeVar, final, overload
 
+import attrs
+
 from actors import aio
 from actors._core._current import current_cell
 from actors._errors import InvalidSetting
@@ -30,7 +32,7 @@ from ._definition import (
 )
 from ._job import Job
 from ._sender import enqueue_without_app
-from ._settings import AppSettings, environment_variable
+from ._settings import AppSettings, check_threads, environment_variable
 
 if TYPE_CHECKING:
     import ssl
@@ -79,6 +81,9 @@ class App:
         jobs: The jobs that a process serves: `"all"`, `"none"`, or names, in a list or separated by commas. With none,
             it runs no schedules or singletons either. `TENURE_JOBS` overrides it.
         loop: The event loop of `async def` jobs, unless a job names its own. Actors and entities always run on Trio.
+        threads: The most `def` jobs that a process runs at a time, apart from schedules. By default it is 16, or the
+            highest `concurrency` of such a job, and a job with nothing running may exceed that, up to twice as many.
+            It needs PostgreSQL, SQLite or `embedded:`. `TENURE_THREADS` overrides it.
         shutdown_within: The graceful shutdown timeout in seconds. `tenure run --within` overrides it.
         address: `HOST` or `HOST:PORT` at which other machines reach this process, to forward requests to entities.
             Without a port, it picks a free one. `TENURE_ADDRESS` overrides it.
@@ -98,6 +103,7 @@ class App:
         *,
         jobs: str | Iterable[str] = "all",
         loop: Literal["trio", "asyncio"] = "trio",
+        threads: int | None = None,
         shutdown_within: float | timedelta = 30.0,
         address: str | None = None,
         token: str | bytes | None = None,
@@ -123,6 +129,7 @@ class App:
             token=token,
             link_options={"tls_server": tls_server, "tls_client": tls_client, "insecure": insecure},
             entities=entity_settings,
+            threads=check_threads("threads", threads),
         )
         self._running: PerProcess[tuple[RunningApp, ...]] = PerProcess()
 
@@ -390,6 +397,7 @@ class App:
         from ._running import serve
 
         url, served = settings.url(self.name), settings.served(self.registry_)
+        settings = attrs.evolve(settings, threads=settings.thread_limit())
 
         @asynccontextmanager
         async def setup(system: System) -> AsyncGenerator[App, None]:

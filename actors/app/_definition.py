@@ -122,6 +122,18 @@ class Registry:
         self.actors: dict[str, ActorDefinition] = {}
         self.entities: dict[type[object], Callable[[], Any]] = {}
 
+    def served_jobs(self, selected: frozenset[str] | None) -> list[JobDefinition]:
+        """Return the jobs of a process that selects these, or all. Unless it selects none, it has the schedules too."""
+        return [
+            job
+            for name, job in self.jobs.items()
+            if selected is None or name in selected or (selected and job.cron is not None)
+        ]
+
+    def served_actors(self, selected: frozenset[str] | None) -> dict[str, ActorDefinition]:
+        """Return the actors of such a process. It has the singletons unless it selects no jobs."""
+        return {name: each for name, each in self.actors.items() if selected != frozenset() or not each.is_singleton}
+
     def capacity(self, queue: str) -> int:
         """Return the capacity of a queue, which an outbox may name although this version of the app lacks its job."""
         job = self.jobs.get(queue.removeprefix(CRON_PREFIX))

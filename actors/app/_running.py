@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import socket
 from contextlib import AsyncExitStack, asynccontextmanager
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Never, cast, final
 
 import attrs
@@ -16,20 +17,19 @@ import trio
 from actors._core._inbox import Inbox
 from actors._core._recovery import record_crash
 from actors._core._ref import Ref
-from actors._errors import ActorStopped, StartFailed, SystemStopped
+from actors._errors import ActorStopped, InvalidSetting, StartFailed, SystemStopped
 from actors._supervision._backoff import Backoff
 from actors._supervision._child import Child
 from actors._supervision._policy import one_for_one
 from actors.mq import open_channels
 from leases import Leases, LeasesError
+from leases._jobs._protocol import open_job_store
 from lifecycle._util._address import split_host_port
 from lifecycle._util._environment import id_random, simulated_environment
 from lifecycle._util._logs import get_logger
 from lifecycle._util._rate_limited_log import RateLimitedLog
 
 from ._bridge import Bridge, BridgedRef
-from ._channels._queues import ChannelQueues
-from ._channels._worker import JobWorker
 from ._queues import JobQueues, failover_time
 from ._scheduler import Scheduler
 from ._status import JobMonitor
@@ -40,10 +40,11 @@ if TYPE_CHECKING:
 
     from actors import ActorContext, System
     from actors.entities import Entities
-    from actors.mq import Producer
+    from actors.mq import ChannelClient, Producer
     from actors.node import Cluster
+    from leases._jobs._protocol import JobStore
 
-    from ._definition import Registry
+    from ._definition import JobDefinition, Registry
     from ._settings import AppSettings
 
 _log = get_logger("tenure.app")
@@ -62,6 +63,8 @@ class RunningApp:
     system: System
     bridge: Bridge
     queues: JobQueues
+    jobs: JobStore | None
+    """The job table, or None if jobs are channel messages."""
     entities: Entities | None = None
     actors: dict[str, Ref[Any]] = attrs.field(factory=dict[str, Ref[Any]])
 
@@ -85,8 +88,10 @@ async def serve(
     async with AsyncExitStack() as stack:
         client = await stack.enter_async_context(open_channels(url, cluster=registry.name, system=system))
         leases = Leases(client.stores.control, client.stores.manager, client.stores.hub)
-        app = RunningApp(system, Bridge(system.name), queues := ChannelQueues(client, registry))
-        await queues.open_all()
+        # An app without jobs creates no tables, which its role may not be allowed to do.
+        jobs = await open_job_store(client.stores.control, registry.name, create=bool(registry.jobs))
+        queues, worker_of = await _start_engine(stack, system, client, jobs, registry, served, settings.threads)
+        app = RunningApp(system, Bridge(system.name), queues, jobs)
         stack.enter_context(announce(app))
         stack.enter_context(system.showing_("jobs", JobMonitor(client, registry.jobs)))
         cluster = None
@@ -114,32 +119,62 @@ async def serve(
             for name, actor in registry.actors.items():
                 if not actor.is_singleton:
                     app.actors[name] = BridgedRef(await supervision.start(actor.child), app.bridge)
-            for child in _background_children(registry, served, app.queues, leases, system.within_):
-                await supervision.start(child)
+            # They stop in reverse order, so a long job does not delay a singleton's handover. Each may take the whole
+            # shutdown timeout, and not only its share, before the actors that it uses stop.
+            for name, body in _background_actors(registry, served, worker_of, queues, leases):
+                await supervision.start(Child(body, name=name, shutdown=system.within_))
         except (ActorStopped, SystemStopped):
             if not system.stopping.is_set():  # After a signal, the jobs that have started must be able to finish.
                 raise
         yield
 
 
-def _background_children(
-    registry: Registry, served: frozenset[str] | None, queues: JobQueues, leases: Leases, within: float
-) -> Iterator[Child[Any]]:
-    """Yield the children in start order. They stop in reverse, so a long job does not delay a singleton's handover.
+async def _start_engine(
+    stack: AsyncExitStack,
+    system: System,
+    client: ChannelClient,
+    jobs: JobStore | None,
+    registry: Registry,
+    served: frozenset[str] | None,
+    threads: int | None,
+) -> tuple[JobQueues, Callable[[JobDefinition], Any]]:
+    """Return the app's queues, and a function that returns the body of a job's worker."""
+    if jobs is not None:
+        from ._table._engine import Engine
 
-    Each may take the whole shutdown timeout `within`, and not only its share, before the actors that it uses stop.
-    """
-    if served is not None and not served:
-        return
-    for name, job in registry.jobs.items():
-        if served is None or name in served or job.cron is not None:
-            yield Child(JobWorker(queues.client, job), name=name, shutdown=within)
-    for name, job in registry.jobs.items():
+        engine = Engine(system, client, jobs, registry)
+        await stack.enter_async_context(engine.running(registry.served_jobs(served), threads))
+        return engine.queues, engine.worker
+    if threads is not None and registry.jobs:
+        raise InvalidSetting(
+            f"threads={threads} needs the job table, which etcd does not have. Use a postgresql:// or sqlite: store, "
+            "or remove threads and TENURE_THREADS and set each job's concurrency."
+        )
+    from ._channels._queues import ChannelQueues
+    from ._channels._worker import JobWorker
+
+    queues = ChannelQueues(client, registry)
+    await queues.open_all()
+    return queues, partial(JobWorker, client)
+
+
+def _background_actors(
+    registry: Registry,
+    served: frozenset[str] | None,
+    worker_of: Callable[[JobDefinition], Any],
+    queues: JobQueues,
+    leases: Leases,
+) -> Iterator[tuple[str, Any]]:
+    """Yield the name and the body of each worker, scheduler and singleton, in start order."""
+    jobs = registry.served_jobs(served)
+    for job in jobs:
+        yield job.name, worker_of(job)
+    for job in jobs:
         if job.cron is not None:
-            yield Child(Scheduler(job, queues, leases), name=f"{name} schedule", shutdown=within)
-    for name, actor in registry.actors.items():
+            yield f"{job.name} schedule", Scheduler(job, queues, leases)
+    for name, actor in registry.served_actors(served).items():
         if actor.is_singleton:
-            yield Child(Singleton(actor.child, leases, registry.name), name=name, shutdown=within)
+            yield name, Singleton(actor.child, leases, registry.name)
 
 
 def _cluster(app: str, address: str, settings: AppSettings, leases: Leases) -> Cluster:

@@ -10,6 +10,7 @@ import attrs
 
 from actors._errors import InvalidSetting
 from lifecycle._util._redact import redact
+from lifecycle._util._validation import is_integer
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -27,6 +28,14 @@ def environment_variable(name: str) -> str | None:
     return os.environ.get(name, "").strip() or None
 
 
+def check_threads(setting: str, value: Any) -> int | None:
+    """Return `value` if it is None or a valid number of threads. Raises `InvalidSetting`."""
+    if value is not None and not is_integer(value, 1, 10**9):
+        raise InvalidSetting(f"{setting} must be an integer from 1 to 1e9 (got {value!r})")
+    limit: int | None = value
+    return limit
+
+
 @attrs.frozen(kw_only=True)
 class AppSettings:
     """The settings of an app; see `App`."""
@@ -37,6 +46,7 @@ class AppSettings:
     token: str | bytes | None = attrs.field(repr=False)
     link_options: dict[str, Any]
     entities: EntitySettings | None
+    threads: int | None
 
     def overridden(
         self, store: str | None = None, jobs: Selection | None = None, address: str | None = None
@@ -56,6 +66,12 @@ class AppSettings:
             advice = f"Pass a URL such as store='sqlite:{app}.db', or set TENURE_STORE."
             raise InvalidSetting(f"App {app!r} has no store URL (got {redact(repr(self.store))}). {advice}")
         return self.store
+
+    def thread_limit(self) -> int | None:
+        """Return the environment's limit on `def` attempts, or else the argument. Raises `InvalidSetting`."""
+        if (text := environment_variable("TENURE_THREADS")) is None:
+            return self.threads
+        return check_threads("TENURE_THREADS", int(text) if text.isdecimal() and len(text) < 20 else text)
 
     def served(self, registry: Registry) -> frozenset[str] | None:
         """Return the names of the jobs to serve, or None for all. Raises `InvalidSetting`."""

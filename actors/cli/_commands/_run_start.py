@@ -44,15 +44,14 @@ def log_start(app: App, jobs: str | None, *, is_new: bool, has_log_level: bool) 
 
 
 def _served(app: App, selected: frozenset[str] | None) -> Iterator[str]:
-    """Describe each kind of work. Any selection but an empty one includes the cron jobs and singletons."""
-    registry, is_worker = app.registry_, selected is None or bool(selected)
-    jobs = [name for name, job in registry.jobs.items() if job.cron is None]
-    cron = [name for name, job in registry.jobs.items() if job.cron is not None]
+    """Describe each kind of work."""
+    registry = app.registry_
+    served, actors = registry.served_jobs(selected), list(registry.served_actors(selected))
+    schedules = sum(job.cron is not None for job in registry.jobs.values())
     entities = [name_of(cls) for cls in registry.entities]
-    actors = [name for name, actor in registry.actors.items() if is_worker or not actor.is_singleton]
-    yield _counted("job", [name for name in jobs if selected is None or name in selected], len(jobs))
+    yield _counted("job", [job.name for job in served if job.cron is None], len(registry.jobs) - schedules)
     for noun, names, total in (
-        ("cron job", cron if is_worker else [], len(cron)),
+        ("cron job", [job.name for job in served if job.cron is not None], schedules),
         ("entity type", entities, len(entities)),
         ("actor", actors, len(registry.actors)),
     ):

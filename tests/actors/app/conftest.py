@@ -7,7 +7,7 @@ import pytest
 
 @pytest.fixture(autouse=True)
 def _no_overrides(monkeypatch):
-    for name in ("STORE", "JOBS", "ADDRESS", "TOKEN", "ADMIN_TOKEN_FILE"):
+    for name in ("STORE", "JOBS", "THREADS", "ADDRESS", "TOKEN", "ADMIN_TOKEN_FILE"):
         monkeypatch.delenv(f"TENURE_{name}", raising=False)
 
 

@@ -1,0 +1,5 @@
+"""Jobs as rows of the job table, on PostgreSQL, SQLite and `embedded:`.
+
+`_enqueuer` inserts them. In a process that serves jobs, one `Fetcher` claims as many as `_slots` allows, hands them to
+the `JobWorker` of each job, and writes the results. A `Heartbeat` keeps the claims alive. `_engine` composes these.
+"""

@@ -1,0 +1,160 @@
+"""Compose the parts that enqueue and serve an app's jobs in one process, and stop them in order.
+
+At shutdown the workers stop first and all at once. The fetcher and the heartbeat outlast them, so that results are
+written and no other process takes over a job that is still running.
+"""
+
+from __future__ import annotations
+
+from contextlib import AsyncExitStack, asynccontextmanager
+from typing import TYPE_CHECKING, Final, Never, final
+
+import trio
+
+from actors._core._shutdown_order import SHUTDOWN_POLL_INTERVAL
+from actors._supervision._backoff import Backoff
+from actors._supervision._child import Child
+from actors._supervision._policy import one_for_one
+from actors.app._queues import ENQUEUE_TIMEOUT, PERMANENT_ERRORS
+from leases import LeasesError
+from leases._jobs._values import QueueDeclaration, WorkerDeclaration
+from lifecycle import scope_until
+from lifecycle._util._environment import id_random
+from lifecycle._util._logs import get_logger
+
+from ._enqueuer import Enqueuer
+from ._fetcher import Fetcher
+from ._heartbeat import Heartbeat
+from ._metrics import Counters
+from ._retry import Retry
+from ._slots import Slots, Threads
+from ._worker import JobWorker
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, Sequence
+
+    from actors import Supervision, System
+    from actors.app._definition import JobDefinition, Registry
+    from actors.mq import ChannelClient
+    from leases._jobs._protocol import JobStore
+
+_STRATEGY: Final = one_for_one(max_restarts=1000, within=5.0, backoff=Backoff(0.01, max=2.0))
+
+STOP_MARGIN: Final = 0.25
+"""Seconds before the work deadline at which the fetcher and the heartbeat stop, so that they need not be killed."""
+LEAVE_TIMEOUT: Final = 5.0
+"""Seconds for the last calls, unless a shutdown has results to write, which it tries until its deadline."""
+
+_log = get_logger("tenure.mq")
+
+
+@final
+class Engine:
+    """An app's use of the job table in this process. `fetcher` is None if it serves no jobs."""
+
+    def __init__(self, system: System, client: ChannelClient, jobs: JobStore, registry: Registry) -> None:
+        self._counters = Counters(client)
+        self.queues: Enqueuer = Enqueuer(client, jobs, registry, self._counters)
+        self.fetcher: Fetcher | None = None
+        self._system = system
+        self._client = client
+        self._stores = client.stores
+        self._jobs = jobs
+        self._registry = registry
+        self._workers: list[JobWorker] = []
+
+    def worker(self, job: JobDefinition) -> JobWorker:
+        """Return the actor body for one of the served jobs."""
+        assert self.fetcher is not None
+        self._workers.append(JobWorker(job, self.fetcher, self._stores, self._counters))
+        return self._workers[-1]
+
+    @asynccontextmanager
+    async def running(self, served: Sequence[JobDefinition], threads: int | None) -> AsyncGenerator[None, None]:
+        """Run the actors under the workers, which must have stopped when the block ends. Raises store errors."""
+        await self._declare(served)
+        async with AsyncExitStack() as stack:
+            # The client renews leases during a shutdown only while it has an endpoint.
+            with self._client.children.register(self._close).opening():
+                pass
+            children = await self._serving(stack, served, threads) if served else []
+            supervision = await self._system.supervise(_STRATEGY, *children, name=f"{self._registry.name} jobs")
+            supervision.before_stop_(self._outlast_workers)
+            stack.push_async_callback(self._stop, supervision)
+            yield
+
+    async def _declare(self, served: Sequence[JobDefinition]) -> None:
+        queues: list[QueueDeclaration] = []
+        names = {job.name for job in served}
+        for job in self._registry.jobs.values():
+            limit = None if job.cron is None else job.concurrency
+            queues.append(QueueDeclaration(job.channel, job.capacity, limit, job.name in names))
+            self._counters.of(job.channel)
+        retry, deadline = Retry(self._stores, "create its queues"), trio.current_time() + ENQUEUE_TIMEOUT
+        while True:
+            try:
+                return await self._jobs.declare(queues)
+            except LeasesError as error:
+                if isinstance(error, PERMANENT_ERRORS) or trio.current_time() >= deadline:
+                    raise
+                await retry.wait(error)
+
+    async def _serving(
+        self, stack: AsyncExitStack, served: Sequence[JobDefinition], setting: int | None
+    ) -> list[Child[Never]]:
+        slots = [Slots(job) for job in served]
+        threads = Threads.of(setting, slots)
+        most = min(threads.limit, sum(each.concurrency for each in slots if each.is_limited))
+        names = tuple(each.queue for each in slots)
+        worker = WorkerDeclaration(id_random().getrandbits(62) + 1, self._stores.instance, names, most)
+        session = await stack.enter_async_context(self._jobs.worker(worker))
+        self.fetcher = fetcher = Fetcher(self._system, self._stores, session, slots, threads, self._counters)
+        self.queues.on_stored = fetcher.hint
+        for name in names:
+            self._counters.add_consumer(name)
+        heartbeat = Heartbeat(self._stores, self._jobs, session, fetcher, self._counters)
+        within = self._system.within_
+        return [Child(heartbeat, name="heartbeat", shutdown=within), Child(fetcher, name="fetcher", shutdown=within)]
+
+    async def _close(self) -> None:
+        """Do nothing: `running` ends before the client closes."""
+
+    async def _outlast_workers(self) -> None:
+        system, fetcher = self._system, self.fetcher
+        if fetcher is None or not system.stopping.is_set():
+            return
+        for worker in self._workers:
+            worker.stop()
+        with scope_until(system.deadline, lambda: system.deadline.work - STOP_MARGIN):
+            while fetcher.has_claims:  # noqa: ASYNC110
+                await trio.sleep(SHUTDOWN_POLL_INTERVAL)
+
+    async def _stop(self, supervision: Supervision) -> None:
+        system, fetcher, began = self._system, self.fetcher, trio.current_time()
+
+        def limit() -> float:
+            last = (system.deadline.work + system.deadline.end) / 2  # The rest is for closing the store.
+            has_results = fetcher is not None and fetcher.has_claims and system.stopping.is_set()
+            return last if has_results else min(last, began + LEAVE_TIMEOUT)
+
+        with trio.CancelScope(shield=True):
+            with scope_until(system.deadline, limit):
+                await supervision.stop()
+            await supervision.ref.kill()
+            if fetcher is not None:
+                with scope_until(system.deadline, limit):
+                    await self._leave(fetcher)
+                if fetcher.has_claims:
+                    text = "App %s stops without having settled all of its jobs, so those will run again."
+                    _log.warning(text, self._stores.cluster)
+
+    async def _leave(self, fetcher: Fetcher) -> None:
+        retry = Retry(self._stores, "write the results of its last jobs")
+        while True:
+            try:
+                await fetcher.leave()
+            except LeasesError as error:
+                if fetcher.has_claims:
+                    await retry.wait(error)
+                    continue
+            return

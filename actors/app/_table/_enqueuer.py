@@ -1,0 +1,174 @@
+"""Insert the jobs of a running app.
+
+Concurrent callers share one INSERT, which one of them sends, so a lone caller needs no other task. If that one is
+cancelled, another sends the rest again. Repeating an insert is harmless, because a job's id exists only once.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from itertools import count
+from typing import TYPE_CHECKING, Final, final
+
+import trio
+
+from actors._supervision._backoff import Backoff
+from actors.app._queues import ENQUEUE_TIMEOUT, PERMANENT_ERRORS, EnqueueOutcome, JobQueues
+from leases import LeasesError, StoreClosed
+
+from ._retry import BACKOFF, Retry
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection, Sequence
+
+    from actors.app._definition import Registry
+    from actors.app._queues import JobRequest
+    from actors.mq import ChannelClient
+    from leases._jobs._protocol import JobStore
+    from leases._jobs._values import NewJob
+
+    from ._metrics import Counters
+
+MAX_BATCH: Final = 500
+MAX_BATCH_BYTES: Final = 1_000_000
+
+FULL_BACKOFF: Final = Backoff(0.01, max=0.5, jitter=0.2)
+
+
+@final
+class _Entry:
+    """One caller's job. `result` is whether it was stored, or the error of the insert."""
+
+    __slots__ = ("outcome", "result", "row")
+
+    def __init__(self, row: NewJob, outcome: EnqueueOutcome) -> None:
+        self.row = row
+        self.outcome = outcome
+        self.result: bool | LeasesError | None = None
+
+
+@final
+class Enqueuer(JobQueues):
+    """The queues of an app in the job table. `on_stored` gets the hints for this process's own fetcher."""
+
+    def __init__(self, client: ChannelClient, jobs: JobStore, registry: Registry, counters: Counters) -> None:
+        super().__init__(client)
+        self.on_stored: Callable[[str | None], None] = lambda _: None
+        self._jobs = jobs
+        self._registry = registry
+        self._counters = counters
+        self._stores = client.stores
+        self._pending: dict[_Entry, None] = {}
+        self._sending: trio.Event | None = None
+        self._has_company = False
+        self._turns = defaultdict[str, trio.Lock](trio.Lock)
+        """Only one caller at a time polls a full queue, and later ones wait behind it."""
+
+    async def enqueue(self, request: JobRequest, within: float = ENQUEUE_TIMEOUT) -> None:
+        outcome, counts = EnqueueOutcome(request, self._stores.control.uid), self._counters.of(request.channel)
+        entry, turn = (
+            _Entry(request.row(self._registry, self._stores.clock.now()), outcome),
+            self._turns[request.channel],
+        )
+        counts.enqueueing += 1
+        try:
+            with trio.move_on_after(within):
+                if turn.locked():
+                    outcome.refused()
+                elif await self._store(request, entry):
+                    return
+                async with turn:
+                    for tries in count(1):
+                        if await self._store(request, entry, is_alone=True):
+                            return
+                        await trio.sleep(FULL_BACKOFF.delay(tries, self._stores.random))
+        finally:
+            counts.enqueueing -= 1
+        raise outcome.timed_out() from outcome.error
+
+    async def put_many(self, requests: Sequence[JobRequest]) -> None:
+        now, retry, tries = self._stores.clock.now(), Retry(self._stores, "enqueue the jobs of entities"), 0
+        rows = [each.row(self._registry, now) for each in requests]
+        while rows:
+            batch = rows[: _batch_length(rows)]
+            try:
+                refused = await self._insert(batch)
+            except (*PERMANENT_ERRORS, StoreClosed):
+                raise
+            except LeasesError as error:
+                await retry.wait(error)
+                continue
+            rows[: len(batch)] = [each for each in batch if each.id in refused]
+            if refused:
+                text = "Jobs of entities are waiting in their outbox, because the queue of %s is full."
+                self._stores.warnings.warning(f"{rows[0].queue} full", text, rows[0].queue)
+                await trio.sleep(FULL_BACKOFF.delay(tries := tries + 1, self._stores.random))
+
+    async def _store(self, request: JobRequest, entry: _Entry, *, is_alone: bool = False) -> bool:
+        """Return whether the queue had room, retrying through outages. Raises `EnqueueFailed`."""
+        failures = 0
+        while True:
+            await (self._send([entry]) if is_alone else self._send_with_others(entry))
+            result, entry.result = entry.result, None
+            if result is True:
+                return True
+            if not isinstance(result, LeasesError):
+                entry.outcome.refused()
+                return False
+            entry.outcome.failed(result)
+            if isinstance(result, StoreClosed):
+                raise request.failure("the app has stopped", may_be_stored=entry.outcome.may_be_stored) from result
+            await trio.sleep(BACKOFF.delay(failures := failures + 1, self._stores.random))
+
+    async def _send_with_others(self, entry: _Entry) -> None:
+        self._pending[entry] = None
+        try:
+            while entry.result is None:
+                if self._sending is not None:
+                    await self._sending.wait()
+                    continue
+                self._sending = sending = trio.Event()
+                try:
+                    if self._has_company:  # The callers of the last batch may be about to add more.
+                        await trio.lowlevel.checkpoint()
+                        await trio.lowlevel.checkpoint()
+                    batch = [each for each in self._pending if each.result is None]
+                    await self._send(batch[: _batch_length([each.row for each in batch[:MAX_BATCH]])])
+                    self._has_company = len(self._pending) > 1
+                finally:
+                    self._sending = None
+                    sending.set()
+        finally:
+            del self._pending[entry]
+
+    async def _send(self, batch: Sequence[_Entry]) -> None:
+        doubts = [each.outcome.may_be_stored for each in batch]
+        for each in batch:  # A caller that times out during the call cannot know its outcome.
+            each.outcome.may_be_stored = True
+        failure: LeasesError | None = None
+        refused: Collection[str] = ()
+        try:
+            refused = await self._insert([each.row for each in batch])
+        except LeasesError as error:
+            failure = error
+        for each, doubt in zip(batch, doubts, strict=True):
+            each.outcome.may_be_stored, each.result = doubt, failure or each.row.id not in refused
+
+    async def _insert(self, rows: Sequence[NewJob]) -> Collection[str]:
+        refused = await self._jobs.insert(rows)
+        for row in rows:
+            if row.id not in refused:
+                counts = self._counters.of(row.queue)
+                counts.put += 1
+                counts.put_bytes += len(row.arguments)
+                self.on_stored(None if row.delay else row.queue)
+        return refused
+
+
+def _batch_length(rows: Sequence[NewJob]) -> int:
+    """Return how many of the first rows one insert takes."""
+    size = 0
+    for index, row in enumerate(rows[:MAX_BATCH]):
+        if (size := size + len(row.arguments)) > MAX_BATCH_BYTES and index:
+            return index
+    return min(len(rows), MAX_BATCH)

@@ -1,0 +1,134 @@
+"""Decide how many jobs of each queue a process claims. Sans-I/O.
+
+A process claims only for free slots, so that any other process can take the rest. Priority applies within a queue, and
+queues take turns.
+"""
+
+from __future__ import annotations
+
+import heapq
+from collections import deque
+from math import inf
+from typing import TYPE_CHECKING, Final, final
+
+import attrs
+
+from lifecycle._util._callables import wraps_async
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
+
+    import trio
+
+    from actors._workers._process import Attempt
+    from actors.app._attempts import Call
+    from actors.app._definition import JobDefinition
+    from leases._jobs._values import ClaimedJob
+
+DEFAULT_THREADS: Final = 16
+
+MAX_QUEUES: Final = 32
+"""The most queues in one exchange, each of which needs a statement."""
+
+FAST_JOB: Final = 0.001
+AHEAD_TIME: Final = 0.01
+MAX_AHEAD: Final = 256
+"""A queue whose jobs average under `FAST_JOB` seconds claims `AHEAD_TIME` seconds of work beyond its free slots."""
+
+
+@final
+class Claim:
+    """A job that this process has claimed."""
+
+    __slots__ = ("attempt", "call", "job", "scope", "slots")
+
+    call: Call
+
+    def __init__(self, job: ClaimedJob, slots: Slots) -> None:
+        self.job: ClaimedJob = job
+        self.slots: Slots = slots
+        self.attempt: Attempt | None = None
+        self.scope: trio.CancelScope | None = None
+        """The scope of the task that has taken it."""
+
+
+@final
+class Slots:
+    """This process's share of one queue."""
+
+    def __init__(self, job: JobDefinition) -> None:
+        self.queue: str = job.channel
+        self.concurrency: int = job.concurrency
+        self.is_schedule: bool = job.cron is not None
+        self.runs_in_thread: bool = not wraps_async(job.function)
+        self.is_limited: bool = self.runs_in_thread and not self.is_schedule
+        """Whether its attempts count toward `threads`."""
+        self.start: Callable[[], None] | None = None
+        """Starts a task that fills one slot until `waiting` is empty. None while the worker takes no jobs."""
+        self.is_suspended: bool = False
+        self.used: int = 0
+        self.waiting: deque[Claim] = deque()
+        """The claims that no task has taken."""
+        self.passed_at: float = -inf
+        """When a job was last left for a process with other code."""
+        self._duration = inf
+
+    @property
+    def free(self) -> int:
+        """The slots that new claims may fill."""
+        return 0 if self.start is None or self.is_suspended or self.waiting else self.concurrency - self.used
+
+    @property
+    def ahead(self) -> int:
+        """The jobs to claim beyond the free slots."""
+        if self._duration >= FAST_JOB or self.is_schedule:
+            return 0
+        return int(AHEAD_TIME / max(self._duration, AHEAD_TIME / MAX_AHEAD))
+
+    def measured(self, seconds: float) -> None:
+        """Record the duration of an attempt."""
+        self._duration = seconds if self._duration == inf else 0.9 * self._duration + 0.1 * seconds
+
+    def stop_claiming_ahead(self) -> None:
+        """Claim only for free slots until another attempt has been fast."""
+        self._duration = inf
+
+
+@attrs.define
+class Threads:
+    """The limit on a process's `def` attempts. A queue with none running may exceed `limit`, up to `ceiling`."""
+
+    limit: int
+    ceiling: int
+    used: int = 0
+
+    @classmethod
+    def of(cls, setting: int | None, queues: Iterable[Slots]) -> Threads:
+        """Return the limit for the value of `threads`. Only the default one can be exceeded."""
+        if setting is not None:
+            return cls(setting, setting)
+        limit = max([DEFAULT_THREADS, *(each.concurrency for each in queues if each.is_limited)])
+        return cls(limit, 2 * limit)
+
+
+def allot(queues: Iterable[Slots], threads: Threads) -> dict[Slots, int]:
+    """Return the slots that each queue may fill now. `queues` lists first the one that has waited longest for its turn.
+
+    Each free thread goes to the queue that has the fewest, so long jobs cannot collect them all.
+    """
+    granted: dict[Slots, int] = {}
+    limited: list[tuple[int, int, Slots]] = []
+    for slots in queues:
+        if (free := slots.free) <= 0:
+            continue
+        if slots.is_limited:
+            limited.append((slots.used, len(limited), slots))
+        elif len(granted) < MAX_QUEUES:
+            granted[slots] = free
+    limited, used = heapq.nsmallest(MAX_QUEUES, limited), threads.used
+    while limited and used < (threads.limit if limited[0][0] else threads.ceiling):
+        count, turn, slots = heapq.heappop(limited)
+        granted[slots], used = granted.get(slots, 0) + 1, used + 1
+        if count + 1 < slots.concurrency:
+            heapq.heappush(limited, (count + 1, turn, slots))
+    return granted

@@ -1,0 +1,185 @@
+"""The actor that runs the attempts of one job."""
+
+from __future__ import annotations
+
+from operator import attrgetter
+from typing import TYPE_CHECKING, Final, Never, final
+
+import msgspec
+import trio
+
+from actors._core._inbox import Inbox
+from actors._workers._base import QueueWorkerBase, WorkerRun
+from actors._workers._failures import is_permanent
+from actors._workers._process import RUNS_ISOLATED, Attempt
+from actors.app._attempts import FINAL, cut_short, job_handler, leave_for_another, prepare
+from actors.mq import PayloadDamaged
+from leases._jobs._values import ISOLATE_AFTER, Failure, Settlement
+from lifecycle._util._logs import get_logger
+from lifecycle._util._text import MAX_DESCRIPTION, describe_error, printable, printable_lines
+from lifecycle._util._tracebacks import application_line, with_traceback_text
+from transport.wire._values import UnknownFields
+
+from ._slots import Claim
+
+if TYPE_CHECKING:
+    from actors.app._definition import JobDefinition
+    from actors.mq._channel._client_context import ClientContext
+
+    from ._fetcher import Fetcher
+    from ._metrics import Counters
+
+YIELD_AFTER: Final = 0.005
+"""Seconds for which a task may run one job after another without a checkpoint."""
+
+MAX_TRACEBACK: Final = 8000
+"""Characters that are stored for each failed attempt."""
+
+_decode: Final = msgspec.msgpack.Decoder(dict[str, bytes]).decode
+_log = get_logger("tenure.mq")
+
+
+@final
+class JobWorker(QueueWorkerBase[Claim]):
+    """An actor body that serves one job of one running app. It has tasks only while it has jobs."""
+
+    def __init__(self, job: JobDefinition, fetcher: Fetcher, stores: ClientContext, counters: Counters) -> None:
+        super().__init__(job_handler(job, attrgetter("call")), job.concurrency, job.backoff)
+        self._job = job
+        self._fetcher = fetcher
+        self._stores = stores
+        self._slots = fetcher.queues[job.channel]
+        self._counters = counters
+        self._counts = counters.of(job.channel)
+        self._run: WorkerRun | None = None
+
+    async def __call__(self, inbox: Inbox[Never], /) -> None:
+        """Handle jobs until the actor is asked to stop, then wait for the running attempts."""
+        self._run = run = WorkerRun(inbox.context)
+        message: object
+        try:
+            async with trio.open_nursery() as nursery:
+                self._slots.start = lambda: nursery.start_soon(self._serve, run)
+                self._fetcher.wake()
+                try:
+                    async for message in inbox:
+                        inbox.refuse(message)
+                finally:
+                    self._slots.start = None
+                    self._fetcher.return_waiting(self._slots)
+        finally:
+            self._run = None
+
+    def stop(self) -> None:
+        """Stop the actor now, so that it need not wait for its turn behind another job's long attempt."""
+        if self._run is not None:
+            self._run.context.cell_.end("stop")
+
+    def _label(self, job: Claim) -> str:
+        return f"job {self._job.name} {job.job.id}"
+
+    async def _serve(self, run: WorkerRun) -> None:
+        """Fill one slot until no claimed job is waiting."""
+        slots, fetcher = self._slots, self._fetcher
+        try:
+            with trio.CancelScope() as scope:
+                now = yielded_at = trio.current_time()
+                while slots.waiting and not scope.cancel_called:
+                    claim = slots.waiting.popleft()
+                    claim.scope = scope
+                    await self._process(run, claim, now)
+                    if (now := trio.current_time()) > yielded_at + YIELD_AFTER and slots.waiting:
+                        await trio.lowlevel.checkpoint()
+                        now = yielded_at = trio.current_time()
+        finally:
+            fetcher.release_slot(slots)
+
+    async def _process(self, run: WorkerRun, claim: Claim, now: float) -> None:
+        """Run a job if it has to run, and settle it on every way out."""
+        job, fetcher, attempt, is_settled = claim.job, self._fetcher, Attempt(), False
+        key = self._stores.cluster, job.id
+        try:
+            while not fetcher.may_start(now) and fetcher.owns(claim):
+                await fetcher.next_exchange()
+                now = trio.current_time()
+            if run.process.attempts and (earlier := await run.process.earlier_result(key)) is not None:
+                attempt = earlier
+                run.process.attempts.pop(key, None)
+            elif fetcher.owns(claim) and not run.context.system.stopping.is_set():
+                is_settled = self._decline(run, claim)
+                if not is_settled:
+                    claim.attempt = attempt
+                    self._counts.got += 1
+                    await self._handle(run, claim, attempt)
+                    self._slots.measured(trio.current_time() - now)
+        finally:
+            if attempt.state == "done":
+                self._settle(run, claim, attempt)
+            elif not is_settled:
+                if attempt.state == "running":  # in an abandoned thread
+                    run.process.remember(key, attempt)
+                fetcher.put_back(claim)
+            claim.scope = None
+
+    def _decline(self, run: WorkerRun, claim: Claim) -> bool:
+        """Settle a job that must not run here and return True, or else prepare its call."""
+        job = claim.job
+        if job.crashes > ISOLATE_AFTER and job.crashes + job.failures > self._job.retries:
+            text = "Job %s %s is now a failed job, because its process died during %d attempts, the last in isolation."
+            _log.error(text, self._job.name, job.id, job.crashes)
+            self._finish(claim, Settlement(job.id, job.runs, "failed"))
+            return True
+        try:
+            claim.call = prepare(self._job, job.id, job.failures, job.scheduled_at, _arguments_of, job.arguments)
+        except UnknownFields as error:
+            delay = leave_for_another(run, self._label(claim), error, self._stores.clock.now() - job.scheduled_at)
+            self._slots.passed_at = trio.current_time()
+            self._fetcher.settle(claim, Settlement(job.id, job.runs, "waiting", delay))
+            return True
+        if job.crashes >= ISOLATE_AFTER:
+            self._stores.warnings.warning(f"isolated {job.id}", RUNS_ISOLATED, self._label(claim))
+        return False
+
+    def _settle(self, run: WorkerRun, claim: Claim, attempt: Attempt) -> None:
+        job, error = claim.job, attempt.error
+        if error is None:
+            self._finish(claim, Settlement(job.id, job.runs, "succeeded"))
+            return
+        if (text := cut_short(run, error)) is not None:
+            self._warn(run, claim, "interrupted", text)
+            self._fetcher.put_back(claim)
+            return
+        number, attempts = job.failures + 1, self._job.retries + 1
+        self._counts.failed += 1
+        if not self._fetcher.owns(claim):
+            outcome = "this process had lost it"
+        elif number >= attempts or is_permanent(error):
+            outcome = FINAL
+            self._finish(claim, Settlement(job.id, job.runs, "failed", failure=_failure(error)))
+        else:
+            delay = self._backoff.delay(number, run.context.system.random)
+            outcome = f"retrying in {delay:.1f} s"
+            self._fetcher.settle(claim, Settlement(job.id, job.runs, "waiting", delay, _failure(error)))
+        self._report_failure(run, claim, attempt, f"attempt {number} of {attempts}; {outcome}")
+
+    def _finish(self, claim: Claim, settlement: Settlement) -> None:
+        if self._fetcher.owns(claim):
+            self._counters.finished(self._counts, has_succeeded=settlement.outcome == "succeeded")
+            self._fetcher.settle(claim, settlement)
+
+
+def _arguments_of(data: bytes) -> dict[str, bytes]:
+    try:
+        return _decode(data)
+    except msgspec.MsgspecError as error:
+        raise PayloadDamaged(f"it is not a job; only enqueue() may write to a job's queue ({error})") from None
+
+
+def _failure(error: BaseException) -> Failure:
+    cls = type(error)
+    return Failure(
+        error_type=printable(f"{cls.__module__}.{cls.__qualname__}"),
+        error=describe_error(error, MAX_DESCRIPTION),
+        location=application_line(error) or "",
+        traceback=printable_lines(with_traceback_text(error)[1], MAX_TRACEBACK),
+    )
