@@ -7,26 +7,26 @@ from __future__ import annotations
 
 from contextlib import suppress
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import TYPE_CHECKING, final
 
 import attrs
 
 from actors.mq import ChannelNotFound, NoMessage
+from actors.mq._jobs._admin import letters_of_job
+from actors.mq._jobs._conversion import ID_HEADER
 from actors.mq._payload._codec import SECRET_HEADER
 from transport.wire._values import MASK, shown_value
 
-from ._channels._queues import ID_HEADER
 from ._definition import CRON_PREFIX
-from ._ticks import read_record, zone_name
+from ._ticks import read_records, zone_name
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Mapping, Sequence
 
     from actors.mq import ChannelClient, ChannelSnapshot, FailedMessage
 
     from ._definition import ArgumentCodec, JobDefinition
-
-_PAGE: Final = 200
+    from ._ticks import TickRecord
 
 
 @attrs.frozen(kw_only=True)
@@ -51,7 +51,7 @@ class JobStatus:
     backlog: int = 0
     """The unfinished jobs that are not running, including delayed ones and those that wait for a retry."""
     age: float | None = None
-    """Seconds since the oldest unfinished job was enqueued."""
+    """Seconds since the oldest unfinished job was enqueued. In the job table, one that is not due does not count."""
     running: int = 0
     failed: int = 0
     workers: int = 0
@@ -94,11 +94,20 @@ class JobMonitor:
         self.has_schedules = any(job.cron is not None for job in definitions.values())
 
     async def jobs(self) -> list[JobStatus]:
-        """Return the app's jobs, and other queues of it that are in use, by name. Makes about ten calls for each."""
+        """Return the app's jobs, and other queues of it that are in use, by name.
+
+        The number of calls is constant, except that each real channel takes about ten.
+        """
+        stores, definitions = self._client.stores, self._definitions.values()
+        await stores.directory.queue_ids()  # `channels` would omit a table that it cannot read.
         snapshots = {each.name: each for each in await self._client.channels() if each.name is not None}
         found: list[JobStatus] = []
-        for job in self._definitions.values():
-            status = JobStatus(name=job.name, channel=job.channel, is_defined=True, schedule=await self._schedule(job))
+        records = await read_records(
+            stores.control, self.name, [job.name for job in definitions if job.cron is not None]
+        )
+        for job in definitions:
+            schedule = self._schedule(job, records.get(job.name))
+            status = JobStatus(name=job.name, channel=job.channel, is_defined=True, schedule=schedule)
             found.append(_with_counts(status, snapshots.pop(job.channel, None), job.concurrency))
         for channel, snapshot in snapshots.items():
             if snapshot.messages or snapshot.dead_letters.messages or snapshot.consumers:
@@ -119,7 +128,7 @@ class JobMonitor:
     async def retry(self, job: JobStatus, id: str | None = None) -> int:
         """Enqueue one failed job again, or all that fit, and return their number. It is 0 for an unknown `id`.
 
-        Raises `ConsumerPresent` while another operator retries or discards failed jobs of this name.
+        Raises `ConsumerPresent` while another process reads the dead letters of a real channel of this name.
         """
         count = 0
         for letter in await self._letter_ids(job, id):
@@ -135,23 +144,19 @@ class JobMonitor:
                 count += await self._client.purge(job.channel, dead_letters=True, id=letter)
         return count
 
-    async def _letter_ids(self, job: JobStatus, id: str | None) -> list[str | None]:
-        """Return the channel's ids for a job id, of which a crash can leave several. None stands for all."""
-        if id is None:
-            return [None]
-        found, last = list[str | None](), None
-        while page := await self.failed(job, limit=_PAGE, after=last):
-            found += [each.letter.id for each in page if id in (each.id, each.letter.id)]
-            last = page[-1]
-        return found
+    async def has_failed(self, job: JobStatus, id: str | None = None) -> bool:
+        """Return whether there is a failed job with this id, or any."""
+        return bool(await (self.failed(job, limit=1) if id is None else self._letter_ids(job, id)))
 
-    async def _schedule(self, job: JobDefinition) -> ScheduleStatus | None:
+    async def _letter_ids(self, job: JobStatus, id: str | None) -> Sequence[str | None]:
+        """Return the ids of a job's dead letters. None stands for all."""
+        return [None] if id is None else await letters_of_job(self._client.stores, job.channel, id)
+
+    def _schedule(self, job: JobDefinition, record: TickRecord | None) -> ScheduleStatus | None:
         if job.cron is None:
             return None
-        stores = self._client.stores
-        record = await read_record(stores.control, self.name, job.name)
         last_run = None if record is None else record.last_tick
-        upcoming = job.cron.after(stores.clock.now())
+        upcoming = job.cron.after(self._client.stores.clock.now())
         next_run = None if upcoming == inf else upcoming
         return ScheduleStatus(
             expression=job.cron.expression, zone=zone_name(job.cron.zone), last_run=last_run, next_run=next_run
@@ -162,7 +167,9 @@ def _with_counts(status: JobStatus, snapshot: ChannelSnapshot | None, concurrenc
     if snapshot is None:
         return status
     # A worker whose slots are all busy also holds the next jobs.
-    running = int(min(sum(min(sub.in_hand, concurrency) for sub in snapshot.subs), snapshot.messages))
+    rows = snapshot.in_hand - sum(sub.in_hand for sub in snapshot.subs)
+    running = sum(min(sub.in_hand, concurrency) for sub in snapshot.subs)
+    running = int(min(running + min(rows, concurrency * max(1, len(snapshot.consumers))), snapshot.messages))
     return attrs.evolve(
         status,
         backlog=snapshot.messages - running,

@@ -1,4 +1,4 @@
-"""Decide which ticks of a schedule a process must enqueue. Sans-I/O, except for `read_record`.
+"""Decide which ticks of a schedule a process must enqueue. Sans-I/O, except for reading records.
 
 The store records the spans of wall-clock time whose ticks have been enqueued. Each process adds the time that its own
 clock passes through, under a lock, so each tick is enqueued once by the first process to reach it.
@@ -25,7 +25,7 @@ from lifecycle._util._struct import Struct
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from leases import CoordinationStore
+    from leases import CoordinationStore, KeyValue
     from lifecycle import Cron
 
 Span: TypeAlias = tuple[float, float]
@@ -63,9 +63,19 @@ def record_key(app: str, job: str) -> str:
 
 async def read_record(store: CoordinationStore, app: str, job: str) -> TickRecord | None:
     """Return a schedule's record, or None before its first deploy. Raises store errors."""
-    key = record_key(app, job)
-    if (item := await store.get(key)) is None:
-        return None
+    item = await store.get(record_key(app, job))
+    return None if item is None else _decode(store, item)
+
+
+async def read_records(store: CoordinationStore, app: str, jobs: Sequence[str]) -> dict[str, TickRecord]:
+    """Return the records that these schedules have, in at most one call. Raises store errors."""
+    names = {record_key(app, job): job for job in jobs}
+    items = (await store.range(record_key(app, ""))).items if jobs else ()
+    return {names[item.key]: _decode(store, item) for item in items if item.key in names}
+
+
+def _decode(store: CoordinationStore, item: KeyValue) -> TickRecord:
+    key = item.key
     try:
         if (found := msgspec.json.decode(item.value, type=_Numbered).format) != FORMAT:
             raise NewerFormat(store.uid, key, found, FORMAT)

@@ -3,7 +3,8 @@
 A `ChannelClient` opens producers and consumers, each a supervised actor with its own lease. Producers (`_producer`)
 append batches to sub-channels. Each sub-channel is owned by one consumer (`_consumer`), which delivers its messages and
 deletes finished batches. Every write is a fenced transaction, so there is no broker and no coordinator. `_channel`
-holds what both sides share, `_payload` serializes message bodies, and `_stats` reports on channels.
+holds what both sides share, `_payload` serializes message bodies, `_stats` reports on channels, and `_jobs`
+presents the queues of an app's job table as channels.
 """
 
 from __future__ import annotations
@@ -46,7 +47,7 @@ if TYPE_CHECKING:
     from ._producer._engine import Outgoing as Outgoing
     from ._producer._producer import Producer as Producer
     from ._stats._failed_messages import FailedMessage as FailedMessage
-    from ._stats._inspector import channels as channels
+    from ._stats._listing import channels as channels
     from ._stats._local import (
         ConsumerSnapshot as ConsumerSnapshot,
         FeedSnapshot as FeedSnapshot,

@@ -24,7 +24,7 @@ from ._channel._settings import CAPACITY_SETTINGS, FIXED_SETTINGS, WORKER_SETTIN
 from ._consumer._backlog import Backlog, BacklogLimits
 from ._consumer._log_reader import decode
 from ._consumer._offsets import OffsetWriter, payloads_of
-from ._errors import ChannelBroken, ChannelNotFound, NoMessage, SettingRefused
+from ._errors import ChannelBroken, ChannelNotFound, NoMessage
 from ._stats._failed_messages import dead_letter_id
 
 if TYPE_CHECKING:
@@ -96,8 +96,6 @@ async def delete(stores: ClientContext, target: str | int) -> None:
 
 async def purge(stores: ClientContext, target: str | int, *, dead_letters: bool, letter_id: str | None) -> int:
     """Delete a channel's messages or dead letters; see `ChannelClient.purge`."""
-    if letter_id is not None and not dead_letters:
-        raise SettingRefused("id", letter_id, "only a dead letter can be deleted by id; pass dead_letters=True")
     async with _joined(stores, target, "reader" if dead_letters else "producer") as member:
         if letter_id is not None:
             await _discard_letter(member, letter_id)

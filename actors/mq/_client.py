@@ -26,11 +26,11 @@ from ._consumer._consumer import Consumer
 from ._consumer._engine import ConsumerEngine
 from ._consumer._receiver import ConsumerOptions
 from ._errors import ChannelNotFound, ClientClosed, SettingRefused
+from ._jobs import _admin as _queue_admin
 from ._producer._engine import ProducerEngine
 from ._producer._producer import Producer
 from ._stats._counters import ClientCounters
 from ._stats._failed_messages import FailedMessage, list_dead_letters
-from ._stats._inspector import ChannelInspector
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
@@ -76,6 +76,9 @@ class ChannelClient:
     Each producer and consumer is an actor under the client's supervisor, with its own lease. It runs until it is closed
     or garbage collected, or the client closes.
 
+    If an `App` has the cluster's name, its job queues appear as channels. They can be inspected and administered, but
+    not consumed.
+
     Example::
 
         async with open_channels("embedded:") as client:
@@ -93,7 +96,6 @@ class ChannelClient:
         self._children: EndpointRegistry = EndpointRegistry(stores.instance)
         self.figures: ClientCounters = ClientCounters()
         """The counters of its producers and consumers, for `ChannelMetrics`."""
-        self._inspector: ChannelInspector = ChannelInspector(stores.control, stores.cluster, stores.clock.now)
         self._system = supervision.ref.mailbox_.cell.system
         self._subscribers: WeakSet[ConsumerEngine] = WeakSet()
         self.workers_: EndpointRegistry = EndpointRegistry(stores.instance)  # drained before the consumers close
@@ -135,7 +137,7 @@ class ChannelClient:
         Raises ChannelNotFound, ChannelDiffers, ChannelBroken, SettingRefused, ClientClosed and store errors. If
         cancelled, it leaves no member behind.
         """
-        wanted = ChannelSettings.of(settings)
+        wanted, channel = ChannelSettings.of(settings), await self._stores.directory.producer_target(channel)
         publisher = ProducerEngine(self._stores, channel, wanted, weight=weight, keep_shared_leases=keep_shared_leases)
         return await self._open_producer(publisher)
 
@@ -174,7 +176,8 @@ class ChannelClient:
         An idle consumer takes undelivered messages from busy ones. It evicts a consumer that has a backlog but, for
         `stall_after` seconds, neither works on it nor gives it away.
 
-        Raises like `open_producer`, and ConsumerPresent if only one consumer is allowed and there is one.
+        Raises like `open_producer`, ConsumerPresent if only one consumer is allowed and there is one, and
+        SettingRefused for a queue of an app's job table.
         """
         options = ConsumerOptions(
             prefetch=prefetch, window=window, ack_within=ack_within, stall_after=stall_after, delivery=delivery
@@ -194,6 +197,7 @@ class ChannelClient:
         subscriber = ConsumerEngine(
             self._stores, channel, wanted, options, role=role, keep_shared_leases=keep_shared_leases
         )
+        await self._stores.directory.check_consumable(channel)
         child = Child(ConsumerActor, subscriber, restart="transient")
         consumer = await Consumer(subscriber).open_(self._children, lambda: self._start(child, subscriber))
         self._subscribers.add(subscriber)
@@ -257,14 +261,14 @@ class ChannelClient:
         It takes about eight calls per channel, plus one or two per producer and sub-channel with a backlog (up to about
         2 log n for n batches). Only the first and last batches are read.
         """
-        return tuple(await self._inspector.channels())
+        return tuple(await self._stores.directory.channels())
 
     async def channel(self, channel: str | int) -> ChannelSnapshot:
         """Return the snapshot of one channel, by name or id; see `channels`.
 
         Raises ChannelNotFound and store errors.
         """
-        return await self._inspector.channel(channel)
+        return await self._stores.directory.channel(channel)
 
     async def dead_letters(
         self, channel: str | int, *, limit: int = 100, after: FailedMessage | None = None
@@ -283,7 +287,10 @@ class ChannelClient:
         check_integer(limit, "limit")
         if after is not None and not isinstance(after, FailedMessage):  # pyright: ignore[reportUnnecessaryIsInstance]
             raise SettingRefused("after", after, "it must be the last FailedMessage of the previous page")
-        found = channel if isinstance(channel, int) else await self._inspector.named(channel)
+        directory = self._stores.directory
+        if (queue := await directory.queue(channel)) is not None:
+            return await _queue_admin.dead_letters(self._stores, queue, limit, after)
+        found = channel if isinstance(channel, int) else await directory.inspector.named(channel)
         if found is None:
             raise ChannelNotFound(repr(channel))
         return await list_dead_letters(self._stores, found, limit, after)
@@ -303,7 +310,10 @@ class ChannelClient:
         Raises ChannelNotFound, ChannelDiffers (for `kind` and `scope`), SettingRefused, ChannelBroken and store errors.
         After an error or a cancellation the change may have been made; it is safe to call again.
         """
-        await _admin.configure(self._stores, channel, settings)
+        if (queue := await self._stores.directory.queue(channel)) is not None:
+            await _queue_admin.configure(self._stores, queue, settings)
+        else:
+            await _admin.configure(self._stores, channel, settings)
 
     async def delete(self, channel: str | int) -> None:
         """Delete a channel with its messages, dead letters and payloads. Its producers and consumers close.
@@ -311,7 +321,10 @@ class ChannelClient:
         Raises ChannelNotFound, ChannelBroken (this client lacks the channel's payload store) and store errors. After an
         error or a cancellation it is safe to call again.
         """
-        await _admin.delete(self._stores, channel)
+        if (queue := await self._stores.directory.queue(channel)) is not None:
+            await _queue_admin.delete(self._stores, queue)
+        else:
+            await _admin.delete(self._stores, channel)
 
     async def purge(self, channel: str | int, *, dead_letters: bool = False, id: str | None = None) -> int:
         """Delete a channel's unacknowledged messages, or its `dead_letters`, and return how many there were.
@@ -323,6 +336,10 @@ class ChannelClient:
         dead letter has that `id`), SettingRefused and store errors. After an error or a cancellation some messages may
         be deleted; it is safe to call again.
         """
+        if id is not None and not dead_letters:
+            raise SettingRefused("id", id, "only a dead letter can be deleted by id; pass dead_letters=True")
+        if (queue := await self._stores.directory.queue(channel)) is not None:
+            return await _queue_admin.purge(self._stores, queue, dead_letters=dead_letters, letter_id=id)
         return await _admin.purge(self._stores, channel, dead_letters=dead_letters, letter_id=id)
 
     async def redrive(self, channel: str | int, *, id: str | None = None) -> int:
@@ -333,6 +350,8 @@ class ChannelClient:
 
         Raises like `purge`. Each move is atomic, so after an error or a cancellation it is safe to call again.
         """
+        if (queue := await self._stores.directory.queue(channel)) is not None:
+            return await _queue_admin.redrive(self._stores, queue, id)
         return await _admin.redrive(self._stores, channel, id)
 
     async def _start(self, child: Child[M], engine: EndpointEngine) -> Ref[M]:

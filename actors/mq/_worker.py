@@ -60,7 +60,8 @@ class ChannelWorker(QueueWorkerBase[Message]):
     limits apply to this worker alone, and a different capacity is only logged.
 
     Raises SettingRefused for invalid arguments. The actor fails with ChannelDiffers if the channel has another `kind`
-    or `scope`, and with ChannelNotFound if `channel` is an unknown id.
+    or `scope`, with ChannelNotFound if `channel` is an unknown id, and with SettingRefused if it is a queue of an app's
+    job table.
 
     Example::
 

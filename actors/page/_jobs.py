@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from actors.app._status import JobMonitor, JobStatus
 
 POLL_INTERVAL: Final = 2.0
-"""Seconds between polls. Each poll makes about ten store calls per job."""
+"""Seconds between polls. Each poll counts the rows of the job table, or on etcd makes about ten calls per job."""
 
 MAX_RATE_INTERVAL: Final = 60.0
 """Polls that are more seconds apart than this give no rate, because it would not be current."""

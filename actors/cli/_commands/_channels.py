@@ -26,8 +26,8 @@ DESCRIPTION = """\
 Lists members, waiting messages and their age, or dead letters. It changes nothing unless you name a CHANNEL and one of
 --set, --retention, --redrive, --purge, --purge-dead-letters and --delete.
 
---copy-to copies a stopped application's channels, with their backlog and dead letters, to another store and verifies
-them. It changes no channel in the source. If it is interrupted, run it again."""
+--copy-to copies a stopped application's channels, jobs and cron progress to another store and verifies them. It
+changes no channel in the source. If it is interrupted, run it again."""
 
 EPILOG = """\
 Exit status: 0 success; 1 store error, unreadable records (listed last), dead letters left after --redrive, or a
@@ -238,6 +238,7 @@ async def _change(
 ) -> int:
     """Apply one action to a channel, print the result and return the exit status."""
     from actors.mq import open_channels
+    from actors.mq._jobs._conversion import QUEUE_ID_BASE
 
     async with open_channels(url, payload=payload, cluster=cluster) as client:
         if action == "delete":
@@ -247,8 +248,9 @@ async def _change(
             await client.configure(channel, **settings)
             print(f"Channel {channel} now has {', '.join(f'{name}={value}' for name, value in settings.items())}.")
         elif action == "retention":
-            async with client.producer(channel, **settings):
-                print(f"Channel {channel} now has a retention of at least {settings['retention']:.0f} s.")
+            if channel < QUEUE_ID_BASE:  # A job queue never expires.
+                await (await client.open_producer(channel, **settings)).aclose()
+            print(f"Channel {channel} now has a retention of at least {settings['retention']:.0f} s.")
         elif action == "redrive":
             letters = (await client.channel(channel)).dead_letters.messages if letter_id is None else 1
             moved = await client.redrive(channel, id=letter_id)

@@ -55,8 +55,9 @@ def _summary(channel: ChannelSnapshot) -> Iterator[str]:
         where = "in total" if settings.scope == "channel" else "in each sub-channel"
         retention = "none" if settings.retention is None else f"{settings.retention:.0f} s"
         yield f"{settings.kind}, capacity {capacity} {where}; ttl {settings.ttl} s, retention {retention}"
+        limit = "none" if settings.max_dead_letters is None else f"{settings.max_dead_letters:,}"
         yield (
-            f"max_deliveries {settings.max_deliveries:,}, max_dead_letters {settings.max_dead_letters:,} "
+            f"max_deliveries {settings.max_deliveries:,}, max_dead_letters {limit} "
             f"({settings.dead_letter_policy}), unless a worker has its own"
         )
     yield (

@@ -127,7 +127,7 @@ class JobsCommand:
                 continue
             total += count
             is_short = count < job.failed if id is None else not count
-            if self.retry is not None and is_short and await _has_failed(monitor, job, id):
+            if self.retry is not None and is_short and await monitor.has_failed(job, id):
                 problems.append(f"failed jobs of {job.name} remain: its queue is full, or their records are corrupt")
         if id is not None and not total and not problems:
             names = [] if self.name else get_close_matches(id, [job.name for job in jobs], 1)
@@ -138,16 +138,6 @@ class JobsCommand:
             raise UsageError(f"no failed job has the id {id!r}; {advice}")
         print(json.dumps({done: total}) if self.as_json else f"{done.capitalize()} {_failed_jobs(total)}.")
         return fail("jobs", "; ".join(problems), 1) if problems else 0
-
-
-async def _has_failed(monitor: JobMonitor, job: JobStatus, id: str | None) -> bool:
-    """Return whether the job has a failure with this id, or any. `retry` returns 0 both if not and if it is full."""
-    last = None
-    while batch := await monitor.failed(job, limit=_PAGE, after=last):
-        if any(id in (None, each.id) for each in batch):
-            return True
-        last = batch[-1]
-    return False
 
 
 def _failed_jobs(count: int) -> str:

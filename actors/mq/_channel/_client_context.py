@@ -9,6 +9,7 @@ from weakref import WeakValueDictionary
 
 import attrs
 
+from actors.mq._jobs._directory import ChannelDirectory
 from lifecycle._util._rate_limited_log import RateLimitedLog
 
 from ._limits import TransactionLimits
@@ -54,6 +55,11 @@ class ClientContext:
     def limits(self) -> TransactionLimits:
         """How much fits into one transaction of `control`."""
         return TransactionLimits.of(self.control.limits)
+
+    @cached_property
+    def directory(self) -> ChannelDirectory:
+        """The channels and job queues of `cluster`."""
+        return ChannelDirectory(self.control, self.cluster, self.clock.now)
 
     @property
     def presence_id(self) -> str:

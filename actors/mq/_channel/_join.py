@@ -138,11 +138,12 @@ class _JoinAttempt:
             return None
         keys = ChannelKeys.of(stores.cluster, channel)
         least = max(control.limits.min_ttl, stores.payloads.limits.min_ttl)
-        wanted = self._settings.meta(name, 0, 0, "", least)
+        settings = await stores.directory.settings_for_new(name, self._settings)
+        wanted = settings.meta(name, 0, 0, "", least)
         shared = await self._grant(control, wanted.ttl, f"channel {channel}", lifetime=wanted.lifetime)
         label = f"payloads of channel {channel}"
         payload = await self._grant(stores.payloads, wanted.ttl, label, lifetime=wanted.lifetime)
-        meta = self._settings.meta(name, shared.lease_id, payload.lease_id, stores.payloads.uid, least)
+        meta = settings.meta(name, shared.lease_id, payload.lease_id, stores.payloads.uid, least)
         meta = replace(meta, since=self._record.since)
         compares: list[Compare] = []
         writes: list[Action] = [

@@ -17,6 +17,7 @@ from leases import LeaseNotFound, NewerFormat, RecordDamaged
 if TYPE_CHECKING:
     from actors.mq._channel._client_context import ClientContext
     from leases import CoordinationStore, KeyValue
+    from leases._jobs._values import StoredJob
 
 T = TypeVar("T")
 
@@ -38,7 +39,7 @@ class FailedMessage:
     put_at: float | None
     fate: DeadLetterInfo | None
     problem: str
-    position_: tuple[int, str] = attrs.field(repr=False)  # the revision that created its key, and the key
+    position_: tuple[int, str] | StoredJob = attrs.field(repr=False)  # its key's first revision and its key, or its row
 
     def decode(self, cls: type[T], /, *others: type[T]) -> T:
         """Return the payload as an instance of `cls` or of one of `others`; see `Message.decode`.
@@ -77,6 +78,8 @@ async def list_dead_letters(
     if item is None:
         raise ChannelNotFound(str(channel))
     meta, start = read(Meta, control.uid, item), (0, "") if after is None else after.position_
+    if not isinstance(start, tuple):  # The failed jobs of a queue follow its channel's dead letters.
+        return ()
     found, size = list[FailedMessage](), 0
     # An empty page means the end, so continue if all of the chosen letters were removed meanwhile.
     while not found and (positions := await _oldest(control, keys.log(DEAD), start, limit)):

@@ -5,18 +5,15 @@ A sub-channel's backlog is measured from each producer's first and last batch, s
 
 from __future__ import annotations
 
-from contextlib import AsyncExitStack
 from typing import TYPE_CHECKING, Final
 
 import attrs
 
-from actors._existing_store import missing_store
 from actors.mq._channel._keys import BITMAP_SEPARATOR, DEAD, ChannelKeys, name_key, producer_of
 from actors.mq._channel._records import AckBitmap, Batch, MemberRecord, Meta, Offsets, SubChannelRecord, Total, size_of
 from actors.mq._channel._settings import ChannelSettings, settings_of
 from actors.mq._errors import ChannelNotFound, SettingRefused
-from leases import Compacted, LeaseNotFound, open_payloads, open_store
-from lifecycle._util._wall_clock import WallClock
+from leases import Compacted, LeaseNotFound
 
 from ._revision_reader import LAST, RevisionReader
 from ._snapshots import ChannelSnapshot, DeadLettersSnapshot, MemberSnapshot, OffsetSnapshot, SubChannelSnapshot
@@ -30,31 +27,6 @@ _MAX_ATTEMPTS: Final = 3  # a compaction during a read restarts it
 
 MAX_NUMBER: Final = 2**60 - 1
 """The highest batch number that the search considers."""
-
-
-async def channels(
-    control: str | CoordinationStore,
-    *wanted: str | int,
-    payload: str | PayloadStore | CoordinationStore | None = None,
-    cluster: str = "default",
-) -> tuple[ChannelSnapshot, ...]:
-    """Return snapshots of the `wanted` channels (names or ids), or of all by id, without opening a client.
-
-    `control` and `cluster` are as for `open_channels`. With `payload`, snapshots include that store's usage. See
-    `ChannelClient.channels` for the cost. It creates no file or tables: a store that does not exist has no channels.
-
-    Raises ChannelNotFound and store errors. Safe to cancel.
-    """
-    if await missing_store(control):
-        if wanted:
-            raise ChannelNotFound(repr(wanted[0]))
-        return ()
-    if await missing_store(payload):
-        payload = None
-    async with open_store(control) as store, AsyncExitStack() as stack:
-        payloads = None if payload is None else await stack.enter_async_context(open_payloads(payload))
-        inspector = ChannelInspector(store, cluster, WallClock.of_run().now, payloads)
-        return tuple([await inspector.channel(one) for one in wanted] if wanted else await inspector.channels())
 
 
 class ChannelInspector:
