@@ -33,6 +33,7 @@ if TYPE_CHECKING:
     from types import TracebackType
     from typing import Self
 
+    from leases._jobs._protocol import JobStore
     from leases._store._base import TransactionCall
     from leases._store._protocol import CoordinationStore
     from leases._store._transaction import Action, Compare, Get, List, TransactionResult
@@ -274,6 +275,12 @@ class MemoryClient(StoreBase):
     def heal(self) -> None:
         """End a partition. Waiting calls proceed."""
         self._network.heal()
+
+    async def open_jobs_(self, app: str, *, create: bool = True) -> JobStore | None:
+        """Internal: see `open_job_store`. Faults for *commit* affect its writes, and those for *range* its reads."""
+        from leases._jobs._memory import open_memory_jobs
+
+        return await open_memory_jobs(self._network, None, app, create=create)
 
     def simulated_(self, connection: StoreConnection) -> CoordinationStore:
         """Internal: route this client's requests through a simulation's network, and return the store to use."""

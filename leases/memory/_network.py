@@ -29,6 +29,8 @@ class SimulatedRequest(Struct, Generic[_Result], frozen=True):
     effect: Callable[[float], _Result]
     write: bool = False
     shortened: Callable[[float], _Result] | None = None
+    may_be_late: bool = False
+    """Whether a simulation may apply it after its caller has timed out."""
 
 
 class SimulatedNetwork:

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from random import Random
 
+    from leases._jobs._memory import MemoryTables
     from leases._store._values import StoreLimits
 
     from ..payload import MemoryPayloads
@@ -52,6 +53,7 @@ class MemoryServer:
         self._deferred: list[Callable[[], None]] = []  # Callbacks from `before_next`.
         self._payloads: MemoryPayloads | None = None
         self.engine: Engine = self._new()
+        self.jobs: MemoryTables | None = None
 
     @property
     def payloads(self) -> MemoryPayloads:
@@ -135,6 +137,8 @@ class MemoryServer:
         """Replace the database with a new, empty cluster."""
         self.engine = self._new()
         self._late.clear()
+        if self.jobs is not None:
+            self.jobs.clear()
 
     def _start(self, time: float) -> None:
         self.running = True

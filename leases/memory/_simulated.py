@@ -24,6 +24,7 @@ from ._network import SimulatedNetwork, SimulatedRequest
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Collection, Sequence
 
+    from leases._jobs._protocol import JobStore
     from leases._store._base import TransactionCall
     from leases._store._protocol import WatchStream
     from leases._store._transaction import Action, Compare, TransactionResult
@@ -61,6 +62,13 @@ class SimulatedStore(StoreBase):
         store, limits = copy(self), self._client.limits
         store._limits = attrs.evolve(limits, max_value=min(max_value, limits.max_value))
         return CoordinatedPayloads(store)
+
+    async def open_jobs_(self, app: str, *, create: bool = True) -> JobStore | None:
+        from leases._jobs._memory import open_memory_jobs
+
+        if not self._connection.is_database:
+            return None
+        return await open_memory_jobs(self._client._network, self._connection, app, create=create)
 
     async def status(self) -> StoreStatus:
         return await self._client.status()
@@ -126,7 +134,7 @@ class _Transport(SimulatedNetwork):
 
     async def _round_trip(self, call: SimulatedRequest[T]) -> T:
         self.check_open()
-        reply = await self._connection.round_trip(lambda: self._apply(call))
+        reply = await self._connection.round_trip(lambda: self._apply(call), may_be_late=call.may_be_late)
         if reply is None:
             raise self._unanswered(call, "the request timed out")
         return reply.unwrap()

@@ -16,25 +16,33 @@ from typing import Final
 _IN_ACCESS: Final = 1
 
 
+def open_inotify(path: bytes, events: int) -> int:
+    """Return a nonblocking inotify descriptor for one file. Raises `OSError` if that is unsupported or at a limit."""
+    if sys.platform != "linux":
+        raise OSError(f"inotify is not available on {sys.platform}")
+    try:
+        import ctypes
+    except ImportError as error:
+        raise OSError("this build of Python has no ctypes") from error
+    libc = ctypes.CDLL(None, use_errno=True)
+    descriptor: int = libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC)
+    if descriptor < 0 or libc.inotify_add_watch(descriptor, path, events) < 0:
+        code = ctypes.get_errno()
+        if descriptor >= 0:
+            os.close(descriptor)
+        raise OSError(code, os.strerror(code))
+    return descriptor
+
+
 class CommitListener:
     """Waits for the signal on one file. Raises `OSError` if inotify is unsupported or has reached a limit."""
 
     def __init__(self, index_path: bytes) -> None:
-        if sys.platform != "linux":
-            raise OSError(f"inotify is not available on {sys.platform}")
-        try:
-            import ctypes
-        except ImportError as error:
-            raise OSError("this build of Python has no ctypes") from error
-        libc, flags = ctypes.CDLL(None, use_errno=True), os.O_NONBLOCK | os.O_CLOEXEC
         with ExitStack() as self._stack:
-            self._interrupts: int = os.eventfd(0, flags)
+            self._events: int = open_inotify(index_path, _IN_ACCESS)
+            self._stack.callback(os.close, self._events)
+            self._interrupts: int = os.eventfd(0, os.O_NONBLOCK | os.O_CLOEXEC)
             self._stack.callback(os.close, self._interrupts)
-            self._events: int = libc.inotify_init1(flags)
-            if self._events >= 0:
-                self._stack.callback(os.close, self._events)
-            if self._events < 0 or libc.inotify_add_watch(self._events, index_path, _IN_ACCESS) < 0:
-                raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
             self._poll = select.poll()
             for descriptor in self._interrupts, self._events:
                 self._poll.register(descriptor, select.POLLIN)

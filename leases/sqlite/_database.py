@@ -44,6 +44,7 @@ class Database:
         self._uid = uid
         self._data_version = 0
         self._is_complete = False
+        self._is_durable = True
         self._check_path()
         self._file = GuardedConnection(path, uid, self._enable_log)
         try:
@@ -65,9 +66,13 @@ class Database:
             listener.close()
 
     @contextmanager
-    def transaction(self, *, write: bool) -> Generator[Transaction, None, None]:
-        """Begin a transaction, and roll it back at the end unless it was committed. A read may fail at its end."""
+    def transaction(self, *, write: bool, is_durable: bool = True) -> Generator[Transaction, None, None]:
+        """Begin a transaction, and roll it back at the end unless it was committed. A read may fail at its end.
+
+        Unless `is_durable`, the commit skips its fsync, and a power failure before the next durable one may undo it.
+        """
         if write:
+            self._set_durable(is_durable)
             with self._writing():
                 transaction = Transaction(self._connection, self._uid)
                 before = transaction.keys.revision
@@ -83,6 +88,7 @@ class Database:
 
     def autocommit(self, sql: str, parameters: Sequence[object]) -> int:
         """Run one statement as its own transaction, and return the number of rows that it changed."""
+        self._set_durable(True)
         changed = self._file.try_autocommit(sql, parameters)
         if changed is None:
             with self._writing():
@@ -132,6 +138,11 @@ class Database:
             except sqlite3.Error as error:
                 if not is_full(error):  # The log may still have room for small writes, such as renewals.
                     raise
+
+    def _set_durable(self, is_durable: bool) -> None:
+        if is_durable != self._is_durable:
+            self._connection.execute(f"PRAGMA synchronous = {'FULL' if is_durable else 'NORMAL'}")
+            self._is_durable = is_durable
 
     def _writing(self) -> AbstractContextManager[None]:
         # The fast path can skip this, because only other programs would go on to create a second index.

@@ -48,6 +48,8 @@ class SqliteRequest(Generic[T]):
     position: WatchPosition | None = None
     statement: tuple[str, Sequence[object]] | None = None
     """SQL and parameters whose row count is the result, if that is all that `run` does."""
+    is_durable: bool = True
+    """Whether a write needs an fsync."""
     alone: bool = False
     cancelled: bool = False
     result: T | None = None
@@ -137,14 +139,21 @@ class RequestQueue:
         with self._lock:
             return list(self._queued[kind])
 
-    def take(self, kind: Kind) -> list[SqliteRequest[Any]]:
-        """Remove and return the oldest requests, as many as fit in one transaction."""
+    def has_durable_write(self) -> bool:
+        """Return whether a queued write needs an fsync."""
+        with self._lock:
+            return any(write.is_durable for write in self._queued["write"])
+
+    def take(self, kind: Kind, *, is_durable: bool = True) -> list[SqliteRequest[Any]]:
+        """Remove and return the oldest requests, as many as fit in one transaction, which fsyncs if `is_durable`."""
         group: list[SqliteRequest[Any]] = []
         size = 0
         with self._lock:
             for request in self._queued[kind]:
                 size += request.size
                 if group and (size > GROUP_BYTES or len(group) == GROUP_REQUESTS or group[0].alone):
+                    break
+                if request.is_durable and not is_durable:  # It has arrived since the transaction began.
                     break
                 group.append(request)
             for request in group:

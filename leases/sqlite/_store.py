@@ -37,6 +37,7 @@ if TYPE_CHECKING:
     from types import TracebackType
     from typing import Self
 
+    from leases._jobs._protocol import JobStore
     from leases._store._base import TransactionCall
     from leases._store._protocol import WatchStream
     from leases._store._transaction import Action, Compare, TransactionResult
@@ -105,15 +106,17 @@ class SqliteStore(StoreBase):
         /,
         *args: *Ts,
         write: bool = False,
+        is_durable: bool = True,
         size: int = 0,
     ) -> T:
         """Call `function(connection, *args)` in a transaction, for Tenure components with tables in this file.
 
         `size` is the bytes that it writes. It may be called again after a rollback. It must not touch this store's own
-        tables, or raise a `LeasesError` after writing, because that does not roll back.
+        tables, or raise a `LeasesError` after writing, because that does not roll back. Unless `is_durable`, a write
+        may skip its fsync.
         """
         kind: Kind = "write" if write else "read"
-        request = SqliteRequest(kind, operation, lambda tx: tx.run_sql(function, args), size)
+        request = SqliteRequest(kind, operation, lambda tx: tx.run_sql(function, args), size, is_durable=is_durable)
         return await self._connected().call_unordered(request)
 
     async def write_sql_(self, operation: str, sql: str, parameters: Sequence[object]) -> int:
@@ -124,6 +127,12 @@ class SqliteStore(StoreBase):
 
         request = SqliteRequest("write", operation, run, statement=(sql, parameters))
         return await self._connected().call_unordered(request)
+
+    async def open_jobs_(self, app: str, *, create: bool = True) -> JobStore | None:
+        """Internal: see `open_job_store`."""
+        from leases._jobs._sqlite._file import open_file_jobs
+
+        return await open_file_jobs(self, self._url.path, app, create=create)
 
     async def status(self) -> StoreStatus:
         """Return the store's id, its current revision and the SQLite version."""

@@ -182,10 +182,12 @@ class SqliteWorker:
                 group, committing = [single], True
                 single.result = database.autocommit(*single.statement)
             else:
-                with database.transaction(write=True) as transaction:
+                is_durable = self._queue.has_durable_write()
+                with database.transaction(write=True, is_durable=is_durable) as transaction:
                     # Requests stay queued until the lock is held, so one that times out waiting has had no effect.
-                    group = self._queue.take("write")
-                    transaction.clean_up()
+                    group = self._queue.take("write", is_durable=is_durable)
+                    if is_durable:  # A watch must not report a revision that a power failure can undo.
+                        transaction.clean_up()
                     for request in group:
                         _run(request, transaction)
                     committing = True
@@ -205,7 +207,8 @@ class SqliteWorker:
             self._fail(group, error, committing=committing)
         else:
             self._queue.complete(group)
-            if group and group[0].operation != "keep_alive":  # Renewals alone must not keep the polling fast.
+            # Renewals and heartbeats alone must not keep the polling fast.
+            if group and group[0].operation != "keep_alive" and group[0].is_durable:
                 self._changed_at = time.monotonic()
         return False
 

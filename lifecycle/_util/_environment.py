@@ -30,9 +30,18 @@ class StoreConnection(Protocol):
     """A `MemoryClient` of the store."""
     limits: Any
     """The `StoreLimits` for keys. Those of `client` are higher if the store also holds large payloads."""
+    is_database: bool
+    """Whether the store stands for SQLite or PostgreSQL."""
 
-    async def round_trip(self, request: Callable[[], T]) -> Outcome[T] | None:
-        """Run `request` at the store, even if the caller is cancelled meanwhile. Return None on a timeout."""
+    def server_time(self) -> float:
+        """Return the store's wall-clock time, which no host's skew affects."""
+        ...
+
+    async def round_trip(self, request: Callable[[], T], *, may_be_late: bool = False) -> Outcome[T] | None:
+        """Run `request` at the store, even if the caller is cancelled meanwhile.
+
+        Return None on a timeout, after which a request that `may_be_late` may still run.
+        """
         ...
 
     async def deliver_event(self) -> bool:

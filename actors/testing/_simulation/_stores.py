@@ -12,6 +12,7 @@ from leases import MemoryStore, StoreLimits
 from lifecycle._util._parse import database_name, is_postgres_url, normalize_url
 
 from ._network import ETCD, POSTGRESQL, REDIS, SERVERS, STORE
+from ._process import EPOCH
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -29,7 +30,7 @@ REQUEST_TIMEOUT: Final = 5.0
 MAX_BUILTIN_PAYLOAD: Final = 256 * 1024**2
 
 LATE_REQUEST_SHARE: Final = 0.25
-"""The probability that an entity store runs a request only after its timeout, relative to that of a lost reply."""
+"""The probability that a database runs a request only after its timeout, relative to that of a lost reply."""
 
 
 @final
@@ -99,10 +100,10 @@ class _NetworkPath:
         self._server = server
         self._is_remote = server in SERVERS
 
-    async def round_trip(self, request: Callable[[], T]) -> outcome.Outcome[T] | None:
+    async def round_trip(self, request: Callable[[], T], *, may_be_late: bool = False) -> outcome.Outcome[T] | None:
         await trio.lowlevel.checkpoint_if_cancelled()
         await self._network.io_points.checkpoint(self._host)
-        reply = await self._exchange(request)
+        reply = await (self._exchange_or_stall if may_be_late else self._exchange)(request)
         await self._network.io_points.checkpoint(self._host)
         return reply
 
@@ -124,6 +125,17 @@ class _NetworkPath:
         await done.wait()
         return replies.pop() if replies else None
 
+    async def _exchange_or_stall(self, request: Callable[[], T]) -> outcome.Outcome[T] | None:
+        clock, random = self._network.clock, self._stores.random
+        reachable = self._is_remote and self._network.reaches(self._host, self._server)
+        if not reachable or random.random() >= self._stores.reply_loss * LATE_REQUEST_SHARE:
+            return await self._exchange(request)
+        # A database runs a stalled statement even after its client has timed out. The delay is log-uniform, so that
+        # the statement can arrive at any step of the client's recovery.
+        clock.call_at(clock.now + REQUEST_TIMEOUT * (1 + 10 ** random.uniform(-4, 0)), lambda: outcome.capture(request))
+        await clock.sleep(REQUEST_TIMEOUT)
+        return None
+
     def _reply_delay(self) -> float | None:
         """Draw the seconds that a reply takes, or None if it is lost."""
         stores = self._stores
@@ -141,6 +153,10 @@ class Connection(_NetworkPath):
         super().__init__(stores, client.name, server)
         self.client = client
         self.limits = limits
+        self.is_database = server not in (ETCD, REDIS)
+
+    def server_time(self) -> float:
+        return EPOCH + self._network.clock.now
 
     async def deliver_event(self) -> bool:
         delay = self._reply_delay()
@@ -160,13 +176,5 @@ class EntityConnection(_NetworkPath):
     def available(self) -> bool:
         return not self._is_remote or self._stores.available
 
-    async def _exchange(self, request: Callable[[], T]) -> outcome.Outcome[T] | None:
-        clock, random = self._network.clock, self._stores.random
-        reachable = self._is_remote and self._network.reaches(self._host, self._server)
-        if not reachable or random.random() >= self._stores.reply_loss * LATE_REQUEST_SHARE:
-            return await super()._exchange(request)
-        # A database runs a stalled statement even after its client has timed out. The delay is log-uniform, so that
-        # the statement can arrive at any step of the client's recovery.
-        clock.call_at(clock.now + REQUEST_TIMEOUT * (1 + 10 ** random.uniform(-4, 0)), lambda: outcome.capture(request))
-        await clock.sleep(REQUEST_TIMEOUT)
-        return None
+    async def round_trip(self, request: Callable[[], T], *, may_be_late: bool = True) -> outcome.Outcome[T] | None:
+        return await super().round_trip(request, may_be_late=may_be_late)

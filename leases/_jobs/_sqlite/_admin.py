@@ -1,0 +1,220 @@
+"""The SQL of operators, and the cleanup of finished and failed jobs."""
+
+from __future__ import annotations
+
+from contextlib import closing
+from typing import TYPE_CHECKING, Final
+
+from leases._jobs import _values
+from leases._jobs._values import UNFINISHED, Cleanup, QueueRecord
+
+from ._rows import JOB_COLUMNS, page_of, stored_job
+from ._schema import FAILED, HELD, IS_ACTIVE, READY, RUNNING, SCHEDULED, SUCCEEDED, SUSPECT
+from ._transaction import STEP
+from ._workers import by_queue
+
+if TYPE_CHECKING:
+    from leases._jobs._values import State, StoredJob
+
+    from ._transaction import JobTransaction
+
+_FAILED_JOBS: Final = f"FROM tenure_jobs INDEXED BY tenure_jobs_failed WHERE state = {FAILED} AND queue = ?"
+_UNFINISHED_STATES: Final = ", ".join(str(state.value) for state in UNFINISHED)
+_FINISHED_JOBS: Final = f"""
+    FROM tenure_jobs INDEXED BY tenure_jobs_finished
+    WHERE state >= {SUCCEEDED} AND result_expires_at IS NULL AND app = ?"""
+
+# A loose index scan over the priorities of one state, which reads the first job of each.
+_OLDEST_ENQUEUE: Final = f"""
+    WITH RECURSIVE ranks(rank) AS (
+        SELECT min(rank) FROM tenure_jobs WHERE {IS_ACTIVE} AND state = ?1 AND queue = ?2
+        UNION ALL
+        SELECT (SELECT min(rank) FROM tenure_jobs WHERE {IS_ACTIVE} AND state = ?1 AND queue = ?2 AND rank > ranks.rank)
+        FROM ranks WHERE rank IS NOT NULL
+    )
+    SELECT min((
+        SELECT enqueued_at FROM tenure_jobs
+        WHERE {IS_ACTIVE} AND state = ?1 AND queue = ?2 AND rank = ranks.rank AND at <= ?3
+        ORDER BY at LIMIT 1
+    )) FROM ranks"""
+
+
+def queues(tx: JobTransaction, name: str | None, beat_interval: float) -> list[QueueRecord]:
+    """See `JobStore.queues`."""
+    query = f"""
+        SELECT id, name, created_at, capacity, max_running, max_failed, settings, finished, dropped,
+            waiting, scheduled, running, failed,
+            (SELECT min(at) FROM tenure_jobs WHERE state = {FAILED} AND queue = tenure_job_queues.id)
+        FROM tenure_job_queues WHERE app = ?1 AND (name = ?2 OR ?2 IS NULL) ORDER BY name"""
+    workers = by_queue(tx, beat_interval)
+    records: list[QueueRecord] = []
+    for row in tx.connection.execute(query, (tx.app, name)).fetchall():
+        id, queue, created_at, capacity, max_running, max_failed, settings, finished, dropped = row[:9]
+        waiting, scheduled, running, failed, first_failed_at = row[9:]
+        counts = {SCHEDULED: scheduled, READY: waiting, SUSPECT: waiting, RUNNING: running}
+        ages = [_oldest(tx, id, state) for state, count in counts.items() if count]
+        records.append(
+            QueueRecord(
+                name=queue,
+                id=id,
+                age=max(tx.now - created_at, 0.0),
+                capacity=capacity,
+                max_running=max_running,
+                max_failed=max_failed,
+                settings=settings,
+                waiting=waiting,
+                scheduled=scheduled,
+                running=running,
+                failed=failed,
+                oldest=max((age for age in ages if age is not None), default=None),
+                oldest_failed=None if first_failed_at is None else max(tx.now - first_failed_at, 0.0),
+                finished=finished,
+                dropped=dropped,
+                workers=tuple(workers.get(queue, ())),
+            )
+        )
+    return records
+
+
+def _oldest(tx: JobTransaction, queue: int, state: int) -> float | None:
+    # A scheduled job is due if no worker is there to promote it.
+    due_by = tx.now if state == SCHEDULED else float("inf")
+    enqueued_at: float | None = tx.connection.execute(_OLDEST_ENQUEUE, (state, queue, due_by)).fetchone()[0]
+    return None if enqueued_at is None else max(tx.now - enqueued_at, 0.0)
+
+
+def queue_ids(tx: JobTransaction) -> dict[str, int]:
+    """See `JobStore.queue_ids`."""
+    return dict(tx.connection.execute("SELECT name, id FROM tenure_job_queues WHERE app = ? ORDER BY name", (tx.app,)))
+
+
+def configure(
+    tx: JobTransaction, queue: str, capacity: int | None, max_failed: int | None, settings: str | None
+) -> bool:
+    """See `JobStore.configure`."""
+    statement = """
+        UPDATE tenure_job_queues
+        SET capacity = coalesce(?, capacity), max_failed = coalesce(?, max_failed), settings = coalesce(?, settings)
+        WHERE app = ? AND name = ?"""
+    return tx.connection.execute(statement, (capacity, max_failed, settings, tx.app, queue)).rowcount > 0
+
+
+def get(tx: JobTransaction, queue: str, id: str) -> StoredJob | None:
+    """See `JobStore.get`."""
+    query = f"SELECT {JOB_COLUMNS} FROM tenure_jobs WHERE rowid = ?"
+    row = tx.connection.execute(query, (_find(tx, queue, id),)).fetchone()
+    return None if row is None else stored_job(queue, row)
+
+
+def _find(tx: JobTransaction, queue: str, id: str) -> int | None:
+    query = f"""SELECT coalesce(
+        (SELECT rowid FROM tenure_jobs WHERE app = ?1 AND id = ?3 AND +queue = ?2 AND state != {HELD}),
+        (SELECT rowid FROM tenure_jobs INDEXED BY tenure_jobs_imported
+         WHERE queue = ?2 AND message_id = ?3 AND state = {FAILED}))"""
+    rowid: int | None = tx.connection.execute(query, (tx.app, tx.queue_id(queue), id)).fetchone()[0]
+    return rowid
+
+
+def page(tx: JobTransaction, queue: str, state: State, limit: int, after: StoredJob | None) -> list[StoredJob]:
+    """See `JobStore.page`."""
+    rank, at, id = (-(2**63), -float("inf"), "") if after is None else (-after.priority, after.at, after.id)
+    parameters: tuple[object, ...]
+    if state == FAILED:
+        jobs, parameters = f"{_FAILED_JOBS} AND (at, id) > (?, ?) ORDER BY at, id", (at, id)
+    else:
+        jobs = f"""
+            FROM tenure_jobs INDEXED BY tenure_jobs_active
+            WHERE {IS_ACTIVE} AND queue = ? AND state = ? AND (rank, at, id) > (?, ?, ?) ORDER BY rank, at, id"""
+        parameters = (state.value, rank, at, id)
+    # A cursor that is left unfinished would keep its snapshot.
+    with closing(tx.connection.execute(f"SELECT {JOB_COLUMNS} {jobs}", (tx.queue_id(queue), *parameters))) as rows:
+        return page_of((stored_job(queue, row) for row in rows), limit)
+
+
+def retry_one(tx: JobTransaction, queue: str, id: str) -> int:
+    """Retry the job that `get` finds, if it is failed."""
+    return _retry(tx, queue, _find(tx, queue, id))
+
+
+def retry_step(tx: JobTransaction, queue: str, since: float | None) -> tuple[int, float]:
+    """Retry the oldest failed jobs that have not run since the first step. Return their number and that step's time."""
+    since = tx.take_at() if since is None else since
+    query = "SELECT id, capacity - waiting - scheduled - running FROM tenure_job_queues WHERE app = ? AND name = ?"
+    id, room = tx.connection.execute(query, (tx.app, queue)).fetchone() or (0, 0)
+    query = f"SELECT rowid {_FAILED_JOBS} AND NOT coalesce(started_at BETWEEN ? AND ?, 0) ORDER BY at, id LIMIT ?"
+    rows = tx.connection.execute(query, (id, since, tx.next_at, max(min(room, STEP), 0))).fetchall()
+    return sum(_retry(tx, queue, rowid) for (rowid,) in rows), since
+
+
+def _retry(tx: JobTransaction, queue: str, rowid: int | None) -> int:
+    statement = f"""
+        UPDATE tenure_jobs SET state = {READY}, at = ?, rank = 0, failures = 0, crashes = 0
+        WHERE rowid = ? AND state = {FAILED}"""
+    tx.hint(queue)
+    return tx.connection.execute(statement, (tx.take_at(), rowid)).rowcount
+
+
+def discard_one(tx: JobTransaction, queue: str, id: str) -> int:
+    """Delete the job that `get` finds, if it is failed."""
+    statement = f"DELETE FROM tenure_jobs WHERE rowid = ? AND state = {FAILED}"
+    return tx.connection.execute(statement, (_find(tx, queue, id),)).rowcount
+
+
+def discard_step(tx: JobTransaction, queue: str, failed: bool) -> int:
+    """Delete up to `STEP` failed or unfinished jobs, and return their number."""
+    id = tx.queue_id(queue)
+    if failed:
+        return _delete_failed(tx, id, STEP)
+    count = _delete_active(tx, id, _UNFINISHED_STATES)
+    tx.connection.execute("UPDATE tenure_job_queues SET finished = finished + ? WHERE id = ?", (count, id))
+    return count
+
+
+def delete_step(tx: JobTransaction, queue: str) -> bool | None:
+    """Delete some of a queue's jobs, and the queue with the last. Return whether it existed, or None to continue."""
+    id = tx.queue_id(queue)
+    if _delete_active(tx, id, f"{_UNFINISHED_STATES}, {HELD}") == STEP or _delete_failed(tx, id, STEP) == STEP:
+        return None
+    return tx.connection.execute("DELETE FROM tenure_job_queues WHERE id = ?", (id,)).rowcount > 0
+
+
+def _delete_active(tx: JobTransaction, queue: int | None, states: str) -> int:
+    jobs = f"SELECT rowid FROM tenure_jobs WHERE {IS_ACTIVE} AND state IN ({states}) AND queue = ? LIMIT {STEP}"
+    return tx.connection.execute(f"DELETE FROM tenure_jobs WHERE rowid IN ({jobs})", (queue,)).rowcount
+
+
+def _delete_failed(tx: JobTransaction, queue: int | None, limit: int) -> int:
+    statement = f"DELETE FROM tenure_jobs WHERE rowid IN (SELECT rowid {_FAILED_JOBS} ORDER BY at, id LIMIT ?)"
+    return tx.connection.execute(statement, (queue, limit)).rowcount
+
+
+def clean_up(tx: JobTransaction) -> Cleanup:
+    """See `JobStore.clean_up`."""
+    has_more = _purge(tx)
+    dropped: dict[str, int] = {}
+    room = STEP
+    query = "SELECT id, name, failed - max_failed FROM tenure_job_queues WHERE app = ? AND failed > max_failed"
+    for id, name, excess in tx.connection.execute(query, (tx.app,)).fetchall():
+        has_more = has_more or excess > room
+        if room:
+            dropped[name] = count = _delete_failed(tx, id, min(excess, room))
+            tx.connection.execute("UPDATE tenure_job_queues SET dropped = dropped + ? WHERE id = ?", (count, id))
+            room -= count
+    return Cleanup(dropped, has_more)
+
+
+def _purge(tx: JobTransaction) -> bool:
+    """Delete succeeded jobs, and return whether there may be more."""
+    execute, may_go = tx.connection.execute, tx.now - _values.MIN_KEEP_FINISHED
+    (oldest,) = execute(f"SELECT min(at) {_FINISHED_JOBS}", (tx.app,)).fetchone()
+    if oldest is None or oldest > may_go:
+        return False
+    (count,) = execute(
+        f"SELECT count(*) FROM (SELECT 1 {_FINISHED_JOBS} LIMIT ?)", (tx.app, _values.MAX_FINISHED + STEP)
+    ).fetchone()
+    statement = (
+        f"DELETE FROM tenure_jobs WHERE rowid IN (SELECT rowid {_FINISHED_JOBS} AND at <= ? ORDER BY at LIMIT ?)"
+    )
+    deleted = execute(statement, (tx.app, may_go, max(count - _values.MAX_FINISHED, 0))).rowcount
+    deleted += execute(statement, (tx.app, tx.now - _values.KEEP_FINISHED, STEP - deleted)).rowcount
+    return deleted == STEP

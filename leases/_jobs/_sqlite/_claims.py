@@ -1,0 +1,144 @@
+"""The SQL that finds, claims and settles jobs. No statement reads a job that is delayed, finished or not asked for."""
+
+from __future__ import annotations
+
+from math import inf
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from leases._jobs._values import AttemptRecord, ClaimedJob
+
+from ._rows import decode_attempts, encode_attempts, waiting_state
+from ._schema import DUE_STATE, FAILED, IS_ACTIVE, READY, RUNNING, SCHEDULED, SUCCEEDED, SUSPECT
+from ._transaction import STEP
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from leases._jobs._values import Settlement, WorkerDeclaration
+
+    from ._transaction import JobTransaction
+
+_IS_OWN_CLAIM: Final = "app = ? AND id = ? AND owner = ? AND runs = ?"
+
+# A loose index scan: one search for each queue that has a job in this state.
+_QUEUES_IN_STATE: Final = f"""
+    WITH RECURSIVE found(id) AS (
+        SELECT 0
+        UNION ALL
+        SELECT (SELECT min(queue) FROM tenure_jobs WHERE {IS_ACTIVE} AND state = ?2 AND queue > found.id)
+        FROM found WHERE id IS NOT NULL
+    )
+    SELECT name FROM found CROSS JOIN tenure_job_queues USING (id) WHERE app = ?1"""
+
+_NEXT_CLAIMS: Final = f"""
+    FROM tenure_jobs WHERE {IS_ACTIVE} AND state = ? AND queue = ? ORDER BY rank, at, id LIMIT ?"""
+
+
+class Findings(NamedTuple):
+    """The result of `look`."""
+
+    ready: list[str]
+    suspect: list[str]
+    next_due: float
+    """Seconds until the next scheduled job is due. At most 0 if one is due."""
+    presences: list[str]
+
+
+def look(tx: JobTransaction, with_presences: bool) -> Findings:
+    """Read what a survey needs."""
+    execute, app = tx.connection.execute, tx.app
+    (due,) = execute(f"SELECT min(at) FROM tenure_jobs WHERE state = {SCHEDULED} AND app = ?", (app,)).fetchone()
+    presences = execute("SELECT presence FROM tenure_job_workers WHERE app = ?", (app,)) if with_presences else ()
+    return Findings(
+        [name for (name,) in execute(_QUEUES_IN_STATE, (app, READY))],
+        [name for (name,) in execute(_QUEUES_IN_STATE, (app, SUSPECT))],
+        inf if due is None else due - tx.now,
+        [presence for (presence,) in presences],
+    )
+
+
+def promote(tx: JobTransaction) -> None:
+    """Make the scheduled jobs that are due ready."""
+    statement = f"""
+        UPDATE tenure_jobs SET state = {DUE_STATE} WHERE rowid IN (
+            SELECT rowid FROM tenure_jobs WHERE state = {SCHEDULED} AND app = ? AND at <= ? ORDER BY at LIMIT {STEP})"""
+    tx.connection.execute(statement, (tx.app, tx.now))
+
+
+def exchange(
+    tx: JobTransaction,
+    worker: WorkerDeclaration,
+    epoch: int,
+    settlements: Sequence[Settlement],
+    wanted: Sequence[tuple[str, int]],
+    suspect: str | None,
+) -> list[ClaimedJob] | None:
+    """See `WorkerSession.exchange`."""
+    query = "SELECT epoch FROM tenure_job_workers WHERE app = ? AND id = ?"
+    if tx.connection.execute(query, (tx.app, worker.id)).fetchone() != (epoch,):
+        return None
+    limited = _at_limit(tx) if settlements else []
+    for settlement in settlements:
+        _settle(tx, worker, settlement)
+    claimed = [job for queue, count in wanted for job in _claim(tx, worker, queue, READY, count)]
+    if suspect is not None:
+        claimed += _claim(tx, worker, suspect, SUSPECT, 1)
+    if limited and limited != _at_limit(tx):  # Workers whose claims the limit has refused are waiting for this.
+        tx.hint()
+    return claimed
+
+
+def _at_limit(tx: JobTransaction) -> list[tuple[int]]:
+    """Return the queues in which a job waits only because of `max_running`."""
+    query = """
+        SELECT id FROM tenure_job_queues INDEXED BY tenure_job_queues_limited
+        WHERE app = ? AND max_running IS NOT NULL AND running >= max_running AND waiting > 0"""
+    return tx.connection.execute(query, (tx.app,)).fetchall()
+
+
+def _settle(tx: JobTransaction, worker: WorkerDeclaration, settlement: Settlement) -> None:
+    execute, failure = tx.connection.execute, settlement.failure
+    claim = (tx.app, settlement.id, worker.id, settlement.runs)
+    if failure is not None and (
+        row := execute(f"SELECT rowid, started_at, attempts FROM tenure_jobs WHERE {_IS_OWN_CLAIM}", claim).fetchone()
+    ):
+        record = AttemptRecord(
+            error_type=failure.error_type,
+            error=failure.error,
+            location=failure.location,
+            traceback=failure.traceback,
+            worker=worker.name,
+            started_at=row[1],
+            ended_at=tx.now,
+        )
+        attempts = encode_attempts([*decode_attempts(row[2]), record])
+        execute("UPDATE tenure_jobs SET failures = failures + 1, attempts = ? WHERE rowid = ?", (attempts, row[0]))
+    if settlement.outcome == "succeeded":
+        changes = f"state = {SUCCEEDED}, at = ?, owner = NULL, arguments = x''"
+        execute(f"UPDATE tenure_jobs SET {changes} WHERE {_IS_OWN_CLAIM}", (tx.now, *claim))
+    elif settlement.outcome == "failed":
+        changes = f"state = {FAILED}, at = ?, owner = NULL"
+        execute(f"UPDATE tenure_jobs SET {changes} WHERE {_IS_OWN_CLAIM}", (tx.take_at(), *claim))
+    elif row := execute(f"SELECT rowid, at, crashes FROM tenure_jobs WHERE {_IS_OWN_CLAIM}", claim).fetchone():
+        delay = max(settlement.delay, 0.0)
+        at = tx.take_at() + delay if delay or failure else row[1]
+        state = SCHEDULED if delay else waiting_state(at, row[2], inf).value
+        execute("UPDATE tenure_jobs SET state = ?, at = ?, owner = NULL WHERE rowid = ?", (state, at, row[0]))
+        tx.hint()
+
+
+def _claim(tx: JobTransaction, worker: WorkerDeclaration, queue: str, state: int, count: int) -> list[ClaimedJob]:
+    execute = tx.connection.execute
+    query = """
+        SELECT id, min(?3, waiting, coalesce(max_running - running, ?3)) FROM tenure_job_queues
+        WHERE app = ?1 AND name = ?2 AND NOT paused"""
+    id, count = execute(query, (tx.app, queue, count)).fetchone() or (0, 0)
+    if count <= 0:
+        return []
+    query = f"SELECT id, runs + 1, failures, crashes, scheduled_at, arguments {_NEXT_CLAIMS}"
+    claimed = [ClaimedJob(row[0], queue, *row[1:]) for row in execute(query, (state, id, count)).fetchall()]
+    statement = f"""
+        UPDATE tenure_jobs SET state = {RUNNING}, owner = ?, worker = ?, started_at = ?, runs = runs + 1
+        WHERE rowid IN (SELECT rowid {_NEXT_CLAIMS})"""
+    execute(statement, (worker.id, worker.name, tx.take_at(), state, id, count))
+    return claimed

@@ -1,0 +1,102 @@
+"""What the SQL functions work with, and the interface of what runs them."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, Protocol, TypeVar, TypeVarTuple, final
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Collection, Sequence
+    from contextlib import AbstractContextManager
+    from sqlite3 import Connection
+
+    from leases._jobs._values import NewJob
+
+T = TypeVar("T")
+Ts = TypeVarTuple("Ts")
+
+STEP: Final = 1000
+"""The most jobs that one transaction of a call in steps changes."""
+
+_TICK: Final = 2**-21
+"""About half a microsecond, which a float can add to any time before the year 2106 without rounding."""
+
+
+@final
+class JobTransaction:
+    """An open transaction on the jobs of one app, with the store's clocks at its start."""
+
+    __slots__ = ("app", "boot_id", "connection", "hints", "next_at", "now", "uptime")
+
+    def __init__(self, connection: Connection, app: str, now: float, uptime: float, boot_id: str) -> None:
+        self.connection = connection
+        self.app = app
+        self.now = now
+        """Seconds since the epoch."""
+        self.uptime = uptime
+        """The clock of heartbeats. It is monotonic as long as `boot_id` stays the same."""
+        self.boot_id = boot_id
+        self.next_at = now
+        self.hints: dict[str | None, None] = {}
+        """What to report to `WorkerSession.listen` after the commit."""
+
+    def take_at(self) -> float:
+        """Return the present as a value for the column `at`. Each one is later, so that jobs keep their order."""
+        at = self.next_at
+        self.next_at = at + _TICK
+        return at
+
+    def hint(self, queue: str | None = None) -> None:
+        """Tell workers that a queue has a ready job, or else to survey."""
+        self.hints[queue] = None
+
+    def queue_id(self, name: str) -> int | None:
+        """Return the id of a queue, or None if it is missing."""
+        query = "SELECT id FROM tenure_job_queues WHERE app = ? AND name = ?"
+        row: tuple[int] | None = self.connection.execute(query, (self.app, name)).fetchone()
+        return None if row is None else row[0]
+
+
+class Presence(Protocol):
+    """Shows other workers that a worker's process is alive."""
+
+    id: str
+
+    def is_released(self, other: str) -> bool:
+        """Return whether the worker with the presence `other` has certainly closed or died."""
+        ...
+
+
+class Executor(Protocol):
+    """Runs the SQL functions for one app, and carries their hints."""
+
+    beat_interval: float
+    poll_interval: float
+    """The most seconds between surveys."""
+
+    async def read(self, operation: str, function: Callable[[JobTransaction, *Ts], T], /, *args: *Ts) -> T:
+        """Call a function on a snapshot, without the write lock."""
+        ...
+
+    async def write(
+        self,
+        operation: str,
+        function: Callable[[JobTransaction, *Ts], T],
+        /,
+        *args: *Ts,
+        is_durable: bool = True,
+        size: int = 0,
+    ) -> T:
+        """Call a function that writes about `size` bytes. Unless `is_durable`, a power failure may undo it."""
+        ...
+
+    async def insert(self, jobs: Sequence[NewJob]) -> Collection[str]:
+        """Do what `JobStore.insert` does."""
+        ...
+
+    def hold_presence(self) -> AbstractContextManager[Presence | None]:
+        """Hold a presence during a block. It yields None if the store cannot see the death of a worker."""
+        ...
+
+    async def listen(self, on_hint: Callable[[str | None], None], pace: Callable[[], Awaitable[None]]) -> None:
+        """Do what `WorkerSession.listen` does. If hints cost a wake-up, await `pace` after each request to survey."""
+        ...
