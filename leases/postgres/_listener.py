@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import closing
+from contextlib import closing, contextmanager
 from math import inf
 from typing import TYPE_CHECKING, Final, final
 
@@ -17,11 +17,13 @@ from ._connect import connect
 from ._error_mapping import StatementFailed
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Generator
 
     from ._url import PostgresUrl
 
 CHANNEL: Final = "tenure"
+JOB_CHANNEL: Final = "tenure_jobs"
+"""Jobs have a channel of their own, because an unknown payload on the other makes every watch read the log."""
 
 # The server keeps every notification until all listeners have it, so it must disconnect one that stopped reading.
 _LISTEN: Final = f"SET tcp_user_timeout = '60s'; LISTEN {CHANNEL}"
@@ -43,11 +45,29 @@ class Listener:
         self.subscribers: list[Callable[[bytes], None]] = []
         self.is_listening: bool = False
         self._url = url
+        self._job_subscribers: list[Callable[[bytes], None]] = []
+        self._hears_jobs = False
+        self._waiting = trio.CancelScope()
         self._running = trio.Lock()
         self._session = trio.CancelScope()
         self._expects_hints = False  # whether there is a connection, and reason to believe that it can receive any
         self._has_received = False
         self._replacements = 0  # of silent connections, since the last notification
+
+    @contextmanager
+    def subscribe_to_jobs(self, subscriber: Callable[[bytes], None]) -> Generator[None]:
+        """Pass on the notifications of `JOB_CHANNEL` for a `with` block, and an empty one when they begin to arrive."""
+        self._job_subscribers.append(subscriber)
+        self._waiting.cancel()
+        try:
+            yield
+        finally:
+            self._job_subscribers.remove(subscriber)
+
+    def hint_own_workers(self, payload: bytes) -> None:
+        """Pass on a notification that this process has sent, unless it will come back from the server."""
+        if not (self._hears_jobs and self.is_listening):
+            self._publish_jobs(payload)
 
     def reconnect(self) -> None:
         """Replace the connection, which may lead to a former primary."""
@@ -86,16 +106,30 @@ class Listener:
                 self.is_listening = connection.is_direct and self._replacements < 2
                 self._publish(b"")
                 while True:
+                    if self._job_subscribers and not self._hears_jobs:
+                        await connection.execute(f"LISTEN {JOB_CHANNEL}", None)
+                        self._hears_jobs = True
+                        self._publish_jobs(b"")
+                        if not connection.is_direct:  # The statement has dropped any notifications.
+                            self._publish(b"")
                     while (notification := connection.pgconn.notifies()) is not None:
+                        if notification.relname != CHANNEL.encode():
+                            self._publish_jobs(notification.extra)
+                            continue
                         # A pooler in transaction mode accepts LISTEN, but forwards nothing.
                         self.is_listening = self._expects_hints = self._has_received = True
                         self._session.deadline, self._replacements = inf, 0
                         self._publish(notification.extra)
-                    await trio.lowlevel.wait_readable(connection.pgconn.socket)
+                    with trio.CancelScope() as self._waiting:
+                        await trio.lowlevel.wait_readable(connection.pgconn.socket)
                     connection.pgconn.consume_input()
             finally:
-                self.is_listening = self._expects_hints = False
+                self.is_listening = self._expects_hints = self._hears_jobs = False
                 self._publish(b"")
+
+    def _publish_jobs(self, payload: bytes) -> None:
+        for subscriber in self._job_subscribers:
+            subscriber(payload)
 
     def _publish(self, payload: bytes) -> None:
         for subscriber in self.subscribers:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import TYPE_CHECKING, Final, TypeVar, final
 
 import trio
 
@@ -14,7 +14,7 @@ from .._errors import PermissionRefused, ServerError
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from ._encoding import Reply
+T = TypeVar("T")
 
 HINT_PAUSE: Final = 10.0
 """The seconds for which writes send no hint after the server has rejected one."""
@@ -32,7 +32,7 @@ class Notifier:
     def is_paused(self) -> bool:
         return trio.current_time() < self._resume_at
 
-    async def write(self, with_hint: Callable[[], Awaitable[Reply]], without: Callable[[], Awaitable[Reply]]) -> Reply:
+    async def write(self, with_hint: Callable[[], Awaitable[T]], without: Callable[[], Awaitable[T]]) -> T:
         """Make a write that notifies. If the server rejects it, make the same write without the notification."""
         if self.is_paused:
             return await without()

@@ -122,22 +122,32 @@ class Session:
         self.note(number)
         return reply
 
-    async def rows(self, operation: str, sql: str, arguments: Sequence[bytes], kind: CallKind = "ordinary") -> PGresult:
+    async def rows(
+        self,
+        operation: str,
+        sql: str,
+        arguments: Sequence[bytes | None],
+        kind: CallKind = "ordinary",
+        extra_time: float = 0.0,
+    ) -> PGresult:
         """Run a query."""
         if self._resolved < self.doubts:
             await self._confirm(operation)
-        return await self._run(operation, sql, arguments, False, kind, 0.0)
+        return await self._run(operation, sql, arguments, False, kind, extra_time)
 
     async def write(
         self, operation: str, sql: str, *arguments: bytes | None, kind: CallKind = "ordinary", extra_time: float = 0.0
     ) -> Reply:
         """Call a procedure, which commits."""
-        return Reply(await self._write(operation, sql, (*arguments, self._lock_timeout), kind, extra_time))
+        result = await self.run_write(operation, sql, (*arguments, self._lock_timeout), kind, extra_time)
+        return Reply(result.get_value(0, 0) or b"")
 
     async def write_script(self, operation: str, script: str, *, extra_time: float) -> Reply:
         """Run statements as one transaction. Their result must be in hexadecimal."""
-        result = await self._write(operation, script_settings(self.url.timeout) + script, None, "ordinary", extra_time)
-        return Reply(bytes.fromhex(result.decode()))
+        result = await self.run_write(
+            operation, script_settings(self.url.timeout) + script, None, extra_time=extra_time
+        )
+        return Reply(bytes.fromhex((result.get_value(0, 0) or b"").decode()))
 
     async def grant(self, lease_id: int, ttl: int) -> bool:
         """Create a lease, unless its id is in use."""
@@ -154,17 +164,22 @@ class Session:
         )
         return self._checked_copy
 
-    async def _write(
-        self, operation: str, sql: str, arguments: Sequence[bytes | None] | None, kind: CallKind, extra_time: float
-    ) -> bytes:
+    async def run_write(
+        self,
+        operation: str,
+        sql: str,
+        arguments: Sequence[bytes | None] | None,
+        kind: CallKind = "ordinary",
+        extra_time: float = 0.0,
+    ) -> PGresult:
+        """Run any statement that writes, or a script if `arguments` is None."""
         if self._resolved < self.doubts and kind != "renewal":  # A renewal that succeeds has waited for the standby.
             await self._confirm(operation)
         try:
-            result = await self._run(operation, sql, arguments, True, kind, extra_time)
+            return await self._run(operation, sql, arguments, True, kind, extra_time)
         except (OutcomeUnknown, trio.Cancelled):
             self.doubts += kind != "renewal"
             raise
-        return result.get_value(0, 0) or b""
 
     async def status(self) -> Status:
         """Read the state of the store, and log any loss of revisions that this client has seen."""

@@ -41,6 +41,7 @@ from ._writer import Writer
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Sequence
 
+    from .._jobs._protocol import JobStore
     from .._store._base import TransactionCall
     from .._store._protocol import WatchStream
     from .._store._transaction import Action, Compare, TransactionResult
@@ -115,6 +116,12 @@ class PostgresStore(StoreBase):
     def payload_store(self, *, max_value: int = 256 * 1024**2) -> PayloadStore:
         """Return a payload store that shares this store's connections and leases, and works while it is open."""
         return PostgresPayloads(self, self._session, max_value)
+
+    async def open_jobs_(self, app: str, *, create: bool = True) -> JobStore | None:
+        """Return an app's jobs in this database. See `open_job_store`."""
+        from .._jobs._postgres._store import open_jobs  # Most users of a store have no jobs.
+
+        return await open_jobs(self._session, app, create=create)
 
     async def status(self) -> StoreStatus:
         status = await self._session.status()

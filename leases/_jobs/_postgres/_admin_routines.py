@@ -1,0 +1,377 @@
+"""The stored routines for queues, operators, cleanup and transfers."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from .._values import MAX_PAGE_BYTES, State
+from ._sql import (
+    EACH_UNFINISHED_STATE,
+    FAILED,
+    HELD,
+    QUEUE_ORDER,
+    READY,
+    RUNNING,
+    SCHEDULED,
+    SUCCEEDED,
+    TICK,
+    TIME_ORDER,
+    count_unfinished,
+    create_queue,
+    function,
+    lock,
+    procedure,
+    sized,
+    waiting_state,
+)
+
+_QUEUE: Final = "app = app_ AND name = queue_"
+_FAILED_JOBS: Final = f"tenure_jobs WHERE app = app_ AND state = {FAILED} AND queue = queue_"
+_FAILED_ORDER: Final = "ORDER BY at, id"
+_IN_STATE: Final = f"tenure_jobs WHERE app = app_ AND state = one AND state < {FAILED} AND queue = queue_"
+_HELD_JOBS: Final = f"tenure_jobs WHERE app = app_ AND state = {HELD}"
+_RELEASED_STATE: Final = f"CASE WHEN is_held_failed THEN {FAILED} ELSE {waiting_state('at')} END"
+_NOT_HELD: Final = "source = NULL, token = NULL, is_held_failed = NULL, failed_before = NULL"
+
+# A step works on the jobs from before the first one. A time in the future is from another clock, and so also earlier.
+_BEFORE_START: Final = "{} NOT BETWEEN coalesce(started, 'infinity') AND clock + 1"
+
+
+def _job(state: str = "j.state") -> str:
+    """Return an expression that encodes the row `j` for `Reader.job`."""
+    attempts = "coalesce(array_to_json(j.attempts)::text, '[]')"
+    return f"""float8send(j.at) || float8send(j.enqueued_at) || float8send(j.scheduled_at) || int4send(j.failures)
+            || int4send(j.crashes) || int2send(({state})::smallint) || int2send(j.rank)
+            || {sized("j.id")} || {sized("j.queue")} || {sized("j.secret")}
+            || {sized("coalesce(j.message_id, '')")} || {sized(attempts)}
+            || int8send(octet_length(j.arguments)) || j.arguments"""
+
+
+# The job `id_` if it meets a condition, or else a failed one by its message. With `=` in place of `BETWEEN`, the
+# planner would drop the `ORDER BY` that selects the index.
+_FIND: Final = f"""SELECT ctid FROM tenure_jobs WHERE app = app_ AND id = id_ AND queue = queue_ AND {{}}
+        UNION ALL
+        (SELECT ctid FROM tenure_jobs WHERE app = app_ AND message_id BETWEEN id_ AND id_ AND queue = queue_
+            AND state + 0 = {FAILED} ORDER BY message_id)
+        LIMIT 1"""
+_FIND_FAILED: Final = f"ctid = ({_FIND.format(f'state + 0 = {FAILED}')}) AND state + 0 = {FAILED}"
+
+# ---------------------------------------------------------------- queues
+
+# The next insert counts a queue whose capacity has changed. `names` are sorted, and `limits` has -1 for none.
+DECLARE: Final = procedure(
+    "declare",
+    "names text[], capacities bigint[], limits bigint[], served bigint[]",
+    "",
+    f"""
+    FOR i IN 1 .. cardinality(names) LOOP
+        {create_queue("names[i]", "capacities[i]", "nullif(limits[i], -1)")}
+    END LOOP;
+    FOR i IN 1 .. cardinality(names) LOOP
+        CONTINUE WHEN served[i] = 0;
+        UPDATE tenure_job_queues SET capacity = capacities[i], max_running = nullif(limits[i], -1),
+            full_until = CASE WHEN capacity = capacities[i] THEN full_until ELSE 0 END
+        WHERE app = app_ AND name = names[i] AND (capacity, coalesce(max_running, -1)) <> (capacities[i], limits[i]);
+    END LOOP;""",
+)
+
+CONFIGURE: Final = procedure(
+    "configure",
+    "queue_ text, capacity_ bigint, max_failed_ bigint, settings_ text",
+    "",
+    f"""
+    UPDATE tenure_job_queues q SET capacity = coalesce(capacity_, capacity),
+        full_until = CASE WHEN capacity <> capacity_ THEN 0 ELSE full_until END,
+        max_failed = coalesce(max_failed_, max_failed), settings = coalesce(settings_, q.settings)
+    WHERE {_QUEUE};
+    reply := int8send(FOUND::integer);""",
+)
+
+QUEUE_IDS: Final = function(
+    "queue_ids",
+    "",
+    "bytea",
+    f"""
+    RETURN (SELECT string_agg({sized("name")} || int8send(id), '') FROM tenure_job_queues WHERE app = app_);""",
+)
+
+# It returns JSON with the fields of `QueueRecord`, and all live workers.
+QUEUES: Final = function(
+    "queues",
+    "name_ text, ttl float8",
+    "bytea",
+    f"""
+    FOR current IN SELECT * FROM tenure_job_queues WHERE app = app_ AND (name = name_ OR name_ IS NULL) LOOP
+        queue_ := current.name;
+        SELECT coalesce(sum(n) FILTER (WHERE one NOT IN ({SCHEDULED}, {RUNNING})), 0) AS waiting,
+            coalesce(sum(n) FILTER (WHERE one = {SCHEDULED}), 0) AS scheduled,
+            coalesce(sum(n) FILTER (WHERE one = {RUNNING}), 0) AS running,
+            clock - min((SELECT CASE WHEN one <> {SCHEDULED} OR at <= clock THEN enqueued_at END
+                FROM {_IN_STATE} AND rank = ranks.rank {QUEUE_ORDER} LIMIT 1)) AS oldest
+        INTO counts FROM {EACH_UNFINISHED_STATE}, LATERAL (
+            SELECT rank, count(*) AS n FROM (SELECT rank FROM {_IN_STATE} ORDER BY rank, at) sorted
+            GROUP BY rank) ranks;
+        SELECT count(*) AS n, clock - min(at) AS oldest INTO failed
+        FROM (SELECT at FROM {_FAILED_JOBS} {_FAILED_ORDER}) sorted;
+        SELECT finished, dropped INTO totals FROM tenure_job_counts WHERE app = app_ AND queue = queue_;
+        records := records || json_build_object(
+            'name', queue_, 'id', current.id, 'age', clock - current.created_at, 'capacity', current.capacity,
+            'max_running', current.max_running, 'max_failed', current.max_failed, 'settings', current.settings,
+            'waiting', counts.waiting, 'scheduled', counts.scheduled, 'running', counts.running,
+            'oldest', counts.oldest, 'failed', failed.n, 'oldest_failed', failed.oldest,
+            'finished', coalesce(totals.finished, 0), 'dropped', coalesce(totals.dropped, 0));
+    END LOOP;
+    RETURN textsend(json_build_array(records, ARRAY(SELECT json_build_array(id, name, joined_at, queues)
+        FROM tenure_job_workers WHERE app = app_ AND beat_at > clock - ttl))::text);""",
+    "current tenure_job_queues; queue_ text; counts record; failed record; totals record; records json[] := '{}';",
+)
+
+# It deletes the queue only if it has no jobs, and returns whether it existed and whether it is gone.
+DELETE_QUEUE: Final = procedure(
+    "delete_queue",
+    "queue_ text",
+    "",
+    f"""
+    PERFORM FROM tenure_job_queues WHERE {_QUEUE} FOR UPDATE;
+    reply := int8send(FOUND::integer);
+    IF {count_unfinished("queue_", "1")} > 0 OR (SELECT true FROM {_FAILED_JOBS} {_FAILED_ORDER} LIMIT 1) THEN
+        reply := reply || int8send(0);
+    ELSE
+        DELETE FROM tenure_job_queues WHERE {_QUEUE};
+        DELETE FROM tenure_job_counts WHERE app = app_ AND queue = queue_;
+        reply := reply || int8send(1);
+    END IF;""",
+)
+
+# ---------------------------------------------------------------- jobs
+
+GET: Final = function(
+    "get",
+    "queue_ text, id_ text",
+    "bytea",
+    f"""
+    RETURN (SELECT {_job()} FROM tenure_jobs j WHERE ctid = ({_FIND.format(f"state + 0 <> {HELD}")}));""",
+)
+
+_ADD_TO_PAGE: Final = f"""parts := parts || ({_job()});
+            size := size + octet_length(j.arguments);
+            EXIT WHEN size >= {MAX_PAGE_BYTES};"""
+_PAGE_VARIABLES: Final = "j tenure_jobs; parts bytea[] := '{}'; size bigint := 0;"
+_PAGE: Final = "(SELECT string_agg(part, '') FROM unnest(parts) part)"
+
+PAGE: Final = function(
+    "page",
+    "queue_ text, one bigint, most bigint, after_rank bigint, after_at float8, after_id text",
+    "bytea",
+    f"""
+    IF one = {FAILED} THEN
+        FOR j IN SELECT * FROM {_FAILED_JOBS} AND (at, id) > (after_at, after_id) {_FAILED_ORDER} LIMIT most LOOP
+            {_ADD_TO_PAGE}
+        END LOOP;
+    ELSIF one < {HELD} THEN
+        FOR j IN SELECT * FROM {_IN_STATE} AND (rank, at, id) > (after_rank, after_at, after_id)
+            {QUEUE_ORDER} LIMIT most
+        LOOP
+            {_ADD_TO_PAGE}
+        END LOOP;
+    END IF;
+    RETURN {_PAGE};""",
+    _PAGE_VARIABLES,
+)
+
+_RETRY: Final = f"UPDATE tenure_jobs SET state = {READY}, rank = 0, failures = 0, crashes = 0"
+
+# One step. The first has no `started` and `room`, and counts the queue. It returns both, and the number of jobs.
+RETRY: Final = procedure(
+    "retry",
+    "queue_ text, id_ text, started float8, room bigint, most bigint",
+    "n bigint := 0; job tid;",
+    f"""
+    IF id_ IS NOT NULL THEN
+        {_RETRY}, at = clock WHERE {_FIND_FAILED};
+        n := FOUND::integer;
+    ELSE
+        IF started IS NULL THEN
+            {lock("tenure_job_queues", "hashtext(app_ || '/' || queue_)")}
+            SELECT capacity INTO room FROM tenure_job_queues WHERE {_QUEUE};
+            room := greatest(room - {count_unfinished("queue_", "coalesce(room, 0)")}, 0);
+        END IF;
+        FOR job IN SELECT ctid FROM {_FAILED_JOBS} AND {_BEFORE_START.format("at")}
+            {_FAILED_ORDER} LIMIT least(room, most) FOR UPDATE
+        LOOP
+            {_RETRY}, at = clock + n * {TICK} WHERE ctid = job;
+            n := n + FOUND::integer;
+        END LOOP;
+        IF n = room AND n > 0 THEN
+            UPDATE tenure_job_queues SET full_until = 0 WHERE {_QUEUE};
+        END IF;
+    END IF;
+    reply := float8send(coalesce(started, clock)) || int8send(coalesce(room - n, 0)) || int8send(n);""",
+)
+
+# One step. It returns `started` and the number of jobs, which is 0 only if none is left. It waits for a locked job only
+# while it holds no other, so it cannot deadlock with a worker.
+_UNFINISHED_JOBS: Final = f"""SELECT job FROM {EACH_UNFINISHED_STATE}, LATERAL (
+                SELECT ctid AS job FROM {_IN_STATE} AND {_BEFORE_START.format("enqueued_at")}
+                {QUEUE_ORDER} LIMIT {{0}} FOR UPDATE {{1}}) locked LIMIT {{0}}"""
+DISCARD: Final = procedure(
+    "discard",
+    "queue_ text, is_failed boolean, id_ text, started float8, most bigint",
+    "jobs tid[]; n bigint;",
+    f"""
+    IF id_ IS NOT NULL THEN
+        DELETE FROM tenure_jobs WHERE {_FIND_FAILED};
+    ELSE
+        IF is_failed THEN
+            jobs := ARRAY(SELECT ctid FROM {_FAILED_JOBS} AND {_BEFORE_START.format("at")}
+                {_FAILED_ORDER} LIMIT most FOR UPDATE);
+        ELSE
+            jobs := ARRAY({_UNFINISHED_JOBS.format("most", "SKIP LOCKED")});
+            IF jobs = '{{}}' THEN
+                jobs := ARRAY({_UNFINISHED_JOBS.format("1", "")});
+            END IF;
+        END IF;
+        DELETE FROM tenure_jobs WHERE ctid = ANY (jobs);
+    END IF;
+    GET DIAGNOSTICS n = ROW_COUNT;
+    IF n > 0 AND id_ IS NULL AND NOT is_failed THEN
+        UPDATE tenure_job_queues SET full_until = 0 WHERE {_QUEUE} AND full_until > 0;
+        UPDATE tenure_job_counts SET finished = finished + n WHERE app = app_ AND queue = queue_;
+    END IF;
+    reply := float8send(coalesce(started, clock)) || int8send(n);""",
+)
+
+_SUCCEEDED_JOBS: Final = f"tenure_jobs WHERE app = app_ AND state = {SUCCEEDED} AND expires_at IS NULL"
+
+# One step, by one worker at a time. It returns whether a limit was reached, and the dropped jobs by queue.
+CLEAN_UP: Final = procedure(
+    "clean_up",
+    "keep float8, min_keep float8, max_finished bigint, most bigint",
+    "oldest float8; cutoff float8; n bigint := 0; queue_ text; kept bigint; excess bigint; drops bytea := '';",
+    f"""
+    IF pg_try_advisory_xact_lock('tenure_job_counts'::regclass::oid::integer, hashtext(app_)) THEN
+        SELECT at INTO oldest FROM {_SUCCEEDED_JOBS} {TIME_ORDER} LIMIT 1;
+        IF oldest < clock - min_keep THEN
+            SELECT at INTO cutoff FROM {_SUCCEEDED_JOBS} AND at >= oldest
+            ORDER BY expires_at DESC, at DESC OFFSET max_finished LIMIT 1;
+            cutoff := least(greatest(cutoff, clock - keep), clock - min_keep);
+            DELETE FROM tenure_jobs WHERE ctid = ANY (ARRAY(SELECT ctid FROM {_SUCCEEDED_JOBS}
+                AND at BETWEEN oldest AND cutoff {TIME_ORDER} LIMIT most FOR UPDATE SKIP LOCKED));
+            GET DIAGNOSTICS n = ROW_COUNT;
+        END IF;
+        FOR queue_, kept IN SELECT name, max_failed FROM tenure_job_queues WHERE app = app_ AND max_failed IS NOT NULL
+            ORDER BY name
+        LOOP
+            SELECT count(*) - kept INTO excess FROM (SELECT FROM {_FAILED_JOBS} {_FAILED_ORDER} LIMIT kept + most) jobs;
+            CONTINUE WHEN excess <= 0;
+            DELETE FROM tenure_jobs WHERE ctid = ANY (ARRAY(SELECT ctid FROM tenure_jobs WHERE ctid = ANY (ARRAY(
+                SELECT ctid FROM {_FAILED_JOBS} {_FAILED_ORDER} LIMIT excess)) FOR UPDATE SKIP LOCKED));
+            GET DIAGNOSTICS excess = ROW_COUNT;
+            CONTINUE WHEN excess = 0;
+            UPDATE tenure_job_counts SET dropped = dropped + excess WHERE app = app_ AND queue = queue_;
+            drops := drops || {sized("queue_")} || int8send(excess);
+            n := greatest(n, excess);
+            EXIT WHEN excess = most;
+        END LOOP;
+    END IF;
+    reply := int8send((n = most)::integer) || drops;""",
+)
+
+# ---------------------------------------------------------------- transfers
+
+_COPIED: Final = (
+    "queue, at, enqueued_at, scheduled_at, rank, failures, crashes, secret, message_id, attempts, arguments"
+)
+
+# Without a `source_` it restores the jobs, and otherwise it holds them. It returns the number of rows written. Like an
+# insert, it makes a write if it finds a job, which may be from a commit that no standby has confirmed.
+COPY: Final = procedure(
+    "copy",
+    """ids text[], queues text[], states bigint[], times float8[], enqueue_times float8[], scheduled_times float8[],
+    ranks bigint[], failure_counts bigint[], crash_counts bigint[], secrets text[], message_ids text[], records text[],
+    data bytea[], capacity_ bigint, source_ text, token_ bigint""",
+    "queue_ text; next record; n bigint := 0;",
+    f"""
+    FOREACH queue_ IN ARRAY queues LOOP
+        {create_queue("queue_", "capacity_")}
+    END LOOP;
+    FOR next IN SELECT * FROM unnest(ids, queues, states, times, enqueue_times, scheduled_times, ranks, failure_counts,
+        crash_counts, secrets, message_ids, records, data)
+        job (id, queue, state, at, enqueued_at, scheduled_at, rank, failures, crashes, secret, message_id, attempts,
+            arguments)
+    LOOP
+        INSERT INTO tenure_jobs AS j (app, id, state, source, token, is_held_failed, {_COPIED})
+        VALUES (app_, next.id,
+            CASE WHEN source_ IS NOT NULL THEN {HELD} WHEN next.state = {FAILED} THEN {FAILED}
+                ELSE {waiting_state("next.at", "next.crashes")} END,
+            source_, token_, CASE WHEN source_ IS NOT NULL THEN next.state = {FAILED} END,
+            next.queue, next.at, next.enqueued_at, next.scheduled_at, next.rank, next.failures, next.crashes,
+            next.secret, nullif(next.message_id, ''), ARRAY(SELECT json_array_elements(next.attempts::json)),
+            next.arguments)
+        ON CONFLICT (app, id) DO UPDATE
+        SET (state, source, token, is_held_failed, {_COPIED}) = (excluded.state, excluded.source, excluded.token,
+            excluded.is_held_failed, excluded.{_COPIED.replace(", ", ", excluded.")}),
+            failed_before = CASE WHEN j.source = source_ AND j.token < token_ THEN j.failed_before ELSE j.at END
+        WHERE source_ IS NOT NULL AND (j.source = source_ AND j.token < token_
+            OR next.state <> {FAILED} AND (j.state = {FAILED} OR j.is_held_failed));
+        n := n + FOUND::integer;
+    END LOOP;
+    IF n < cardinality(ids) THEN
+        UPDATE tenure_job_meta SET confirmations = confirmations + 1 WHERE id > '';
+    END IF;
+    reply := int8send(n);""",
+)
+
+_HOLD_STORED: Final = f"""UPDATE tenure_jobs SET state = {HELD}, owner = NULL, source = source_, token = token_,
+                is_held_failed = j.state = {FAILED} WHERE app = app_ AND id = j.id;
+            {_ADD_TO_PAGE}"""
+HOLD_STORED: Final = procedure(
+    "hold_stored",
+    "queue_ text, most bigint, source_ text, token_ bigint",
+    _PAGE_VARIABLES,
+    f"""
+    FOR one IN {SCHEDULED} .. {State.BLOCKED} LOOP
+        FOR j IN SELECT * FROM {_IN_STATE} AND size < {MAX_PAGE_BYTES}
+            {QUEUE_ORDER} LIMIT most - cardinality(parts) FOR UPDATE
+        LOOP
+            {_HOLD_STORED}
+        END LOOP;
+    END LOOP;
+    IF cardinality(parts) = 0 THEN
+        FOR j IN SELECT * FROM {_FAILED_JOBS} {_FAILED_ORDER} LIMIT most FOR UPDATE LOOP
+            {_HOLD_STORED}
+        END LOOP;
+    END IF;
+    reply := {_PAGE};""",
+)
+
+HELD_JOBS: Final = function(
+    "held",
+    "source_ text",
+    "SETOF bytea",
+    f"""
+    RETURN QUERY SELECT {_job(_RELEASED_STATE)} || {sized("source")} || int8send(token)
+    FROM (SELECT * FROM {_HELD_JOBS} AND (source = source_ OR source_ IS NULL) {QUEUE_ORDER}) j;""",
+)
+
+RELEASE_HELD: Final = procedure(
+    "release_held",
+    "ids text[]",
+    "id_ text;",
+    f"""
+    FOREACH id_ IN ARRAY ids LOOP
+        UPDATE tenure_jobs SET state = {_RELEASED_STATE}, {_NOT_HELD}
+        WHERE app = app_ AND id = id_ AND state + 0 = {HELD};
+    END LOOP;""",
+)
+
+DROP_HELD: Final = procedure(
+    "drop_held",
+    "source_ text, below bigint, ids text[]",
+    "jobs tid[];",
+    f"""
+    jobs := ARRAY(SELECT ctid FROM {_HELD_JOBS} AND source = source_ AND token < below
+        AND (ids IS NULL OR array_position(ids, id) IS NOT NULL) {QUEUE_ORDER} FOR UPDATE);
+    DELETE FROM tenure_jobs WHERE ctid = ANY (jobs) AND failed_before IS NULL;
+    UPDATE tenure_jobs SET state = {FAILED}, at = failed_before, {_NOT_HELD} WHERE ctid = ANY (jobs);""",
+)

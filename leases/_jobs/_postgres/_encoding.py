@@ -1,0 +1,131 @@
+"""Encode the arguments of the job table's routines, and decode what they return. Sans-I/O."""
+
+from __future__ import annotations
+
+import json
+from struct import Struct
+from typing import TYPE_CHECKING, Final, final
+
+import msgspec
+
+from leases.postgres._binary import bigint_array, bytea_array, double_array, text_array
+
+from .._values import MAX_ATTEMPT_RECORDS, AttemptRecord, State, StoredJob
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Sequence
+    from typing import Any
+
+    from .._values import Failure
+
+_NUMBER: Final = Struct("!q")
+_JOB: Final = Struct("!dddiihh")  # at, enqueued_at, scheduled_at, failures, crashes, state, rank
+
+
+def text(value: str) -> bytes:
+    """Encode any string as ASCII, even one with NUL or a lone surrogate, which the server would reject."""
+    return value.encode("unicode_escape")
+
+
+def texts(values: Iterable[str]) -> bytes:
+    return text_array([text(value).decode() for value in values])
+
+
+def unescape(stored: bytes) -> str:
+    """Reverse `text`."""
+    return stored.decode("unicode_escape")
+
+
+def failure_json(failure: Failure) -> str:
+    """Encode a `Failure` or an `AttemptRecord` in ASCII. Unlike msgspec, `json` accepts lone surrogates."""
+    return json.dumps(msgspec.structs.asdict(failure))  # type: ignore[arg-type]  # pyright: ignore[reportArgumentType]
+
+
+def job_columns(jobs: Sequence[StoredJob]) -> list[bytes]:
+    """Encode whole jobs as one array for each column."""
+    attempts = [f"[{', '.join(map(failure_json, job.attempts[-MAX_ATTEMPT_RECORDS:]))}]" for job in jobs]
+    return [
+        texts(job.id for job in jobs),
+        texts(job.queue for job in jobs),
+        bigint_array([job.state for job in jobs]),
+        double_array([job.at for job in jobs]),
+        double_array([job.enqueued_at for job in jobs]),
+        double_array([job.scheduled_at for job in jobs]),
+        bigint_array([-job.priority for job in jobs]),
+        bigint_array([job.failures for job in jobs]),
+        bigint_array([job.crashes for job in jobs]),
+        texts(job.secret for job in jobs),
+        texts(job.message_id for job in jobs),
+        text_array(attempts),
+        bytea_array([job.arguments for job in jobs]),
+    ]
+
+
+@final
+class Reader:
+    """The result of a routine, read from front to back."""
+
+    __slots__ = ("_at", "_data")
+
+    def __init__(self, data: bytes) -> None:
+        self._data = data
+        self._at = 0
+
+    def __len__(self) -> int:
+        """The bytes that are left."""
+        return len(self._data) - self._at
+
+    def fields(self, layout: Struct) -> tuple[Any, ...]:
+        self._at += layout.size
+        return layout.unpack_from(self._data, self._at - layout.size)
+
+    def number(self) -> int:
+        number: int = self.fields(_NUMBER)[0]
+        return number
+
+    def take(self, size: int) -> bytes:
+        self._at += size
+        return self._data[self._at - size : self._at]
+
+    def text(self) -> str:
+        return unescape(self.take(self.number()))
+
+    def texts(self) -> list[str]:
+        """Read strings up to the end."""
+        found: list[str] = []
+        while self:
+            found.append(self.text())
+        return found
+
+    def numbers_by_text(self) -> dict[str, int]:
+        """Read pairs up to the end."""
+        found: dict[str, int] = {}
+        while self:
+            key = self.text()
+            found[key] = self.number()
+        return found
+
+    def jobs(self) -> list[StoredJob]:
+        """Read jobs up to the end."""
+        found: list[StoredJob] = []
+        while self:
+            found.append(self.job())
+        return found
+
+    def job(self) -> StoredJob:
+        at, enqueued_at, scheduled_at, failures, crashes, state, rank = self.fields(_JOB)
+        return StoredJob(
+            id=self.text(),
+            queue=self.text(),
+            secret=self.text(),
+            message_id=self.text(),
+            attempts=tuple(AttemptRecord(**record) for record in json.loads(self.take(self.number()))),
+            arguments=self.take(self.number()),
+            state=State(state),
+            at=at,
+            enqueued_at=enqueued_at,
+            scheduled_at=scheduled_at,
+            priority=-rank,
+            failures=failures,
+            crashes=crashes,
+        )

@@ -1,0 +1,84 @@
+"""Where a worker's index scans begin while the server cannot remove dead entries. Sans-I/O.
+
+Invariants:
+- A job can be ready below a floor only until the next full survey, and at most `MAX_AGE` seconds pass between those.
+
+Design: An open snapshot keeps an index entry for each job that has been claimed since, in front of the waiting jobs of
+its queue and priority, and every scan would visit them all. A full survey counts the entries that it has visited. Only
+if they are many does the worker use floors: it divides each queue into ranges of ranks, and scans each range from a
+time. A floor follows the claims, but stays `MARGIN` behind the clock, for inserts that have not committed yet. Quick
+surveys look further back, and also to the time of any job that has become due. A hint that a job has returned to an old
+place discards the floors. Full surveys find what is left, such as the jobs of long transactions, and get 1% of the
+time.
+
+Rejected:
+- Floors at all times. Without a snapshot they save nothing, and would make claims inexact.
+- An index on the time at which a job became ready. Every job would pay for it.
+"""
+
+from __future__ import annotations
+
+from math import inf
+from typing import Final, final
+
+MIN_RANK: Final = -(2**15)
+MAX_RANK: Final = 2**15 - 1
+
+Range = tuple[int, int, float]
+"""The lowest and the highest rank, and the time from which to scan."""
+
+WHOLE_QUEUE: Final[list[Range]] = [(MIN_RANK, MAX_RANK, -inf)]
+
+MIN_DEAD_ENTRIES: Final = 1000
+"""A full survey that visits fewer dead entries needs no floors."""
+
+AGE_PER_DEAD_ENTRY: Final = 1e-4
+MAX_AGE: Final = 30.0
+"""Seconds until the next full survey, to which a dead entry adds about a microsecond."""
+
+MARGIN: Final = 0.05
+LOOK_BACK: Final = 0.5
+"""Seconds before the previous survey, from which a quick survey reads."""
+
+_MAX_RANGES: Final = 32
+
+
+@final
+class Floors:
+    """For each queue, the floor of each range by its lowest rank. All times but `expires` are the server's."""
+
+    def __init__(self, expires: float) -> None:
+        self.expires: float = expires
+        """When the next full survey is due, by the worker's clock."""
+        self.since: float = -inf
+        """The time from which the next quick survey reads."""
+        self._queues: dict[str, dict[int, float]] = {}
+
+    def ranges(self, queue: str) -> list[Range]:
+        if (floors := self._queues.get(queue)) is None:
+            return WHOLE_QUEUE
+        lows = sorted(floors)
+        return [(low, above - 1, floors[low]) for low, above in zip(lows, [*lows[1:], MAX_RANK + 1], strict=True)]
+
+    def lowered(self) -> Floors:
+        """Return a copy for a quick survey."""
+        copy, since = Floors(self.expires), self.since
+        for queue, floors in self._queues.items():
+            copy._queues[queue] = {low: min(floor, since) for low, floor in floors.items()}
+        return copy
+
+    def keep_ranks(self, earlier: Floors) -> None:
+        """Start with the ranges of earlier floors, but not their times."""
+        self._queues = {queue: dict.fromkeys(floors, -inf) for queue, floors in earlier._queues.items()}
+
+    def advance(self, queue: str, reached: tuple[int, float] | None, now: float) -> None:
+        """Record that a scan has left no job before a rank and a time, or with None in the whole queue."""
+        floors, limit = self._queues.setdefault(queue, {MIN_RANK: -inf, 0: -inf}), now - MARGIN
+        rank, at = reached or (MAX_RANK + 1, inf)
+        if reached:
+            for low in rank, rank + 1:
+                if low not in floors and len(floors) < _MAX_RANGES:
+                    floors[low] = floors[max(other for other in floors if other < low)]
+        for low, high, _ in self.ranges(queue):
+            if high <= rank:
+                floors[low] = limit if high < rank else min(at, limit)

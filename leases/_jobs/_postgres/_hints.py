@@ -1,0 +1,71 @@
+"""Hints, which tell workers that there may be a job to claim. Sans-I/O.
+
+A hint is a list of words: a checksum for each queue with a new job, or for one of two requests to all workers of an
+app. Every role can listen, so a hint has no names, and the checksums depend on the id of the tables.
+
+Each notification takes a server-wide lock, so a producer sends a word at most once per `WINDOW`. A worker looks at once
+and again after `WINDOW`. The window starts for the producer before it sends the word, and for a worker after, so no
+commit falls into a gap, and a producer needs no timer.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, final
+from zlib import crc32
+
+from leases.postgres._listener import JOB_CHANNEL
+
+from ._encoding import text
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable
+
+    from .._values import NewJob
+
+WINDOW: Final = 0.025
+"""Seconds. Releases share a database during an upgrade, so workers must never shorten it."""
+
+NOTIFY: Final = f"SELECT pg_notify('{JOB_CHANNEL}', $1::text)"
+
+_MAX_WORDS: Final = 500  # A notification must be shorter than 8,000 bytes.
+_MAX_WINDOWS: Final = 4096
+
+
+@final
+class Hints:
+    """The words of one app, and when one process has sent them. Times are in seconds. Threads may share it."""
+
+    def __init__(self, tables_id: str, app: str) -> None:
+        self._seed = crc32(text(f"{tables_id}/{app}/"))
+        self._ends: dict[bytes, float] = {}
+        self.survey: bytes = b"?%x" % self._seed
+        """Asks for a survey, because a job has been scheduled or many queues have changed."""
+        self.rescan: bytes = b"!%x" % self._seed
+        """Asks for a survey without floors, because a job is ready at an old place. Send it every time."""
+
+    def word(self, queue: str) -> bytes:
+        return b"%x" % crc32(text(queue), self._seed)
+
+    def words(self, jobs: Iterable[NewJob]) -> Collection[bytes]:
+        """Return what an insert must announce."""
+        queues = {None if job.delay > 0 else job.queue for job in jobs}
+        if len(queues) > _MAX_WORDS:
+            return [self.survey]
+        return [self.survey if queue is None else self.word(queue) for queue in queues]
+
+    def take(self, words: Iterable[bytes], now: float) -> bytes:
+        """Return the hint to send now, which is empty if the windows of all words are open.
+
+        Call it before a write that can carry a hint, and again after the commit, which may end outside the window.
+        """
+        if len(self._ends) > _MAX_WINDOWS:
+            self._ends = {}
+        due = [word for word in words if self._ends.get(word, now) <= now]
+        for word in due:
+            self._ends[word] = now + WINDOW
+        return b" ".join(due)
+
+    def put_back(self, hint: bytes) -> None:
+        """Record that a hint from `take` may not have been sent."""
+        for word in hint.split():
+            self._ends.pop(word, None)

@@ -1,0 +1,92 @@
+"""What the stored routines of the job table have in common. Changing a routine requires a new `FORMAT`.
+
+Each statement is planned once per server session, often on an empty table, where all indexes look alike. So a query
+either has no condition on `state`, which leaves only the primary key, or has the `ORDER BY` of the index that it means.
+Updates find their rows by `ctid` from such a query. Parameters end in an underscore where a column has their name.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from leases.postgres._settings import PLANNER_CLAUSE, SET_PLANNER, lock_timeout_domain, placeholders, write_procedure
+
+from .._values import FORMAT, ISOLATE_AFTER, State
+
+SCHEDULED, READY, SUSPECT, RUNNING = State.SCHEDULED, State.READY, State.SUSPECT, State.RUNNING
+HELD, FAILED, SUCCEEDED = State.HELD, State.FAILED, State.SUCCEEDED
+
+CLOCK: Final = "date_part('epoch', clock_timestamp())"
+
+TICK: Final = "1e-6::float8"
+"""The seconds between the times of jobs that are written together, which keep them in order."""
+
+QUEUE_ORDER: Final = "ORDER BY state, queue, rank, at, id"
+TIME_ORDER: Final = "ORDER BY state, expires_at, at"
+
+EACH_UNFINISHED_STATE: Final = f"generate_series({SCHEDULED}, {State.BLOCKED}) states (one)"
+"""A range of states would make an index scan read the other queues too."""
+
+DOMAIN: Final = "tenure_job_lock_timeout"
+ROUTINES: Final = {DOMAIN: f"{lock_timeout_domain(DOMAIN)}\n"}
+"""The definitions of the routines and their domain, by name."""
+
+
+def procedure(name: str, parameters: str, variables: str, body: str) -> str:
+    """Define a write, and return the statement that calls it. Its arguments are the app, these, and a lock timeout."""
+    name, parameters = f"tenure_job_{name}_{FORMAT}", f"INOUT reply bytea, app_ text, {parameters}"
+    body = f"\n    settings := {SET_PLANNER};{body}"
+    ROUTINES[name] = write_procedure(name, parameters, f"clock float8 := {CLOCK}; {variables}", body, DOMAIN)
+    return f"CALL {name}(NULL, {placeholders(parameters)})"
+
+
+def function(name: str, parameters: str, returns: str, body: str, variables: str = "") -> str:
+    """Define a read, and return the statement that calls it. Its arguments are the app and these."""
+    name, parameters = f"tenure_job_{name}_{FORMAT}", f"app_ text, {parameters}".removesuffix(", ")
+    ROUTINES[name] = f"""CREATE FUNCTION {name}({parameters}) RETURNS {returns} LANGUAGE plpgsql STABLE
+    {PLANNER_CLAUSE} AS $$
+DECLARE clock float8 := {CLOCK}; {variables}
+BEGIN{REFUSE_STANDBY}{body}
+END $$;
+"""
+    return f"SELECT {name}({placeholders(parameters)})"
+
+
+REFUSE_STANDBY: Final = """
+    IF pg_is_in_recovery() THEN
+        RAISE read_only_sql_transaction USING MESSAGE = 'the server is a standby';
+    END IF;"""
+"""A proxy can switch to a standby at any time."""
+
+
+def lock(table: str, key: str) -> str:
+    """Return a statement that takes an advisory lock until the commit. Later statements see its last holder's rows."""
+    return f"PERFORM pg_advisory_xact_lock('{table}'::regclass::oid::integer, {key});"
+
+
+def waiting_state(at: str, crashes: str = "crashes") -> str:
+    """Return an expression for the state of a job that is due at `at`."""
+    return f"CASE WHEN {at} > clock THEN {SCHEDULED} WHEN {crashes} >= {ISOLATE_AFTER} THEN {SUSPECT} ELSE {READY} END"
+
+
+def sized(text: str) -> str:
+    """Return an expression for a text with its length."""
+    return f"int8send(octet_length({text})) || textsend({text})"
+
+
+def create_queue(name: str, capacity: str, max_running: str = "NULL") -> str:
+    """Return statements that create a queue if it is missing. Ids come from no sequence, which a copy could reset."""
+    return f"""IF NOT EXISTS (SELECT FROM tenure_job_queues WHERE app = app_ AND name = {name}) THEN
+            {lock("tenure_job_meta", "0")}
+            INSERT INTO tenure_job_queues (app, name, id, created_at, capacity, max_running)
+            SELECT app_, {name}, coalesce(max(id), 0) + 1, clock, {capacity}, {max_running} FROM tenure_job_queues
+            ON CONFLICT (app, name) DO NOTHING;
+            INSERT INTO tenure_job_counts (app, queue) VALUES (app_, {name}) ON CONFLICT (app, queue) DO NOTHING;
+        END IF;"""
+
+
+def count_unfinished(queue: str, limit: str) -> str:
+    """Return an expression for the number of a queue's unfinished jobs, up to a limit."""
+    return f"""(SELECT count(*) FROM {EACH_UNFINISHED_STATE}, LATERAL (
+            SELECT FROM tenure_jobs WHERE app = app_ AND state = one AND state < {FAILED} AND queue = {queue}
+            {QUEUE_ORDER} LIMIT {limit}) counted)"""

@@ -1,0 +1,281 @@
+"""The job table in a PostgreSQL database: it encodes the arguments of the stored routines and calls them."""
+
+from __future__ import annotations
+
+import json
+from contextlib import asynccontextmanager, suppress
+from math import inf
+from struct import Struct
+from typing import TYPE_CHECKING, Final, final
+
+import trio
+
+from leases._errors import LeasesError, NewerFormat, NotAStore, PermissionRefused
+from leases.postgres._binary import bigint, bigint_array, boolean, decode_rows, double
+from leases.postgres._settings import lock_timeout, script_settings
+from lifecycle._util._environment import new_random
+
+from .. import _values
+from .._values import Cleanup, HeldJob, QueueRecord, WorkerRecord
+from . import _admin_routines
+from ._encoding import Reader, job_columns, text, texts, unescape
+from ._floors import MIN_RANK
+from ._hints import NOTIFY, Hints
+from ._insert import COUNTING_INSERT, counting_arguments, plain_insert, refused_ids
+from ._schema import CREATION, HAS_SCHEMA, MISSING_PRIVILEGES, SELECT_FORMAT
+from ._vacuum import Vacuum
+from ._worker import PostgresWorker
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, Collection, Sequence
+
+    from leases.postgres._pool import CallKind, ConnectionPool
+    from leases.postgres._session import Session
+
+    from .._protocol import JobStore, WorkerSession
+    from .._values import NewJob, QueueDeclaration, State, StoredJob, WorkerDeclaration
+
+STEP: Final = 1000
+CLEANUP_STEP: Final = 10_000
+"""The most jobs that one transaction changes for an operator, and deletes in a cleanup."""
+
+_COUNTING_TIME: Final = 30.0
+"""Extra seconds for a call that counts whole queues."""
+
+_RETRY_STEP: Final = Struct("!dqq")  # its start, the room that is left, jobs
+_DISCARD_STEP: Final = Struct("!dq")  # its start, jobs
+
+
+async def open_jobs(session: Session, app: str, *, create: bool) -> JobStore | None:
+    """Check the job tables, and create them if they are missing and `create` is true."""
+    run, uid = session.pool.run, session.uid
+    if not (await run("open", HAS_SCHEMA, None)).ntuples:
+        if not create:
+            return None
+        try:
+            await run("create", script_settings(session.url.timeout) + CREATION, None)
+        except PermissionRefused as error:
+            advice = "to create the job tables, run `tenure migrate URL` as the schema's owner"
+            raise PermissionRefused(uid, error.user, f"{error.operation}; {advice}") from None
+    if missing := [name for (name,) in decode_rows(await run("open", MISSING_PRIVILEGES, ()))]:
+        raise PermissionRefused(uid, session.url.user, f"open: it needs {'; '.join(missing)}")
+    return PostgresJobs(session, app, check_format(uid, decode_rows(await run("open", SELECT_FORMAT, ()))))
+
+
+def check_format(uid: str, rows: Sequence[Sequence[object]]) -> str:
+    """Return the id of the tables from the rows of `SELECT_FORMAT`. Raises `NewerFormat` or `NotAStore`."""
+    if len(rows) != 1 or not isinstance(found := rows[0][0], int) or found < 1:
+        raise NotAStore(uid, "the table tenure_job_meta must have one row; restore the database from a backup")
+    if found > _values.FORMAT:
+        raise NewerFormat(uid, "tenure_job_meta", found, _values.FORMAT)
+    return str(rows[0][1])
+
+
+@final
+class PostgresJobs:
+    """A `JobStore` that shares the connections of a `PostgresStore`. See that protocol for its methods."""
+
+    def __init__(self, session: Session, app: str, tables_id: str) -> None:
+        self.uid: str = session.uid
+        self.pool: ConnectionPool = session.pool
+        self.hints: Hints = Hints(tables_id, app)
+        self._session = session
+        self._app = app
+        self._encoded_app = text(app)
+        self._lock_timeout = lock_timeout(session.url.timeout)
+        self._random = new_random()
+        self._vacuum = Vacuum(session)
+
+    @property
+    def can_listen(self) -> bool:
+        listen = self._session.url.listen
+        return self.pool.is_direct if listen is None else listen
+
+    async def write(
+        self, operation: str, sql: str, *arguments: bytes | None, kind: CallKind = "ordinary", extra_time: float = 0.0
+    ) -> Reader:
+        """Call a procedure, which commits."""
+        parameters = self._encoded_app, *arguments, bigint(self._lock_timeout)
+        result = await self._session.run_write(operation, sql, parameters, kind, extra_time)
+        return Reader(result.get_value(0, 0) or b"")
+
+    async def _read(self, operation: str, sql: str, *arguments: bytes | None, extra_time: float = 0.0) -> Reader:
+        result = await self._session.rows(operation, sql, (self._encoded_app, *arguments), "bulk", extra_time)
+        return Reader(b"".join([result.get_value(row, 0) or b"" for row in range(result.ntuples)]))
+
+    # ---------------------------------------------------------------- hints
+
+    async def announce(self, words: Collection[bytes]) -> None:
+        """Send those words of a hint whose window is not open."""
+        if hint := self.hints.take(words, trio.current_time()):
+            await self._notify(hint, "ordinary")
+
+    async def announce_rescan(self, kind: CallKind = "ordinary") -> None:
+        await self._notify(self.hints.rescan, kind)
+
+    async def _notify(self, hint: bytes, kind: CallKind) -> None:
+        """If it fails, other processes find the jobs by polling."""
+        self.pool.listener.hint_own_workers(hint)
+        with suppress(LeasesError):
+            await self._session.notifier.write(
+                lambda: self.pool.run("notify", NOTIFY, (hint,), kind=kind), trio.lowlevel.checkpoint
+            )
+
+    # ---------------------------------------------------------------- producers and workers
+
+    async def declare(self, queues: Sequence[QueueDeclaration]) -> None:
+        rows = sorted(queues, key=lambda queue: text(queue.name))
+        await self.write(
+            "declare",
+            _admin_routines.DECLARE,
+            texts([queue.name for queue in rows]),
+            bigint_array([queue.capacity for queue in rows]),
+            bigint_array([-1 if queue.max_running is None else queue.max_running for queue in rows]),
+            bigint_array([queue.is_served for queue in rows]),
+        )
+
+    async def insert(self, jobs: Sequence[NewJob]) -> Collection[str]:
+        if not jobs:
+            await trio.lowlevel.checkpoint()
+            return []
+        words, refused = self.hints.words(jobs), list[str]()
+        if not await self._insert_plainly(jobs, words):
+            arguments = counting_arguments(self._app, jobs)[1:]
+            reply = await self.write("enqueue", COUNTING_INSERT, *arguments, extra_time=_COUNTING_TIME)
+            if refused := refused_ids(jobs, reply.take(len(reply))):
+                ids = set(refused)
+                words = self.hints.words([job for job in jobs if job.id not in ids])
+        await self.announce(words)
+        return refused
+
+    async def _insert_plainly(self, jobs: Sequence[NewJob], words: Collection[bytes]) -> bool:
+        """Return whether all jobs are stored."""
+        luck = self._random.random()
+        if jobs[0].capacity * luck <= _values.COUNT_EVERY:
+            return False  # Unless an operator has raised its capacity, the statement would skip this job.
+        session, hint, is_stored = self._session, self.hints.take(words, trio.current_time()), False
+
+        async def send(hint: bytes) -> bool:
+            sql, parameters = plain_insert(self._app, jobs, luck, self._lock_timeout, hint)
+            return (await session.run_write("enqueue", sql, parameters)).command_tuples == len(jobs)
+
+        if not hint:
+            return await send(b"")
+        try:
+            is_stored = await session.notifier.write(lambda: send(hint), lambda: send(b""))
+        finally:
+            if is_stored:
+                self.pool.listener.hint_own_workers(hint)
+            else:
+                self.hints.put_back(hint)
+        return is_stored
+
+    @asynccontextmanager
+    async def worker(self, worker: WorkerDeclaration) -> AsyncGenerator[WorkerSession]:
+        yield PostgresWorker(self, worker)
+
+    async def clean_up(self) -> Cleanup:
+        ages = double(_values.KEEP_FINISHED), double(_values.MIN_KEEP_FINISHED)
+        limits = bigint(_values.MAX_FINISHED), bigint(CLEANUP_STEP)
+        reply = await self.write("clean up", _admin_routines.CLEAN_UP, *ages, *limits, kind="bulk")
+        has_more, dropped = bool(reply.number()), reply.numbers_by_text()
+        if not dropped:  # A cancellation during the vacuum would lose the result.
+            await self._vacuum.run_if_due()
+        return Cleanup(dropped, has_more)
+
+    # ---------------------------------------------------------------- operators
+
+    async def queues(self, name: str | None = None) -> list[QueueRecord]:
+        arguments = None if name is None else text(name), double(_values.WORKER_TTL)
+        reply = await self._read("queues", _admin_routines.QUEUES, *arguments, extra_time=_COUNTING_TIME)
+        records, workers = json.loads(reply.take(len(reply)))
+        serving: dict[str, list[WorkerRecord]] = {}
+        for worker_id, worker_name, joined_at, queues in sorted(workers):
+            for queue in queues:
+                serving.setdefault(queue, []).append(WorkerRecord(worker_id, worker_name, joined_at))
+        for record in records:
+            record["workers"] = tuple(serving.get(record["name"], ()))
+            record["name"], record["settings"] = (unescape(record[key].encode()) for key in ("name", "settings"))
+        return sorted([QueueRecord(**record) for record in records], key=lambda record: record.name)
+
+    async def queue_ids(self) -> dict[str, int]:
+        return (await self._read("queues", _admin_routines.QUEUE_IDS)).numbers_by_text()
+
+    async def configure(
+        self, queue: str, *, capacity: int | None = None, max_failed: int | None = None, settings: str | None = None
+    ) -> bool:
+        limits = [None if limit is None else bigint(limit) for limit in (capacity, max_failed)]
+        arguments = text(queue), *limits, None if settings is None else text(settings)
+        return bool((await self.write("configure", _admin_routines.CONFIGURE, *arguments)).number())
+
+    async def get(self, queue: str, id: str) -> StoredJob | None:
+        reply = await self._read("get", _admin_routines.GET, text(queue), text(id))
+        return reply.job() if reply else None
+
+    async def page(self, queue: str, state: State, limit: int, after: StoredJob | None = None) -> list[StoredJob]:
+        rank, at, job_id = (MIN_RANK, -inf, "") if after is None else (-after.priority, after.at, after.id)
+        arguments = text(queue), bigint(state), bigint(limit), bigint(rank), double(at), text(job_id)
+        return (await self._read("page", _admin_routines.PAGE, *arguments)).jobs()
+
+    async def retry(self, queue: str, id: str | None = None) -> int:
+        total, job_id = 0, None if id is None else text(id)
+        progress: tuple[bytes | None, ...] = None, None
+        while True:
+            arguments = text(queue), job_id, *progress, bigint(STEP)
+            reply = await self.write("retry", _admin_routines.RETRY, *arguments, kind="bulk", extra_time=_COUNTING_TIME)
+            started, room, count = reply.fields(_RETRY_STEP)
+            total, progress = total + count, (double(started), bigint(room))
+            if count:
+                await self.announce([self.hints.word(queue)])
+            if not (count and room):
+                return int(total)
+
+    async def discard(self, queue: str, *, failed: bool, id: str | None = None) -> int:
+        total, job_id, started = 0, None if id is None else text(id), None
+        while True:
+            arguments = text(queue), boolean(failed), job_id, None if started is None else double(started), bigint(STEP)
+            reply = await self.write("discard", _admin_routines.DISCARD, *arguments, kind="bulk")
+            started, count = reply.fields(_DISCARD_STEP)
+            total += count
+            if not count or id is not None:
+                return int(total)
+
+    async def delete(self, queue: str) -> bool:
+        while True:
+            reply = await self.write("delete", _admin_routines.DELETE_QUEUE, text(queue))
+            existed, is_gone = reply.number(), reply.number()
+            if is_gone:
+                return bool(existed)
+            await self.discard(queue, failed=False)
+            await self.discard(queue, failed=True)
+
+    # ---------------------------------------------------------------- transfers
+
+    async def restore(self, jobs: Sequence[StoredJob], capacity: int) -> int:
+        arguments = *job_columns(jobs), bigint(capacity), None, None
+        if count := (await self.write("restore", _admin_routines.COPY, *arguments, kind="bulk")).number():
+            await self.announce_rescan()
+        return count
+
+    async def hold(self, jobs: Sequence[StoredJob], capacity: int, source: str, token: int) -> None:
+        arguments = *job_columns(jobs), bigint(capacity), text(source), bigint(token)
+        await self.write("hold", _admin_routines.COPY, *arguments, kind="bulk")
+
+    async def hold_stored(self, queue: str, limit: int, source: str, token: int) -> list[StoredJob]:
+        arguments = text(queue), bigint(limit), text(source), bigint(token)
+        return (await self.write("hold", _admin_routines.HOLD_STORED, *arguments, kind="bulk")).jobs()
+
+    async def held(self, source: str | None = None) -> list[HeldJob]:
+        reply = await self._read("held", _admin_routines.HELD_JOBS, None if source is None else text(source))
+        found: list[HeldJob] = []
+        while reply:
+            found.append(HeldJob(reply.job(), reply.text(), reply.number()))
+        return found
+
+    async def release_held(self, ids: Collection[str]) -> None:
+        await self.write("release", _admin_routines.RELEASE_HELD, texts(sorted(ids)), kind="bulk")
+        await self.announce_rescan()
+
+    async def drop_held(self, source: str, below: int, ids: Collection[str] | None = None) -> None:
+        arguments = text(source), bigint(below), None if ids is None else texts(ids)
+        await self.write("drop", _admin_routines.DROP_HELD, *arguments, kind="bulk")

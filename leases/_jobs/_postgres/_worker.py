@@ -1,0 +1,279 @@
+"""One worker's calls to the job table on PostgreSQL, and how it finds new jobs: by hints, and by polling."""
+
+from __future__ import annotations
+
+import json
+from math import inf
+from struct import Struct
+from typing import TYPE_CHECKING, Final, final
+
+import trio
+
+from leases.postgres._binary import bigint, bigint_array, boolean, double, double_array, text_array
+from leases.postgres._pool import MAX_CONNECTIONS
+from lifecycle._util._logs import get_logger
+
+from .._values import WORKER_TTL, Beat, ClaimedJob, State, Survey
+from . import _floors, _worker_routines
+from ._encoding import failure_json, text, texts, unescape
+from ._floors import WHOLE_QUEUE, Floors
+from ._hints import WINDOW
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection, Mapping, Sequence
+
+    from .._values import Settlement, WorkerDeclaration
+    from ._encoding import Reader
+    from ._floors import Range
+    from ._store import PostgresJobs
+
+BEAT_INTERVAL: Final = 5.0
+
+MIN_POLL: Final = 0.02
+MAX_POLL: Final = 0.5
+"""The seconds between surveys are a tenth of the time since one found a job without a hint, within these limits."""
+
+_LOCKED_WAIT: Final = 0.005
+"""Seconds until the next survey if another worker is promoting the due jobs."""
+
+_SURVEY: Final = Struct("!ddqq")  # the time, the next due time, promoted jobs, dead index entries
+_HEAD: Final = Struct("!hhd")  # state, rank, at
+_TIME: Final = Struct("!d")
+_RANGE: Final = Struct("!i?")  # jobs, whether room is left
+_CLAIM: Final = Struct("!hddiiiii")  # rank, at, scheduled_at, runs, failures, crashes, the sizes of id and arguments
+
+_log = get_logger("tenure.app")
+
+
+@final
+class PostgresWorker:
+    """A `WorkerSession`. See that protocol for its methods."""
+
+    def __init__(self, jobs: PostgresJobs, worker: WorkerDeclaration) -> None:
+        self.beat_interval: float = BEAT_INTERVAL
+        self._jobs = jobs
+        self._worker = worker
+        self._id = bigint(worker.id)
+        self._queues = {jobs.hints.word(queue): queue for queue in worker.queues}
+        self._served = frozenset(worker.queues)
+        self._has_warned = False
+        self._floors: Floors | None = None
+        self._discarded: Floors | None = None
+        self._rescans = 0
+        self._on_hint: Callable[[str | None], None] | None = None
+        self._second_looks: dict[str | None, float] = {}  # in the order of their times
+        self._has_second_look = trio.Event()
+        self._hinted_at: dict[str | None, float] = {}
+        self._found_unhinted_at = -inf
+        self._last_survey: tuple[float, float, Collection[str]] = inf, inf, self._served  # both clocks, ready queues
+
+    async def join(self, epoch: int, claims: Mapping[str, int]) -> Collection[str]:
+        worker = self._worker
+        reply = await self._jobs.write(
+            "join",
+            _worker_routines.JOIN,
+            *(self._id, bigint(epoch), json.dumps(worker.name).encode(), texts(worker.queues), bigint(worker.threads)),
+            *(texts(claims), bigint_array(claims.values())),
+            *(double(2 * self.beat_interval), double(WORKER_TTL), bigint(MAX_CONNECTIONS + 1)),
+        )
+        returned, needed, allowed = reply.number(), reply.number(), reply.number()
+        if needed > allowed and self._jobs.pool.is_direct and not self._has_warned:
+            self._has_warned = True
+            message = (
+                "The workers on %s could need %d connections, but max_connections is %d. Each has %d of its own, and "
+                "each of its threads may open one. Lower `threads`, raise max_connections, or use PgBouncer."
+            )
+            _log.warning(message, self._jobs.uid, needed, allowed, MAX_CONNECTIONS + 1)
+        self._discard_floors()  # A claim whose outcome is unknown may have hidden jobs, and then rolled back.
+        if returned:
+            await self._jobs.announce_rescan()
+        return reply.texts()
+
+    async def exchange(
+        self, epoch: int, settlements: Sequence[Settlement], wanted: Sequence[tuple[str, int]], suspect: str | None
+    ) -> list[ClaimedJob] | None:
+        others = [one for one in settlements if one.outcome != "succeeded"]
+        waiting = [one for one in others if one.outcome == "waiting"]
+        if has_returned := any(not (one.delay > 0 or one.failure) for one in waiting):
+            self._discard_floors()
+        floors = self._floors
+        claims = [
+            (queue, State.READY, room, WHOLE_QUEUE if floors is None else floors.ranges(queue))
+            for queue, room in wanted
+            if room > 0
+        ]
+        if suspect is not None:
+            claims.append((suspect, State.SUSPECT, 1, WHOLE_QUEUE))
+        reply = await self._jobs.write(
+            "exchange",
+            _worker_routines.EXCHANGE,
+            *(self._id, bigint(epoch)),
+            *_successes([one for one in settlements if one.outcome == "succeeded"]),
+            *_other_settlements(others),
+            texts([queue for queue, _, _, ranges in claims for _ in ranges]),
+            bigint_array([state for _, state, _, ranges in claims for _ in ranges]),
+            bigint_array([0 if i else room for _, _, room, ranges in claims for i in range(len(ranges))]),
+            *_range_columns([one for _, _, _, ranges in claims for one in ranges]),
+        )
+        if not reply:
+            return None
+        is_cut_short = len(reply) >= _worker_routines.MAX_CLAIM_BYTES
+        [now], jobs = reply.fields(_TIME), list[ClaimedJob]()
+        for queue, state, _, ranges in claims:
+            found, has_room = _read_claims(reply, queue, len(ranges))
+            jobs += [job for _, _, job in found]
+            if floors is not None and state == State.READY and (found or has_room) and not is_cut_short:
+                floors.advance(queue, None if has_room else found[-1][:2], now)
+        if is_cut_short:
+            self._hint(None)
+        if has_returned:
+            await self._jobs.announce_rescan()
+        elif waiting:
+            await self._jobs.announce([self._jobs.hints.survey])
+        return jobs
+
+    async def survey(self) -> Survey:
+        began, rescans, earlier = trio.current_time(), self._rescans, self._floors
+        floors = None if earlier is None or began >= earlier.expires else earlier.lowered()
+        if earlier is None or floors is None:
+            arguments = [double(-inf), None, None, None, None]
+        else:
+            scans = [(queue, one) for queue in self._served for one in floors.ranges(queue)]
+            arguments = [double(earlier.since), texts([queue for queue, _ in scans])]
+            arguments += _range_columns([one for _, one in scans])
+        reply = await self._jobs.write("survey", _worker_routines.SURVEY, *arguments)
+        now, due, promoted, dead = reply.fields(_SURVEY)
+        heads: dict[int, dict[str, tuple[int, float]]] = {State.READY: {}, State.SUSPECT: {}}
+        while reply:
+            state, rank, at = reply.fields(_HEAD)
+            heads[state][reply.text()] = rank, at
+        ready, ended = heads[State.READY], trio.current_time()
+        if floors is None and dead >= _floors.MIN_DEAD_ENTRIES:
+            floors = Floors(ended + min(dead * _floors.AGE_PER_DEAD_ENTRY, _floors.MAX_AGE))
+            if earlier := earlier or self._discarded:
+                floors.keep_ranks(earlier)
+        if floors is not None:
+            floors.since = min(now - _floors.LOOK_BACK, due)
+            for queue in self._served:
+                floors.advance(queue, ready.get(queue), now)
+        if rescans == self._rescans:
+            self._floors = floors
+        if not promoted and self._has_unhinted_job(ready):
+            self._found_unhinted_at = ended
+        self._last_survey = began, now, ready
+        poll = max((ended - self._found_unhinted_at) / 10, MIN_POLL, 20 * (ended - began) if floors else 0)
+        until_due = due - now if due > now else 0.0 if promoted else _LOCKED_WAIT
+        return Survey([*ready], [*heads[State.SUSPECT]], min(poll, MAX_POLL, until_due))
+
+    def _has_unhinted_job(self, ready: Mapping[str, tuple[int, float]]) -> bool:
+        """Return whether a queue's first job is new since the last survey, although no hint has announced one."""
+        began, then, before = self._last_survey
+        hinted_at, recently = self._hinted_at, began - 2 * WINDOW
+        return hinted_at.get(None, -inf) < recently and any(
+            queue in self._served and (queue not in before or at > then) and hinted_at.get(queue, -inf) < recently
+            for queue, (_, at) in ready.items()
+        )
+
+    async def listen(self, on_hint: Callable[[str | None], None]) -> None:
+        listener = self._jobs.pool.listener
+        self._on_hint = on_hint
+        try:
+            with listener.subscribe_to_jobs(self._on_notification):
+                async with trio.open_nursery() as nursery:
+                    if self._jobs.can_listen:
+                        nursery.start_soon(listener.run)
+                    await self._look_again(on_hint)
+        finally:
+            self._on_hint = None
+
+    async def _look_again(self, on_hint: Callable[[str | None], None]) -> None:
+        looks = self._second_looks
+        while True:
+            if not looks:
+                self._has_second_look = trio.Event()
+                await self._has_second_look.wait()
+            queue, due = next(iter(looks.items()))
+            if due > trio.current_time():
+                await trio.sleep_until(due)
+            else:
+                del looks[queue]
+                on_hint(queue)
+
+    def _on_notification(self, payload: bytes) -> None:
+        """An empty payload means that any hint may have been lost."""
+        hints = self._jobs.hints
+        for word in payload.split() or [hints.rescan]:
+            if word == hints.rescan:
+                self._discard_floors()
+                self._hint(None)
+            elif word in self._queues or word == hints.survey:
+                queue = self._queues.get(word)
+                self._second_looks.pop(queue, None)
+                self._second_looks[queue] = trio.current_time() + WINDOW
+                self._has_second_look.set()
+                self._hint(queue)
+
+    def _hint(self, queue: str | None) -> None:
+        self._hinted_at[queue] = trio.current_time()
+        if self._on_hint is not None:
+            self._on_hint(queue)
+
+    def _discard_floors(self) -> None:
+        self._floors, self._discarded = None, self._floors or self._discarded
+        self._rescans += 1
+
+    async def beat(self, finished: Mapping[str, int], *, had_error: bool) -> Beat:
+        arguments = self._id, boolean(had_error), double(2 * self.beat_interval), double(WORKER_TTL)
+        reply = await self._jobs.write("beat", _worker_routines.BEAT, *arguments, *_counts(finished), kind="renewal")
+        beat = Beat(bool(reply.number()), reply.number())
+        if beat.rescued:
+            self._discard_floors()
+            await self._jobs.announce_rescan("renewal")
+        return beat
+
+    async def leave(self, finished: Mapping[str, int]) -> None:
+        if (await self._jobs.write("leave", _worker_routines.LEAVE, self._id, *_counts(finished))).number():
+            await self._jobs.announce_rescan()
+
+
+def _successes(settlements: Sequence[Settlement]) -> Sequence[bytes | None]:
+    if not settlements:
+        return None, None
+    return texts([one.id for one in settlements]), bigint_array([one.runs for one in settlements])
+
+
+def _other_settlements(settlements: Sequence[Settlement]) -> Sequence[bytes | None]:
+    if not settlements:
+        return None, None, None, None
+    return (
+        *_successes(settlements),
+        double_array([None if one.outcome == "failed" else max(one.delay, 0.0) for one in settlements]),
+        text_array(["" if one.failure is None else failure_json(one.failure) for one in settlements]),
+    )
+
+
+def _range_columns(ranges: Sequence[Range]) -> list[bytes]:
+    return [
+        bigint_array([low for low, _, _ in ranges]),
+        bigint_array([high for _, high, _ in ranges]),
+        double_array([floor for _, _, floor in ranges]),
+    ]
+
+
+def _read_claims(reply: Reader, queue: str, ranges: int) -> tuple[list[tuple[int, float, ClaimedJob]], bool]:
+    """Return the jobs of one claim in order, each with its rank and time, and whether more would have fit."""
+    found: list[tuple[int, float, ClaimedJob]] = []
+    has_room = False
+    for _ in range(ranges):
+        count, has_room = reply.fields(_RANGE)
+        for _ in range(count):
+            rank, at, scheduled_at, runs, failures, crashes, id_size, size = reply.fields(_CLAIM)
+            job_id = unescape(reply.take(id_size))
+            found.append((rank, at, ClaimedJob(job_id, queue, runs, failures, crashes, scheduled_at, reply.take(size))))
+    found.sort()
+    return found, has_room
+
+
+def _counts(finished: Mapping[str, int]) -> tuple[bytes, bytes]:
+    queues = sorted([queue for queue, count in finished.items() if count], key=text)
+    return texts(queues), bigint_array([finished[queue] for queue in queues])

@@ -1,0 +1,262 @@
+"""The stored procedures that a worker calls.
+
+Invariants:
+- `join`, `exchange`, `leave` and a rescue hold an advisory lock on the worker's id, and read its row only afterward. So
+  no job is claimed for a worker whose row is gone, or by a call from before its last `join`.
+- Rows are locked in this order: a worker, jobs, and counts by the name of their queue.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from .._values import ISOLATE_AFTER, MAX_ATTEMPT_RECORDS, MAX_SUSPECT_DELAY
+from ._sql import (
+    CLOCK,
+    FAILED,
+    QUEUE_ORDER,
+    READY,
+    REFUSE_STANDBY,
+    RUNNING,
+    SCHEDULED,
+    SUCCEEDED,
+    SUSPECT,
+    TICK,
+    TIME_ORDER,
+    lock,
+    procedure,
+    sized,
+    waiting_state,
+)
+
+MAX_CLAIM_BYTES: Final = 64 * 1024**2
+"""An exchange claims no more once it has this many bytes of jobs, because a result cannot exceed 1 GB."""
+
+_LOCK_WORKER: Final = f"""
+    PERFORM pg_advisory_xact_lock(me);
+    clock := {CLOCK};"""
+_ME: Final = "app = app_ AND id = me"
+_DUE_STATE: Final = f"CASE WHEN crashes >= {ISOLATE_AFTER} THEN {SUSPECT} ELSE {READY} END"
+
+
+def _running_jobs(worker: str) -> str:
+    """Return the condition that a row is a running job of a worker."""
+    return f"""ctid = ANY (ARRAY(
+            SELECT ctid FROM tenure_jobs WHERE app = app_ AND state = {RUNNING} AND owner = {worker} {QUEUE_ORDER}))
+        AND owner = {worker}"""
+
+
+def _record_attempt(start: str, worker: str, crashed: str) -> str:
+    """Return an expression for `attempts` with one more record. `start` is its JSON up to the worker."""
+    return f"""attempts[cardinality(attempts) - {MAX_ATTEMPT_RECORDS - 2}:] || format(
+            '%s"worker": %s, "started_at": %s, "ended_at": %s, "crashed": {crashed}}}',
+            {start}, {worker}, to_json(started_at), to_json(clock))::json"""
+
+
+def _heartbeat(had_error: str) -> str:
+    """Return the assignments that record a sign of life."""
+    return f"""beat_at = clock, server_started = pg_postmaster_start_time(), healthy_since = CASE
+            WHEN {had_error} OR clock - w.beat_at NOT BETWEEN 0 AND max_gap
+                OR w.server_started <> pg_postmaster_start_time() THEN clock
+            ELSE w.healthy_since END"""
+
+
+_ADD_FINISHED: Final = """FOR i IN 1 .. cardinality(finished_queues) LOOP
+        UPDATE tenure_job_counts SET finished = finished + amounts[i] WHERE app = app_ AND queue = finished_queues[i];
+    END LOOP;"""
+
+# It returns the number of returned jobs, the connections that the live workers of all apps could need, those that the
+# server allows, and the ids that are not the worker's.
+JOIN: Final = procedure(
+    "join",
+    """me bigint, epoch_ bigint, name_ text, queues_ text[], threads_ bigint, ids text[], tokens bigint[],
+    max_gap float8, ttl float8, own_connections bigint""",
+    "returned bigint := 0; lost bytea;",
+    f"""{_LOCK_WORKER}
+    INSERT INTO tenure_job_workers AS w
+    VALUES (app_, me, epoch_, clock, clock, clock, pg_postmaster_start_time(), threads_, name_::json, queues_)
+    ON CONFLICT (app, id) DO UPDATE SET epoch = epoch_, {_heartbeat("false")} WHERE w.epoch <= epoch_;
+    IF FOUND THEN
+        UPDATE tenure_jobs SET state = {_DUE_STATE}, owner = NULL
+        WHERE {_running_jobs("me")} AND runs IS DISTINCT FROM tokens[array_position(ids, id)];
+        GET DIAGNOSTICS returned = ROW_COUNT;
+        FOR i IN 1 .. cardinality(ids) LOOP
+            UPDATE tenure_jobs SET state = {RUNNING}, crashes = crashes - 1,
+                attempts = attempts[:cardinality(attempts) - 1]
+            WHERE app = app_ AND id = ids[i] AND owner = me AND runs = tokens[i] AND state <> {RUNNING};
+        END LOOP;
+    END IF;
+    SELECT string_agg({sized("claim.id")}, '') INTO lost FROM unnest(ids, tokens) claim (id, runs)
+    WHERE (SELECT owner = me AND runs = claim.runs AND state = {RUNNING} FROM tenure_jobs
+        WHERE app = app_ AND id = claim.id) IS NOT TRUE;
+    SELECT int8send(returned) || int8send(coalesce(sum(threads + own_connections), 0)::bigint)
+        || int8send(current_setting('max_connections')::bigint) || coalesce(lost, '')
+    INTO reply FROM tenure_job_workers WHERE beat_at > clock - ttl;""",
+)
+
+# `other_*` are the settlements without success: a failure is JSON or empty, and the delay of a failed job is NULL. The
+# last arrays have an element for each range of ranks to scan. A range with a `rooms` of 0 continues the claim before.
+#
+# It returns nothing to a worker that is fenced. Otherwise it returns the time, and for each range the number of its
+# jobs, whether room is left, and the jobs. Counting and claiming are separate statements, so that the count has a
+# snapshot from after the lock.
+EXCHANGE: Final = procedure(
+    "exchange",
+    """me bigint, epoch_ bigint, ids text[], tokens bigint[],
+    other_ids text[], other_tokens bigint[], other_delays float8[], other_failures text[],
+    queues text[], states bigint[], rooms bigint[], lows bigint[], highs bigint[], floors float8[]""",
+    """worker json; ended record; room bigint; is_limited boolean; is_paused boolean; most bigint; n bigint;
+    jobs bytea; budget bigint;""",
+    f"""{_LOCK_WORKER}
+    SELECT name INTO worker FROM tenure_job_workers WHERE {_ME} AND epoch = epoch_;
+    IF NOT FOUND THEN{REFUSE_STANDBY}
+        COMMIT;
+        RETURN;
+    END IF;
+    IF ids IS NOT NULL THEN
+        UPDATE tenure_jobs SET state = {SUCCEEDED}, at = clock, owner = NULL, arguments = ''
+        WHERE ctid = ANY (ARRAY(
+            SELECT (SELECT ctid FROM tenure_jobs WHERE app = app_ AND id = claim.id AND runs = claim.runs)
+            FROM unnest(ids, tokens) claim (id, runs)))
+        AND owner = me AND state + 0 = {RUNNING};
+    END IF;
+    IF other_ids IS NOT NULL THEN
+        FOR ended IN SELECT *, delay = 0 AND failure = '' AS is_returned
+            FROM unnest(other_ids, other_tokens, other_delays, other_failures) WITH ORDINALITY
+                claim (id, runs, delay, failure, place)
+        LOOP
+            UPDATE tenure_jobs SET owner = NULL,
+                state = CASE WHEN ended.delay IS NULL THEN {FAILED} ELSE {waiting_state("clock + ended.delay")} END,
+                at = CASE WHEN ended.is_returned THEN at
+                    ELSE clock + coalesce(ended.delay, 0) + (ended.place - 1) * {TICK} END,
+                failures = failures + (ended.failure <> '')::integer,
+                attempts = CASE WHEN ended.failure = '' THEN attempts
+                    ELSE {_record_attempt("left(ended.failure, -1) || ', '", "worker", "false")} END
+            WHERE app = app_ AND id = ended.id AND owner = me AND runs = ended.runs AND state + 0 = {RUNNING};
+        END LOOP;
+    END IF;
+    reply := float8send(clock);
+    FOR i IN 1 .. cardinality(queues) LOOP
+        IF rooms[i] > 0 THEN
+            SELECT paused, max_running INTO is_paused, most FROM tenure_job_queues
+            WHERE app = app_ AND name = queues[i];
+            room := CASE WHEN is_paused THEN 0 ELSE rooms[i] END;
+            IF most IS NOT NULL THEN
+                {lock("tenure_jobs", "hashtext(app_)")}
+                SELECT least(room, most - count(*)) INTO room FROM (SELECT FROM tenure_jobs
+                    WHERE app = app_ AND state = {RUNNING} AND queue = queues[i] {QUEUE_ORDER} LIMIT most) running;
+            END IF;
+        END IF;
+        n := 0;
+        jobs := NULL;
+        budget := {MAX_CLAIM_BYTES} - octet_length(reply);
+        IF room > 0 AND budget > 0 THEN
+            WITH claimed AS (
+                UPDATE tenure_jobs SET state = {RUNNING}, owner = me, runs = runs + 1, started_at = clock
+                WHERE ctid = ANY (ARRAY(SELECT ctid FROM (
+                    SELECT ctid, sum(size) OVER (ROWS UNBOUNDED PRECEDING) - size AS before FROM (
+                        SELECT ctid, octet_length(arguments) AS size FROM tenure_jobs
+                        WHERE app = app_ AND state = states[i] AND state < {FAILED} AND queue = queues[i]
+                            AND rank BETWEEN lows[i] AND highs[i] AND at >= floors[i]
+                        {QUEUE_ORDER} LIMIT room FOR UPDATE SKIP LOCKED) locked) sized
+                    WHERE before < budget))
+                RETURNING rank, at, scheduled_at, runs, failures, crashes, id, arguments)
+            SELECT count(*), string_agg(int2send(rank) || float8send(at) || float8send(scheduled_at) || int4send(runs)
+                || int4send(failures) || int4send(crashes) || int4send(octet_length(id))
+                || int4send(octet_length(arguments)) || textsend(id) || arguments, '')
+            INTO n, jobs FROM claimed;
+            room := room - n;
+        END IF;
+        reply := reply || (int4send(n::integer) || boolsend(room > 0)) || coalesce(jobs, '');
+    END LOOP;""",
+)
+
+_NEXT_DUE: Final = f"FROM tenure_jobs WHERE app = app_ AND state = {SCHEDULED} AND expires_at IS NULL AND at >= since"
+_VISITED: Final = """pg_stat_get_xact_tuples_returned('tenure_jobs_by_queue'::regclass)
+        + pg_stat_get_xact_tuples_returned('tenure_jobs_by_time'::regclass)"""
+_HEAD: Final = f"int2send(head.state) || int2send(head.rank) || float8send(head.at) || {sized('head.queue')}"
+
+# A full survey has no `queues`, and finds the first job of each queue by skipping through the index. A quick one scans
+# the ranges that it is given. It returns the time, the next due time, the number of promoted jobs, the index entries
+# visited in vain, and the first jobs. A lost promotion is simply repeated, so the commit need not wait.
+SURVEY: Final = procedure(
+    "survey",
+    "since float8, queues text[], lows bigint[], highs bigint[], floors float8[]",
+    "due float8; promoted bigint := 0; visited bigint; head record; last text := ''; heads bytea[] := '{}';",
+    f"""{REFUSE_STANDBY}
+    visited := {_VISITED};
+    SELECT at INTO due {_NEXT_DUE} {TIME_ORDER} LIMIT 1;
+    IF due <= clock THEN
+        visited := visited - ({_VISITED});
+        settings := set_config('synchronous_commit', 'off', true);
+        UPDATE tenure_jobs SET state = {_DUE_STATE} WHERE ctid = ANY (ARRAY(
+            SELECT ctid {_NEXT_DUE} AND at BETWEEN due AND clock {TIME_ORDER} LIMIT 1000 FOR UPDATE SKIP LOCKED));
+        GET DIAGNOSTICS promoted = ROW_COUNT;
+        SELECT at INTO due {_NEXT_DUE} AND at >= due {TIME_ORDER} LIMIT 1;
+        visited := visited + {_VISITED};
+    END IF;
+    FOR i IN 1 .. coalesce(cardinality(queues), 0) LOOP
+        CONTINUE WHEN queues[i] = last;
+        SELECT state, queue, rank, at INTO head FROM tenure_jobs
+        WHERE app = app_ AND state = {READY} AND queue = queues[i] AND rank BETWEEN lows[i] AND highs[i]
+            AND at >= floors[i] {QUEUE_ORDER} LIMIT 1;
+        CONTINUE WHEN NOT FOUND;
+        heads := heads || ({_HEAD});
+        last := head.queue;
+    END LOOP;
+    FOR one IN CASE WHEN queues IS NULL THEN {READY} ELSE {SUSPECT} END .. {SUSPECT} LOOP
+        last := '';
+        LOOP
+            SELECT state, queue, rank, at INTO head FROM tenure_jobs
+            WHERE app = app_ AND state = one AND state < {FAILED} AND queue > last {QUEUE_ORDER} LIMIT 1;
+            EXIT WHEN NOT FOUND;
+            heads := heads || ({_HEAD});
+            last := head.queue;
+        END LOOP;
+    END LOOP;
+    reply := float8send(clock) || float8send(coalesce(due, 'infinity')) || int8send(promoted)
+        || int8send({_VISITED} - visited - cardinality(heads));
+    IF cardinality(heads) > 0 THEN
+        SELECT reply || string_agg(part, '') INTO reply FROM unnest(heads) part;
+    END IF;""",
+)
+
+# It returns whether the worker's row exists, and the number of rescued jobs. A worker that is locked is in a call.
+BEAT: Final = procedure(
+    "beat",
+    "me bigint, had_error boolean, max_gap float8, ttl float8, finished_queues text[], amounts bigint[]",
+    "since float8; dead record; n bigint; rescued bigint := 0;",
+    f"""
+    UPDATE tenure_job_workers w SET {_heartbeat("had_error")} WHERE {_ME} RETURNING healthy_since INTO since;
+    IF since <= clock - ttl THEN
+        FOR dead IN SELECT id, name FROM tenure_job_workers WHERE app = app_ AND beat_at <= clock - ttl LOOP
+            CONTINUE WHEN NOT pg_try_advisory_xact_lock(dead.id);
+            DELETE FROM tenure_job_workers WHERE ctid = (SELECT ctid FROM tenure_job_workers
+                WHERE app = app_ AND id = dead.id AND beat_at <= clock - ttl FOR UPDATE SKIP LOCKED);
+            CONTINUE WHEN NOT FOUND;
+            UPDATE tenure_jobs SET crashes = crashes + 1,
+                state = CASE WHEN crashes + 1 >= {ISOLATE_AFTER} THEN {SCHEDULED} ELSE {READY} END,
+                at = CASE WHEN crashes + 1 < {ISOLATE_AFTER} THEN at
+                    ELSE clock + least(2 ^ least(crashes + 1 - {ISOLATE_AFTER}, 30), {MAX_SUSPECT_DELAY}) END,
+                attempts = {_record_attempt("'{'", "dead.name", "true")}
+            WHERE {_running_jobs("dead.id")};
+            GET DIAGNOSTICS n = ROW_COUNT;
+            rescued := rescued + n;
+        END LOOP;
+    END IF;
+    {_ADD_FINISHED}
+    reply := int8send((since IS NOT NULL)::integer) || int8send(rescued);""",
+)
+
+# It returns the number of returned jobs.
+LEAVE: Final = procedure(
+    "leave",
+    "me bigint, finished_queues text[], amounts bigint[]",
+    "returned bigint;",
+    f"""{_LOCK_WORKER}
+    DELETE FROM tenure_job_workers WHERE {_ME};
+    UPDATE tenure_jobs SET state = {_DUE_STATE}, owner = NULL WHERE {_running_jobs("me")};
+    GET DIAGNOSTICS returned = ROW_COUNT;
+    {_ADD_FINISHED}
+    reply := int8send(returned);""",
+)
