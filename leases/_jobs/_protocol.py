@@ -71,6 +71,10 @@ class JobStore(Protocol):
         """Return all queues by name, or only that one. The number of calls does not depend on their number."""
         ...
 
+    async def apps(self) -> list[str]:
+        """Return the sorted names of all apps that have a queue in this database. It alone sees other apps."""
+        ...
+
     async def queue_ids(self) -> dict[str, int]:
         """Return the id of each queue. This counts nothing."""
         ...

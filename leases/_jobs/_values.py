@@ -183,6 +183,8 @@ class WorkerRecord(NamedTuple):
     id: int
     name: str
     joined_at: float
+    beat: float
+    """A number that changes with each heartbeat."""
 
 
 class QueueRecord(Struct, frozen=True, kw_only=True):

@@ -6,16 +6,20 @@ Id counters are carried over too, so that the target never repeats an id that th
 from __future__ import annotations
 
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import trio
 
 from actors.mq._channel._keys import ids_name
 from actors.mq._channel._limits import PrefixScan
+from actors.mq._jobs._directory import ChannelDirectory
 from leases import NO_LEASE, Compare, LeasesError, Put, open_payloads, open_store
 from leases._ids._counter import CounterLocation, IdCounter, counter_key
 from lifecycle._util._background import running
+from lifecycle._util._wall_clock import WallClock
 
+from ._queues import QueueCopy, SourceQueue, list_queues, plan_queues, read_queues
+from ._schedules import read_schedules, write_schedules
 from ._source import CopyFailed, Stores, check_stopped, check_unchanged, list_channels, read_channel
 from ._target import ChannelCopy, find_markers
 
@@ -37,58 +41,108 @@ async def open_stores(control: str | CoordinationStore, payload: str | None) -> 
         yield Stores(store, payloads)
 
 
+class Copied(NamedTuple):
+    """The result of a copy. `counters` and `schedules` are keys."""
+
+    channels: list[ChannelCopy]
+    queues: list[QueueCopy]
+    counters: list[str]
+    schedules: list[str]
+
+
 async def copy_channels(
     source: Stores,
     opening_target: AbstractAsyncContextManager[Stores],
     cluster: str | None,
     channel: int | None,
     report: Callable[[str], None],
-) -> tuple[list[ChannelCopy], list[str]]:
-    """Copy the channels of all clusters, of one `cluster`, or its one `channel`. Return them and the counters' keys.
+) -> Copied:
+    """Copy the channels, job queues and cron records of all clusters, of one `cluster`, or of its one `channel`.
 
     A copy of all clusters includes all id counters. The target is opened only once the source has passed its checks.
-    No channel is published before all are verified. After an error or a cancellation it is safe to call again.
+    Nothing is published before all is verified. After an error or a cancellation it is safe to call again.
 
     Raises CopyFailed and store errors.
     """
     counters, listed = await read_counters(source.control), await list_channels(source.control, cluster)
+    name = None
+    if channel is not None:
+        directory = ChannelDirectory(source.control, cluster or "default", WallClock.of_run().now)
+        name = (await directory.channel(channel)).name or ""
+        if (same_name := await directory.queue(channel)) is not None and same_name.channel is not None:
+            channel = same_name.channel
     found = [await read_channel(source, *one) for one in listed if channel in (None, one[1])]
-    channels = [one for one in found if one is not None]
+    channels, queues = [one for one in found if one is not None], await list_queues(source.control, cluster, name)
     await check_stopped(source.control, channels, report)
+    await read_queues(queues, report)
+    schedules = await read_schedules(source.control, cluster, name)
     wanted = dict(counters) if cluster is None else {}
     for one in channels:
         key = counter_key(ids_name(one.cluster))
         wanted[key] = max(wanted.get(key, 0), counters.get(key, 0), one.snapshot.id)
 
+    async def check_source() -> None:
+        for one in channels:
+            await check_unchanged(source, one)
+        for queue in queues:
+            queue.check_unchanged((await queue.read())[0])
+        if (
+            (channel is None and not set(await list_channels(source.control, cluster)) <= set(listed))
+            or (cluster is None and await read_counters(source.control) != counters)
+            or _workers(await list_queues(source.control, cluster, name)) - _workers(queues)
+            or await read_schedules(source.control, cluster, name) != schedules
+        ):
+            raise CopyFailed("the source changed during the copy; stop the application and run the command again")
+
     async with opening_target as target:
         copies = [ChannelCopy(one, target) for one in channels]
-        markers = {name: await find_markers(target.control, name) for name in sorted({c.cluster for c in channels})}
-        for copy in copies:
-            await copy.check(markers[copy.source.cluster])
+        queue_copies = await plan_queues(queues, target.control)
+        await _check_target(target.control, copies, queue_copies)
         for key, last in wanted.items():
             await raise_counter(target.control, key, last)
         new = [copy for copy in copies if not copy.existed]
-        async with _staging(new):
+        new_queues = [copy for copy in queue_copies if not copy.existed]
+        staged: list[ChannelCopy | QueueCopy] = [*new, *new_queues]
+        async with _staging(staged):
             for copy in new:
                 await copy.begin()
                 await copy.fill(source)
                 await copy.verify()
-            for one in channels:
-                await check_unchanged(source, one)
-            has_new = channel is None and not set(await list_channels(source.control, cluster)) <= set(listed)
-            if has_new or (cluster is None and await read_counters(source.control) != counters):
-                raise CopyFailed("the source changed during the copy; stop the application and run the command again")
+            for queue_copy in new_queues:
+                await queue_copy.fill()
+            await check_source()
+            await write_schedules(target.control, schedules, {copy.name for copy in staged})
             for copy in new:
                 await copy.renew()
                 await copy.publish()
-    return copies, list(wanted)
+            for queue_copy in queue_copies:
+                await queue_copy.publish()
+    return Copied(copies, queue_copies, list(wanted), list(schedules))
+
+
+async def _check_target(store: CoordinationStore, copies: Sequence[ChannelCopy], queues: Sequence[QueueCopy]) -> None:
+    """Find earlier copies, and raise CopyFailed if a channel or a queue is in the way of either kind."""
+    clusters = sorted({copy.source.cluster for copy in copies})
+    markers = {cluster: await find_markers(store, cluster) for cluster in clusters}
+    taken = {queue.name for cluster in clusters for queue in await list_queues(store, cluster)}
+    taken -= {queue.name for queue in queues}
+    for copy in copies:
+        await copy.check(markers[copy.source.cluster], has_queue=copy.name in taken)
+    names = {copy.name for copy in copies}
+    for queue in queues:
+        await queue.check(has_channel=queue.name in names)
+
+
+def _workers(queues: Sequence[SourceQueue]) -> set[tuple[object, ...]]:
+    """Return what gains an element when a queue is created or a worker has a heartbeat."""
+    return {(queue.name, worker) for queue in queues for worker in (None, *queue.record.workers)}
 
 
 @asynccontextmanager
-async def _staging(copies: Sequence[ChannelCopy]) -> AsyncGenerator[None]:
+async def _staging(copies: Sequence[ChannelCopy | QueueCopy]) -> AsyncGenerator[None]:
     """Keep the copies alive during the block, and delete the unpublished ones if it fails."""
     try:
-        async with running(*(copy.keep_alive for copy in copies)):
+        async with running(*(copy.keep_alive for copy in copies if isinstance(copy, ChannelCopy))):
             yield
     except BaseException as failure:
         with trio.move_on_after(_CLEANUP_TIMEOUT, shield=True):

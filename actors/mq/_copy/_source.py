@@ -26,7 +26,7 @@ _CHANNEL_KEY: Final = re.compile(r"(?s)channels/(.*?)/([0-9]{1,19})/((meta|copy|
 _MEMBER_KEYS: Final = tuple(
     f"roster/{kind}/" for kind in ("producers", "consumers", "readers", "ready", "owners", "idle")
 )
-_POLL_INTERVAL: Final = 0.25
+POLL_INTERVAL: Final = 0.25
 
 
 class CopyFailed(ChannelError):
@@ -128,7 +128,7 @@ async def check_stopped(
         if members:
             if is_first:
                 report(f"Some channels have members. Waiting up to {longest:.0f} s to see whether they are running.")
-            await trio.sleep(_POLL_INTERVAL)
+            await trio.sleep(POLL_INTERVAL)
 
 
 async def check_unchanged(source: Stores, channel: SourceChannel) -> None:

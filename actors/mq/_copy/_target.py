@@ -76,6 +76,7 @@ class ChannelCopy:
 
     def __init__(self, source: SourceChannel, target: Stores) -> None:
         self.source: SourceChannel = source
+        self.name: tuple[str, str | None] = source.cluster, source.meta.name
         self.id: int = source.snapshot.id
         self.existed: bool = False
         """Whether an earlier run has already published it."""
@@ -99,8 +100,11 @@ class ChannelCopy:
     def _keys(self) -> ChannelKeys:
         return ChannelKeys.of(self.source.cluster, self.id)
 
-    async def check(self, markers: dict[int, Marker]) -> None:
-        """Look for an earlier copy, and raise CopyFailed if another channel is in the way. Writes nothing."""
+    async def check(self, markers: dict[int, Marker], *, has_queue: bool) -> None:
+        """Look for an earlier copy, and raise CopyFailed if another channel is in the way. Writes nothing.
+
+        `has_queue` says whether the target has a job queue of this name that is no part of the copy.
+        """
         control, source, own = self._target.control, self.source, self._marker
         for channel, marker in markers.items():
             if (marker.channel, marker.name) == (own.channel, own.name):
@@ -115,7 +119,7 @@ class ChannelCopy:
         if own.name is None:
             is_taken = self.id not in self._unfinished and await self._has_keys()
         else:
-            is_taken = await self._name_revision() is None
+            is_taken = has_queue or await self._name_revision() is None
         if is_taken:
             raise CopyFailed(
                 f"the target already has {source.label}; delete it there with --delete, or copy the others by name"

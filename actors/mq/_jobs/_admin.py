@@ -17,7 +17,16 @@ from actors.mq._errors import ChannelDiffers, ChannelNotFound, NoMessage
 from actors.mq._stats._failed_messages import list_dead_letters
 from leases._jobs._values import State, StoredJob
 
-from ._conversion import ID_HEADER, STORED_SETTINGS, copy_marker_key, failed_message, queue_settings, stored_settings
+from ._conversion import (
+    ID_HEADER,
+    STORED_SETTINGS,
+    copy_marker_key,
+    failed_message,
+    queue_settings,
+    stored_settings,
+    unfinished,
+)
+from ._transfers import imported_rows, sources
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -28,6 +37,7 @@ if TYPE_CHECKING:
     from ._directory import Queue
 
 _PAGE: Final = 200
+_LAST_TOKEN: Final = 2**63 - 1
 
 
 async def dead_letters(
@@ -89,6 +99,8 @@ async def delete(stores: ClientContext, queue: Queue) -> None:
         with suppress(ChannelNotFound):
             await _admin.delete(stores, queue.channel)
     await stores.control.delete(copy_marker_key(stores.cluster, queue.name))
+    for source in sources(queue.name):
+        await queue.table.drop_held(source, _LAST_TOKEN)
     await queue.table.delete(queue.name)
 
 
@@ -103,6 +115,7 @@ async def purge(stores: ClientContext, queue: Queue, *, dead_letters: bool, lett
         with suppress(ChannelNotFound):
             count = await _admin.purge(stores, queue.channel, dead_letters=dead_letters, letter_id=letter_id)
     if letter_id is None:
+        await _finish_import(stores, queue)
         return count + await queue.table.discard(queue.name, failed=dead_letters)
     if not count:
         raise NoMessage(queue.name, letter_id)
@@ -112,16 +125,24 @@ async def purge(stores: ClientContext, queue: Queue, *, dead_letters: bool, lett
 async def redrive(stores: ClientContext, queue: Queue, letter_id: str | None) -> int:
     """Retry one failed job or all that fit, and return their number."""
     if letter_id is not None and (job := await queue.failed_job(letter_id)) is not None:
-        return await queue.table.retry(queue.name, job.id)
+        record = await queue.record()
+        return await queue.table.retry(queue.name, job.id) if unfinished(record) < record.capacity else 0
     count = None
     if queue.channel is not None and await _has_letters(stores, queue.channel):
         with suppress(ChannelNotFound):
             count = await _admin.redrive(stores, queue.channel, letter_id)
     if letter_id is None:
+        await _finish_import(stores, queue)
         return (count or 0) + await queue.table.retry(queue.name)
     if count is None:
         raise NoMessage(queue.name, letter_id)
     return count
+
+
+async def _finish_import(stores: ClientContext, queue: Queue) -> None:
+    """Release the jobs that have left the channel and are still held, which a call for all jobs would miss."""
+    if rows := await imported_rows(stores.control, queue.table, stores.cluster, queue.name):
+        await queue.table.release_held([held.job.id for held in rows])
 
 
 async def _has_letters(stores: ClientContext, channel: int) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from math import inf
 from typing import TYPE_CHECKING, Any, Final
 
@@ -10,13 +11,16 @@ import msgspec
 
 from actors.mq._channel._records import DeadLetterInfo
 from actors.mq._channel._settings import DEFAULT_DEAD_LETTERS, DEFAULT_DELIVERIES, MPMC, MPSC, ChannelSettings
-from actors.mq._payload._codec import SECRET_HEADER
+from actors.mq._errors import PayloadDamaged
+from actors.mq._payload._codec import SECRET_HEADER, Unpacked, unpack
 from actors.mq._stats._failed_messages import FailedMessage
 from actors.mq._stats._snapshots import ChannelSnapshot, DeadLettersSnapshot, MemberSnapshot
 from leases._jobs._values import WORKER_TTL
 from lifecycle._util._struct import replace
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from actors.mq._payload._codec import Scalar
     from leases._jobs._values import QueueRecord, StoredJob
 
@@ -30,10 +34,22 @@ ID_HEADER: Final = "id"
 TIME_HEADER: Final = "at"
 CRON_PREFIX: Final = "cron:"
 
+_CRASHED: Final = ", and the process died during the last"
+_REASON: Final = re.compile(rf"(1 delivery has|\d+ deliveries have) failed({_CRASHED})?")
+
+_decode_arguments: Final[Callable[[bytes], dict[str, bytes] | tuple[bytes, ...]]] = msgspec.msgpack.Decoder(
+    dict[str, bytes] | tuple[bytes, ...]
+).decode
+
 
 def copy_marker_key(app: str, queue: str) -> str:
     """Return the key that records the source of a queue that `tenure channels --copy-to` wrote."""
     return f"apps/{app}/copies/{queue}"
+
+
+def unfinished(queue: QueueRecord) -> int:
+    """Return the number of jobs that count toward a queue's capacity."""
+    return queue.waiting + queue.scheduled + queue.running
 
 
 def stored_settings(queue: QueueRecord) -> dict[str, Any]:
@@ -72,7 +88,7 @@ def queue_snapshot(queue: QueueRecord, channel: ChannelSnapshot | None) -> Chann
         channel,
         settings=settings,
         age=_greater(channel.age, queue.age),
-        messages=channel.messages + queue.waiting + queue.scheduled + queue.running,
+        messages=channel.messages + unfinished(queue),
         in_hand=channel.in_hand + (queue.running if queue.workers else 0),  # A dead worker's jobs are waiting.
         oldest=_greater(channel.oldest, queue.oldest),
         consumers=tuple(consumers[:1] if settings.kind == MPSC else consumers),
@@ -93,21 +109,35 @@ def failed_message(job: StoredJob) -> FailedMessage:
     if job.secret:
         headers[SECRET_HEADER] = job.secret
     try:
-        payload = msgspec.msgpack.decode(job.arguments, type=dict[str, bytes])
+        content = _content(job.arguments, headers)
+    except PayloadDamaged as error:
+        return FailedMessage(id_, None, {}, job.enqueued_at, _cause(job, id_), error.problem, position)
+    return FailedMessage(id_, content.payload, content.headers, job.enqueued_at, _cause(job, id_), "", position)
+
+
+def _content(arguments: bytes, headers: dict[str, Scalar]) -> Unpacked:
+    """Decode a job's arguments, or the parts of an imported message that was no job. Raises PayloadDamaged."""
+    try:
+        stored = _decode_arguments(arguments)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        problem = f"its arguments are corrupt ({error})"
-        return FailedMessage(id_, None, {}, job.enqueued_at, _cause(job, id_), problem, position)
-    return FailedMessage(id_, payload, headers, job.enqueued_at, _cause(job, id_), "", position)
+        raise PayloadDamaged(f"its arguments are corrupt ({error})") from error
+    if isinstance(stored, dict):
+        return Unpacked(stored, headers)
+    if not stored:
+        raise PayloadDamaged("its payload is gone")
+    return unpack(stored[0], stored[1:])
 
 
 def _cause(job: StoredJob, id_: str) -> DeadLetterInfo:
-    count = job.failures + (job.crashes if job.crashes > 1 else 0)  # The first crash counts only after a second.
+    count = job.failures + max(0, job.crashes - 1) + (job.crashes > 2)  # as in `UnackedMessage.failed_deliveries`
     reason = "1 delivery has failed" if count == 1 else f"{count} deliveries have failed"
     if not job.attempts:
         return DeadLetterInfo(reason, count, "", 0, id_)
     last = job.attempts[-1]
+    if _REASON.fullmatch(last.error):  # An imported dead letter without an exception has its reason there.
+        return DeadLetterInfo(last.error, count, "", 0, id_, "", last.error.endswith(_CRASHED))
     if last.crashed:
-        reason += ", and the process died during the last"
+        reason += _CRASHED
     elif last.error.partition(":")[0] == "DoNotRetry":
         reason = "its handler raised DoNotRetry"
     return DeadLetterInfo(reason, count, "", 0, id_, last.error, last.crashed, last.location)

@@ -87,6 +87,15 @@ CONFIGURE: Final = procedure(
     reply := int8send(FOUND::integer);""",
 )
 
+APPS: Final = function(
+    "apps",
+    "",
+    "bytea",
+    f"""
+    RETURN (SELECT string_agg({sized("app")} || int8send(queues), '')
+        FROM (SELECT app, count(*) AS queues FROM tenure_job_queues GROUP BY app) apps);""",
+)
+
 QUEUE_IDS: Final = function(
     "queue_ids",
     "",
@@ -121,7 +130,7 @@ QUEUES: Final = function(
             'oldest', counts.oldest, 'failed', failed.n, 'oldest_failed', failed.oldest,
             'finished', coalesce(totals.finished, 0), 'dropped', coalesce(totals.dropped, 0));
     END LOOP;
-    RETURN textsend(json_build_array(records, ARRAY(SELECT json_build_array(id, name, joined_at, queues)
+    RETURN textsend(json_build_array(records, ARRAY(SELECT json_build_array(id, name, joined_at, beat_at, queues)
         FROM tenure_job_workers WHERE app = app_ AND beat_at > clock - ttl))::text);""",
     "current tenure_job_queues; queue_ text; counts record; failed record; totals record; records json[] := '{}';",
 )

@@ -190,13 +190,16 @@ class PostgresJobs:
         reply = await self._read("queues", _admin_routines.QUEUES, *arguments, extra_time=_COUNTING_TIME)
         records, workers = json.loads(reply.take(len(reply)))
         serving: dict[str, list[WorkerRecord]] = {}
-        for worker_id, worker_name, joined_at, queues in sorted(workers):
+        for worker_id, worker_name, joined_at, beat, queues in sorted(workers):
             for queue in queues:
-                serving.setdefault(queue, []).append(WorkerRecord(worker_id, worker_name, joined_at))
+                serving.setdefault(queue, []).append(WorkerRecord(worker_id, worker_name, joined_at, beat))
         for record in records:
             record["workers"] = tuple(serving.get(record["name"], ()))
             record["name"], record["settings"] = (unescape(record[key].encode()) for key in ("name", "settings"))
         return sorted([QueueRecord(**record) for record in records], key=lambda record: record.name)
+
+    async def apps(self) -> list[str]:
+        return sorted((await self._read("apps", _admin_routines.APPS)).numbers_by_text())
 
     async def queue_ids(self) -> dict[str, int]:
         return (await self._read("queues", _admin_routines.QUEUE_IDS)).numbers_by_text()

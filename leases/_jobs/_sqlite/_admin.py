@@ -83,6 +83,11 @@ def _oldest(tx: JobTransaction, queue: int, state: int) -> float | None:
     return None if enqueued_at is None else max(tx.now - enqueued_at, 0.0)
 
 
+def apps(tx: JobTransaction) -> list[str]:
+    """See `JobStore.apps`."""
+    return [app for (app,) in tx.connection.execute("SELECT DISTINCT app FROM tenure_job_queues ORDER BY app")]
+
+
 def queue_ids(tx: JobTransaction) -> dict[str, int]:
     """See `JobStore.queue_ids`."""
     return dict(tx.connection.execute("SELECT name, id FROM tenure_job_queues WHERE app = ? ORDER BY name", (tx.app,)))

@@ -66,6 +66,9 @@ class SqliteJobStore:
     async def queues(self, name: str | None = None) -> list[QueueRecord]:
         return await self._executor.read("queues", _admin.queues, name, self._executor.beat_interval)
 
+    async def apps(self) -> list[str]:
+        return await self._executor.read("apps", _admin.apps)
+
     async def queue_ids(self) -> dict[str, int]:
         return await self._executor.read("queue_ids", _admin.queue_ids)
 

@@ -100,7 +100,7 @@ def rescue_and_promote(tx: JobTransaction, released: Collection[str]) -> Finding
 def by_queue(tx: JobTransaction, beat_interval: float) -> dict[str, list[WorkerRecord]]:
     """Return the live workers of each queue."""
     query = f"""
-        SELECT id, name, joined_at, queues FROM tenure_job_workers
+        SELECT id, name, joined_at, beat, queues FROM tenure_job_workers
         WHERE app = ?1 AND {_IS_RECENT} ORDER BY joined_at, id"""
     found: dict[str, list[WorkerRecord]] = {}
     for *row, queues in tx.connection.execute(query, (tx.app, tx.boot_id, tx.uptime, worker_ttl(beat_interval))):

@@ -8,14 +8,18 @@ import math
 import os
 import signal
 import sys
+from datetime import UTC, datetime
 
 import pytest
+import time_machine
 import trio
 
 from actors import Child, one_for_one, open_system
+from actors.app import App, current_job
 from actors.cli import main
 from actors.mq import ChannelWorker, channels, open_kv_client
 from leases import open_store
+from tests.actors.app._support import failed_jobs, until
 from tests.actors.mq.processes import _released_member
 from tests.actors.mq.processes.test_upgrade import release as release
 from tests.leases._etcd import EtcdServer
@@ -156,6 +160,85 @@ async def test_a_channel_of_the_first_release_is_copied(tenure, release, etcd, r
     assert "has no retention" in output
     found = await work(postgres_schema, None, 299)
     assert [int(payload[:5]) for payload in found] == [300, 1, 3, *range(5, 300), 301]
+
+
+def shop(url, runs):
+    app = App("shop", store=url)
+
+    @app.job(retries=0)
+    async def ship(order: str):
+        runs.append((order, current_job().id))
+        if order == "lost" and url.startswith("sqlite:"):
+            raise KeyError(order)
+
+    @app.cron("0 0 1 1 *")
+    async def report():
+        runs.append(("report", current_job().scheduled_at.year))
+
+    return app, ship
+
+
+@pytest.mark.system
+async def test_an_app_moves_from_sqlite_to_postgresql_with_its_jobs_and_cron_progress(
+    tenure, postgres_schema, tmp_path
+):
+    url, runs, year = f"sqlite:{tmp_path}/shop.db", [], datetime.now(UTC).year
+    first_deploy = "from tests.actors.cli.test_copy import deploy_a_year_ago as main; import sys; main(sys.argv[1])"
+    await trio.run_process([sys.executable, "-c", first_deploy, url])
+    app, ship = shop(url, runs)
+    async with app.open(jobs="none"):
+        ids = {"usual": await ship.enqueue("usual"), "urgent": await ship.options(priority=1).enqueue("urgent")}
+        await ship.options(delay=86400).enqueue("later")
+    (letter,) = await failed_jobs(url, "ship")
+
+    kill = KILLED_COPY.replace("_target", "_queues").replace("ChannelCopy", "QueueCopy")
+    killed = await trio.run_process(
+        [sys.executable, "-c", kill, "channels", url, "--copy-to", postgres_schema], check=False
+    )
+    assert killed.returncode == -signal.SIGKILL
+    assert not any(each.messages for each in await channels(postgres_schema, cluster="shop"))
+    copied = json.loads(await tenure(url, "--copy-to", postgres_schema, "--json"))
+    assert {row["name"]: (row["messages"], row["dead_letters"]) for row in copied["channels"]} == {
+        "ship": (3, 1),
+        "cron:report": (0, 0),
+    }
+    assert copied["schedules"] == ["apps/shop/schedules/report"]
+    (copy,) = await failed_jobs(postgres_schema, "ship")
+    assert (copy.id, copy.payload, copy.headers, copy.fate) == (letter.id, letter.payload, letter.headers, letter.fate)
+
+    async with shop(postgres_schema, runs)[0].open():
+        await tenure(postgres_schema, "ship", "--cluster", "shop", "--redrive")
+        await until(lambda: len(runs) == 4)
+    assert dict(runs) == {**ids, "lost": letter.id, "report": year}  # Only the copied record knows of the missed tick.
+    assert (await tenure(url, "--copy-to", postgres_schema)).count("already copied") == 2
+    assert [each.messages for each in await channels(postgres_schema, "ship", cluster="shop")] == [1]
+
+
+def deploy_a_year_ago(url):
+    async def deploy():
+        app, ship = shop(url, runs := [])
+        async with app.open():
+            await ship.enqueue("lost")
+            await until(lambda: runs)
+
+    with time_machine.travel(datetime(datetime.now(UTC).year - 1, 6, 1, tzinfo=UTC)):
+        trio.run(deploy)
+
+
+@pytest.mark.system
+async def test_jobs_move_from_etcd_and_are_refused_on_the_way_back(tenure, etcd, tmp_path):
+    first, url, last, runs = etcd.url("app"), f"sqlite:{tmp_path}/shop.db", etcd.url("back"), []
+    app, ship = shop(first, runs)
+    async with app.open(jobs="none"):
+        await ship.enqueue("from etcd")
+    await tenure(first, "--copy-to", url)
+    app, ship = shop(url, runs)
+    async with app.open(jobs="none"):
+        await ship.enqueue("row")
+    assert [each.messages for each in await channels(url, "ship", cluster="shop")] == [2]
+    assert "queue 'ship' of app 'shop' has jobs" in await tenure(url, "--copy-to", last, status=1)
+    async with open_store(last) as store:
+        assert (await store.range("")).items == ()
 
 
 async def test_a_running_application_on_sqlite_is_refused_and_no_target_is_created(tenure, tmp_path):

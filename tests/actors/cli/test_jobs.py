@@ -20,6 +20,7 @@ from actors.cli import main
 from actors.mq import open_kv_client
 from tests._subprocess import TIMEOUT
 from tests.actors.cli._app import Order, app, charge, greet, refund
+from tests.actors.mq._job_rows import fail as fail_rows, write_channel
 from tests.examples.programs import python
 
 APP = "tests.actors.cli._app:app"
@@ -199,11 +200,44 @@ async def test_retry_into_a_full_queue_is_not_an_unknown_id(jobs, url):
 
 
 async def test_concurrent_operator_blocks_only_that_job(jobs, url):
-    await fail(jobs, (charge, "a"), (refund, 1))
-    async with open_kv_client(url, cluster="shop") as kv, kv.consumer("charge", dead_letters=True):
-        text = await jobs("--retry", "all", status=1)
+    async with open_kv_client(url, cluster="shop") as kv:
+        await write_channel(kv, "charge", dead=["a"])  # Only a real channel has a reader of dead letters.
+        async with kv.consumer("charge", dead_letters=True):
+            await fail_rows(kv.stores.control, "b", queue="refund")
+            text = await jobs("--retry", "all", status=1)
     assert text.startswith("Retried 1 failed job.\ntenure jobs: another operator is retrying or discarding")
     assert await counts(jobs) == {"charge": (0, 1), "refund": (1, 0)}
+
+
+async def test_the_channels_command_manages_a_queue(jobs, url, capsys):
+    async def channels(*arguments):
+        capsys.readouterr()
+        assert await trio.to_thread.run_sync(main, ["channels", APP, *arguments]) == 0
+        return capsys.readouterr().out
+
+    ids = await fail(jobs, *((charge, text) for text in "abc"))
+    assert "max_dead_letters none" in await channels("charge")
+    (listed,) = json.loads(await channels("charge", "--json"))
+    await channels(str(listed["id"]), "--set", "max_dead_letters=5")
+    await channels("charge", "--retention", "60")
+    assert f"channel {listed['id']}, " in (text := await channels("charge"))
+    assert ("max_dead_letters 5" in text, "retention inf" in text) == (True, True)
+    assert [each["id"] for each in json.loads(await channels("charge", "--dead-letters", "--json"))] == ids
+    await channels("charge", "--purge-dead-letters", "--id", ids[0])
+    await channels("charge", "--redrive")
+    assert await counts(jobs) == {"charge": (2, 0)}
+    assert (await channels("charge", "--purge")).endswith(": 2.\n")
+
+
+async def test_unmoved_dead_letters_are_found_by_either_id(jobs, url):
+    async with open_kv_client(url, cluster="shop") as kv:
+        await write_channel(kv, "charge", waiting=["a"], dead=["b", "c"])
+        await fail_rows(kv.stores.control, "d", queue="charge")
+        letters = await kv.dead_letters("charge")
+    assert await counts(jobs) == {"charge": (1, 3)}
+    for id in "b", letters[1].id, "d":
+        assert await jobs("--retry", id, "--json") == {"retried": 1}
+    assert await counts(jobs) == {"charge": (4, 0)}
 
 
 async def test_unknown_names_get_suggestions(jobs, url):
