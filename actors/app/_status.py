@@ -13,7 +13,7 @@ import attrs
 
 from actors.mq import ChannelNotFound, NoMessage
 from actors.mq._jobs._admin import letters_of_job
-from actors.mq._jobs._conversion import ID_HEADER
+from actors.mq._jobs._conversion import ID_HEADER, QUEUE_ID_BASE
 from actors.mq._payload._codec import SECRET_HEADER
 from transport.wire._values import MASK, shown_value
 
@@ -143,6 +143,15 @@ class JobMonitor:
             with suppress(ChannelNotFound, NoMessage):
                 count += await self._client.purge(job.channel, dead_letters=True, id=letter)
         return count
+
+    async def candidates(self, jobs: Sequence[JobStatus], id: str | None) -> list[JobStatus]:
+        """Return those of `jobs` that can have a failed job with this id, or any. It takes at most one call."""
+        failing = [job for job in jobs if job.failed]
+        if id is None or len(failing) < 2:
+            return failing
+        if (queue := await self._client.stores.directory.queue_of_failed(id)) is not None:
+            return [job for job in failing if job.channel == queue]
+        return [job for job in failing if job.snapshot is not None and job.snapshot.id < QUEUE_ID_BASE]
 
     async def has_failed(self, job: JobStatus, id: str | None = None) -> bool:
         """Return whether there is a failed job with this id, or any."""

@@ -89,6 +89,10 @@ class JobStore(Protocol):
         """Return the job with this id, or else a failed one with this `message_id`."""
         ...
 
+    async def queue_of_failed(self, id: str) -> str | None:
+        """Return the queue of the failed job with this id or `message_id`."""
+        ...
+
     async def page(self, queue: str, state: State, limit: int, after: StoredJob | None = None) -> list[StoredJob]:
         """Return the next jobs in an unfinished state in the order of their claims, or failed ones oldest first.
 

@@ -119,7 +119,7 @@ class JobsCommand:
         """Retry or discard the failed job `id`, or all. A problem with one queue does not keep it from the others."""
         action, done = (monitor.discard, "discarded") if self.retry is None else (monitor.retry, "retried")
         total, problems = 0, list[str]()
-        for job in (job for job in jobs if job.failed):
+        for job in await monitor.candidates(jobs, id):
             try:
                 count = await action(job, id)
             except ConsumerPresent:

@@ -97,6 +97,11 @@ class ChannelDirectory:
         table = await self._open()
         return {} if table is None else await table.queue_ids()
 
+    async def queue_of_failed(self, id: str) -> str | None:
+        """Return the name of the queue whose rows include a failed job with this id or message id."""
+        table = await self._open() if id.isprintable() else None
+        return None if table is None else await table.queue_of_failed(id)
+
     async def check_consumable(self, target: str | int | None) -> None:
         """Raise SettingRefused for a queue, whose jobs a consumer would never receive."""
         if (queue := await self.queue(target)) is not None:

@@ -162,6 +162,18 @@ GET: Final = function(
     RETURN (SELECT {_job()} FROM tenure_jobs j WHERE ctid = ({_FIND.format(f"state + 0 <> {HELD}")}));""",
 )
 
+QUEUE_OF_FAILED: Final = function(
+    "queue_of_failed",
+    "id_ text",
+    "bytea",
+    f"""
+    RETURN (SELECT {sized("queue")} FROM (
+        SELECT queue FROM tenure_jobs WHERE app = app_ AND id = id_ AND state + 0 = {FAILED} UNION ALL
+        (SELECT queue FROM tenure_jobs WHERE app = app_ AND message_id BETWEEN id_ AND id_ AND state + 0 = {FAILED}
+            ORDER BY message_id)
+    ) matches LIMIT 1);""",
+)
+
 _ADD_TO_PAGE: Final = f"""parts := parts || ({_job()});
             size := size + octet_length(j.arguments);
             EXIT WHEN size >= {MAX_PAGE_BYTES};"""

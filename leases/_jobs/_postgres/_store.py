@@ -215,6 +215,10 @@ class PostgresJobs:
         reply = await self._read("get", _admin_routines.GET, text(queue), text(id))
         return reply.job() if reply else None
 
+    async def queue_of_failed(self, id: str) -> str | None:
+        reply = await self._read("get", _admin_routines.QUEUE_OF_FAILED, text(id))
+        return reply.text() if reply else None
+
     async def page(self, queue: str, state: State, limit: int, after: StoredJob | None = None) -> list[StoredJob]:
         rank, at, job_id = (MIN_RANK, -inf, "") if after is None else (-after.priority, after.at, after.id)
         arguments = text(queue), bigint(state), bigint(limit), bigint(rank), double(at), text(job_id)

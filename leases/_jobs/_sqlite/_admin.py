@@ -111,6 +111,17 @@ def get(tx: JobTransaction, queue: str, id: str) -> StoredJob | None:
     return None if row is None else stored_job(queue, row)
 
 
+def queue_of_failed(tx: JobTransaction, id: str) -> str | None:
+    """See `JobStore.queue_of_failed`."""
+    query = f"""
+        SELECT name FROM tenure_job_queues q WHERE app = ?1 AND (
+            q.id = (SELECT queue FROM tenure_jobs WHERE app = ?1 AND id = ?2 AND state = {FAILED})
+            OR EXISTS (SELECT 1 FROM tenure_jobs INDEXED BY tenure_jobs_imported
+                       WHERE queue = q.id AND message_id = ?2 AND state = {FAILED}))"""
+    row = tx.connection.execute(query, (tx.app, id)).fetchone()
+    return None if row is None else str(row[0])
+
+
 def _find(tx: JobTransaction, queue: str, id: str) -> int | None:
     query = f"""SELECT coalesce(
         (SELECT rowid FROM tenure_jobs WHERE app = ?1 AND id = ?3 AND +queue = ?2 AND state != {HELD}),

@@ -80,6 +80,9 @@ class SqliteJobStore:
     async def get(self, queue: str, id: str) -> StoredJob | None:
         return await self._executor.read("get", _admin.get, queue, id)
 
+    async def queue_of_failed(self, id: str) -> str | None:
+        return await self._executor.read("get", _admin.queue_of_failed, id)
+
     async def page(self, queue: str, state: State, limit: int, after: StoredJob | None = None) -> list[StoredJob]:
         return await self._executor.read("page", _admin.page, queue, state, limit, after)
 

@@ -9,6 +9,7 @@ import pytest
 import trio
 
 from actors import Child, one_for_one, open_system
+from actors.app._status import JobMonitor
 from actors.mq import (
     ChannelDiffers,
     ChannelMetrics,
@@ -23,6 +24,7 @@ from actors.mq import (
 from leases import PermissionRefused, open_store
 from leases._jobs._protocol import open_job_store
 from leases._jobs._values import AttemptRecord, State, StoredJob
+from lifecycle._util._struct import replace
 from tests._subprocess import TIMEOUT
 
 from ._job_rows import enqueue, fail, interrupt_transfer, working, write_channel
@@ -155,6 +157,19 @@ async def test_only_a_failed_job_is_found_by_id(store, client):
     assert (await client.purge("work", dead_letters=True), await counts(client)) == (1, (1, 0))
 
 
+async def test_a_failed_job_is_located_among_queues_by_either_id(store, client):
+    table = await fail(store, "a")
+    await fail(store, "b", queue="other")
+    await enqueue(store, "waiting")
+    await fail(store, "c", app="blog")
+    await table.restore([replace(await table.get("other", "b"), id="d", queue="third", message_id="0/f/1")], 9)
+    monitor = JobMonitor(client, {})
+    jobs = await monitor.jobs()
+    for id, names in {"a": ["work"], "b": ["other"], "0/f/1": ["third"], "waiting": [], "c": [], "\0": []}.items():
+        assert [job.name for job in await monitor.candidates(jobs, id)] == names
+    assert await table.apps() == ["blog", "shop"]
+
+
 async def test_capacity_and_max_dead_letters_apply_and_other_settings_are_stored(store, client):
     table = await fail(store, "a", "b", "c")
     await client.configure("work", capacity=1, max_dead_letters=2, ttl=30, capacity_bytes=7)
@@ -203,7 +218,6 @@ async def test_a_producer_on_a_queue_creates_a_channel_that_does_not_expire(stor
 
 @pytest.mark.system
 async def test_a_role_without_privileges_on_the_job_tables_uses_its_channels(postgres):
-    from actors.app._status import JobMonitor
     from tests._postgres import sql
 
     url = postgres.create_database()
