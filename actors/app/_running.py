@@ -45,6 +45,7 @@ if TYPE_CHECKING:
     from leases._jobs._protocol import JobStore
 
     from ._definition import JobDefinition, Registry
+    from ._import._importer import Importer
     from ._settings import AppSettings
 
 _log = get_logger("tenure.app")
@@ -90,7 +91,9 @@ async def serve(
         leases = Leases(client.stores.control, client.stores.manager, client.stores.hub)
         # An app without jobs creates no tables, which its role may not be allowed to do.
         jobs = await open_job_store(client.stores.control, registry.name, create=bool(registry.jobs))
-        queues, worker_of = await _start_engine(stack, system, client, jobs, registry, served, settings.threads)
+        queues, worker_of, importer = await _start_engine(
+            stack, system, client, jobs, registry, served, settings.threads
+        )
         app = RunningApp(system, Bridge(system.name), queues, jobs)
         stack.enter_context(announce(app))
         stack.enter_context(system.showing_("jobs", JobMonitor(client, registry.jobs)))
@@ -121,7 +124,7 @@ async def serve(
                     app.actors[name] = BridgedRef(await supervision.start(actor.child), app.bridge)
             # They stop in reverse order, so a long job does not delay a singleton's handover. Each may take the whole
             # shutdown timeout, and not only its share, before the actors that it uses stop.
-            for name, body in _background_actors(registry, served, worker_of, queues, leases):
+            for name, body in _background_actors(registry, served, worker_of, queues, leases, importer):
                 await supervision.start(Child(body, name=name, shutdown=system.within_))
         except (ActorStopped, SystemStopped):
             if not system.stopping.is_set():  # After a signal, the jobs that have started must be able to finish.
@@ -137,14 +140,14 @@ async def _start_engine(
     registry: Registry,
     served: frozenset[str] | None,
     threads: int | None,
-) -> tuple[JobQueues, Callable[[JobDefinition], Any]]:
-    """Return the app's queues, and a function that returns the body of a job's worker."""
+) -> tuple[JobQueues, Callable[[JobDefinition], Any], Importer | None]:
+    """Return the app's queues, a function that returns the body of a job's worker, and the importer if one runs."""
     if jobs is not None:
         from ._table._engine import Engine
 
         engine = Engine(system, client, jobs, registry)
         await stack.enter_async_context(engine.running(registry.served_jobs(served), threads))
-        return engine.queues, engine.worker
+        return engine.queues, engine.worker, engine.importer
     if threads is not None and registry.jobs:
         raise InvalidSetting(
             f"threads={threads} needs the job table, which etcd does not have. Use a postgresql:// or sqlite: store, "
@@ -155,7 +158,7 @@ async def _start_engine(
 
     queues = ChannelQueues(client, registry)
     await queues.open_all()
-    return queues, partial(JobWorker, client)
+    return queues, partial(JobWorker, client), None
 
 
 def _background_actors(
@@ -164,6 +167,7 @@ def _background_actors(
     worker_of: Callable[[JobDefinition], Any],
     queues: JobQueues,
     leases: Leases,
+    importer: Importer | None,
 ) -> Iterator[tuple[str, Any]]:
     """Yield the name and the body of each worker, scheduler and singleton, in start order."""
     jobs = registry.served_jobs(served)
@@ -171,7 +175,7 @@ def _background_actors(
         yield job.name, worker_of(job)
     for job in jobs:
         if job.cron is not None:
-            yield f"{job.name} schedule", Scheduler(job, queues, leases)
+            yield f"{job.name} schedule", Scheduler(job, queues, leases, importer)
     for name, actor in registry.served_actors(served).items():
         if actor.is_singleton:
             yield name, Singleton(actor.child, leases, registry.name)

@@ -22,11 +22,15 @@ if TYPE_CHECKING:
     from leases import Leases
 
     from ._definition import JobDefinition
+    from ._import._importer import Importer
     from ._queues import JobQueues
     from ._ticks import TickRecord
 
 LOCK_TTL: Final = 15
 STOP_TIMEOUT: Final = 5.0
+
+MAX_HANDOVER: Final = 3600.0
+"""Seconds of ticks that are enqueued late after a worker of release 89f4a21d has kept the schedule without doing so."""
 
 MAX_UNFINISHED: Final = 10
 MAX_UNFINISHED_AGE: Final = 60.0
@@ -37,10 +41,13 @@ MAX_UNFINISHED_AGE: Final = 60.0
 class Scheduler:
     """An actor body. Its progress is kept here, so that a restart does not count as downtime."""
 
-    def __init__(self, job: JobDefinition, queues: JobQueues, leases: Leases) -> None:
+    def __init__(self, job: JobDefinition, queues: JobQueues, leases: Leases, importer: Importer | None) -> None:
         assert job.cron is not None
         self._job, self._cron = job, job.cron
         self._queues, self._stores, self._leases = queues, queues.client.stores, leases
+        self._importer = importer
+        self._waited = 0.0
+        """Seconds that it has left the schedule to a worker of release 89f4a21d since it last advanced."""
         self._key = record_key(self._stores.cluster, job.name)
         self._warnings = RateLimitedLog("tenure.app", job=job.name)
         self._since = self._stores.clock.now()
@@ -70,7 +77,7 @@ class Scheduler:
 
     async def _run(self, stopping: trio.Event) -> None:
         retry, clock = StoreRetry(self._stores, repr(self._job.channel), "enqueue a tick"), self._stores.clock
-        while True:
+        while await self._wait_for_turn(stopping):
             is_last = stopping.is_set()
             try:
                 await self._advance(is_last)
@@ -96,6 +103,16 @@ class Scheduler:
                 if left > CHECK_INTERVAL and not stopping.is_set() and await self._is_displaced():
                     break
 
+    async def _wait_for_turn(self, stopping: trio.Event) -> bool:
+        """Wait while an old worker runs the schedule, because it cannot see the table. Return False to stop."""
+        importer, queue, began = self._importer, self._job.channel, trio.current_time()
+        while importer is not None and not importer.may_schedule(queue):
+            if stopping.is_set():
+                return False
+            await _either(importer.next_change(queue), stopping)
+        self._waited += trio.current_time() - began
+        return True
+
     async def _is_displaced(self) -> bool:
         """Return whether a process with another expression has written the record, if the store says so promptly."""
         if not isinstance(self._stores.control, InstantStore):  # which has no other process, and skips days in tests
@@ -116,15 +133,17 @@ class Scheduler:
                             self._unrecorded.add(tick)
                 write = Put(self._key, msgspec.json.encode(record), lease=NO_LEASE)
                 await self._stores.control.commit([lock.compare()], [write])
-        self._since, self._is_first = now, False
+        self._since, self._is_first, self._waited = now, False, 0.0
         self._unrecorded.clear()
 
     async def _read(self) -> TickRecord | None:
         return await read_record(self._stores.control, self._stores.cluster, self._job.name)
 
     def _plan(self, record: TickRecord | None, now: float, is_last: bool) -> tuple[list[float], TickRecord]:
-        catch_up = self._job.catch_up
-        return plan(self._cron, record, self._since, now, catch_up=catch_up, is_first=self._is_first, is_last=is_last)
+        cron, catch_up, is_first = self._cron, self._job.catch_up, self._is_first
+        # An old worker that is finishing its last run enqueues no ticks, and those are late rather than missed.
+        grace = 0.0 if is_displaced(cron, record) else min(self._waited, MAX_HANDOVER)
+        return plan(cron, record, self._since, now, catch_up=catch_up, is_first=is_first, is_last=is_last, grace=grace)
 
     async def _is_overloaded(self, ticks: int) -> bool:
         """Return whether the runs take so much longer than the interval that their queue would grow forever."""
@@ -145,3 +164,13 @@ class Scheduler:
     def _request(self, tick: float) -> JobRequest:
         job_id = f"{self._job.name}-{datetime.fromtimestamp(tick, UTC):%Y%m%dT%H%M%SZ}"
         return JobRequest(channel=self._job.channel, id=job_id, arguments={}, at=tick)
+
+
+async def _either(one: trio.Event, other: trio.Event) -> None:
+    async def wait(event: trio.Event) -> None:
+        await event.wait()
+        nursery.cancel_scope.cancel()
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(wait, one)
+        await wait(other)

@@ -108,12 +108,20 @@ def _schedule(cron: Cron) -> str:
 
 
 def plan(
-    cron: Cron, record: TickRecord | None, since: float, now: float, *, catch_up: bool, is_first: bool, is_last: bool
+    cron: Cron,
+    record: TickRecord | None,
+    since: float,
+    now: float,
+    *,
+    catch_up: bool,
+    is_first: bool,
+    is_last: bool,
+    grace: float = 0.0,
 ) -> tuple[list[float], TickRecord]:
     """Return the ticks to enqueue, and the record to store afterward.
 
     The process has dealt with its own time up to `since`, or started then if this `is_first` call. It stops after the
-    one that `is_last`.
+    one that `is_last`. `grace` is added to `MAX_LATENESS`.
     """
     spans = () if record is None else record.spans
     since = min(since, now)
@@ -122,7 +130,7 @@ def plan(
     if is_first:
         recorded = max((end for start, end in spans if start <= since), default=since)
         missed_since = min(since, recorded if applies_since is None else max(recorded, applies_since))
-    if next(_open_ticks(cron, spans, since, now - MAX_LATENESS), None) is not None:
+    if next(_open_ticks(cron, spans, since, now - MAX_LATENESS - grace), None) is not None:
         since = now
     if catch_up and (latest := _latest_tick(cron, missed_since, since)) is not None:
         since = latest - 0.5  # Ticks are whole seconds.

@@ -118,6 +118,10 @@ class JobStore(Protocol):
 
     # ---------------------------------------------------------------- transfers
 
+    async def now(self) -> float:
+        """Return the time by the store's clock."""
+        ...
+
     async def restore(self, jobs: Sequence[StoredJob], capacity: int) -> int:
         """Store copies of jobs, ignoring capacities, and return how many were new. Workers get a hint.
 
@@ -142,8 +146,8 @@ class JobStore(Protocol):
         """Return the held jobs of one source, or of all."""
         ...
 
-    async def release_held(self, ids: Collection[str]) -> None:
-        """Give those of the jobs that are held their real state. Workers get a hint."""
+    async def release_held(self, ids: Collection[str], token: int | None = None) -> None:
+        """Give those of the jobs that are held, with `token` if that is given, their real state. Workers get a hint."""
         ...
 
     async def drop_held(self, source: str, below: int, ids: Collection[str] | None = None) -> None:

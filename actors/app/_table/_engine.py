@@ -1,12 +1,13 @@
 """Compose the parts that enqueue and serve an app's jobs in one process, and stop them in order.
 
-At shutdown the workers stop first and all at once. The fetcher and the heartbeat outlast them, so that results are
-written and no other process takes over a job that is still running.
+At shutdown the workers stop first and all at once. The fetcher, the heartbeat and the importer outlast them, so that
+results are written and no other process takes over a job or a schedule that is still running.
 """
 
 from __future__ import annotations
 
 from contextlib import AsyncExitStack, asynccontextmanager
+from functools import partial
 from typing import TYPE_CHECKING, Final, Never, final
 
 import trio
@@ -15,6 +16,7 @@ from actors._core._shutdown_order import SHUTDOWN_POLL_INTERVAL
 from actors._supervision._backoff import Backoff
 from actors._supervision._child import Child
 from actors._supervision._policy import one_for_one
+from actors.app._import._importer import Importer
 from actors.app._queues import ENQUEUE_TIMEOUT, PERMANENT_ERRORS
 from leases import LeasesError
 from leases._jobs._values import QueueDeclaration, WorkerDeclaration
@@ -31,7 +33,7 @@ from ._slots import Slots, Threads
 from ._worker import JobWorker
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Sequence
+    from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 
     from actors import Supervision, System
     from actors.app._definition import JobDefinition, Registry
@@ -50,12 +52,13 @@ _log = get_logger("tenure.mq")
 
 @final
 class Engine:
-    """An app's use of the job table in this process. `fetcher` is None if it serves no jobs."""
+    """An app's use of the job table in this process. `fetcher` and `importer` are None if it serves no jobs."""
 
     def __init__(self, system: System, client: ChannelClient, jobs: JobStore, registry: Registry) -> None:
         self._counters = Counters(client)
         self.queues: Enqueuer = Enqueuer(client, jobs, registry, self._counters)
         self.fetcher: Fetcher | None = None
+        self.importer: Importer | None = None
         self._system = system
         self._client = client
         self._stores = client.stores
@@ -90,10 +93,13 @@ class Engine:
             limit = None if job.cron is None else job.concurrency
             queues.append(QueueDeclaration(job.channel, job.capacity, limit, job.name in names))
             self._counters.of(job.channel)
-        retry, deadline = Retry(self._stores, "create its queues"), trio.current_time() + ENQUEUE_TIMEOUT
+        await self._call_at_start("create its queues", partial(self._jobs.declare, queues))
+
+    async def _call_at_start(self, action: str, call: Callable[[], Awaitable[None]]) -> None:
+        retry, deadline = Retry(self._stores, action), trio.current_time() + ENQUEUE_TIMEOUT
         while True:
             try:
-                return await self._jobs.declare(queues)
+                return await call()
             except LeasesError as error:
                 if isinstance(error, PERMANENT_ERRORS) or trio.current_time() >= deadline:
                     raise
@@ -113,8 +119,14 @@ class Engine:
         for name in names:
             self._counters.add_consumer(name)
         heartbeat = Heartbeat(self._stores, self._jobs, session, fetcher, self._counters)
+        self.importer = Importer(self._client, self._jobs, served, fetcher)
+        await self._call_at_start("look for jobs of an earlier release", self.importer.load)
         within = self._system.within_
-        return [Child(heartbeat, name="heartbeat", shutdown=within), Child(fetcher, name="fetcher", shutdown=within)]
+        return [
+            Child(self.importer, name="importer", shutdown=within),
+            Child(heartbeat, name="heartbeat", shutdown=within),
+            Child(fetcher, name="fetcher", shutdown=within),
+        ]
 
     async def _close(self) -> None:
         """Do nothing: `running` ends before the client closes."""

@@ -136,10 +136,14 @@ class Backlog:
         """Settle a whole batch without delivering it. Return how many of its messages were unfinished."""
         items = self.batches.items_of(self.batches.record_batch(record, not self.is_loaded), record, False)
         for item in items:
-            self.left.count += 1
-            self.left.size += item.size
-            self._done(item)
+            self.discard_one(item)
         return len(items)
+
+    def discard_one(self, item: UnackedMessage) -> None:
+        """Settle a message that was never queued."""
+        self.left.count += 1
+        self.left.size += item.size
+        self._done(item)
 
     @property
     def is_empty(self) -> bool:

@@ -207,6 +207,21 @@ class OffsetWriter:
         backlog.settlements.not_written(changes)
         return False
 
+    def prepare(self, backlog: Backlog) -> list[UnackedMessage]:
+        """Plan the transaction for `write_prepared`, and return the messages that it settles. None may have moved."""
+        changes = backlog.settlements.changes(self._max_keys, self._stores.limits.size)
+        self._pending = self._transaction(backlog, changes, None)
+        return changes.items
+
+    async def write_prepared(self, backlog: Backlog, compares: Sequence[Compare], actions: Sequence[Action]) -> int:
+        """Commit it once, with further compares and actions, and return its revision. An error ends this writer."""
+        pending, self._pending = self._pending, None
+        assert pending is not None, "prepare() was called"
+        result = await self._stores.control.commit([*pending.compares, *compares], [*pending.actions, *actions])
+        self._written(backlog, pending, result.revision)
+        await self.clean_up()
+        return result.revision
+
     async def clean_up(self, *, bundles: bool = True) -> None:
         """Enforce the dead-letter limit and delete the payloads of finished messages, and optionally `bundles`."""
         # While the payload store is failing, maintenance does the retrying, so that acknowledgments do not wait for it.

@@ -96,6 +96,9 @@ APPS: Final = function(
         FROM (SELECT app, count(*) AS queues FROM tenure_job_queues GROUP BY app) apps);""",
 )
 
+# It returns microseconds since the epoch.
+NOW: Final = function("now", "", "bytea", "RETURN int8send((clock * 1e6)::bigint);")
+
 QUEUE_IDS: Final = function(
     "queue_ids",
     "",
@@ -377,12 +380,12 @@ HELD_JOBS: Final = function(
 
 RELEASE_HELD: Final = procedure(
     "release_held",
-    "ids text[]",
+    "ids text[], token_ bigint",
     "id_ text;",
     f"""
     FOREACH id_ IN ARRAY ids LOOP
         UPDATE tenure_jobs SET state = {_RELEASED_STATE}, {_NOT_HELD}
-        WHERE app = app_ AND id = id_ AND state + 0 = {HELD};
+        WHERE app = app_ AND id = id_ AND state + 0 = {HELD} AND token = coalesce(token_, token);
     END LOOP;""",
 )
 

@@ -258,6 +258,9 @@ class PostgresJobs:
 
     # ---------------------------------------------------------------- transfers
 
+    async def now(self) -> float:
+        return (await self._read("now", _admin_routines.NOW)).number() / 1e6
+
     async def restore(self, jobs: Sequence[StoredJob], capacity: int) -> int:
         arguments = *job_columns(jobs), bigint(capacity), None, None
         if count := (await self.write("restore", _admin_routines.COPY, *arguments, kind="bulk")).number():
@@ -279,8 +282,9 @@ class PostgresJobs:
             found.append(HeldJob(reply.job(), reply.text(), reply.number()))
         return found
 
-    async def release_held(self, ids: Collection[str]) -> None:
-        await self.write("release", _admin_routines.RELEASE_HELD, texts(sorted(ids)), kind="bulk")
+    async def release_held(self, ids: Collection[str], token: int | None = None) -> None:
+        arguments = texts(sorted(ids)), None if token is None else bigint(token)
+        await self.write("release", _admin_routines.RELEASE_HELD, *arguments, kind="bulk")
         await self.announce_rescan()
 
     async def drop_held(self, source: str, below: int, ids: Collection[str] | None = None) -> None:

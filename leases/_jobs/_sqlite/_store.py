@@ -110,6 +110,9 @@ class SqliteJobStore:
             existed = await self._executor.write("delete", _admin.delete_step, queue)
         return existed
 
+    async def now(self) -> float:
+        return await self._executor.read("now", lambda tx: tx.now)
+
     async def restore(self, jobs: Sequence[StoredJob], capacity: int) -> int:
         size = sum(len(job.arguments) for job in jobs)
         return await self._executor.write("restore", _transfers.restore, [*jobs], capacity, size=size)
@@ -124,8 +127,8 @@ class SqliteJobStore:
     async def held(self, source: str | None = None) -> list[HeldJob]:
         return await self._executor.read("held", _transfers.held, source)
 
-    async def release_held(self, ids: Collection[str]) -> None:
-        await self._executor.write("release_held", _transfers.release_held, [*ids])
+    async def release_held(self, ids: Collection[str], token: int | None = None) -> None:
+        await self._executor.write("release_held", _transfers.release_held, [*ids], token)
 
     async def drop_held(self, source: str, below: int, ids: Collection[str] | None = None) -> None:
         await self._executor.write("drop_held", _transfers.drop_held, source, below, None if ids is None else [*ids])

@@ -79,12 +79,14 @@ def held(tx: JobTransaction, source: str | None) -> list[HeldJob]:
     return found
 
 
-def release_held(tx: JobTransaction, ids: Collection[str]) -> None:
+def release_held(tx: JobTransaction, ids: Collection[str], token: int | None) -> None:
     """See `JobStore.release_held`."""
     execute = tx.connection.execute
-    query = f"SELECT rowid, is_failed, at, crashes FROM tenure_jobs WHERE app = ? AND id = ? AND state = {HELD}"
+    query = f"""
+        SELECT rowid, is_failed, at, crashes FROM tenure_jobs
+        WHERE app = ? AND id = ? AND state = {HELD} AND token = coalesce(?, token)"""
     for id in ids:
-        if row := execute(query, (tx.app, id)).fetchone():
+        if row := execute(query, (tx.app, id, token)).fetchone():
             state = _real_state(tx, *row[1:])
             execute(f"UPDATE tenure_jobs SET state = ?, {_NOT_HELD} WHERE rowid = ?", (state.value, row[0]))
     tx.hint()

@@ -1,0 +1,107 @@
+"""The way back: move an app's jobs from the table into the channels that release 89f4a21d reads."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+import attrs
+import trio
+
+from actors._errors import ActorError
+from actors.app._channels._queues import channel_options
+from actors.mq import ChannelSettings, open_channels
+from actors.mq._transfer import LockLost, hold_transfer_lock
+from leases._jobs._protocol import open_job_store
+from leases._jobs._values import WORKER_TTL, State
+
+from ._settings import exported_settings, import_settings
+from ._transfer import Transfer, sources
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from actors.mq import ChannelClient
+    from leases import CoordinationStore
+    from leases._jobs._protocol import JobStore
+    from leases._jobs._values import QueueRecord, StoredJob
+
+LOCK_TIMEOUT: Final = 60.0
+"""Seconds to wait for a channel's lock, which a killed process keeps until its lease ends."""
+
+_POLL_INTERVAL: Final = 0.5
+
+
+class ExportRefused(ActorError):
+    """The jobs cannot be moved now. The message says why, and what to do."""
+
+
+@attrs.frozen
+class ExportedQueue:
+    """The numbers of unfinished and of failed jobs that were moved."""
+
+    app: str
+    queue: str
+    unfinished: int
+    failed: int
+
+
+async def export_jobs(store: CoordinationStore, app: str | None) -> list[ExportedQueue]:
+    """Move the jobs of one app, or of all, into their channels. After an error or a kill it is safe to call again.
+
+    Raises `ExportRefused` while a worker is alive, and channel and store errors.
+    """
+    if (first := await open_job_store(store, app or "", create=False)) is None:
+        return []
+    found = {name: await open_job_store(store, name, create=False) for name in ([app] if app else await first.apps())}
+    tables = {name: table for name, table in found.items() if table is not None}
+    for name, table in tables.items():
+        _refuse_workers(name, await table.queues())
+    exported: list[ExportedQueue] = []
+    for name, table in tables.items():
+        async with open_channels(store, cluster=name) as client:
+            held = {each.source for each in await table.held()}
+            for queue in await table.queues():
+                has_jobs = queue.waiting or queue.scheduled or queue.running or queue.failed
+                if has_jobs or queue.max_failed or queue.settings or not held.isdisjoint(sources(queue.name)):
+                    exported.append(ExportedQueue(name, queue.name, *await _export_queue(client, table, queue)))
+        _refuse_workers(name, await table.queues())  # One that has started meanwhile imports the jobs again.
+    return [each for each in exported if each.unfinished or each.failed]
+
+
+def _refuse_workers(app: str, queues: Iterable[QueueRecord]) -> None:
+    if names := sorted({worker.name for queue in queues for worker in queue.workers}):
+        raise ExportRefused(
+            f"App {app!r} has running workers: {', '.join(names)}. Stop them and run the command again. A worker that "
+            f"was killed counts as running for {WORKER_TTL:g} s."
+        )
+
+
+async def _export_queue(client: ChannelClient, table: JobStore, queue: QueueRecord) -> list[int]:
+    stores, name = client.stores, queue.name
+    options = channel_options(client, name, queue.capacity)
+    wanted = ChannelSettings.of(options)
+
+    async def check(jobs: list[StoredJob]) -> None:
+        if any(job.state is State.RUNNING for job in jobs):
+            _refuse_workers(stores.cluster, await table.queues(name))
+
+    # This comes first, because it can move the channel to new leases, which ends every membership.
+    await (await client.open_tolerant_producer_(name, wanted)).aclose()
+    channel = await client.channel(name)
+    if channel.settings is not None:
+        await import_settings(stores, table, name, channel.settings)
+        if changes := exported_settings(queue, channel.settings, channel.dead_letters.messages):
+            await client.configure(name, **changes)
+    deadline = trio.current_time() + LOCK_TIMEOUT
+    while trio.current_time() < deadline:
+        with suppress(LockLost):
+            async with hold_transfer_lock(stores, name, wanted) as lock:
+                transfer = Transfer(table, name, lock)
+                await transfer.recover()
+                with suppress(ExportRefused):
+                    return await transfer.export(check)
+                await transfer.recover()
+        _refuse_workers(stores.cluster, await table.queues(name))
+        await trio.sleep(_POLL_INTERVAL)
+    raise ExportRefused(f"Another process is moving the jobs of {name!r}. Stop it and run the command again.")

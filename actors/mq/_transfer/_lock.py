@@ -1,0 +1,110 @@
+"""The lock that lets one client at a time transfer a channel's messages.
+
+The lock is the owner key of a sub-channel that does not exist, so members of every release ignore it, and it ends with
+its holder's membership. Each transaction of a transfer compares and rewrites it. Its revision therefore identifies one
+page, and fences both a former holder and this holder's own delayed requests.
+"""
+
+from __future__ import annotations
+
+from contextlib import asynccontextmanager
+from typing import TYPE_CHECKING, Final, final
+
+from actors.mq._channel._join import join_channel
+from actors.mq._channel._membership import FIRST_SUB
+from actors.mq._channel._records import encode_json
+from actors.mq._errors import ChannelError
+from leases import Compare, Delete, Get, KeyValue, Put
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, Sequence
+
+    from actors.mq._channel._client_context import ClientContext
+    from actors.mq._channel._membership import ChannelMembership
+    from actors.mq._channel._settings import ChannelSettings
+    from leases import Action
+
+LOCK: Final = "transfer"
+
+
+class LockLost(ChannelError):
+    """Another client has the lock, or a sub-channel that was taken with it."""
+
+
+@asynccontextmanager
+async def hold_transfer_lock(
+    stores: ClientContext, channel: str | int, settings: ChannelSettings, *, as_consumer: bool = False
+) -> AsyncGenerator[TransferLock, None]:
+    """Join a channel and hold its lock during a block, which is cancelled if the member lease runs out.
+
+    With `as_consumer`, it also takes the place of the one consumer of an MPSC channel, so that workers stand by.
+    Raises LockLost at once if either is taken, the errors of `join_channel`, and store errors.
+    """
+    member = await join_channel(stores, channel, "producer", settings, keep_shared_leases=False, is_worker=True)
+    try:
+        if stores.peer_monitor is not None:  # No other member may be alive to remove a dead holder.
+            await stores.peer_monitor.remove_dead((await stores.control.range(member.keys.roster)).items)
+        with member.handles["member"].holding():
+            lock = TransferLock(member, (FIRST_SUB,) if as_consumer else ())
+            await lock.acquire()
+            yield lock
+    finally:
+        await member.leave()  # noqa: ASYNC102 (shielded)
+
+
+@final
+class TransferLock:
+    """A held lock. After any error of a transfer, call `refresh` before the next."""
+
+    def __init__(self, member: ChannelMembership, kept_subs: tuple[str, ...]) -> None:
+        self.member: ChannelMembership = member
+        self.token: int = 0
+        """Greater than that of every earlier page of this channel, or of an earlier channel with its name."""
+        self._control = member.stores.control
+        self._kept_subs = kept_subs
+        self._keys = [member.keys.owner(sub) for sub in (LOCK, *kept_subs)]
+
+    async def acquire(self) -> None:
+        """Take the lock. Raises LockLost."""
+        member = self.member
+        actions = [self._own(key) for key in self._keys]
+        if member.stores.peer_monitor is not None:  # With this record, peers see the death of this process at once.
+            actions.append(Put(member.keys.reader(member.member), encode_json(member.record), lease=member.lease))
+        await self._advance([Compare.present(member.key), *map(Compare.absent, self._keys)], actions)
+
+    async def refresh(self) -> None:
+        """Fence every transaction whose outcome is unknown, and get a new token. Raises LockLost."""
+        await self._advance([Compare.leased_by(key, self.member.lease) for key in self._keys], self.fence()[1])
+
+    def fence(self) -> tuple[list[Compare], list[Action]]:
+        """Return what a page's transaction must include. Its revision is the next `token`."""
+        return [Compare.unmodified(self._keys[0], self.token)], [self._own(self._keys[0])]
+
+    async def commit(self, compares: Sequence[Compare], actions: Sequence[Action]) -> None:
+        """Run a fenced transaction. Raises CompareFailed."""
+        held, rewrite = self.fence()
+        self.token = (await self._control.commit([*held, *compares], [*rewrite, *actions])).revision
+
+    async def claim(self, sub: str) -> int:
+        """Own a sub-channel, and return its fencing token, or 0 if a consumer has it."""
+        key = self.member.keys.owner(sub)
+        result = await self._control.transact([Compare.absent(key)], [self._own(key)], [Get(key)])
+        if result.succeeded:
+            return result.revision
+        (owner,) = result.answers
+        return owner.mod_revision if isinstance(owner, KeyValue) and owner.lease == self.member.lease else 0
+
+    async def release(self, sub: str) -> None:
+        """Leave a claimed sub-channel to the consumers."""
+        key = self.member.keys.owner(sub)
+        if sub not in self._kept_subs:
+            await self._control.transact([Compare.leased_by(key, self.member.lease)], [Delete(key)])
+
+    def _own(self, key: str) -> Put:
+        return Put(key, self.member.member.encode(), lease=self.member.lease)
+
+    async def _advance(self, compares: Sequence[Compare], actions: Sequence[Action]) -> None:
+        result = await self._control.transact(compares, actions)
+        if not result.succeeded:
+            raise LockLost(f"Channel {self.member.name} is in use by another process.")
+        self.token = result.revision
