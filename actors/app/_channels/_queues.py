@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import TYPE_CHECKING, final
 
 import trio
 
@@ -16,6 +16,7 @@ from actors.app._definition import CRON_PREFIX
 from actors.app._queues import ENQUEUE_TIMEOUT, PERMANENT_ERRORS, EnqueueOutcome, JobQueues, failover_time
 from actors.mq import ChannelError, ChannelSettings, ClientClosed, Outgoing, PutInterrupted
 from actors.mq._channel._retry import StoreRetry
+from actors.mq._jobs._conversion import ID_HEADER, TIME_HEADER
 from actors.mq._payload._codec import SECRET_HEADER
 from leases import LeasesError, StoreUnavailable
 
@@ -25,9 +26,6 @@ if TYPE_CHECKING:
     from actors.app._definition import Registry
     from actors.app._queues import JobRequest
     from actors.mq import ChannelClient, ChannelOptions, Producer
-
-ID_HEADER: Final = "id"
-TIME_HEADER: Final = "at"
 
 
 def channel_options(client: ChannelClient, channel: str, capacity: int) -> ChannelOptions:

@@ -9,11 +9,12 @@ import trio
 
 from actors.app._attempts import FINAL, cut_short, job_handler, leave_for_another, prepare
 from actors.mq import ChannelNotFound, PayloadDamaged
+from actors.mq._jobs._conversion import ID_HEADER, TIME_HEADER
 from actors.mq._worker import ChannelWorker
 from lifecycle._util._background import running
 from transport.wire._values import UnknownFields
 
-from ._queues import ID_HEADER, TIME_HEADER, channel_options
+from ._queues import channel_options
 
 if TYPE_CHECKING:
     from actors._workers._base import WorkerRun

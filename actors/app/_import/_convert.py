@@ -11,9 +11,8 @@ from typing import TYPE_CHECKING, Any, Final, final
 
 import msgspec
 
-from actors.app._channels._queues import ID_HEADER, TIME_HEADER
 from actors.mq import DeadLetterInfo, PayloadDamaged
-from actors.mq._jobs._conversion import failed_message
+from actors.mq._jobs._conversion import ID_HEADER, TIME_HEADER, failed_message
 from actors.mq._payload._codec import SECRET_HEADER, pack, unpack
 from actors.mq._transfer import StoredMessage
 from leases._jobs._values import ISOLATE_AFTER, AttemptRecord, State, StoredJob

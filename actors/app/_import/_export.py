@@ -11,12 +11,13 @@ import trio
 from actors._errors import ActorError
 from actors.app._channels._queues import channel_options
 from actors.mq import ChannelSettings, open_channels
+from actors.mq._jobs._transfers import sources
 from actors.mq._transfer import LockLost, hold_transfer_lock
 from leases._jobs._protocol import open_job_store
 from leases._jobs._values import WORKER_TTL, State
 
 from ._settings import exported_settings, import_settings
-from ._transfer import Transfer, sources
+from ._transfer import Transfer
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

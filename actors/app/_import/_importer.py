@@ -28,11 +28,12 @@ from actors._core._inbox import Inbox
 from actors.app._channels._queues import channel_options
 from actors.mq import ChannelError, ChannelNotFound, ChannelSettings
 from actors.mq._channel._retry import StoreRetry
+from actors.mq._jobs._transfers import marker_key, sources
 from actors.mq._transfer import ChannelState, ChannelWatch, LockLost, hold_transfer_lock
 from leases import LeasesError
 
 from ._settings import import_settings
-from ._transfer import Transfer, marker_key, sources
+from ._transfer import Transfer
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

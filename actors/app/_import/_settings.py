@@ -8,9 +8,8 @@ import msgspec
 
 from actors.app._queues import failover_time
 from actors.mq._channel._settings import DEFAULT_DEAD_LETTERS, DEFAULT_DELIVERIES
+from actors.mq._jobs._transfers import Marker, marker_key
 from leases import NO_LEASE, Compare, Put
-
-from ._transfer import Marker, marker_key
 
 if TYPE_CHECKING:
     from actors.mq import ChannelSettings

@@ -30,9 +30,9 @@ from typing import TYPE_CHECKING, Final, final
 
 import msgspec
 
+from actors.mq._jobs._transfers import Marker, committed_token, marker_key, sources
 from actors.mq._transfer import MessageReader, MessageWriter
-from leases import NO_LEASE, NewerFormat, Put, RecordDamaged
-from lifecycle._util._struct import Struct
+from leases import NO_LEASE, Put
 
 from ._convert import RowBuilder, message_of
 
@@ -44,27 +44,8 @@ if TYPE_CHECKING:
     from leases._jobs._protocol import JobStore
     from leases._jobs._values import StoredJob
 
-FORMAT: Final = 1
-
 MIN_SKEW: Final = 1.0
 """Seconds by which the clocks of the store and of this process must differ before due times are converted."""
-
-
-class Marker(Struct, frozen=True, kw_only=True):
-    """The token of a queue's last committed page, as JSON. It exists once the table has the channel's settings."""
-
-    format: int = FORMAT
-    token: int = 0
-
-
-def marker_key(app: str, queue: str) -> str:
-    """Return the key of a queue's `Marker`."""
-    return f"apps/{app}/transfers/{queue}"
-
-
-def sources(queue: str) -> tuple[str, str]:
-    """Return the `source` of a queue's held rows on their way into the table, and on their way back."""
-    return f"import {queue}", f"export {queue}"
 
 
 @final
@@ -83,7 +64,7 @@ class Transfer:
         table = self._table
         await self._lock.refresh()
         # The marker comes first. By the time that it changes, the rows with its token are resolved.
-        committed = await self._read_marker()
+        committed = await committed_token(self._stores.control, self._stores.cluster, self._queue)
         for source in (self._importing, self._exporting):
             pages: dict[int, list[str]] = {}
             for held in await table.held(source):
@@ -133,15 +114,3 @@ class Transfer:
 
     def _mark(self, token: int) -> Put:
         return Put(self._key, msgspec.json.encode(Marker(token=token)), lease=NO_LEASE)
-
-    async def _read_marker(self) -> int:
-        control = self._stores.control
-        if (item := await control.get(self._key)) is None:
-            return 0
-        try:
-            marker = msgspec.json.decode(item.value, type=Marker)
-        except msgspec.MsgspecError as error:
-            raise RecordDamaged(control.uid, item.key, "it is not a valid record of a transfer of jobs") from error
-        if marker.format != FORMAT:
-            raise NewerFormat(control.uid, item.key, marker.format, FORMAT)
-        return marker.token

@@ -142,7 +142,7 @@ async def redrive(stores: ClientContext, queue: Queue, letter_id: str | None) ->
 async def _finish_import(stores: ClientContext, queue: Queue) -> None:
     """Release the jobs that have left the channel and are still held, which a call for all jobs would miss."""
     if rows := await imported_rows(stores.control, queue.table, stores.cluster, queue.name):
-        await queue.table.release_held([held.job.id for held in rows])
+        await queue.table.release_held([held.job.id for held in rows], rows[0].token)
 
 
 async def _has_letters(stores: ClientContext, channel: int) -> bool:

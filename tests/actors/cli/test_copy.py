@@ -233,9 +233,9 @@ async def test_jobs_move_from_etcd_and_are_refused_on_the_way_back(tenure, etcd,
         await ship.enqueue("from etcd")
     await tenure(first, "--copy-to", url)
     app, ship = shop(url, runs)
-    async with app.open(jobs="none"):
-        await ship.enqueue("row")
-    assert [each.messages for each in await channels(url, "ship", cluster="shop")] == [2]
+    async with app.open():
+        await until(lambda: runs)
+        await ship.options(delay=86400).enqueue("row")
     assert "queue 'ship' of app 'shop' has jobs" in await tenure(url, "--copy-to", last, status=1)
     async with open_store(last) as store:
         assert (await store.range("")).items == ()
