@@ -67,8 +67,7 @@ def _from_url(url: str, limits: StoreLimits | None) -> AbstractAsyncContextManag
 
         return SqliteStore(url, limits=limits)
     if is_postgres:
-        if find_spec("psycopg") is None:
-            raise StoreUrlInvalid(redact(url), "it needs the extra `postgres`; run `pip install 'psycopg[binary]'`")
+        require_psycopg(url)
         from .postgres._store import open_postgres
 
         return open_postgres(url, limits)
@@ -79,6 +78,12 @@ def _from_url(url: str, limits: StoreLimits | None) -> AbstractAsyncContextManag
     raise StoreUrlInvalid(
         redact(url), f"expected {EMBEDDED!r}, 'sqlite:PATH', 'postgresql://HOST/DATABASE' or 'etcd://HOST:PORT'"
     )
+
+
+def require_psycopg(url: str) -> None:
+    """Raise `StoreUrlInvalid` if the driver for a PostgreSQL URL is not installed."""
+    if find_spec("psycopg") is None:
+        raise StoreUrlInvalid(redact(url), "it needs the extra `postgres`; run `pip install 'psycopg[binary]'`")
 
 
 @asynccontextmanager

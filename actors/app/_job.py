@@ -182,8 +182,8 @@ class Job(Generic[P, R_co]):
     def enqueue_sync(self, /, *args: P.args, **kwargs: P.kwargs) -> str:
         """Like `enqueue`, but block. Call it from `def` endpoints and jobs, Django, Flask or a script, in any thread.
 
-        If the app is not running in this process, a thread connects to the store on demand and serves no jobs. It
-        disconnects before a fork, at exit, and after a minute without use.
+        If the app is not running in this process, it connects on demand and serves no jobs. On SQLite and PostgreSQL,
+        that needs no thread, and also works under gevent, after a fork, at exit and in signal handlers.
 
         Also raises `RuntimeError` in the thread that runs the app, which it would block.
         """

@@ -1,129 +1,44 @@
-"""Enqueue jobs from a process in which the app is not running, such as a Django worker or a script.
-
-A thread runs a channel client that has only producers, so it takes over no work. It starts on demand, and ends before a
-fork, when the main thread has ended, and after a minute without a job. It is not a daemon, because closing needs
-threads, which `atexit` handlers cannot start, and because `multiprocessing` children run no such handlers.
-"""
+"""Enqueue jobs from a process in which the app is not running, such as a Django worker or a script."""
 
 from __future__ import annotations
 
-import threading
 import time
-from concurrent.futures import Future
-from contextvars import Context
-from functools import partial
-from typing import TYPE_CHECKING, Final, final
+from typing import TYPE_CHECKING, Final
 
-import trio
-
-from actors.mq import open_channels
+from actors._supervision._backoff import Backoff
 from leases import LeasesError, StoreUrlInvalid
-from lifecycle._util._fork import hold_during_fork
-from lifecycle._util._logs import get_logger
+from leases._jobs._blocking import blocking_store, no_fork
+from lifecycle._util._environment import id_random
 
-from ._bridge import Bridge
-from ._channels._queues import ChannelQueues
-from ._queues import ENQUEUE_TIMEOUT, PERMANENT_ERRORS
+from ._queues import ENQUEUE_TIMEOUT, EnqueueOutcome
 
 if TYPE_CHECKING:
     from ._definition import Registry
     from ._queues import JobRequest
 
-IDLE_TIMEOUT: Final = 60.0
-_POLL_INTERVAL: Final = 0.05
-"""Seconds between checks of whether to end. Python has no public hook that runs before it waits for threads."""
-_RETRY_DELAY: Final = 0.5
-
-_log = get_logger("tenure.app")
-
-_lock = threading.Lock()
-"""Guards `_senders` and their use counts. It is held during a fork."""
-_senders: Final[dict[tuple[Registry, str], _Sender]] = {}
+_BACKOFF: Final = Backoff(0.01, max=0.5, jitter=0.2)
 
 
 def enqueue_without_app(registry: Registry, store: str, request: JobRequest) -> None:
     """Store a job, and block until it is durable. Raises `EnqueueFailed` and `StoreUrlInvalid`."""
-    deadline = time.monotonic() + ENQUEUE_TIMEOUT
-    problem = f"the store did not respond within {ENQUEUE_TIMEOUT:g} s"
+    if (jobs := blocking_store(store, registry.name, registry)) is None:
+        with no_fork:
+            from ._channels._sender import enqueue_in_thread
+
+        enqueue_in_thread(registry, store, request)
+        return
+    row, outcome = request.row(registry, time.time()), EnqueueOutcome(request, jobs.uid)
+    deadline, tries = time.monotonic() + ENQUEUE_TIMEOUT, 0
     while True:
-        with _lock:
-            sender = _senders.get((registry, store))
-            if sender is None or sender.is_closing:
-                sender = _senders[registry, store] = _Sender(registry, store, sender)
-            sender.users.add(token := object())
         try:
-            try:
-                bridge, queues = sender.opened.result(max(0.0, deadline - time.monotonic()))
-            except StoreUrlInvalid:
-                raise
-            except PERMANENT_ERRORS as error:
-                raise request.failure(str(error)) from error
-            except LeasesError as error:
-                problem = f"the store was unavailable for {ENQUEUE_TIMEOUT:g} s ({error})"
-            except TimeoutError:
-                pass
-            else:
-                bridge.call_blocking(partial(queues.enqueue, request, max(1.0, deadline - time.monotonic())))
+            if jobs.insert(row, deadline):
                 return
-        finally:
-            sender.used_at = time.monotonic()
-            sender.users.discard(token)
-        if time.monotonic() + _RETRY_DELAY >= deadline:
-            raise request.failure(problem)
-        time.sleep(_RETRY_DELAY)
-
-
-@final
-class _Sender:
-    """One run of the thread. `previous` is the one that it replaces, which may still be closing."""
-
-    def __init__(self, registry: Registry, store: str, previous: _Sender | None) -> None:
-        self.opened = Future[tuple[Bridge, ChannelQueues]]()
-        self.users = set[object]()
-        self.used_at = time.monotonic()
-        self.is_closing = False
-        # The thread must not see the context variables of the request that happens to start it.
-        run = partial(Context().run, self._run, registry, store, previous and previous.thread)
-        self.thread: threading.Thread = threading.Thread(target=run, name="tenure-enqueue", daemon=False)
-        self.thread.start()
-
-    def _run(self, registry: Registry, store: str, previous: threading.Thread | None) -> None:
-        try:
-            if previous is not None:
-                previous.join()
-            trio.run(self._serve, registry, store)
-        except Exception as error:
-            self.is_closing = True
-            if self.opened.done():
-                _log.exception("The client that enqueues the jobs of app %r failed", registry.name)
-            else:
-                self.opened.set_exception(error)
-
-    async def _serve(self, registry: Registry, store: str) -> None:
-        async with open_channels(store, cluster=registry.name) as client:
-            self.opened.set_result((Bridge(registry.name), ChannelQueues(client, registry)))
-            while self.users or not self._should_close():  # noqa: ASYNC110
-                await trio.sleep(_POLL_INTERVAL)
-
-    def _should_close(self) -> bool:
-        is_idle = time.monotonic() - self.used_at > IDLE_TIMEOUT or not threading.main_thread().is_alive()
-        if is_idle and _lock.acquire(blocking=False):  # A thread that forks holds the lock, and waits for this one.
-            self.is_closing = self.is_closing or not self.users
-            _lock.release()
-        return self.is_closing and not self.users
-
-
-def _close_before_fork() -> None:
-    """Finish the jobs that are being enqueued and close all stores. SQLite's locks, for one, do not survive a fork."""
-    _lock.acquire()
-    try:
-        for sender in _senders.values():
-            sender.is_closing = True
-        while _senders:
-            _senders.popitem()[1].thread.join()
-    except BaseException:  # such as KeyboardInterrupt, which Python ignores here
-        _lock.release()
-        raise
-
-
-hold_during_fork(_close_before_fork, _lock.release, outermost=True)
+            outcome.refused()
+        except StoreUrlInvalid:
+            raise
+        except LeasesError as error:
+            outcome.failed(error)
+        delay = _BACKOFF.delay(tries := tries + 1, id_random())
+        if time.monotonic() + delay >= deadline:
+            raise outcome.timed_out() from outcome.error
+        time.sleep(delay)

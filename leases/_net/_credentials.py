@@ -29,7 +29,13 @@ class Credentials:
     async def read(self) -> str:
         """Return the password. Raises OSError, or ValueError if it is empty."""
         if self.password_file is not None:
-            password = await trio.to_thread.run_sync(_first_line, self.password_file, limiter=trio.CapacityLimiter(1))
+            return await trio.to_thread.run_sync(self.read_blocking, limiter=trio.CapacityLimiter(1))
+        return self.read_blocking()
+
+    def read_blocking(self) -> str:
+        """Like `read`, for a caller without an event loop."""
+        if self.password_file is not None:
+            password = _first_line(self.password_file)
         else:
             password = os.environ.get(self.password_env or "", "")
         if not password:

@@ -19,17 +19,17 @@ from lifecycle._util._thread_limit import on_thread_limit
 from .._errors import NotAStore, StoreUnavailable, StoreUrlInvalid
 from ._connection import Connection, poll_until_connected
 from ._error_mapping import NOT_POSTGRES, READ_ONLY, StatementFailed, connect_error
-from ._servers import Server, Servers
+from ._servers import Server, Servers, needs_lookup
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator
 
-    from psycopg.pq.abc import PGconn
+    from psycopg.pq.abc import PGconn, PGresult
 
     from ._url import PostgresUrl
 
 _OLDEST_SERVER: Final = 13
-_SESSION: Final = "SELECT current_setting('transaction_read_only'), pg_backend_pid()"
+SESSION: Final = "SELECT current_setting('transaction_read_only'), pg_backend_pid()"
 _VERBOSE_ERRORS: Final = 2
 _PROBE_TIMEOUT: Final = 1.0
 _SILENT_AFTER: Final = 1.0
@@ -67,7 +67,7 @@ async def _connect(url: PostgresUrl, operation: str, threads: trio.CapacityLimit
             except trio.TooSlowError:
                 problem = f'connection to "{host}" timed out after {timeout:g} s'
             except (psycopg.OperationalError, StatementFailed) as error:
-                problem = " ".join(re.sub(r"(?m)^LOCATION: .*", "", str(error)).split()).rstrip(".")
+                problem = login_problem(error)
             else:
                 servers.record(server, address, succeeded=True)
                 return connection
@@ -105,10 +105,9 @@ def _noting_failure(servers: Servers, *tried: Server) -> Generator[None]:
 
 async def _resolve(server: Server) -> tuple[Server, ...]:
     """Add `hostaddr`, because libpq's own lookup blocks. It still verifies the certificate against `host`."""
-    host = server.get("host", "")
-    if not host or host.startswith(("/", "@")) or server.get("hostaddr"):
+    if not needs_lookup(server):
         return (server,)
-    found = await trio.socket.getaddrinfo(host, None, type=trio.socket.SOCK_STREAM)
+    found = await trio.socket.getaddrinfo(server["host"], None, type=trio.socket.SOCK_STREAM)
     return tuple(server | {"hostaddr": address} for address in dict.fromkeys(str(entry[4][0]) for entry in found))
 
 
@@ -117,24 +116,33 @@ async def _log_in(url: PostgresUrl, parameters: dict[str, str], threads: trio.Ca
     conninfo = make_conninfo("", **parameters).encode()
     pgconn = await trio.to_thread.run_sync(pq.PGconn.connect_start, conninfo, abandon_on_cancel=True, limiter=threads)
     try:
-        _show_sqlstate(pgconn)
+        show_sqlstate(pgconn)
         await poll_until_connected(pgconn, pgconn.connect_poll)
         connection = Connection(pgconn, url.timeout)
-        session = await connection.execute(_SESSION, None)
-        if session.get_value(0, 0) == b"on":
-            raise StatementFailed(READ_ONLY)
-        connection.is_direct = session.get_value(0, 1) == b"%d" % pgconn.backend_pid  # A pooler makes up an ID.
-        if (version := pgconn.server_version // 10000) < _OLDEST_SERVER:
-            raise NotAStore(url.uid, f"PostgreSQL {_OLDEST_SERVER} or newer is required (found {version})")
-        if pgconn.parameter_status(b"server_encoding") not in (b"UTF8", b"SQL_ASCII"):
-            raise NotAStore(url.uid, "the database's encoding must be UTF8")
+        connection.is_direct = check_session(url, pgconn, await connection.execute(SESSION, None))
     except BaseException:
         pgconn.finish()
         raise
     return connection
 
 
-def _show_sqlstate(pgconn: PGconn) -> None:
+def check_session(url: PostgresUrl, pgconn: PGconn, session: PGresult) -> bool:
+    """Raise unless the result of `SESSION` shows a usable primary. Return whether there is no pooler."""
+    if session.get_value(0, 0) == b"on":
+        raise StatementFailed(READ_ONLY)
+    if (version := pgconn.server_version // 10000) < _OLDEST_SERVER:
+        raise NotAStore(url.uid, f"PostgreSQL {_OLDEST_SERVER} or newer is required (found {version})")
+    if pgconn.parameter_status(b"server_encoding") not in (b"UTF8", b"SQL_ASCII"):
+        raise NotAStore(url.uid, "the database's encoding must be UTF8")
+    return session.get_value(0, 1) == b"%d" % pgconn.backend_pid  # A pooler makes up an ID.
+
+
+def login_problem(error: Exception) -> str:
+    """Return the message of a failed login as one line."""
+    return " ".join(re.sub(r"(?m)^LOCATION: .*", "", str(error)).split()).rstrip(".")
+
+
+def show_sqlstate(pgconn: PGconn) -> None:
     """Make libpq include the SQLSTATE in the message of a failed login, which the server may have translated."""
     if (set_verbosity := _find_set_verbosity()) and (pointer := pgconn.pgconn_ptr):
         set_verbosity(ctypes.c_void_p(pointer), _VERBOSE_ERRORS)

@@ -23,10 +23,10 @@ if TYPE_CHECKING:
 
     from psycopg.pq.abc import PGcancelConn, PGconn, PGresult
 
-_BINARY: Final = int(pq.Format.BINARY)
-_SUCCEEDED: Final = (int(pq.ExecStatus.TUPLES_OK), int(pq.ExecStatus.COMMAND_OK))
+BINARY: Final = int(pq.Format.BINARY)
+SUCCEEDED: Final = (int(pq.ExecStatus.TUPLES_OK), int(pq.ExecStatus.COMMAND_OK))
 # With a fixed timeout, a large batch would time out and be retried forever.
-_BYTES_PER_EXTRA_SECOND: Final = 4 * 1024**2
+BYTES_PER_EXTRA_SECOND: Final = 4 * 1024**2
 _CANCEL_TIMEOUT: Final = 2.0
 # The seconds to wait after each cancel request. The server ignores one that overtakes its statement.
 _CANCEL_WAITS: Final = (0.1, 0.4, 1.0, 2.0)
@@ -105,11 +105,11 @@ class Connection:
         if parameters is None:
             result = await self._round_trip(partial(self.pgconn.send_query, sql.encode()), 0)
         else:
-            values, formats = [*parameters], [_BINARY] * len(parameters)
+            values, formats = [*parameters], [BINARY] * len(parameters)
             if name := self._prepared.get(sql):
-                send = partial(self.pgconn.send_query_prepared, name, values, formats, _BINARY)
+                send = partial(self.pgconn.send_query_prepared, name, values, formats, BINARY)
             else:
-                send = partial(self.pgconn.send_query_params, sql.encode(), values, None, formats, _BINARY)
+                send = partial(self.pgconn.send_query_params, sql.encode(), values, None, formats, BINARY)
             result = await self._round_trip(send, sum(map(len, filter(None, parameters))))
         while not self.is_direct and self.pgconn.notifies() is not None:
             pass  # A pooler can lend a session that another client has made listen, and libpq would keep them all.
@@ -148,7 +148,7 @@ class Connection:
 
     async def _round_trip(self, send: Callable[[], None], size: int) -> PGresult:
         """Send a request and read its results. The timeout restarts whenever data is transferred."""
-        pgconn, timeout = self.pgconn, self.timeout + size // _BYTES_PER_EXTRA_SECOND
+        pgconn, timeout = self.pgconn, self.timeout + size // BYTES_PER_EXTRA_SECOND
         last: PGresult | None = None
         try:
             self.is_busy = True
@@ -170,9 +170,9 @@ class Connection:
                     assert last is not None
                     self.is_busy = False
                     return last
-                if result.status not in _SUCCEEDED:
+                if result.status not in SUCCEEDED:
                     self.is_busy = False
-                    raise _failure(result)
+                    raise failure_of(result)
                 last = result
         except psycopg.OperationalError as error:
             self.is_busy = False
@@ -194,10 +194,10 @@ def note_warning(warnings: list[str], notice: PGresult) -> None:
     field = pq.DiagnosticField
     is_warning = notice.error_field(field.SEVERITY_NONLOCALIZED) == b"WARNING"
     if is_warning and notice.error_field(field.SOURCE_FILE) not in _HARMLESS_WARNINGS:
-        warnings[:] = [f"the server warned: {_failure(notice)}"]
+        warnings[:] = [f"the server warned: {failure_of(notice)}"]
 
 
-def _failure(result: PGresult) -> StatementFailed:
+def failure_of(result: PGresult) -> StatementFailed:
     """Describe an error without its DETAIL field, which can quote stored values."""
     field = pq.DiagnosticField
     message = result.error_field(field.MESSAGE_PRIMARY) or result.error_message

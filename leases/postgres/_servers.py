@@ -34,6 +34,12 @@ def split_servers(parameters: dict[str, str]) -> tuple[Server, ...]:
     return tuple({name: values[index % len(values)] for name, values in lists.items()} for index in range(count))
 
 
+def needs_lookup(server: Server) -> bool:
+    """Return whether a server has only a host name, instead of an address or a Unix socket."""
+    host = server.get("host", "")
+    return bool(host) and not host.startswith(("/", "@")) and not server.get("hostaddr")
+
+
 @final
 @attrs.frozen
 class Servers:

@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 
 _log = get_logger("tenure.leases.postgres")
 
-_SETUP_ADVICE: Final = (
+SETUP_ADVICE: Final = (
     "no tables were found, so check the search_path, or run `tenure migrate URL` as the schema's owner"
 )
 
@@ -89,14 +89,12 @@ class Session:
             try:
                 await run("create", script_settings(self.url.timeout) + CREATION, None)
             except PermissionRefused as error:
-                raise PermissionRefused(self.uid, error.user, f"{error.operation}; {_SETUP_ADVICE}") from None
+                raise PermissionRefused(self.uid, error.user, f"{error.operation}; {SETUP_ADVICE}") from None
         if missing := [name for (name,) in decode_rows(await run("open", MISSING_PRIVILEGES, ()))]:
             raise PermissionRefused(self.uid, self.url.user, f"open: it needs {'; '.join(missing)}")
         await self._check_format()
         [(schema, first)] = decode_rows(await run("open", SELECT_SCHEMAS, None))
-        if schema != first:  # Two applications would share their channels and locks without knowing it.
-            problem = f"the search_path starts with the schema {first}, but continues with {schema}, which has a store"
-            raise NotAStore(self.uid, f"{problem}; name only the schema to use, as in options=-csearch_path={first}")
+        check_search_path(self.uid, schema, first)
         self.uid = self.url.uid_in(schema)  # A lease manager tells stores apart by it.
         await self._check_owners("open")
         await self.status()
@@ -245,8 +243,19 @@ class Session:
         raise StoreUnavailable(self.uid, operation, problem)
 
     async def _check_format(self) -> None:
-        rows = decode_rows(await self.pool.run("open", SELECT_FORMAT, ()))
-        if len(rows) != 1 or not isinstance(found := rows[0][0], int) or found < 1:
-            raise NotAStore(self.uid, "the table tenure_store must have one row; restore the database from a backup")
-        if found > _routines.FORMAT:
-            raise NewerFormat(self.uid, "tenure_store", found, _routines.FORMAT)
+        check_format(self.uid, decode_rows(await self.pool.run("open", SELECT_FORMAT, ())))
+
+
+def check_format(uid: str, rows: Sequence[Sequence[object]]) -> None:
+    """Raise `NewerFormat` or `NotAStore` unless the rows of `SELECT_FORMAT` are those of a usable store."""
+    if len(rows) != 1 or not isinstance(found := rows[0][0], int) or found < 1:
+        raise NotAStore(uid, "the table tenure_store must have one row; restore the database from a backup")
+    if found > _routines.FORMAT:
+        raise NewerFormat(uid, "tenure_store", found, _routines.FORMAT)
+
+
+def check_search_path(uid: str, schema: str, first: str) -> None:
+    """Raise `NotAStore` unless the row of `SELECT_SCHEMAS` shows that the store is in the first schema."""
+    if schema != first:  # Two applications would share their channels and locks without knowing it.
+        problem = f"the search_path starts with the schema {first}, but continues with {schema}, which has a store"
+        raise NotAStore(uid, f"{problem}; name only the schema to use, as in options=-csearch_path={first}")

@@ -97,7 +97,19 @@ class PostgresUrl:
         try:
             return self._parameters | {"password": await self._credentials.read()}
         except (OSError, ValueError):
-            raise LoginRefused(self.uid, self.user, f"{self._credentials.source} is empty or unreadable") from None
+            raise self._no_password(self._credentials) from None
+
+    def parameters_blocking(self) -> dict[str, str]:
+        """Like `parameters`, for a caller without an event loop."""
+        if self._credentials is None:
+            return self._parameters
+        try:
+            return self._parameters | {"password": self._credentials.read_blocking()}
+        except (OSError, ValueError):
+            raise self._no_password(self._credentials) from None
+
+    def _no_password(self, credentials: Credentials) -> LoginRefused:
+        return LoginRefused(self.uid, self.user, f"{credentials.source} is empty or unreadable")
 
 
 def _uid(url: str, parameters: dict[str, str]) -> str:

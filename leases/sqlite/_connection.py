@@ -46,7 +46,9 @@ class GuardedConnection:
 
     def connect(self) -> sqlite3.Connection:
         """Open a plain connection to the file, which is closed with this one."""
-        connection = sqlite3.connect(self._path, timeout=0, isolation_level=None, cached_statements=256)
+        connection = sqlite3.connect(
+            self._path, timeout=0, isolation_level=None, cached_statements=256, check_same_thread=False
+        )
         self._stack.enter_context(closing(connection))
         connection.execute("PRAGMA synchronous = FULL")
         connection.execute("PRAGMA fullfsync = ON")  # On macOS, a plain fsync does not flush the drive's cache.

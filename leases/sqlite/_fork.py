@@ -30,10 +30,15 @@ def fork_error(uid: str) -> NotAStore:
     )
 
 
+def is_inherited(path: Path) -> bool:
+    """Return whether this process was forked while the file was open."""
+    return bool(_inherited) and path.exists() and any(os.path.samestat(path.stat(), file) for file in _inherited)
+
+
 @contextmanager
 def fork_guard(owner: object, path: Path, uid: str) -> Generator[None, None, None]:
     """Mark a file as open, with connections that `owner` refers to. Raises NotAStore if the file was inherited."""
-    if _inherited and path.exists() and any(os.path.samestat(path.stat(), file) for file in _inherited):
+    if is_inherited(path):
         raise fork_error(uid)
     _owners[owner] = path
     try:

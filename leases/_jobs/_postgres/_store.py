@@ -39,6 +39,8 @@ STEP: Final = 1000
 CLEANUP_STEP: Final = 10_000
 """The most jobs that one transaction changes for an operator, and deletes in a cleanup."""
 
+SETUP_ADVICE: Final = "to create the job tables, run `tenure migrate URL` as the schema's owner"
+
 _COUNTING_TIME: Final = 30.0
 """Extra seconds for a call that counts whole queues."""
 
@@ -55,8 +57,7 @@ async def open_jobs(session: Session, app: str, *, create: bool) -> JobStore | N
         try:
             await run("create", script_settings(session.url.timeout) + CREATION, None)
         except PermissionRefused as error:
-            advice = "to create the job tables, run `tenure migrate URL` as the schema's owner"
-            raise PermissionRefused(uid, error.user, f"{error.operation}; {advice}") from None
+            raise PermissionRefused(uid, error.user, f"{error.operation}; {SETUP_ADVICE}") from None
     if missing := [name for (name,) in decode_rows(await run("open", MISSING_PRIVILEGES, ()))]:
         raise PermissionRefused(uid, session.url.user, f"open: it needs {'; '.join(missing)}")
     return PostgresJobs(session, app, check_format(uid, decode_rows(await run("open", SELECT_FORMAT, ()))))

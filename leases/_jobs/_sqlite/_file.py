@@ -37,7 +37,7 @@ Ts = TypeVarTuple("Ts")
 
 _log = get_logger("tenure.leases.sqlite")
 
-_MAX_STATEMENT_BYTES: Final = 64 * 1024
+MAX_STATEMENT_BYTES: Final = 64 * 1024
 _COMMIT_POLL: Final = 0.05
 """Seconds between checks for the commits of other processes, without inotify."""
 
@@ -95,7 +95,7 @@ class _FileExecutor:
         return function(transaction, *args), transaction.hints
 
     async def insert(self, jobs: Sequence[NewJob]) -> Collection[str]:
-        if len(jobs) == 1 and len(jobs[0].arguments) <= _MAX_STATEMENT_BYTES:
+        if len(jobs) == 1 and len(jobs[0].arguments) <= MAX_STATEMENT_BYTES:
             now = time.time()
             if await self._file.write_sql_("enqueue", INSERT, insert_parameters(self._app, jobs[0], now, now)):
                 self._send([hint_for(jobs[0])])

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import sqlite3
 import textwrap
 import threading
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing
 
 import pytest
 import trio
@@ -17,7 +18,10 @@ from actors.app import App, EnqueueFailed, current_job
 from actors.entities import Entity
 from actors.mq import channels
 from leases import StoreUrlInvalid
+from tests._postgres import PostgresServer, sql, until as until_row
 from tests._subprocess import TIMEOUT, Child
+from tests.leases._etcd import EtcdServer
+from tests.leases._proxy import open_proxy
 
 from ._support import SIMULATED, Get, failed_jobs, until
 
@@ -278,12 +282,50 @@ SCRIPTS = {
         """,
         25,
     ),
+    "forks during the first call": (
+        """
+        (thread := threading.Thread(target=work.enqueue_sync, args=[0])).start()
+        for _ in range(5):
+            if (pid := os.fork()) == 0:
+                work.enqueue_sync(1)
+                os._exit(0)
+            assert os.waitpid(pid, 0)[1] == 0
+        thread.join()
+        """,
+        6,
+    ),
+    "a fork of a running app": (
+        """
+        async def main():
+            async with other.open():
+                if (pid := os.fork()) == 0:
+                    work.enqueue_sync(1)
+                    work.enqueue_sync(2)
+                    os._exit(0)
+                assert (await trio.to_thread.run_sync(os.waitpid, pid, 0))[1] == 0
+
+        other = App("other", store=sys.argv[1], jobs="none")
+        other.job(work.__wrapped__)
+        trio.run(main)
+        """,
+        2,
+    ),
+    "many threads": (
+        """
+        for _ in range(40):
+            threading.Thread(target=lambda: [work.enqueue_sync(number) for number in range(5)]).start()
+        assert all(thread.name.startswith(("Main", "Thread-")) for thread in threading.enumerate())
+        """,
+        200,
+    ),
+    "atexit": ("import atexit; atexit.register(work.enqueue_sync, 0); work.enqueue_sync(1)", 2),
 }
 
 
-def run_script(body, url):
+def run_script(body, url, first=""):
     # Python 3.12 warns about every fork of a process that has threads.
-    with Child("-W", "ignore:This process:DeprecationWarning", "-c", PRELUDE + textwrap.dedent(body), url) as child:
+    program = first + PRELUDE + textwrap.dedent(body)
+    with Child("-W", "ignore:This process:DeprecationWarning", "-c", program, url) as child:
         return child.finish()
 
 
@@ -295,9 +337,212 @@ def test_a_script_enqueues_and_exits_without_taking_over_any_work(url, script):
     assert (channel.name, channel.messages, channel.producers, channel.consumers) == ("work", count, (), ())
 
 
-def test_a_script_waits_for_a_store_that_is_restarting(tmp_path):
-    from tests._postgres import PostgresServer
+def stored(url):
+    return sum(channel.messages for channel in trio.run(lambda: channels(url, cluster="shop")))
 
+
+def test_a_call_starts_no_thread_and_imports_no_channel_client(url):
+    body = "work.enqueue_sync(0); print(threading.active_count(), 'actors.mq._client' in sys.modules)"
+    assert run_script(body, url) == (0, "1 False\n", "")
+
+
+def test_an_atexit_handler_that_runs_last_enqueues_and_leaves_the_file_closed(tmp_path):
+    url, first = f"sqlite:{tmp_path}/shop.db", "import atexit; atexit.register(lambda: work.enqueue_sync(0))"
+    assert run_script("", url, first) == (0, "", "")
+    assert [file.name for file in tmp_path.iterdir()] == ["shop.db"]
+    assert stored(url) == 1
+
+
+DAEMON = """
+    def enqueue():
+        while True:
+            work.enqueue_sync(0)
+            done.release()
+
+    done = threading.Semaphore(0)
+    threading.Thread(target=enqueue, daemon=True).start()
+    done.acquire()
+"""
+
+
+def test_a_process_exits_while_a_daemon_thread_enqueues(url):
+    assert run_script(DAEMON, url) == (0, "", "")
+    assert stored(url) >= 1
+
+
+@pytest.mark.system
+def test_a_process_exits_while_a_daemon_thread_enqueues_into_etcd():
+    with EtcdServer(name="daemon") as etcd:
+        assert run_script(DAEMON, etcd.url("daemon"))[0] == 0
+
+
+@pytest.mark.parametrize("patched", ["before the import", "after the import", "after a call"])
+def test_greenlets_share_a_few_connections(url, patched):
+    patch = "import warnings; from gevent import monkey; warnings.simplefilter('ignore'); monkey.patch_all()\n"
+    body = {"before the import": "", "after the import": patch, "after a call": f"work.enqueue_sync(0); {patch}"}
+    greenlets = """
+        import gevent
+        before = len(os.listdir("/dev/fd"))
+        gevent.joinall([gevent.spawn(work.enqueue_sync, number) for number in range(300)], raise_error=True)
+        assert len(os.listdir("/dev/fd")) - before < 12
+    """
+    first = patch if patched == "before the import" else ""
+    assert run_script(body[patched] + textwrap.dedent(greenlets), url, first) == (0, "", "")
+    assert stored(url) == 300 + (patched == "after a call")
+
+
+INTERRUPT_EACH_LINE = """
+    import signal
+
+    def trace(frame, event, argument):
+        global left
+        if event == "line" and "/leases/" in frame.f_code.co_filename and (left := left - 1) == 0:
+            signal.raise_signal(signal.SIGUSR1)
+        return trace
+
+    signal.signal(signal.SIGUSR1, handler)
+    work.enqueue_sync(0)
+    for line in range(1, 1000):
+        left = line
+        try:
+            sys.settrace(trace)
+            work.enqueue_sync(line)
+        except KeyboardInterrupt:
+            pass
+        finally:
+            sys.settrace(None)
+        work.enqueue_sync(line)
+        if left > 0:
+            break
+    print(line)
+"""
+
+
+@pytest.mark.parametrize("path", ["statement", "transaction"])
+def test_a_signal_handler_can_enqueue_at_any_point_of_a_call(url, path):
+    # Without the single statement, each call on SQLite is a transaction.
+    body = "from leases.sqlite._database import Database; Database.autocommit = lambda *_: 0\n" * (
+        path == "transaction"
+    )
+    body += "def handler(*_): work.enqueue_sync(-1)" + textwrap.dedent(INTERRUPT_EACH_LINE)
+    status, lines, errors = run_script(body, url)
+    assert (status, errors) == (0, "")
+    assert int(lines) > 20
+    assert stored(url) == 3 * int(lines)
+
+
+def test_a_keyboard_interrupt_at_any_point_of_a_call_does_not_affect_the_next(url):
+    body = "def handler(*_): raise KeyboardInterrupt" + textwrap.dedent(INTERRUPT_EACH_LINE)
+    status, lines, errors = run_script(body, url)
+    assert (status, errors) == (0, "")
+    assert 20 < int(lines) < stored(url) <= 2 * int(lines) + 1
+
+
+def producer(url, **options):
+    """A job of an app that is not running."""
+
+    def work(): ...
+
+    return App("shop", store=url).job(**options)(work)
+
+
+@pytest.fixture
+def impatient(monkeypatch):
+    monkeypatch.setattr("actors.app._sender.ENQUEUE_TIMEOUT", 0.2)
+
+
+def test_a_full_queue_is_reported_as_not_stored(url, request):
+    work = producer(url, capacity=1)
+    work.enqueue_sync()
+    request.getfixturevalue("impatient")
+    with pytest.raises(EnqueueFailed, match=r"queue was full.*was not stored"):
+        work.enqueue_sync()
+    assert stored(url) == 1
+
+
+def test_a_locked_file_is_reported_as_not_stored(tmp_path, impatient):
+    (work := producer(url := f"sqlite:{tmp_path}/shop.db")).enqueue_sync()
+    with closing(sqlite3.connect(tmp_path / "shop.db")) as other:
+        other.execute("BEGIN IMMEDIATE")
+        with pytest.raises(EnqueueFailed, match=r"has locked the file.*was not stored"):
+            work.enqueue_sync()
+    work.enqueue_sync()
+    assert stored(url) == 2
+
+
+def test_a_file_that_was_deleted_is_created_again(tmp_path):
+    (work := producer(url := f"sqlite:{tmp_path}/shop.db")).enqueue_sync()
+    for file in tmp_path.iterdir():
+        file.unlink()
+    work.enqueue_sync()
+    assert stored(url) == 1
+
+
+def test_tables_of_a_newer_release_are_refused(url):
+    (work := producer(url)).enqueue_sync()
+    if url.startswith("sqlite:"):
+        with closing(sqlite3.connect(url.removeprefix("sqlite:"))) as other, other:
+            other.execute("UPDATE tenure_job_meta SET format = 99")
+    else:
+        sql(url, "UPDATE tenure_job_meta SET format = 99")
+        work = producer(url)
+    with pytest.raises(EnqueueFailed, match=r"99.*was not stored"):
+        work.enqueue_sync()
+
+
+async def test_a_lost_reply_or_a_closed_connection_stores_the_job_once(postgres):
+    url = postgres.create_database()
+    async with open_proxy(postgres.endpoint) as proxy:
+        work = producer(f"{url}?sslmode=disable".replace(postgres.endpoint, proxy.endpoint))
+        ids = [await work.enqueue(), await work.enqueue()]
+        proxy.cut_answer()
+        ids.append(await work.enqueue())
+        proxy.cut()
+        ids.append(await work.enqueue())
+        assert proxy.accepted == 3
+    assert sorted(sql(url, "SELECT id FROM tenure_jobs")) == sorted((each,) for each in ids)
+
+
+@pytest.mark.system
+async def test_a_dead_network_ends_a_call_with_its_true_outcome(postgres, request):
+    async with open_proxy(postgres.endpoint) as proxy:
+        url = f"{postgres.create_database()}?timeout=1".replace(postgres.endpoint, proxy.endpoint)
+        await (work := producer(url, capacity=10)).enqueue()  # Each call to a small queue sends the same statement.
+        request.getfixturevalue("impatient")
+        proxy.blackhole()
+        for outcome in "may be stored", "was not stored":  # The second call cannot connect.
+            with pytest.raises(EnqueueFailed, match=outcome):
+                await work.enqueue()
+
+
+@pytest.mark.system
+async def test_a_job_that_no_standby_has_confirmed_is_not_reported_as_stored():
+    waiting = "FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
+    with PostgresServer() as server:
+        await producer(url := server.create_database()).enqueue()
+        sql(url, "ALTER SYSTEM SET synchronous_standby_names = '*'")
+        server.stop()
+        server.start()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(producer(f"{url}?timeout=60&options=-csynchronous_commit=off").enqueue)
+            await until_row(url, f"SELECT pg_cancel_backend(pid) {waiting}")
+            await until_row(url, "SELECT 1 FROM tenure_jobs HAVING count(*) = 2")
+            await until_row(url, f"SELECT 1 {waiting}")  # The repeated insert finds the job, and waits again.
+            assert nursery.child_tasks
+            sql(url, "ALTER SYSTEM SET synchronous_standby_names = ''")
+            sql(url, "SELECT pg_reload_conf()")
+        assert sql(url, "SELECT count(*) FROM tenure_jobs") == [(2,)]
+
+
+@pytest.mark.system
+def test_threads_enqueue_through_pgbouncer(postgres):
+    url = postgres.create_database()
+    with postgres.pooler(default_pool_size=2) as endpoint:
+        assert run_script(SCRIPTS["many threads"][0], url.replace(postgres.endpoint, endpoint)) == (0, "", "")
+    assert stored(url) == 200
+
+
+def test_a_script_waits_for_a_store_that_is_restarting(tmp_path):
     with PostgresServer() as server:
         url = server.create_database()
         server.stop()

@@ -1,0 +1,216 @@
+"""Insert jobs into a SQLite file with blocking calls; see `leases._jobs._blocking`.
+
+Design: One thread at a time uses the connection, and stores the jobs of the threads that wait for it with the same
+fsync. No caller sleeps while it has the connection, so the lock need not be one that gevent has patched.
+
+A signal handler cannot wait for the call that it has interrupted. It rolls that back, stores its own job, and makes
+SQLite refuse the remaining statements of the other call, which then starts again.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+import threading
+import time
+from typing import TYPE_CHECKING, Final, final
+
+from leases._errors import LeasesError, NotAStore, OutcomeUnknown, StoreUnavailable
+from leases._jobs._blocking import signals_blocked
+from leases.sqlite._database import Database
+from leases.sqlite._error_mapping import is_locked, store_error
+from leases.sqlite._fork import is_inherited
+from lifecycle._util._environment import id_random
+
+from ._file import MAX_STATEMENT_BYTES, begin
+from ._insert import INSERT, insert, insert_parameters
+from ._schema import create_tables, has_tables
+from ._signal import send_signal
+from ._subprocess import insert_in_subprocess
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection
+
+    from leases._jobs._values import NewJob
+    from leases.sqlite._url import SqliteUrl
+
+# In seconds. SQLite's lock has no wait queue, so a process that keeps writing must pause to let others in.
+_MIN_LOCK_RETRY: Final = 0.001
+_MAX_LOCK_RETRY: Final = 0.016
+_MAX_WRITE_STREAK: Final = 0.05
+_STREAK_PAUSE: Final = 0.002
+
+_MAX_GROUP: Final = 100
+_REFUSALS: Final = (sqlite3.SQLITE_ERROR, sqlite3.SQLITE_READONLY, sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_PERM)
+"""The errors of a statement that has not begun to commit."""
+
+
+@final
+class _Call:
+    """One caller's job. `result` is whether it was stored, or the error of its commit."""
+
+    __slots__ = ("job", "result")
+
+    def __init__(self, job: NewJob) -> None:
+        self.job = job
+        self.result: bool | LeasesError | None = None
+
+
+@final
+class BlockingSqlite:
+    """A `BlockingStore`, whose docstrings apply."""
+
+    def __init__(self, url: SqliteUrl, app: str) -> None:
+        self.uid: str = f"sqlite:{url.path}"
+        self._url = url
+        self._app = app
+        self._lock = threading.RLock()
+        self._waiting: dict[_Call, None] = {}
+        self._open: tuple[Database, sqlite3.Connection] | None = None
+        self._is_closed = False
+        self._is_writing = False
+        self._was_interrupted = False
+        self._streak_start = self._written_at = 0.0
+
+    def insert(self, job: NewJob, deadline: float) -> bool:
+        if self._open is None and is_inherited(self._url.path):
+            return insert_in_subprocess(self._url, self._app, job, deadline)
+        call, delay = _Call(job), _MIN_LOCK_RETRY
+        try:
+            while True:
+                self._pause_after_streak()
+                self._waiting[call] = None
+                with self._lock:
+                    self._waiting.pop(call, None)
+                    if call.result is None:
+                        self._try(call)
+                if isinstance(call.result, LeasesError):
+                    raise call.result
+                if call.result is not None:
+                    return call.result
+                if time.monotonic() >= deadline:
+                    raise StoreUnavailable(self.uid, "enqueue", "another connection has locked the file")
+                time.sleep(delay * (0.5 + id_random().random()))
+                delay = min(2 * delay, _MAX_LOCK_RETRY)
+        finally:
+            self._waiting.pop(call, None)
+
+    def close(self) -> None:
+        with self._lock:
+            self._is_closed = True
+            if not self._is_writing:
+                self._disconnect()
+
+    def hold_for_fork(self) -> Callable[[], object]:
+        def release() -> None:
+            self._waiting.clear()  # A child must not store the jobs of its parent's threads.
+            self._lock.release()
+
+        self._lock.acquire()
+        if not self._is_writing:
+            self._disconnect()  # SQLite's locks do not survive a fork.
+        return release
+
+    def _pause_after_streak(self) -> None:
+        now = time.monotonic()
+        if now - self._written_at >= _STREAK_PAUSE:
+            self._streak_start = now
+        elif now - self._streak_start >= _MAX_WRITE_STREAK:
+            time.sleep(_STREAK_PAUSE)
+            self._streak_start = time.monotonic()
+
+    def _try(self, call: _Call) -> None:
+        """Set the result of a call, unless it must try again."""
+        if self._is_writing:
+            self._interrupt(call)
+            return
+        was_open, keep = self._open is not None, False
+        try:
+            self._is_writing = True
+            self._write(call)
+            keep = not isinstance(call.result, LeasesError)
+            if was_open and isinstance(call.result, NotAStore):  # The file may have been replaced since the last call.
+                call.result = None
+        finally:
+            try:
+                if not keep or self._was_interrupted or self._is_closed:
+                    self._disconnect()
+            finally:
+                self._is_writing = self._was_interrupted = False
+
+    def _interrupt(self, call: _Call) -> None:
+        if self._open is not None:
+            _, connection = self._open
+            try:
+                connection.set_authorizer(None)
+                connection.rollback()
+                self._write(call)
+            finally:
+                self._was_interrupted = True
+                connection.set_authorizer(_deny)
+
+    def _write(self, call: _Call) -> None:
+        group, committing = [call], False
+        try:
+            database = self._connect()
+            database.prepare_write()
+            if len(call.job.arguments) <= MAX_STATEMENT_BYTES:
+                others = [each for each in [*self._waiting] if len(each.job.arguments) <= MAX_STATEMENT_BYTES]
+                group += [each for each in others if each.result is None][:_MAX_GROUP]
+            now, committing = time.time(), True
+            refused: Collection[str] = ()
+            if len(group) > 1 or not database.autocommit(INSERT, insert_parameters(self._app, call.job, now, now)):
+                committing = False
+                with database.transaction(write=True) as transaction:
+                    refused = transaction.run_sql(self._insert, ([each.job for each in group],))
+                    committing = True
+                    transaction.commit()
+        except (sqlite3.Error, OSError, LeasesError) as error:
+            if isinstance(error, OSError) and error.errno is None:  # such as the TimeoutError of a signal handler
+                raise
+            code = getattr(error, "sqlite_errorcode", 0) & 0xFF
+            committing = committing and code not in _REFUSALS
+            if not is_locked(error) and not (self._was_interrupted and code == sqlite3.SQLITE_AUTH):
+                for each in group if committing else [call]:
+                    each.result = store_error(error, self.uid, "enqueue", committing=committing)
+        except BaseException:
+            for each in group[1:] if committing else ():
+                each.result = OutcomeUnknown(self.uid, "enqueue", "the thread that stored it was interrupted")
+            raise
+        else:
+            for each in group:
+                each.result = each.job.id not in refused
+            if len(refused) < len(group):
+                send_signal(self._url.path)
+            self._written_at = time.monotonic()
+
+    def _insert(self, connection: sqlite3.Connection, jobs: list[NewJob]) -> Collection[str]:
+        return insert(begin(connection, self.uid, self._app), jobs)
+
+    def _connect(self) -> Database:
+        if self._open is not None:
+            return self._open[0]
+        with signals_blocked():
+            database = Database(self._url.path, self.uid)
+            try:
+                with database.transaction(write=False) as transaction:
+                    is_complete = has_tables(transaction.connection, self.uid)
+                if not is_complete:
+                    with database.transaction(write=True) as transaction:
+                        transaction.run_sql(create_tables, (self.uid,))
+                        transaction.commit()
+                self._open = database, transaction.connection
+            except BaseException:
+                database.close()
+                raise
+        return database
+
+    def _disconnect(self) -> None:
+        if self._open is not None:
+            with signals_blocked():
+                (database, connection), self._open = self._open, None
+                connection.set_authorizer(None)
+                database.close()
+
+
+def _deny(*_: object) -> int:
+    return sqlite3.SQLITE_DENY
