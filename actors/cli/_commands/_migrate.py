@@ -11,9 +11,9 @@ from lifecycle._util._parse import is_postgres_url, normalize_url
 from ._store_argument import StoreArgument
 
 DESCRIPTION = """\
-Covers the tables for leases, clusters, channels and entities, and is safe to repeat. On PostgreSQL, run it as the owner
-of the schema; the application's role then needs only SELECT, INSERT, UPDATE and DELETE on the tables. Upgrading the
-entity tables fences processes of older releases."""
+Covers the tables for jobs, leases, clusters, channels and entities, and is safe to repeat. On PostgreSQL, run it as the
+owner of the schema; the application's role then needs only SELECT, INSERT, UPDATE and DELETE on the tables. Upgrading
+the entity tables fences processes of older releases."""
 
 EPILOG = "Exit status: 0 success; 1 store error; 2 invalid arguments; 130 interrupted."
 
@@ -62,7 +62,7 @@ def run(arguments: list[str]) -> int:
             print(json.dumps({"sql": script}) if options.as_json else script)
             return 0
         entities = migrate_store(url, options.partitions)  # first, so that a wrong --partitions changes nothing
-        uid = trio.run(_create_coordination_store, url)
+        uid = trio.run(_create_tables, url)
     except (InvalidSetting, LeaseContractViolation) as error:
         return fail("migrate", str(error), 2)
     except LeasesError as error:
@@ -74,16 +74,19 @@ def run(arguments: list[str]) -> int:
     return 0
 
 
-async def _create_coordination_store(url: str) -> str:
+async def _create_tables(url: str) -> str:
     from leases import open_store
+    from leases._jobs._protocol import open_job_store
 
     async with open_store(url) as store:
+        await open_job_store(store, "")  # All apps share the tables.
         return store.uid
 
 
 def _script(entities: str) -> str:
+    from leases._jobs._postgres._schema import CREATION as JOB_CREATION
     from leases.postgres._schema import CREATION
 
     # It has no BEGIN and COMMIT, because migration tools add their own. Each statement is atomic.
     head = "-- Creates or upgrades Tenure's tables in the first schema of the search_path. Safe to repeat."
-    return f"{head}\n{CREATION};\n{entities}"
+    return f"{head}\n{CREATION};\n{JOB_CREATION};\n{entities}"
