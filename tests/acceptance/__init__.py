@@ -4,8 +4,10 @@ The application has workers on two channels and a tube, and two entity types. It
 only public names and patches nothing. Each message says what its handler does. Settings have their defaults, except
 where a scenario changes one. Every call, handler execution, warning, exit and fault goes into a history.
 
-Its second form is an `App` (`_app_service`) with an `async def` job, a `def` job, a cron schedule and the same
-entities, whose turns can enqueue jobs. The same driver and checkers apply, and no cron tick may be lost or repeated.
+Its second form is an `App` (`_app_service`) with an `async def` job, a `def` job, a job with a small capacity, a cron
+schedule and the same entities, whose turns can enqueue jobs. The same driver and checkers apply, with stricter rules:
+no cron tick may be lost or repeated, an outage of the database repeats no job, jobs start by priority over all
+processes, and failed jobs stay.
 
 Checkers (`_checkers`; `_excuses` says what a fault excuses):
 

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from functools import partial
 
+import trio
+
 from tests.acceptance._driver import ACCOUNTS
-from tests.acceptance._events import ASYNC_JOB, DEF_JOB
+from tests.acceptance._events import ASYNC_JOB, CONCURRENCY, DEF_JOB, SMALL_CAPACITY, SMALL_JOB
 from tests.acceptance._scenario import scenarios_of
 
 SCENARIOS = []
@@ -13,6 +15,8 @@ scenario = scenarios_of("app", SCENARIOS)
 
 WEB = ("host", "web")
 WORKER = (*WEB, "worker")
+OUTAGE = 25
+"""Seconds. It is longer than the time after which a silent worker counts as dead."""
 
 
 def _ordinary_work(driver):
@@ -31,8 +35,13 @@ def _ordinary_work(driver):
     ]
 
 
+def ordinary_app_work(driver):
+    """Return a short piece of work."""
+    return driver.random.choice(_ordinary_work(driver))
+
+
 def _traffic(driver):
-    return driver.traffic(lambda: driver.random.choice(_ordinary_work(driver)))
+    return driver.traffic(partial(ordinary_app_work, driver))
 
 
 async def _next_tick(driver):
@@ -40,6 +49,41 @@ async def _next_tick(driver):
     known = len(driver.history.ticks())
     await driver.require(lambda: len(driver.history.ticks()) > known, "a cron tick")
     return driver.history.ticks()[-1].process.name
+
+
+async def _outlive(driver, kind, store):
+    """Some jobs end during an outage, and others run until a rescue would have been due. Two have failed before."""
+    driver.configure(is_app=True)
+    for _ in range(2):
+        await driver.start(*WORKER)
+    await driver.call(*(driver.job(each, "give up") for each in (ASYNC_JOB, DEF_JOB)))
+    await driver.settle()
+    async with driver.traffic(partial(ordinary_app_work, driver), rate=1):
+        for seconds in 2 * OUTAGE + 10, 10:
+            for name in driver.running("worker"):
+                jobs = driver.job(ASYNC_JOB, "await", seconds), driver.job(DEF_JOB, "block", seconds)
+                await driver.started(*await driver.call(*jobs, via=name))
+        await driver.inject(kind, OUTAGE, store=store)
+
+
+@scenario("postgresql", processes=2)
+async def app_database_restart(driver):
+    await _outlive(driver, "restart", "postgresql")
+
+
+@scenario("postgresql", processes=2, has_pooler=True)
+async def app_database_restart_behind_pgbouncer(driver):
+    await _outlive(driver, "restart", "postgresql")
+
+
+@scenario("postgresql", processes=2)
+async def app_read_only_database(driver):
+    await _outlive(driver, "read only", "postgresql")
+
+
+@scenario("sqlite", processes=2)
+async def app_locked_file(driver):
+    await _outlive(driver, "failed commits", "sqlite")
 
 
 @scenario("sqlite", "postgresql", processes=2)
@@ -58,15 +102,43 @@ async def killed_app(driver):
 
 @scenario("sqlite", "postgresql", processes=3)
 async def app_deploy(driver):
-    """Two rolling deploys under traffic, the first during long jobs."""
+    """Two rolling deploys under traffic, the first during long jobs. A failed job must outlast them."""
     driver.configure(is_app=True)
     await driver.start(*WORKER)
     await _next_tick(driver)
+    await driver.call(driver.job(ASYNC_JOB, "give up"))
+    await driver.settle()
     await driver.started(*await driver.call(driver.job(ASYNC_JOB, "await", 5), driver.job(DEF_JOB, "block", 5)))
     async with _traffic(driver):
         for _ in range(2):
             await driver.deploy(release=2)
             await _next_tick(driver)
+
+
+@scenario("sqlite", "postgresql", processes=2)
+async def urgent_jobs(driver):
+    """They are enqueued behind a backlog, by a process whose own slots are all taken."""
+    driver.configure(is_app=True)
+    slots, stuck = CONCURRENCY[ASYNC_JOB], await driver.start(*WORKER)
+    await driver.started(*await driver.call(*(driver.job(ASYNC_JOB, "await", 20) for _ in range(slots))))
+    await driver.start(*WORKER)
+    await driver.call(*(driver.job(ASYNC_JOB, "await", 4) for _ in range(5 * slots)))
+    await driver.call(*(driver.job(ASYNC_JOB, "await", 4, priority=each) for each in [1, 2, -1] * 3), via=stuck)
+
+
+@scenario("sqlite", "postgresql", processes=2)
+async def blocked_job_types(driver):
+    """One type has a backlog of slow jobs. Another is unserved and full, and callers and outboxes wait for it."""
+    driver.configure(is_app=True)
+    await driver.start(*WORKER, unserved=(SMALL_JOB,))
+    await driver.call(*(driver.job(DEF_JOB, "block", 6) for _ in range(3 * CONCURRENCY[DEF_JOB])))
+    await driver.call(*(driver.job(SMALL_JOB) for _ in range(SMALL_CAPACITY)))
+    await driver.call(*(driver.message("transfer", each, enqueues=SMALL_JOB) for each in ACCOUNTS[:2]))
+    driver.submit(driver.job(SMALL_JOB))
+    await driver.call(*(driver.message("transfer", each, enqueues=ASYNC_JOB) for each in ACCOUNTS))
+    async with _traffic(driver):
+        await trio.sleep(8)
+    await driver.start(*WORKER)
 
 
 @scenario("sqlite", "postgresql", processes=2)

@@ -1,4 +1,4 @@
-"""The application in the form of an `App`, with default settings: two jobs, a cron schedule and the same entities."""
+"""The application in the form of an `App`, with default settings: three jobs, a cron schedule and the same entities."""
 
 from __future__ import annotations
 
@@ -10,8 +10,17 @@ import msgspec
 from actors.app import App, EnqueueFailed, current_job
 from actors.mq import open_kv_client
 from tests.acceptance._entity_service import Account, EntityService
-from tests.acceptance._events import ASYNC_JOB, CRON_JOB, CRON_PERIOD, DEF_JOB, Work
-from tests.acceptance._queue_service import Job, audit_channels
+from tests.acceptance._events import (
+    ASYNC_JOB,
+    CRON_JOB,
+    CRON_PERIOD,
+    DEF_JOB,
+    SMALL_CAPACITY,
+    SMALL_JOB,
+    DeadLetter,
+    Work,
+)
+from tests.acceptance._queue_service import Job
 
 NAME = "shop"
 
@@ -25,10 +34,12 @@ class AppService(EntityService):
         super().__init__(application)
         self._context, self._addresses = context, application.runtime.addresses
         handlers, host = application.handlers, self._addresses.host
+        config = application.config
+        served = [each for each in (ASYNC_JOB, DEF_JOB, SMALL_JOB) if each not in config.unserved]
         app = self._entities = App(
             NAME,
             self._addresses.entities,
-            jobs="all" if "worker" in application.config.roles else "none",
+            jobs=(served if config.unserved else "all") if "worker" in config.roles else "none",
             address=host if self._addresses.cluster else None,
             token="at least sixteen bytes",
             insecure=host != "127.0.0.1",  # Only loopback works without TLS by default.
@@ -43,11 +54,16 @@ class AppService(EntityService):
         def handle_job_sync(job: Job) -> None:
             handlers.run_sync(job.checked_work())
 
+        @app.job(name=SMALL_JOB, capacity=SMALL_CAPACITY)
+        async def handle_small_job(job: Job) -> None:
+            await handlers.run(job.checked_work())
+
         @app.cron(f"*/{CRON_PERIOD} * * * * *", name=CRON_JOB)
         async def handle_tick() -> None:
             await handlers.run(Work(f"{CRON_JOB}-{current_job().scheduled_at.timestamp():.0f}", "job", CRON_JOB))
 
-        self._jobs = {ASYNC_JOB: handle_job, DEF_JOB: handle_job_sync}
+        self._jobs = {ASYNC_JOB: handle_job, DEF_JOB: handle_job_sync, SMALL_JOB: handle_small_job}
+        self._known_failures = set()
         app.entity(Account, handlers, lambda entity, work: entity.enqueue(self._jobs[work.target], Job.of(work)))
         app.entity(self._types["Timer"], handlers)
 
@@ -58,7 +74,7 @@ class AppService(EntityService):
     async def call(self, work):
         if work.role == "host":
             return await super().call(work)
-        return await self._jobs[work.target].enqueue(Job.of(work))
+        return await self._jobs[work.target].options(priority=work.priority).enqueue(Job.of(work))
 
     def is_rejection(self, error):
         return not error.may_be_stored if isinstance(error, EnqueueFailed) else super().is_rejection(error)
@@ -68,11 +84,15 @@ class AppService(EntityService):
         return 0
 
     async def audit(self, command):
-        def work_of(letter):
-            return msgspec.msgpack.decode(letter.decode(dict)["job"], type=Job).checked_work()
-
+        """Count the unfinished jobs and record the failed ones, as an operator's script would."""
         # Under another name, these connections do not count as those of the process.
         url = re.sub("application_name=.*", "application_name=operator", self._addresses.entities)
         async with open_kv_client(url, cluster=NAME) as kv:
-            jobs = await audit_channels(kv, self._application.runtime, work_of)
+            queues = await kv.channels()
+            letters = [letter for each in queues for letter in await kv.dead_letters(each.name, limit=1000)]
+        failed = {msgspec.msgpack.decode(each.payload["job"], type=Job).checked_work().id: each for each in letters}
+        for id in sorted(failed.keys() - self._known_failures):
+            self._application.runtime.record(DeadLetter, id, repr(failed[id].fate))
+        self._known_failures.update(failed)
+        jobs = {"stored_jobs": sum(each.messages for each in queues), "failed_jobs": sorted(failed)}
         return jobs | await super().audit(command)

@@ -39,10 +39,11 @@ def once(history):
             work = each.work
             if each.outcome == "ok" and (following is None or _is_later_tick(history, each, following)):
                 continue
-            if each.outcome == "ok" and excuses.may_be_enqueued_twice(following):
+            if each.outcome == "ok" and excuses.was_enqueued_again(work):
                 continue
             if not (_has_failed(each) or excuses.is_interrupted(each) or excuses.is_taken_over(each)):
                 what = "ran again after it succeeded" if each.outcome == "ok" else f"was aborted ({each.outcome})"
+                what = "got a second copy while it ran" if following and following.start < each.end else what
                 yield f"{work.id} {what} in {each.process.name} at {history.at(each.end)}"
 
 

@@ -7,8 +7,8 @@ from collections import defaultdict
 from itertools import groupby, pairwise
 from math import ceil, floor, inf
 
-from tests.acceptance._events import CONCURRENCY
-from tests.acceptance._excuses import RECOVERY, START_WITHIN, Excuses
+from tests.acceptance._events import APP_JOBS, CONCURRENCY, SMALL_JOB
+from tests.acceptance._excuses import COMMIT_WITHIN, RECOVERY, START_WITHIN, Excuses
 
 STEP = 0.1
 """The resolution in seconds at which free slots are sampled."""
@@ -28,6 +28,7 @@ def delay(history):
                     yield f"{work.id} waited {stop - start:.1f} s for {what} without a reason, from {history.at(start)}"
                     break
     yield from _overtaking(history, excuses)
+    yield from _priorities(history, excuses)
 
 
 def _waits(history, excuses):
@@ -35,7 +36,8 @@ def _waits(history, excuses):
     for call in history.calls:
         work = call.work
         is_bounded = work.role == "host" or "capacity" not in call.process.config.channel_settings
-        if call.outcome == "ok" and is_bounded:  # `availability` judges the other outcomes.
+        # `availability` judges the other outcomes.
+        if call.outcome == "ok" and is_bounded and work.target != SMALL_JOB:
             yield work, call.process, call.start, call.end, "its reply"
     for work, call in history.accepted_jobs():
         yield from _first_starts(history, excuses, work, call.end)
@@ -109,6 +111,7 @@ class _Slots:
         return (
             process.ready <= time < min(process.terminated, process.exited)
             and not process.config.script
+            and work.target not in process.config.unserved
             and self._running((process, work.target), time) < CONCURRENCY.get(work.target, STORED_MESSAGES_PER_TYPE)
             and not any(
                 each.process == process.name
@@ -123,7 +126,7 @@ def _overtaking(history, excuses):
     """In fair queuing, a producer gets a turn in each round, and a round is no longer than the backlog."""
     queues = defaultdict(list)
     for call in history.accepted("job"):
-        if executions := history.executions_of.get(call.work.id):
+        if call.work.target not in APP_JOBS and (executions := history.executions_of.get(call.work.id)):
             queues[call.work.target].append((call, executions[0]))
     for target, jobs in queues.items():
         puts, starts = sorted(call.end for call, _ in jobs), sorted(first.start for _, first in jobs)
@@ -139,6 +142,25 @@ def _overtaking(history, excuses):
             backlog = max(bisect_right(puts, time) - bisect_right(starts, time) for time in times)
             if later > (rounds + 1) * (backlog + 2 * CONCURRENCY[target]):
                 yield f"{call.work.id} was overtaken by {later} later jobs, with at most {backlog} waiting"
+
+
+def _priorities(history, excuses):
+    """Over all processes, the calls of one job of an `App` start by priority, and then in the order of enqueues."""
+    accepted = (each for each in history.accepted("job") if each.work.target in APP_JOBS)
+    jobs = [
+        (each, history.executions_of[each.work.id][0].start)
+        for each in accepted
+        if history.executions_of.get(each.work.id)
+    ]
+    for call, start in jobs:
+        work, margin = call.work, COMMIT_WITHIN + history.slack(call.end, start)
+        if start - call.end < 2 * margin or any(call.end <= h.catches and h.start < start for h in excuses.holds(work)):
+            continue
+        for other, other_start in jobs:
+            is_behind = (other.work.priority, -other.start) < (work.priority, -call.end)
+            if is_behind and other.work.target == work.target and call.end + margin < other_start < start - margin:
+                yield f"{work.id} was overtaken by {other.work.id}, which is less urgent, at {history.at(other_start)}"
+                break
 
 
 def _producer(call):

@@ -340,9 +340,8 @@ class Driver:
             for letter, cause in await self.platform.entity_dead_letters():
                 if letter not in known:
                     self.record(DeadLetter, letter, cause)
-        self.record(
-            Audited, queues.stored_jobs, entities.accounts, entities.fired, served_channels=queues.served_channels
-        )
+        fields = {"served_channels": queues.served_channels, "failed_jobs": queues.failed_jobs}
+        self.record(Audited, queues.stored_jobs, entities.accounts, entities.fired, **fields)
         return self.history.all(Audited)[-1]
 
 

@@ -10,10 +10,11 @@ import msgspec
 
 CHANNELS = ("images", "reports")
 TUBE = "mails"
-ASYNC_JOB, DEF_JOB, CRON_JOB = "receipts", "exports", "heartbeat"
-"""The jobs of the `App`."""
+APP_JOBS = ASYNC_JOB, DEF_JOB, SMALL_JOB, CRON_JOB = "receipts", "exports", "archives", "heartbeat"
+"""The jobs of the `App`, which are rows of the job table."""
+SMALL_CAPACITY = 3
 CRON_PERIOD = 3
-CONCURRENCY = {"images": 4, "reports": 1, TUBE: 2, ASYNC_JOB: 8, DEF_JOB: 8}
+CONCURRENCY = {"images": 4, "reports": 1, TUBE: 2, ASYNC_JOB: 8, DEF_JOB: 8, SMALL_JOB: 8}
 PLANNED_FAILURE = "PlannedFailure"
 TICKS = 3
 """A repeating reminder cancels itself at this tick."""
@@ -53,6 +54,7 @@ class Work:
     """Whether a transfer's handler asks another entity."""
     enqueues: str = ""
     """The job of the `App` that a transfer enqueues in its turn."""
+    priority: int = 0
 
     @property
     def role(self):
@@ -91,6 +93,8 @@ class Config:
     """Whether every handler just returns, as after a bug fix."""
     is_app: bool = False
     """Whether the process runs the application as an `App`."""
+    unserved: tuple[str, ...] = ()
+    """The jobs of the `App` that a worker does not serve."""
     plain_def: bool = False
     idle_channels: int = 0
     channel_settings: dict[str, int] = attrs.Factory(dict)
@@ -191,6 +195,8 @@ class Audited(Event):
     """The ID of each reminder, once for each tick that took effect."""
     dead_messages: int = 0
     served_channels: int = 0
+    failed_jobs: list[str] = []
+    """The failed jobs of the `App`. Unlike dead letters, an audit leaves them in the store."""
     error: str = ""
 
 

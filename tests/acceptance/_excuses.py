@@ -1,6 +1,7 @@
 """The repeats and failures that each fault permits, with their durations and the tests of that behavior.
 
-Starts, SIGTERM, scripts, deploys and passivation are not faults. They excuse no repeat and no failed call.
+Starts, SIGTERM, scripts, deploys and passivation are not faults. They excuse no repeat and no failed call. For the jobs
+of an `App`, an outage of the whole store excuses no repeat either.
 """
 
 from __future__ import annotations
@@ -9,7 +10,7 @@ from math import inf
 
 import attrs
 
-from tests.acceptance._events import CHANNELS, CRON_JOB, DEF_JOB, TUBE, Fault, Stall
+from tests.acceptance._events import APP_JOBS, CHANNELS, DEF_JOB, TUBE, Fault, Stall
 
 START_WITHIN = 2.0
 """Seconds in which ready work starts if a healthy process has a free slot."""
@@ -22,6 +23,8 @@ WORK_DEADLINE = 29.0
 """Seconds from SIGTERM until handlers are cancelled."""
 APP_FAILOVER = 30.0
 """Seconds in which the jobs of a dead process of an `App` run again."""
+APP_SILENCE = 15.0
+"""Seconds without a call after which a process of an `App` can be taken for dead: the TTL, less one heartbeat."""
 DATA_LOSS = ("lost commits", "restore", "deleted log")
 """The faults that destroy acknowledged writes."""
 
@@ -83,12 +86,28 @@ class Excuses:
                 return fault
         return None
 
+    def _loss_of_claim(self, process, work, start, settled):
+        """Return a fault that may have taken a job of the `App` from `process` before its result was written."""
+        slack = self._history.slack
+        faults = sorted((each for each in self.faults if each.process in ("", process.name)), key=lambda f: f.start)
+        for fault in (each for each in faults if each.affects(work)):
+            recovered = fault.end + (RECOVERY if fault.store else 0)
+            recovered += slack(fault.start, recovered)
+            if fault.start <= settled and start <= recovered:
+                is_silent = fault.process and fault.kind != "slow replies" and recovered - fault.start > APP_SILENCE
+                gave_up = process.terminated + WORK_DEADLINE <= min(recovered, process.exited)
+                if fault.kind in ("kill", *DATA_LOSS) or is_silent or gave_up:
+                    return fault
+                settled = max(settled, recovered + COMMIT_WITHIN)  # The result waits for the end of the fault.
+        return None
+
     def is_interrupted(self, execution):
         """Return whether something other than its handler may have kept an execution from taking effect."""
         history, work, process, end = self._history, execution.work, execution.process, execution.end
         settled = end + COMMIT_WITHIN + history.slack(end, end + 2 * COMMIT_WITHIN)
         # test_channel_matches_model, test_unknown_outcome_and_a_lost_epoch_need_a_request_id
-        fault = self._fault_of(process, work, execution.start, settled)
+        find = self._loss_of_claim if work.target in APP_JOBS else self._fault_of
+        fault = find(process, work, execution.start, settled)
         if fault and not (fault.kind == "kill" and work.action == "kill"):
             return True
         # test_running_handler_finishes_during_shutdown
@@ -101,13 +120,11 @@ class Excuses:
             for each in calls
         )
 
-    def may_be_enqueued_twice(self, repeat):
-        """Return whether a fault may have come between a put and its record, for a cron tick or the job of a turn.
-
-        See `App.cron` and `Entity.enqueue`.
-        """
-        is_indirect = repeat.work.target == CRON_JOB or _is_from_turn(self._history, repeat.work)
-        return is_indirect and any(each.start <= repeat.start for each in self.faults)
+    def was_enqueued_again(self, work):
+        """Return whether a follow-up job has been enqueued once for each success, because its parent was repeated."""
+        calls = [each for each in self._history.calls_of.get(work.id, ()) if each.outcome != "fail"]
+        successes = [each for each in self._history.executions_of[work.id] if each.outcome == "ok"]
+        return work.operation == "job" and len(calls) >= max(2, len(successes))
 
     def is_taken_over(self, execution):
         """Return whether the process blocked for so long that another host could take its entities.
@@ -153,15 +170,29 @@ class Excuses:
         if work.role == "host":  # test_failover_takes_at_most_ttl_plus_two_seconds
             until = min(recovered, self._expiry(fault, self.entity_ttl + (STORE_TIMEOUT if fault.store else 0)))
             return Hold(fault.start, until, until)
+        if work.target in APP_JOBS:  # Only the jobs that it had claimed wait for it.
+            until = min(recovered, self._rescue(fault, process))
+            claims_until = fault.end if fault.kind in ("slow replies", "lost reply") else fault.start
+            return Hold(fault.start, claims_until + COMMIT_WITHIN, until)
         if fault.store == "redis" or fault.kind == "slow replies":  # The consumer keeps its lease.
             return Hold(fault.start, recovered, recovered)
         # test_ttl_detects_a_dead_consumer_despite_infinite_retention. On SQLite, only a death is detected sooner.
-        ttl = APP_FAILOVER - START_WITHIN if process.config.is_app else process.config.channel_settings.get("ttl", 90)
-        until = min(recovered, self._expiry(fault, ttl))
+        until = min(recovered, self._expiry(fault, process.config.channel_settings.get("ttl", 90)))
         if self._detection == 1 and fault.kind != "kill":
             return Hold(fault.start, until, until)
         detected = self._expiry(fault, self._detection + 1)
         return Hold(fault.start, detected + self._history.slack(fault.start, detected), until)
+
+    def _rescue(self, fault, victim):
+        """Return when another worker takes the jobs of `victim`. Unless it sees the death, it must run for a while."""
+        if self._detection == 1 and fault.kind == "kill":
+            return fault.start + 1
+        others = [each for each in self._history.processes.values() if "worker" in each.config.roles]
+        times = {
+            each: self._expiry(attrs.evolve(fault, start=max(fault.start, each.ready)), APP_FAILOVER - START_WITHIN)
+            for each in others
+        }
+        return min((time for each, time in times.items() if each is not victim and time < each.exited), default=inf)
 
     def _expiry(self, fault, ttl):
         """Return when a lease that was last renewed at the start of `fault` expires. A store outage renews it."""

@@ -6,18 +6,20 @@ from functools import partial
 
 import trio
 
+from tests.acceptance._app_scenarios import WORKER, ordinary_app_work
 from tests.acceptance._driver import ACCOUNTS
-from tests.acceptance._events import TUBE
+from tests.acceptance._events import ASYNC_JOB, DEF_JOB, TUBE
 from tests.acceptance._scenario import Scenario, servers_for
 
-ROLES = {"workers": ("worker",), "entities": ("host",), "both": ("worker", "host")}
+ROLES = {"workers": ("worker",), "entities": ("host",), "both": ("worker", "host"), "app": WORKER}
 DEPLOYMENTS = {
     "workers": ("sqlite", "postgresql", "cluster"),
     "entities": ("sqlite", "containers", "unclustered", "postgresql", "cluster"),
     "both": ("sqlite", "postgresql", "cluster"),
+    "app": ("sqlite", "postgresql"),
 }
-LENGTHS = {"workers": (3, 30, 100), "entities": (3, 10, 25), "both": (3, 10, 25, 100)}
-"""Seconds on both sides of each TTL: 5 s and 90 s for workers, and 5 s and 15 s for entities."""
+LENGTHS = {"workers": (3, 30, 100), "entities": (3, 10, 25), "both": (3, 10, 25, 100), "app": (3, 30)}
+"""Seconds on both sides of each TTL: 5 s and 90 s for workers, 5 s and 15 s for entities, and 20 s for an `App`."""
 UNMIXED_FAULTS = (
     ("sentinel", "redis", "planned failover", 1),
     ("sentinel", "redis", "primary crash", 1),
@@ -48,7 +50,8 @@ async def _scale_out_and_in(driver, roles):
 
 
 async def _script(driver, roles):
-    await driver.script(driver.job("images") if "worker" in roles else driver.message("read", ACCOUNTS[0]))
+    queue = ASYNC_JOB if driver.config.is_app else "images"
+    await driver.script(driver.job(queue) if "worker" in roles else driver.message("read", ACCOUNTS[0]))
 
 
 async def _full_stop(driver, roles, seconds):
@@ -99,6 +102,8 @@ def steps_for(part, deployment, is_simulated):
     if "postgresql" in stores:
         for kind in "restart", "failover":
             steps[f"postgresql-{kind}"] = partial(_store_fault, kind=kind, seconds=3, store="postgresql")
+        if part == "app":
+            steps["postgresql-read-only"] = partial(_store_fault, kind="read only", seconds=30, store="postgresql")
     if "postgresql" in stores or not stores:
         store = "postgresql" if stores else "sqlite"
         steps["failed-commits"] = partial(_store_fault, kind="failed commits", seconds=7, store=store)
@@ -117,17 +122,31 @@ def _nested_request(driver):
     return driver.message("transfer", driver.random.choice(ACCOUNTS), asks=True)
 
 
+def _long_app_job(driver):
+    """Return a job that is probably running when a fault begins, but ends within the shutdown timeout."""
+    queue, action = driver.random.choice([(ASYNC_JOB, "await"), (DEF_JOB, "block")])
+    return driver.job(queue, action, driver.random.uniform(2, 12), priority=driver.random.randrange(2))
+
+
+def _kinds_of_work(driver, part, is_mixture):
+    if part == "app":
+        return [partial(ordinary_app_work, driver)] * 3 + [partial(_long_app_job, driver)]
+    roles = ROLES[part]
+    kinds = [driver.ordinary_job if role == "worker" else driver.ordinary_message for role in roles] * 60
+    kinds += [partial(_nested_request, driver)] * 10 * ("host" in roles)
+    return kinds + [partial(_demanding_work, driver, role) for role in roles if is_mixture]
+
+
 async def run_steps(driver, part, steps, *, seconds=0):
     """Run each of `steps` under traffic. With `seconds`, run random ones for that long, with demanding work too."""
     roles = ROLES[part]
-    if "worker" in roles:
+    driver.configure(is_app=part == "app")
+    if part in ("workers", "both"):
         await driver.start("tubes")
         await driver.start("web")
     for _ in range(2):
         await driver.start(*roles)
-    kinds = [driver.ordinary_job if role == "worker" else driver.ordinary_message for role in roles] * 60
-    kinds += [partial(_nested_request, driver)] * 10 * ("host" in roles)
-    kinds += [partial(_demanding_work, driver, role) for role in roles if seconds]
+    kinds = _kinds_of_work(driver, part, is_mixture=seconds > 0)
     deadline = trio.current_time() + seconds
     async with driver.traffic(*kinds, rate=3):
         for step in iter(partial(driver.random.choice, steps), None) if seconds else steps:
@@ -141,7 +160,8 @@ def long_scenarios(seconds, *, is_simulated=False):
     """Return all scenarios. Each mixture lasts `seconds`."""
     alone, mixtures = [], []
     for part, deployments in DEPLOYMENTS.items():
-        for deployment in ["postgresql", "cluster"] if is_simulated else deployments:
+        simulated = [each for each in deployments if each in ("postgresql", "cluster")]
+        for deployment in simulated if is_simulated else deployments:
             steps = steps_for(part, deployment, is_simulated)
             for name, step in steps.items() if part != "both" else ():
                 run = partial(run_steps, part=part, steps=[step])

@@ -39,7 +39,7 @@ def _work_of(message):
     return job.checked_work()
 
 
-async def audit_channels(kv, runtime, work_of=_work_of):
+async def _audit_channels(kv, runtime):
     """Take and record the dead letters of all channels, and count the other jobs."""
     snapshots = await kv.channels()
     for snapshot in snapshots:
@@ -48,7 +48,7 @@ async def audit_channels(kv, runtime, work_of=_work_of):
             async with kv.consumer(snapshot.name, dead_letters=True) as letters:
                 for _ in range(snapshot.dead_letters.messages):
                     letter = await letters.get()
-                    runtime.record(DeadLetter, work_of(letter).id, repr(letter.fate))
+                    runtime.record(DeadLetter, _work_of(letter).id, repr(letter.fate))
                     await letter.ack()
     return {
         "stored_jobs": sum(each.messages for each in snapshots),
@@ -120,7 +120,7 @@ class QueueService:
         """Take and record the dead letters, and count the other jobs."""
         if "web" not in self._config.roles:
             return {}
-        found = await audit_channels(self._kv, self._application.runtime)
+        found = await _audit_channels(self._kv, self._application.runtime)
         async with await TubeClient.connect(self._addresses.tubes) as client:
             await client.use(TUBE)
             stats = await client.stats_tube(TUBE)

@@ -141,7 +141,11 @@ class RealPlatform:
 
     async def count_connections(self):
         """Return the number of PostgreSQL sessions of each process, by name."""
-        return await self.stores.count_connections() if "postgresql" in self.stores.servers else {}
+        return (
+            await self.stores.count_connections()
+            if "postgresql" in self.stores.servers and not self.stores.pooler
+            else {}
+        )
 
     async def prepare(self, count):
         """Start processes that wait after their imports."""
@@ -157,7 +161,7 @@ class RealPlatform:
         command += ["--page", f"127.0.0.1:{page}"] if page else []
         async with AsyncExitStack() as stack:
             proxies = {
-                name: await stack.enter_async_context(open_proxy(server.endpoint))
+                name: await stack.enter_async_context(open_proxy(self.stores.pooler or server.endpoint))
                 for name, server in self.stores.servers.items()
             }
             self.stores.proxies += [proxy for name, proxy in proxies.items() if name == "postgresql"]
@@ -233,6 +237,7 @@ async def open_platform(scenario, folder):
         servers = await stack.enter_async_context(AsyncExitStack())
         nursery = await stack.enter_async_context(trio.open_nursery())
         platform = RealPlatform(scenario, folder, data, history, nursery)
-        await platform.stores.start(servers, scenario.servers, with_sentinel=scenario.deployment == "sentinel")
+        options = {"with_sentinel": scenario.deployment == "sentinel", "with_pooler": scenario.has_pooler}
+        await platform.stores.start(servers, scenario.servers, **options)
         yield platform
         nursery.cancel_scope.cancel()

@@ -7,7 +7,7 @@ from itertools import pairwise
 
 import attrs
 
-from tests.acceptance._events import CRON_PERIOD, TICKS, Audited, DeadLetter, Fault
+from tests.acceptance._events import APP_JOBS, CRON_PERIOD, TICKS, Audited, DeadLetter, Fault
 from tests.acceptance._excuses import DATA_LOSS
 from tests.actors.entities._bank import AccountState, Attempt, Position, check_history, is_settled
 
@@ -17,7 +17,9 @@ _OUTCOMES = {"ok": "acknowledged", "fail": "not applied", "unknown": "unknown"}
 def safety(history):
     """Each accepted message is completed or a dead letter, and each key's replies match a sequential model."""
     yield from unsettled(history)
-    for check in _contents, _bank, _turns, _caller_order, _reads, _confirmed_commits, _rolled_back_jobs, _cron:
+    for check in _contents, _bank, _turns, _caller_order, _reads, _confirmed_commits:
+        yield from check(history)
+    for check in _rolled_back_jobs, _failed_jobs_stay, _cron:
         yield from check(history)
 
 
@@ -72,12 +74,26 @@ def _rolled_back_jobs(history):
             yield f"{work.enqueued.id} ran although the turn that enqueued it was rolled back"
 
 
+def _failed_jobs_stay(history):
+    for audit in history.all(Audited)[-1:]:
+        jobs = {each.work.id for each in history.executions if each.work.target in APP_JOBS}
+        failed = {each.id for each in history.all(DeadLetter) if each.id in jobs}
+        for id in () if audit.error else sorted(failed - set(audit.failed_jobs)):
+            yield f"{id} had failed, but is no longer stored"
+
+
 def _cron(history):
-    """No tick is missing up to the last audit. That holds as long as a scenario always has a worker running."""
+    """No tick is missing up to the last audit, except while no worker was running."""
+    workers = [each for each in history.processes.values() if "worker" in each.config.roles]
+    ends = [min(each.terminated, each.exited) for each in workers]
+    downtimes = [
+        end for end in ends if not any(each.ready <= end < last for each, last in zip(workers, ends, strict=True))
+    ]
     audited = max((each.time for each in history.all(Audited)), default=0)
     starts = {int(each.work.id.rpartition("-")[2]): each.start for each in history.ticks()}
     for earlier, later in pairwise(sorted(starts)):
-        if later - earlier != CRON_PERIOD and starts[later] < audited:
+        was_down = any(starts[earlier] - CRON_PERIOD < each < starts[later] for each in downtimes)
+        if later - earlier != CRON_PERIOD and starts[later] < audited and not was_down:
             yield f"the cron ticks between {earlier} and {later} never ran"
 
 

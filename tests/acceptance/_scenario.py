@@ -36,6 +36,7 @@ class Scenario:
     processes: int
     """How many processes to have waiting when it begins. Further ones take as long to start as their imports."""
     has_probes: bool = False
+    has_pooler: bool = False
 
     @property
     def servers(self):
@@ -45,10 +46,10 @@ class Scenario:
 def scenarios_of(part, registry):
     """Return a decorator that adds a function to `registry`, once for each deployment."""
 
-    def scenario(*deployments, processes, has_probes=False):
+    def scenario(*deployments, processes, **options):
         def register(steps):
             for each in deployments:
-                registry.append(Scenario(f"{steps.__name__}-{each}", steps, part, each, processes, has_probes))
+                registry.append(Scenario(f"{steps.__name__}-{each}", steps, part, each, processes, **options))
             return steps
 
         return register

@@ -21,7 +21,7 @@ from tests.acceptance._entity_service import EntityService
 from tests.acceptance._events import Logged, decode, encode
 from tests.acceptance._queue_service import QueueService
 
-FAULTS = ("pause", "partition", "crash")
+FAULTS = ("pause", "partition", "crash", "restart")
 _RUNTIME = ContextVar("runtime", default=None)
 
 
@@ -120,7 +120,7 @@ class SimulatedPlatform:
         if kind == "pause":
             program.host.pause()
             repair = program.host.resume
-        elif kind == "crash" and (store == "etcd" or self.deployment == "postgresql"):
+        elif kind in ("crash", "restart") and (store == "etcd" or self.deployment == "postgresql"):
             # This stops all stores, but nothing works without this one anyway.
             simulation.stop_store()
             repair = simulation.start_store

@@ -34,9 +34,11 @@ class Stores:
         self.servers = {}
         self.proxies = []
         """The proxies to PostgreSQL. They follow a failover, as a load balancer does."""
+        self.pooler = None
+        """The endpoint of PgBouncer, if the processes connect through it."""
         self.sentinel = self._replica = self._stack = None
 
-    async def start(self, stack, names, *, with_sentinel):
+    async def start(self, stack, names, *, with_sentinel, with_pooler):
         async def launch(server):
             stack.callback(server.stop)
             server.launch()
@@ -46,6 +48,9 @@ class Stores:
         self._stack = stack
         if "postgresql" in names:
             self.servers["postgresql"] = await self._start_postgres()
+        if with_pooler:  # By default, it waits 15 s after a failed connection, which no checker would excuse.
+            pooler = self.servers["postgresql"].pooler(server_login_retry=1)
+            self.pooler = await in_thread(stack.enter_context, pooler)
         if "etcd" in names:
             self.servers["etcd"] = await launch(EtcdServer())
         if "redis" in names:
@@ -89,6 +94,18 @@ class Stores:
         await in_thread(self.servers[store].stop)
         yield
         await in_thread(self.servers[store].start)
+
+    @asynccontextmanager
+    async def _read_only(self, _store):
+        """Refuse writes, as a managed server does when its disk is full."""
+
+        async def configure(value):
+            await self._sql(f"ALTER SYSTEM SET default_transaction_read_only = {value}")
+            await self._sql("SELECT pg_reload_conf()")
+
+        await configure("on")
+        yield
+        await configure("off")
 
     @asynccontextmanager
     async def _failed_commits(self, store):

@@ -12,6 +12,7 @@ from tests.acceptance._events import (
     ASYNC_JOB,
     CRON_JOB,
     CRON_PERIOD,
+    DEF_JOB,
     Audited,
     Config,
     DeadLetter,
@@ -37,6 +38,7 @@ from tests.acceptance._runner import SHORT_SCENARIOS
 
 END = 1000.0
 JOB = Work("job", "job", "images")
+APP_JOB = Work("job", "job", ASYNC_JOB)
 TRANSFER = Work("transfer", "transfer", "Account", "alice", to="alice")
 READ = Work("read", "read", "Account", "alice")
 REMINDER = Work("reminder", "remind", "Timer", "timer", after=1)
@@ -487,20 +489,88 @@ def test_each_cron_tick_runs_once(story, ticks, violation):
     story.violates(*violation) if violation else story.passes()
 
 
-def test_a_kill_may_repeat_a_cron_tick_in_another_process(story):
+@pytest.mark.parametrize("victim", ["a", "b"])
+def test_only_the_death_of_its_own_process_may_repeat_a_cron_tick(story, victim):
     story.run(tick(1), 1)
-    story.kill(2, "b")
-    story.run(tick(1), 20)
-    story.passes()
+    story.kill(1.5, victim)
+    story.run(tick(1), 20, process=story.running[0])
+    story.passes() if victim == "a" else story.violates("once", "ran again")
 
 
-@pytest.mark.parametrize("restart", [39, 45])
-def test_jobs_of_a_killed_app_run_again_within_30_seconds(restart):
-    story, job = Story(is_app=True), like(JOB, target=ASYNC_JOB)
-    story.job(job, 9, 9.1, outcome=None)
+@pytest.mark.parametrize(
+    ("deployment", "restart", "is_late"),
+    [("postgresql", 39, False), ("postgresql", 45, True), ("sqlite", 12, False), ("sqlite", 16, True)],
+)
+def test_jobs_of_a_killed_app_run_again_in_time(deployment, restart, is_late):
+    story = Story(deployment, is_app=True)
+    story.job(APP_JOB, 9, 9.1, outcome=None)
     story.kill(10, "a")
-    story.run(job, restart, process="b")
-    story.passes() if restart < 40 else story.violates("delay", "its restart")
+    story.run(APP_JOB, restart, process="b")
+    story.violates("delay", "its restart") if is_late else story.passes()
+
+
+def test_new_jobs_do_not_wait_for_a_killed_app():
+    story = Story("postgresql", is_app=True)
+    story.kill(10, "b")
+    story.job(APP_JOB, 12, 15)
+    story.violates("delay", "its start")
+
+
+@pytest.mark.parametrize("kind", ["restart", "read only", "crash"])
+@pytest.mark.parametrize(("end", "violation"), [(20, "ran again"), (90, "second copy")])
+def test_a_database_outage_repeats_no_job_of_an_app(kind, end, violation):
+    story = Story("postgresql", is_app=True)
+    story.job(APP_JOB, 9, 9.1, end)
+    story.add(40, "", Fault, kind, 10, "postgresql")
+    story.passes()
+    story.run(APP_JOB, 45, process="b")
+    story.violates("once", violation)
+
+
+@pytest.mark.parametrize(("death", "is_excused"), [(30, True), (60, False)])
+def test_a_result_may_be_lost_with_its_process_during_an_outage(death, is_excused):
+    story = Story("postgresql", is_app=True)
+    story.job(APP_JOB, 9, 9.1, 12)
+    story.add(40, "", Fault, "restart", 10, "postgresql")
+    story.kill(death, "a")
+    story.run(APP_JOB, 70, process="b")
+    story.passes() if is_excused else story.violates("once", "ran again")
+
+
+@pytest.mark.parametrize("seconds", [10, 20])
+def test_only_a_long_pause_may_repeat_a_job_of_an_app(seconds):
+    story = Story("postgresql", is_app=True)
+    story.job(APP_JOB, 9, 9.1, 50)
+    story.add(10 + seconds, "a", Fault, "pause", 10)
+    story.run(APP_JOB, 29, process="b")
+    story.passes() if seconds == 20 else story.violates("once", "second copy")
+
+
+@pytest.mark.parametrize(("priority", "is_wrong"), [(1, False), (0, True), (-1, True)])
+def test_only_a_more_urgent_job_of_an_app_may_overtake_another(priority, is_wrong):
+    story = Story(is_app=True, unserved=(ASYNC_JOB,))  # No wait for a slot is then too long.
+    story.job(APP_JOB, 1, 20)
+    story.job(like(APP_JOB, id="later", priority=priority), 2, 10, process="b")
+    story.job(like(APP_JOB, id="other type", target=DEF_JOB), 5, 5.1)
+    story.violates("delay", "job was overtaken by later") if is_wrong else story.passes()
+
+
+@pytest.mark.parametrize("stored", [["job"], []])
+def test_failed_jobs_of_an_app_stay(stored):
+    story = Story(is_app=True)
+    story.job(like(APP_JOB, action="give up"), 1, 1.1, outcome="DoNotRetry")
+    story.add(5, "a", DeadLetter, "job", "DoNotRetry")
+    story.audit["failed_jobs"] = stored
+    story.passes() if stored else story.violates("safety", "no longer stored")
+
+
+@pytest.mark.parametrize("runs", [2, 3])
+def test_a_job_may_run_once_for_each_enqueue(story, runs):
+    story.job(JOB, 1, 1.1)
+    story.job(JOB, 2, 2.1)
+    if runs == 3:
+        story.run(JOB, 3)
+    story.passes() if runs == 2 else story.violates("once", "ran again")
 
 
 # ---------------------------------------------------------------- expected failures

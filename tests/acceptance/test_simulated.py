@@ -29,6 +29,9 @@ SLOWER = [
     "script_joins_during_long_turns-sqlite",
     "killed_app-postgresql",
     "app_deploy-postgresql",
+    "app_database_restart-postgresql",
+    "urgent_jobs-postgresql",
+    "blocked_job_types-postgresql",
 ]
 
 

@@ -1,0 +1,25 @@
+"""`python -m tests.actors.app.model [--count N] [--first SEED]`: run the model for many seeds."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+import time
+
+from actors.testing import SimulationFailed, run_simulation
+
+from ._run import check_app
+
+parser = argparse.ArgumentParser(description="Check the jobs of an App under simulated faults.")
+parser.add_argument("--count", type=int, default=1, help="the number of seeds")
+parser.add_argument("--first", type=int, default=0, help="the first seed")
+options = parser.parse_args()
+began, failed = time.process_time(), []
+for seed in range(options.first, options.first + options.count):
+    try:
+        run_simulation(check_app, seeds=[seed], check_replay=False)
+    except SimulationFailed as failure:
+        failed.append(seed)
+        print(failure, *getattr(failure, "__notes__", ()), sep="\n", flush=True)
+print(f"{options.count} seeds in {time.process_time() - began:.0f} s of CPU; failed: {failed or 'none'}")
+sys.exit(bool(failed))

@@ -1,0 +1,178 @@
+"""Carry out a plan in a simulation, through the public API."""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections import deque
+from contextlib import contextmanager
+from random import Random
+
+import msgspec
+import trio
+
+from actors import Backoff, DoNotRetry
+from actors.app import App, EnqueueFailed, current_job
+from actors.mq import open_channels
+from leases import LeasesError
+from lifecycle import RuntimeConfig, open_runtime
+
+from ._plan import DURATION, Attempt, Process, draw_plan
+from ._rules import TICK, violations
+
+AUDIT_INTERVAL = 10.0
+PATIENCE = 2400.0
+"""Seconds for the remaining work. A poison job with nine retries needs ten rescues, and a growing delay before each."""
+
+
+async def check_app(simulation):
+    """The test function for `run_simulation`."""
+    run = _Run(simulation)
+    await run.disturb()
+    problems = [*await run.settle(), *violations(run.plan, run.processes)]
+    plan = run.plan
+    assert not problems, "\n".join([f"profile {plan.profile.name}, {plan.hosts} hosts, {plan.url}", *problems[:5]])
+
+
+class _Run:
+    def __init__(self, simulation):
+        self.plan, self.processes = draw_plan(simulation.seed), []
+        self._simulation, self._random = simulation, Random(simulation.seed)
+        self._hosts, self._latest = {}, {}
+        self._unsent = deque(self.plan.jobs)
+        self._poisoned = []
+        self._wants_audit, self._unfinished = False, None
+
+    # ---------------------------------------------------------------- the operator
+
+    async def disturb(self):
+        """Start the hosts, and inject the faults and deploys of the profile."""
+        profile = self.plan.profile
+        for name in (f"host-{number}" for number in range(self.plan.hosts)):
+            self._hosts[name] = await self._simulation.start_host(name, self._main, name, restart_on=LeasesError)
+        async with trio.open_nursery() as nursery:
+            if kinds := profile.deaths + profile.outages + profile.others:
+                nursery.start_soon(lambda: self._simulation.inject_faults(DURATION, kinds=kinds))
+            if profile.has_deploys:
+                nursery.start_soon(self._deploy)
+            await self._restart_poisoned(DURATION)
+
+    async def _deploy(self):
+        await trio.sleep(self._random.uniform(5, DURATION / 2))
+        for name, host in self._hosts.items():
+            if name in self._latest:
+                self._latest[name].stopping = min(self._latest[name].stopping, time.monotonic())
+            await host.stop()
+            if host.state == "down":
+                await host.restart()
+            await trio.sleep(self._random.uniform(0, 10))
+
+    async def _restart_poisoned(self, seconds):
+        for _ in range(round(seconds)):
+            await trio.sleep(1)
+            while self._poisoned:
+                if (host := self._poisoned.pop()).state == "down":
+                    await host.restart()
+
+    async def settle(self):
+        """Wait until the store has no unfinished job, and return the problem if it keeps one."""
+        with trio.move_on_after(PATIENCE):
+            while self._unfinished != 0:
+                self._wants_audit = not self._unsent
+                await self._restart_poisoned(AUDIT_INTERVAL)
+        return [] if self._unfinished == 0 else [f"{self._unfinished} jobs never finished"]
+
+    # ---------------------------------------------------------------- the hosts
+
+    async def _main(self, host):
+        # Each start is a deploy that changes this setting.
+        concurrency = {each.name: self._random.choice([1, 2, 8]) for each in self.plan.types}
+        if (previous := self._latest.get(host)) is not None:
+            previous.has_died = not previous.has_exited
+        process = self._latest[host] = Process(f"{host}/{len(self.processes)}", concurrency, time.monotonic())
+        self.processes.append(process)
+        app = App("shop", self.plan.url)
+        functions = {each: self._register(app, each, process, host) for each in self.plan.types}
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._show_life, process)
+            async with open_runtime(RuntimeConfig(name="shop")) as context, app.open(context):
+                process.ready = time.monotonic()
+                await self._take_orders(app, functions)
+                await app.system.wait_stopped()
+            process.has_exited = True
+            nursery.cancel_scope.cancel()
+
+    async def _show_life(self, process):
+        while True:
+            await trio.sleep(TICK)
+            process.seen = time.monotonic()
+
+    async def _take_orders(self, app, functions):
+        async with trio.open_nursery() as nursery:
+            while not app.system.stopping.is_set():
+                while self._unsent and self._unsent[0].at <= time.monotonic():
+                    job = self._unsent.popleft()
+                    nursery.start_soon(self._enqueue, functions[job.type], job)
+                if self._wants_audit and not nursery.child_tasks:
+                    self._wants_audit = False
+                    await self._audit()
+                await trio.sleep(self._random.uniform(0, 2))
+
+    async def _enqueue(self, function, job):
+        job.enqueued = time.monotonic()
+        try:
+            job.id = await function.options(priority=job.priority, delay=job.delay).enqueue(job.number)
+            job.accepted = time.monotonic()
+        except EnqueueFailed as error:
+            job.is_rejected = not error.may_be_stored
+
+    async def _audit(self):
+        """Count the unfinished jobs. If there are none, also read the failed ones."""
+        async with open_channels(self.plan.url, cluster="shop") as client:
+            queues = await client.channels()
+            if not (unfinished := sum(each.messages for each in queues)):
+                for letter in [letter for each in queues for letter in await client.dead_letters(each.name)]:
+                    self.plan.jobs[msgspec.msgpack.decode(letter.payload["number"])].failure = letter.fate
+        self._unfinished = unfinished
+
+    def _register(self, app, job_type, process, host):
+        async def run(number: int) -> None:
+            with self._attempt(number, process) as (job, action):
+                await trio.sleep(job.seconds)
+                if action == "kill":
+                    self._poisoned.append(self._hosts[host])
+                    self._hosts[host].crash(power_loss=False)
+                    await trio.sleep_forever()
+                _finish(action)
+
+        def run_in_thread(number: int) -> None:
+            with self._attempt(number, process) as (job, action):
+                time.sleep(job.seconds)
+                _finish(action)
+
+        options = {"retries": job_type.retries, "concurrency": process.concurrency[job_type.name]}
+        register = app.job(name=job_type.name, backoff=Backoff(0.5, max=2), **options)
+        return register(run_in_thread if job_type.is_def else run)
+
+    @contextmanager
+    def _attempt(self, number, process):
+        job = self.plan.jobs[number]
+        attempt = Attempt(job, process, current_job().attempt, time.monotonic())
+        job.attempts.append(attempt)
+        try:
+            yield job, job.action if attempt.number <= job.failures else "return"
+            attempt.outcome = "ok"
+        except BaseException as error:
+            attempt.outcome = type(error).__name__
+            raise
+        finally:
+            attempt.end = time.monotonic()
+
+
+def _finish(action):
+    if action == "raise":
+        raise ValueError("planned")
+    if action == "give up":
+        raise DoNotRetry("planned")
+    if action == "exit":
+        sys.exit(2)

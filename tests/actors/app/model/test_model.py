@@ -1,0 +1,16 @@
+"""The model, with each profile of faults."""
+
+from __future__ import annotations
+
+import pytest
+
+from actors.testing import run_simulation
+from tests._scale import scaled
+
+from ._plan import PROFILES
+from ._run import check_app
+
+
+@pytest.mark.parametrize("first", range(len(PROFILES)), ids=[each.name for each in PROFILES])
+def test_app_keeps_the_rules_of_workers(first):
+    run_simulation(check_app, seeds=range(first, len(PROFILES) * scaled(1, 4), len(PROFILES)), check_replay=False)
