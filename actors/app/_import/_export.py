@@ -54,7 +54,10 @@ async def export_jobs(store: CoordinationStore, app: str | None) -> list[Exporte
     """
     if (first := await open_job_store(store, app or "", create=False)) is None:
         return []
-    found = {name: await open_job_store(store, name, create=False) for name in ([app] if app else await first.apps())}
+    apps = await first.apps()
+    if app is not None and app not in apps and apps:
+        raise ExportRefused(f"The store has no job queues of app {app!r}. Its apps are: {', '.join(apps)}.")
+    found = {name: await open_job_store(store, name, create=False) for name in apps if app in (None, name)}
     tables = {name: table for name, table in found.items() if table is not None}
     for name, table in tables.items():
         _refuse_workers(name, await table.queues())

@@ -30,6 +30,8 @@ def parser() -> Parser:
         metavar="N",
         help="Partitions of a new entity store (default: the app's, or 64).",
     )
+    add("--jobs-to-channels", action="store_true", help="Only move all jobs back into channels, to return to 0.2.0.")
+    add("--cluster", metavar="APP", help="With --jobs-to-channels, move only this app's jobs (default: all, or APP's).")
     add("--json", dest="as_json", action="store_true", help="Print JSON.")
     return parser
 
@@ -38,10 +40,15 @@ def run(arguments: list[str]) -> int:
     """Run `tenure migrate` and return its exit status."""
     command = parser()
     options = command.parse(arguments)
+    if options.jobs_to_channels and (options.url is None or options.sql or options.partitions):
+        command.error("--jobs-to-channels needs a URL or MODULE:APP, and takes neither --sql nor --partitions")
+    if options.cluster is not None and not options.jobs_to_channels:
+        command.error("--cluster is only for --jobs-to-channels")
     url: str | None = None
     if options.url is not None:
         store = StoreArgument(options.url)
         url, options.partitions = store.url, options.partitions or store.partitions
+        options.cluster = options.cluster or store.cluster
     if url is None and not options.sql:
         command.error("give a URL, MODULE:APP or --sql")
     if url is not None and not is_postgres_url(url):
@@ -49,6 +56,10 @@ def run(arguments: list[str]) -> int:
             command.error("--sql is only for postgresql:// stores")
         if not normalize_url(url).startswith("sqlite:"):
             command.error("URL must start with postgresql:// or sqlite:, because other stores have no tables")
+    if options.jobs_to_channels and url is not None:
+        from ._migrate_jobs import move_jobs_to_channels
+
+        return move_jobs_to_channels(url, options.cluster, as_json=options.as_json)
 
     import trio
 

@@ -14,6 +14,9 @@ from actors.app import JobAttempt, current_job
 from actors.cli import main
 from actors.mq import open_channels
 from actors.testing import eventually
+from leases import open_store
+from leases._jobs._protocol import open_job_store
+from leases._jobs._values import State, StoredJob
 from tests._subprocess import TIMEOUT
 from tests.actors.app._support import until
 from tests.leases._etcd import EtcdServer
@@ -215,3 +218,18 @@ async def test_outbox_jobs_of_an_export_run_once(url, capsys):
         async with restored.shop().app.open(jobs="notify"):
             await until(lambda: len(restored.runs) >= len(labels))
     restored.assert_ran_once(labels)
+
+
+async def test_a_late_release_leaves_the_rows_of_another_page_held(url):
+    async with open_store(url) as store:
+        table = await open_job_store(store, "shop")
+        now = await table.now()
+        job = StoredJob(
+            id="a", queue="ship", state=State.READY, at=now, arguments=b"", enqueued_at=now, scheduled_at=now
+        )
+        await table.hold([job], 10, "source", 2)
+        await table.release_held(["a"], 1)
+        assert [held.token for held in await table.held()] == [2]
+        await table.release_held(["a"], 2)
+        assert (await table.get("ship", "a")).state == State.READY
+        assert now <= await table.now() < now + TIMEOUT

@@ -1,0 +1,76 @@
+"""A process of a rolling deploy, which runs on this version and on release 89f4a21d.
+
+Its arguments are the store's URL, the jobs to serve, and optionally the call of the job table after or before which it
+kills itself. It prints each run as JSON. A line `FIRST END` on stdin enqueues those numbers, and EOF stops it.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import sys
+import time
+
+import trio
+
+from actors import DoNotRetry
+from actors.app import App, current_job
+
+
+def report(**event):
+    print(json.dumps(event), flush=True)
+
+
+def kill_at(step):
+    from leases._jobs import _protocol
+
+    moment, name = step.split()
+    open_job_store = _protocol.open_job_store
+
+    async def open_fatal(*args, **kwargs):
+        table = await open_job_store(*args, **kwargs)
+        call = getattr(type(table), name)
+
+        async def fatal(*args):
+            if moment == "after":
+                await call(*args)
+            os.kill(os.getpid(), signal.SIGKILL)
+
+        setattr(type(table), name, fatal)
+        return table
+
+    _protocol.open_job_store = open_fatal
+
+
+async def main(url, jobs):
+    app = App("shop", url)
+
+    @app.job
+    async def ship(number: int):
+        await trio.sleep(0.01)
+        report(number=number)
+        if number < 0:
+            raise DoNotRetry("out of stock")
+
+    if os.environ.get("WITH_SCHEDULE"):
+
+        @app.cron("* * * * * *")
+        async def tick():
+            began = time.time()
+            await trio.sleep(0.3)
+            report(tick=current_job().scheduled_at.timestamp(), began=began, ended=time.time())
+
+    async with app.open(jobs=jobs):
+        report(ready=True)
+        while line := await trio.to_thread.run_sync(sys.stdin.readline):
+            first, end = map(int, line.split())
+            for number in range(first, end):
+                await ship.enqueue(number)
+            report(enqueued=end)
+
+
+if __name__ == "__main__":
+    if sys.argv[3:]:
+        kill_at(sys.argv[3])
+    trio.run(main, *sys.argv[1:3])

@@ -1,0 +1,321 @@
+"""Moving jobs between channels and the table survives a crash or a pause at every store call, and spares the rest."""
+
+from __future__ import annotations
+
+import logging
+from contextlib import suppress
+from math import inf
+
+import msgspec
+import pytest
+import trio
+
+from actors import DoNotRetry
+from actors.app import App, current_job
+from actors.app._import._export import ExportRefused, export_jobs
+from actors.app._import._transfer import Transfer
+from actors.mq import ChannelError, ChannelSettings, Outgoing, open_channels
+from actors.mq._channel._keys import ChannelKeys
+from actors.mq._consumer._receiver import ConsumerOptions
+from actors.mq._transfer import hold_transfer_lock
+from leases import CompareFailed, LeasesError, open_store
+from leases._jobs._protocol import open_job_store
+from leases._jobs._values import NewJob, State
+from tests._scale import sample
+
+from ._support import SIMULATED, failed_jobs, start
+
+pytestmark = pytest.mark.tenure_simulation(seeds=1, time_limit=86_400, check_replay=False)
+
+RELEASED = {"ttl": 20, "retention": inf}
+
+
+class Shop:
+    def __init__(self, **options):
+        self.app, self.ran, self.attempts = App("shop", SIMULATED), [], []
+
+        @self.app.job(**options)
+        async def ship(number: int):
+            self.ran.append(number)
+            self.attempts.append(current_job().attempt)
+            if number < 0:
+                raise DoNotRetry("out of stock")
+
+        self.ship = ship
+
+
+def message(number, **options):
+    """Return a job as release 89f4a21d stores it."""
+    return Outgoing({"number": msgspec.msgpack.encode(number)}, {"id": f"job-{number}", "at": 1.9e9}, **options)
+
+
+async def put(*batches, channel="ship", **settings):
+    settings = RELEASED | settings
+    async with open_channels(SIMULATED, cluster="shop") as client, client.producer(channel, **settings) as producer:
+        for batch in batches:
+            await producer.put_many(batch)
+
+
+async def run_old_worker(ran, seconds, channel="ship"):
+    """Consume the channel as release 89f4a21d does, which knows nothing of the table."""
+
+    async def allow(_):
+        pass
+
+    async with open_channels(SIMULATED, cluster="shop") as client:
+        client.stores.directory.check_consumable = allow
+        async with await client.open_consumer_(channel, ChannelSettings(), ConsumerOptions()) as consumer:
+            with trio.move_on_after(seconds):
+                async for one in consumer:
+                    ran.append(msgspec.msgpack.decode(one.payload["number"]))
+                    await one.ack()
+
+
+async def table_state():
+    """Return the numbers of the held and of the unfinished rows, and the failed jobs."""
+    async with open_store(SIMULATED) as store:
+        table = await open_job_store(store, "shop")
+        unfinished = sum(queue.waiting + queue.scheduled + queue.running for queue in await table.queues())
+        return len(await table.held()), unfinished, await table.page("ship", State.FAILED, 100)
+
+
+async def channel_keys(name, prefix="logs"):
+    async with open_channels(SIMULATED, cluster="shop") as client:
+        keys = ChannelKeys.of("shop", (await client.channel(name)).id)
+        return await client.stores.control.count(keys.logs if prefix == "logs" else f"{keys.root}/{prefix}/")
+
+
+def interrupt_at(simulation, host, point, fault):
+    return simulation._world.network.io_points.armed(host.name, point, getattr(host, fault))
+
+
+@pytest.mark.parametrize("fault", ["crash", "pause"])
+@pytest.mark.parametrize("successor", ["old", "new"])
+@pytest.mark.parametrize("point", sample(range(1, 100), 3))
+async def test_an_interrupted_import_loses_and_repeats_nothing(simulation, fault, successor, point):
+    shop, numbers = Shop(), range(110)  # two pages
+    await put(*([message(number, delay=100)] for number in numbers))
+    first = await start(simulation, "first", shop.app)
+    with interrupt_at(simulation, first, point, fault):
+        await trio.sleep(60)
+    if successor == "old":
+        await run_old_worker(shop.ran, 100)
+    await start(simulation, "second", shop.app)
+    await trio.sleep(100)
+    first.resume()
+    await trio.sleep(60)
+    assert sorted(shop.ran) == [*numbers]
+    assert (await table_state(), await channel_keys("ship")) == ((0, 0, []), 0)
+
+
+@pytest.mark.parametrize("seed", sample(range(20), 2))
+async def test_lost_replies_and_late_requests_lose_and_repeat_nothing(simulation, seed):
+    shop, numbers = Shop(), range(300 + seed)
+    await put(*([message(number, delay=600)] for number in numbers))
+    simulation.lose_store_replies(0.1)
+    for name in ("east", "west"):
+        await start(simulation, name, shop.app)
+    await trio.sleep(400)
+    simulation.lose_store_replies(0)
+    await trio.sleep(300)
+    assert sorted(shop.ran) == [*numbers]
+
+
+async def export():
+    async with open_store(SIMULATED) as store:
+        await export_jobs(store, None)
+
+
+@pytest.mark.parametrize("fault", ["crash", "pause"])
+@pytest.mark.parametrize("successor", ["command", "new"])
+@pytest.mark.parametrize("point", sample(range(1, 150), 3))
+async def test_an_interrupted_way_back_loses_and_repeats_nothing(simulation, fault, successor, point):
+    shop, numbers = Shop(), range(40)  # two pages
+    async with shop.app.open(jobs="none"):
+        for number in numbers:
+            await shop.ship.options(delay=100).enqueue(number)
+
+    async def command():
+        with suppress(*((LeasesError, ChannelError, ExportRefused) if fault == "pause" else ())):
+            await export()
+
+    first = await simulation.start_host("first", command)
+    with interrupt_at(simulation, first, point, fault):
+        await trio.sleep(60)
+    if successor == "command":
+        await export()
+        first.resume()
+        await run_old_worker(shop.ran, 100)
+        assert sorted(shop.ran) == [*numbers]
+    await start(simulation, "second", shop.app)
+    await trio.sleep(10)
+    first.resume()
+    await trio.sleep(200)
+    assert sorted(shop.ran) == [*numbers]
+    assert await table_state() == (0, 0, [])
+
+
+async def test_a_backlog_of_several_pages_keeps_its_order_and_priorities(simulation):
+    shop = Shop(concurrency=1)
+    await put([message(number) for number in range(1200, 0, -1)], [message(0, priority=1)])
+    await start(simulation, "east", shop.app)
+    await trio.sleep(60)
+    assert shop.ran == [0, *range(1200, 0, -1)]
+    assert await channel_keys("ship", "offsets") == 0
+
+
+async def test_a_consumer_keeps_its_sub_channel(simulation):
+    shop, old = Shop(), []
+    await put([message(0)])
+    await simulation.start_host("old", run_old_worker, old, 30)
+    await trio.sleep(1)
+    await start(simulation, "east", shop.app)
+    await put([message(1), message(2, delay=10), message(3, delay=60)])
+    await trio.sleep(100)
+    assert (old, shop.ran) == ([0, 1, 2], [3])
+
+
+async def test_only_the_channels_of_served_jobs_are_touched(simulation):
+    shop = Shop()
+    shop.app.job(name="unserved")(lambda: None)
+    shop.app.job(name="single")(lambda: None)
+    for name in ("ship", "own", "unserved"):
+        await put([message(0)], channel=name)
+    await put([message(0)], channel="single", kind="mpsc")
+    await start(simulation, "web", shop.app, jobs="none")
+    await trio.sleep(10)
+    assert await channel_keys("ship") == 1
+    await start(simulation, "worker", shop.app, jobs="ship, single")
+    await trio.sleep(10)
+    assert [await channel_keys(name) for name in ("ship", "own", "unserved", "single")] == [0, 1, 1, 1]
+
+
+async def test_other_messages_become_failed_jobs_and_corrupt_records_stay(simulation, monkeypatch):
+    shop, logged = Shop(), []
+    monkeypatch.setattr(logging.getLogger("tenure.mq"), "filters", [lambda record: logged.append(record.getMessage())])
+    await start(simulation, "east", shop.app)
+    await trio.sleep(1)
+    async with open_channels(SIMULATED, cluster="shop") as client, client.producer("ship") as producer:
+        keys = ChannelKeys.of("shop", (await client.channel("ship")).id)
+        await client.stores.control.put(keys.batch("1", "0", 0), b"junk", lease=0)
+        await producer.put_many([Outgoing("text", {"id": "same"}), Outgoing(bytes(10_000), {"id": "same"}), message(1)])
+        await trio.sleep(60)
+    failed = (await table_state())[2]
+    assert (shop.ran, len(failed), await channel_keys("ship")) == ([1], 2, 1)
+    assert 1 <= sum("Skipping unreadable batch" in line for line in logged) <= 3
+    letters = await failed_jobs(SIMULATED, "ship")
+    assert [letter.payload for letter in letters] == ["text", bytes(10_000)]
+    assert all("it is not a job" in letter.fate.error for letter in letters)
+
+
+async def test_a_round_trip_keeps_every_field(simulation):
+    shop = Shop()
+    async with shop.app.open():
+        await shop.ship.enqueue(-1)
+        await shop.ship.options(delay=1000, priority=3).enqueue(1)
+        await trio.sleep(1)
+
+    async def rows():
+        async with open_store(SIMULATED) as store:
+            table = await open_job_store(store, "shop")
+            jobs = [*await table.page("ship", State.SCHEDULED, 9), *await table.page("ship", State.FAILED, 9)]
+        fields = ("id", "state", "arguments", "enqueued_at", "scheduled_at", "priority", "failures")
+        last_errors = [(record.error, record.location) for job in jobs for record in job.attempts]
+        return [[getattr(job, name) for name in fields] for job in jobs], [job.at for job in jobs[:1]], last_errors
+
+    before = await rows()
+    await export()
+    assert await rows() == ([], [], [])
+    await start(simulation, "east", shop.app)
+    await trio.sleep(10)
+    assert await rows() == before
+    assert len(before[0]) == 2
+
+
+async def test_a_schedule_stays_with_an_old_worker_and_loses_no_tick_in_a_long_handover(simulation):
+    app, ticks = App("shop", SIMULATED), []
+
+    @app.cron("* * * * *")
+    async def report():
+        ticks.append(current_job().scheduled_at.minute)
+
+    await put(channel="cron:report", kind="mpsc")
+    await simulation.start_host("old", run_old_worker, [], 200, "cron:report")
+    await trio.sleep(1)
+    async with open_store(SIMULATED) as store:
+        await start(simulation, "east", app)
+        await start(simulation, "west", app)
+        await trio.sleep(190)
+        (queue,) = await (await open_job_store(store, "shop")).queues()
+        assert (ticks, queue.waiting) == ([], 0)
+    await trio.sleep_until(250)
+    assert ticks == [1, 2, 3, 4]
+
+
+async def test_only_the_process_in_the_place_of_the_old_worker_runs_ticks(simulation):
+    app, ran = App("shop", SIMULATED), []
+
+    @app.cron("0 12 * * *")
+    async def report():
+        ran.append(trio.current_time())
+
+    await put(channel="cron:report", kind="mpsc")
+    await simulation.start_host("old", run_old_worker, [], 100, "cron:report")
+    await trio.sleep(1)
+    await start(simulation, "east", app)
+    await trio.sleep(1)
+    async with open_store(SIMULATED) as store:
+        await (await open_job_store(store, "shop")).insert([NewJob("tick", "cron:report", b"\x80", 10)])
+    await trio.sleep(200)
+    assert len(ran) == 1
+    assert ran[0] > 100
+
+
+@pytest.mark.parametrize(("call", "is_applied"), [("hold", True), ("release_held", False)])
+async def test_recovery_tells_a_committed_page_from_an_abandoned_one(simulation, monkeypatch, call, is_applied):
+    shop = Shop()
+    await put([message(0)])
+    async with open_store(SIMULATED) as store:
+        kind = type(await open_job_store(store, "shop"))
+    original = getattr(kind, call)
+
+    async def stall(*args):
+        monkeypatch.setattr(kind, call, original)
+        if is_applied:
+            await original(*args)
+        await trio.sleep_forever()
+
+    monkeypatch.setattr(kind, call, stall)
+    first = await start(simulation, "first", shop.app)
+    await trio.sleep(1)
+    first.crash()
+    await run_old_worker(shop.ran, 60)
+    await start(simulation, "second", shop.app)
+    await trio.sleep(60)
+    assert shop.ran == [0]
+
+
+async def test_a_former_holder_of_the_lock_writes_no_page(simulation):
+    async with Shop().app.open(jobs="none"), open_channels(SIMULATED, cluster="shop") as client:
+        stores, table = client.stores, await open_job_store(client.stores.control, "shop")
+        await table.insert([NewJob("job", "ship", b"\x80", 10)])
+        async with hold_transfer_lock(stores, "ship", ChannelSettings(**RELEASED)) as lock:
+
+            async def lose_lock(_):
+                await stores.control.delete(lock.member.keys.owner("transfer"))
+                async with hold_transfer_lock(stores, "ship", ChannelSettings()) as other:
+                    await Transfer(table, "ship", other).recover()
+
+            with pytest.raises(CompareFailed):
+                await Transfer(table, "ship", lock).export(lose_lock)
+    assert (await table_state(), await channel_keys("ship")) == ((0, 1, []), 0)
+
+
+async def test_a_sub_channel_that_has_just_got_an_owner_is_not_taken(simulation):
+    await put([message(0, delay=100)])
+    await simulation.start_host("old", run_old_worker, [], 30)
+    await trio.sleep(1)
+    async with open_channels(SIMULATED, cluster="shop") as client:
+        table = await open_job_store(client.stores.control, "shop")
+        async with hold_transfer_lock(client.stores, "ship", ChannelSettings()) as lock:
+            assert await Transfer(table, "ship", lock).import_sub("1", 10) is None
