@@ -302,6 +302,7 @@ async def test_a_former_holder_of_the_lock_writes_no_page(simulation):
         async with hold_transfer_lock(stores, "ship", ChannelSettings(**RELEASED)) as lock:
 
             async def lose_lock(_):
+                assert await channel_keys("ship") == 0
                 await stores.control.delete(lock.member.keys.owner("transfer"))
                 async with hold_transfer_lock(stores, "ship", ChannelSettings()) as other:
                     await Transfer(table, "ship", other).recover()
