@@ -47,6 +47,9 @@ if TYPE_CHECKING:
 LINGER: Final = 2.0
 """Seconds that an idle importer keeps a channel's lock, because an old producer may write again."""
 
+SURVEY_INTERVAL: Final = 60.0
+"""Seconds between looks for held rows while a channel exists. No key shows those that a paused process writes late."""
+
 MAX_HEAD_START: Final = 5.0
 """Seconds for which a starting process imports a backlog before it runs any of it, so that priorities apply to all."""
 
@@ -84,6 +87,7 @@ class Importer:
         self._watch = ChannelWatch(self._stores, by_name, self._on_change)
         self._queues = {name: _Queue(job, self._watch.states[name]) for name, job in by_name.items()}
         self._followed = set[str]()
+        self._has_followed = trio.Event()
         self._nursery: trio.Nursery | None = None
 
     async def load(self) -> None:
@@ -115,23 +119,33 @@ class Importer:
                 nursery.start_soon(self._watch.run)
                 if any(queue.has_head_start for queue in self._queues.values()):
                     nursery.start_soon(self._end_head_starts)
-                await StoreRetry(self._stores, "list", "look for interrupted imports").call(self._survey)
+                retry = StoreRetry(self._stores, "list", "look for interrupted imports")
+                await retry.call(self._survey)
                 self._nursery, self._followed = nursery, set[str]()
                 for queue in self._queues.values():
                     self._on_change(queue.channel)
+                await self._has_followed.wait()
+                while True:
+                    await trio.sleep(SURVEY_INTERVAL)
+                    await retry.call(self._find_held)
         finally:
             self._nursery = None
 
     async def _survey(self) -> None:
         """Find the interrupted transfers, and the channels whose settings need not be read."""
-        held = {each.source for each in await self._table.held()}
-        for name, queue in self._queues.items():
-            queue.needs_recovery |= not held.isdisjoint(sources(name))
+        await self._find_held()
         if any(queue.has_channel for queue in self._queues.values()):
             prefix = marker_key(self._stores.cluster, "")
             for item in (await self._stores.control.range(prefix, keys_only=True)).items:
                 if (known := self._queues.get(item.key.removeprefix(prefix))) is not None and not known.is_foreign:
                     known.checked = known.channel.id
+
+    async def _find_held(self) -> None:
+        held = {each.source for each in await self._table.held()}
+        for name, queue in self._queues.items():
+            if not held.isdisjoint(sources(name)):
+                queue.needs_recovery = True
+                self._on_change(queue.channel)
 
     async def _end_head_starts(self) -> None:
         await trio.sleep(MAX_HEAD_START)
@@ -149,6 +163,7 @@ class Importer:
         is_needed = queue.has_channel or queue.needs_recovery
         if is_needed and self._nursery is not None and channel.name not in self._followed:
             self._followed.add(channel.name)
+            self._has_followed.set()
             self._nursery.start_soon(self._follow, queue, name=f"import {channel.name}")
 
     def _update_claims(self, queue: _Queue) -> None:

@@ -320,3 +320,14 @@ async def test_a_sub_channel_that_has_just_got_an_owner_is_not_taken(simulation)
         table = await open_job_store(client.stores.control, "shop")
         async with hold_transfer_lock(client.stores, "ship", ChannelSettings()) as lock:
             assert await Transfer(table, "ship", lock).import_sub("1", 10) is None
+
+
+async def test_a_running_worker_recovers_rows_that_a_paused_command_holds_late(simulation):
+    shop = Shop()
+    await put()
+    async with shop.app.open(), open_store(SIMULATED) as store:
+        await shop.ship.options(delay=10).enqueue(0)
+        await trio.sleep(5)
+        assert await (await open_job_store(store, "shop")).hold_stored("ship", 10, "export ship", 1)
+        await trio.sleep(100)
+    assert shop.ran == [0]
