@@ -153,12 +153,13 @@ def retry_one(tx: JobTransaction, queue: str, id: str) -> int:
 
 
 def retry_step(tx: JobTransaction, queue: str, since: float | None) -> tuple[int, float]:
-    """Retry the oldest failed jobs that have not run since the first step. Return their number and that step's time."""
+    """Retry the oldest jobs that failed before the first step. Return their number and that step's time."""
     since = tx.take_at() if since is None else since
     query = "SELECT id, capacity - waiting - scheduled - running FROM tenure_job_queues WHERE app = ? AND name = ?"
     id, room = tx.connection.execute(query, (tx.app, queue)).fetchone() or (0, 0)
-    query = f"SELECT rowid {_FAILED_JOBS} AND NOT coalesce(started_at BETWEEN ? AND ?, 0) ORDER BY at, id LIMIT ?"
-    rows = tx.connection.execute(query, (id, since, tx.next_at, max(min(room, STEP), 0))).fetchall()
+    # A time in the future is from another clock, and so also from before the first step.
+    query = f"SELECT rowid {_FAILED_JOBS} AND at NOT BETWEEN ? AND ? ORDER BY at, id LIMIT ?"
+    rows = tx.connection.execute(query, (id, since, tx.next_at + 1, max(min(room, STEP), 0))).fetchall()
     return sum(_retry(tx, queue, rowid) for (rowid,) in rows), since
 
 

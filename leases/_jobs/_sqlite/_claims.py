@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
     from ._transaction import JobTransaction
 
-_IS_OWN_CLAIM: Final = "app = ? AND id = ? AND owner = ? AND runs = ?"
+_IS_OWN_CLAIM: Final = f"app = ? AND id = ? AND owner = ? AND runs = ? AND +state = {RUNNING}"
 
 # A loose index scan: one search for each queue that has a job in this state.
 _QUEUES_IN_STATE: Final = f"""
@@ -140,5 +140,5 @@ def _claim(tx: JobTransaction, worker: WorkerDeclaration, queue: str, state: int
     statement = f"""
         UPDATE tenure_jobs SET state = {RUNNING}, owner = ?, worker = ?, started_at = ?, runs = runs + 1
         WHERE rowid IN (SELECT rowid {_NEXT_CLAIMS})"""
-    execute(statement, (worker.id, worker.name, tx.take_at(), state, id, count))
+    execute(statement, (worker.id, worker.name, tx.now, state, id, count))
     return claimed

@@ -54,9 +54,9 @@ def join(
     for id, runs in claims.items():
         query = "SELECT rowid, state, attempts FROM tenure_jobs WHERE app = ? AND owner = ? AND id = ? AND runs = ?"
         found = execute(query, (*key, id, runs)).fetchone()
-        if found is None:
+        if found is None or not (is_current or found[1] == RUNNING):
             lost.append(id)
-        elif is_current and found[1] != RUNNING:  # Only a rescue keeps the owner, and its crash is the last record.
+        elif found[1] != RUNNING:  # Only a rescue keeps the owner, and its crash is the last record.
             statement = f"UPDATE tenure_jobs SET state = {RUNNING}, crashes = crashes - 1, attempts = ? WHERE rowid = ?"
             execute(statement, (encode_attempts(decode_attempts(found[2])[:-1]), found[0]))
     return lost
@@ -112,11 +112,11 @@ def by_queue(tx: JobTransaction, beat_interval: float) -> dict[str, list[WorkerR
 
 def _rescue(tx: JobTransaction, worker: int) -> int:
     query = f"SELECT rowid, at, crashes + 1, worker, started_at, attempts FROM tenure_jobs WHERE {_IS_RUNNING_ON}"
-    rows = tx.connection.execute(f"{query} ORDER BY at", (tx.app, worker)).fetchall()
+    rows = tx.connection.execute(f"{query} ORDER BY +id", (tx.app, worker)).fetchall()
     for rowid, old_at, crashes, name, started_at, attempts in rows:
         state, at = READY, old_at
         if crashes >= ISOLATE_AFTER:
-            state, at = SCHEDULED, tx.take_at() + min(1 << (crashes - ISOLATE_AFTER), MAX_SUSPECT_DELAY)
+            state, at = SCHEDULED, tx.take_at() + min(2 ** (crashes - ISOLATE_AFTER), MAX_SUSPECT_DELAY)
         record = AttemptRecord(worker=name, started_at=started_at, ended_at=tx.now, crashed=True)
         tx.connection.execute(
             "UPDATE tenure_jobs SET state = ?, at = ?, crashes = ?, attempts = ? WHERE rowid = ?",

@@ -1,0 +1,26 @@
+"""A job table on each store."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.leases.conftest import _run_virtual
+
+from ._table import STORES, open_table
+
+
+@pytest.fixture(params=STORES)
+def table_url(request):
+    """The URL of an empty store. `embedded:` runs on the virtual clock, which stands still between calls."""
+    if request.param == "memory":
+        request.node.add_marker(pytest.mark.trio(run=_run_virtual), append=False)
+        return "embedded:"
+    if request.param == "sqlite":
+        return f"sqlite:{request.getfixturevalue('tmp_path')}/state.db?timeout=60"
+    return request.getfixturevalue("postgres_schema")
+
+
+@pytest.fixture
+async def table(table_url):
+    async with open_table(table_url) as opened:
+        yield opened
