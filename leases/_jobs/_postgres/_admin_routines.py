@@ -31,7 +31,7 @@ _FAILED_ORDER: Final = "ORDER BY at, id"
 _IN_STATE: Final = f"tenure_jobs WHERE app = app_ AND state = one AND state < {FAILED} AND queue = queue_"
 _HELD_JOBS: Final = f"tenure_jobs WHERE app = app_ AND state = {HELD}"
 _RELEASED_STATE: Final = f"CASE WHEN is_held_failed THEN {FAILED} ELSE {waiting_state('at')} END"
-_NOT_HELD: Final = "source = NULL, token = NULL, is_held_failed = NULL, failed_before = NULL"
+_NOT_HELD: Final = "source = NULL, token = NULL, is_held_failed = NULL, replaced_numbers = NULL, replaced_texts = NULL"
 
 # A step works on the jobs from before the first one. A time in the future is from another clock, and so also earlier.
 _BEFORE_START: Final = "{} NOT BETWEEN coalesce(started, 'infinity') AND clock + 1"
@@ -107,7 +107,8 @@ QUEUE_IDS: Final = function(
     RETURN (SELECT string_agg({sized("name")} || int8send(id), '') FROM tenure_job_queues WHERE app = app_);""",
 )
 
-# It returns JSON with the fields of `QueueRecord`, and all live workers.
+# It returns JSON with the fields of `QueueRecord`, and all live workers. A `float8` would be rounded according to
+# `extra_float_digits`.
 QUEUES: Final = function(
     "queues",
     "name_ text, ttl float8",
@@ -118,27 +119,29 @@ QUEUES: Final = function(
         SELECT coalesce(sum(n) FILTER (WHERE one NOT IN ({SCHEDULED}, {RUNNING})), 0) AS waiting,
             coalesce(sum(n) FILTER (WHERE one = {SCHEDULED}), 0) AS scheduled,
             coalesce(sum(n) FILTER (WHERE one = {RUNNING}), 0) AS running,
-            clock - min((SELECT CASE WHEN one <> {SCHEDULED} OR at <= clock THEN enqueued_at END
+            clock - min((SELECT CASE WHEN one <> {SCHEDULED} OR at <= clock THEN least(enqueued_at, clock) END
                 FROM {_IN_STATE} AND rank = ranks.rank {QUEUE_ORDER} LIMIT 1)) AS oldest
         INTO counts FROM {EACH_UNFINISHED_STATE}, LATERAL (
             SELECT rank, count(*) AS n FROM (SELECT rank FROM {_IN_STATE} ORDER BY rank, at) sorted
             GROUP BY rank) ranks;
-        SELECT count(*) AS n, clock - min(at) AS oldest INTO failed
+        SELECT count(*) AS n, clock - min(least(at, clock)) AS oldest INTO failed
         FROM (SELECT at FROM {_FAILED_JOBS} {_FAILED_ORDER}) sorted;
         SELECT finished, dropped INTO totals FROM tenure_job_counts WHERE app = app_ AND queue = queue_;
         records := records || json_build_object(
-            'name', queue_, 'id', current.id, 'age', clock - current.created_at, 'capacity', current.capacity,
+            'name', queue_, 'id', current.id, 'age', greatest(clock - current.created_at, 0)::numeric,
+            'capacity', current.capacity,
             'max_running', current.max_running, 'max_failed', current.max_failed, 'settings', current.settings,
             'waiting', counts.waiting, 'scheduled', counts.scheduled, 'running', counts.running,
-            'oldest', counts.oldest, 'failed', failed.n, 'oldest_failed', failed.oldest,
+            'oldest', counts.oldest::numeric, 'failed', failed.n, 'oldest_failed', failed.oldest::numeric,
             'finished', coalesce(totals.finished, 0), 'dropped', coalesce(totals.dropped, 0));
     END LOOP;
-    RETURN textsend(json_build_array(records, ARRAY(SELECT json_build_array(id, name, joined_at, beat_at, queues)
-        FROM tenure_job_workers WHERE app = app_ AND beat_at > clock - ttl))::text);""",
+    RETURN textsend(json_build_array(records, ARRAY(
+        SELECT json_build_array(id, name, joined_at::numeric, beat_at::numeric, queues)
+        FROM tenure_job_workers WHERE app = app_ AND beat_at > clock - ttl ORDER BY joined_at, id))::text);""",
     "current tenure_job_queues; queue_ text; counts record; failed record; totals record; records json[] := '{}';",
 )
 
-# It deletes the queue only if it has no jobs, and returns whether it existed and whether it is gone.
+# It deletes the queue only if it has none but held jobs, and returns whether it existed and whether it is gone.
 DELETE_QUEUE: Final = procedure(
     "delete_queue",
     "queue_ text",
@@ -149,6 +152,8 @@ DELETE_QUEUE: Final = procedure(
     IF {count_unfinished("queue_", "1")} > 0 OR (SELECT true FROM {_FAILED_JOBS} {_FAILED_ORDER} LIMIT 1) THEN
         reply := reply || int8send(0);
     ELSE
+        DELETE FROM tenure_jobs WHERE ctid = ANY (ARRAY(SELECT ctid FROM {_HELD_JOBS} AND queue = queue_
+            {QUEUE_ORDER}));
         DELETE FROM tenure_job_queues WHERE {_QUEUE};
         DELETE FROM tenure_job_counts WHERE app = app_ AND queue = queue_;
         reply := reply || int8send(1);
@@ -267,21 +272,33 @@ DISCARD: Final = procedure(
 
 _SUCCEEDED_JOBS: Final = f"tenure_jobs WHERE app = app_ AND state = {SUCCEEDED} AND expires_at IS NULL"
 
-# One step, by one worker at a time. It returns whether a limit was reached, and the dropped jobs by queue.
+_VISITED: Final = "pg_stat_get_xact_tuples_returned('tenure_jobs_by_time'::regclass)"
+
+# One step, by one worker at a time. It deletes the succeeded jobs from `oldest` to `cutoff`, and finds these times if
+# they are NULL. It returns the times of the rest, the index entries that it read to find them, the deleted succeeded
+# jobs, whether there may be more failed ones, and those that were dropped by queue.
 CLEAN_UP: Final = procedure(
     "clean_up",
-    "keep float8, min_keep float8, max_finished bigint, most bigint",
-    "oldest float8; cutoff float8; n bigint := 0; queue_ text; kept bigint; excess bigint; drops bytea := '';",
+    "oldest float8, cutoff float8, keep float8, min_keep float8, max_finished bigint, most bigint",
+    "visited bigint := 0; n bigint := 0; queue_ text; kept bigint; excess bigint := 0; drops bytea := '';",
     f"""
     IF pg_try_advisory_xact_lock('tenure_job_counts'::regclass::oid::integer, hashtext(app_)) THEN
-        SELECT at INTO oldest FROM {_SUCCEEDED_JOBS} {TIME_ORDER} LIMIT 1;
-        IF oldest < clock - min_keep THEN
-            SELECT at INTO cutoff FROM {_SUCCEEDED_JOBS} AND at >= oldest
-            ORDER BY expires_at DESC, at DESC OFFSET max_finished LIMIT 1;
-            cutoff := least(greatest(cutoff, clock - keep), clock - min_keep);
-            DELETE FROM tenure_jobs WHERE ctid = ANY (ARRAY(SELECT ctid FROM {_SUCCEEDED_JOBS}
-                AND at BETWEEN oldest AND cutoff {TIME_ORDER} LIMIT most FOR UPDATE SKIP LOCKED));
-            GET DIAGNOSTICS n = ROW_COUNT;
+        IF oldest IS NULL THEN
+            visited := {_VISITED};
+            SELECT at INTO oldest FROM {_SUCCEEDED_JOBS} {TIME_ORDER} LIMIT 1;
+            IF oldest < clock - min_keep THEN
+                SELECT at INTO cutoff FROM {_SUCCEEDED_JOBS} AND at >= oldest
+                ORDER BY expires_at DESC, at DESC OFFSET max_finished LIMIT 1;
+                cutoff := least(greatest(cutoff, clock - keep), clock - min_keep);
+            END IF;
+            visited := {_VISITED} - visited;
+        END IF;
+        IF oldest <= cutoff THEN
+            WITH deleted AS (
+                DELETE FROM tenure_jobs WHERE ctid = ANY (ARRAY(SELECT ctid FROM {_SUCCEEDED_JOBS}
+                    AND at BETWEEN oldest AND cutoff {TIME_ORDER} LIMIT most FOR UPDATE SKIP LOCKED))
+                RETURNING at)
+            SELECT count(*), max(at) INTO n, oldest FROM deleted;
         END IF;
         FOR queue_, kept IN SELECT name, max_failed FROM tenure_job_queues WHERE app = app_ AND max_failed IS NOT NULL
             ORDER BY name
@@ -294,11 +311,11 @@ CLEAN_UP: Final = procedure(
             CONTINUE WHEN excess = 0;
             UPDATE tenure_job_counts SET dropped = dropped + excess WHERE app = app_ AND queue = queue_;
             drops := drops || {sized("queue_")} || int8send(excess);
-            n := greatest(n, excess);
             EXIT WHEN excess = most;
         END LOOP;
     END IF;
-    reply := int8send((n = most)::integer) || drops;""",
+    reply := float8send(coalesce(oldest, 0)) || float8send(coalesce(cutoff, 0)) || int8send(visited) || int8send(n)
+        || boolsend(excess = most) || drops;""",
 )
 
 # ---------------------------------------------------------------- transfers
@@ -306,6 +323,8 @@ CLEAN_UP: Final = procedure(
 _COPIED: Final = (
     "queue, at, enqueued_at, scheduled_at, rank, failures, crashes, secret, message_id, attempts, arguments"
 )
+
+_IS_STALE: Final = "j.source = source_ AND j.token < token_"
 
 # Without a `source_` it restores the jobs, and otherwise it holds them. It returns the number of rows written. Like an
 # insert, it makes a write if it finds a job, which may be from a commit that no standby has confirmed.
@@ -335,8 +354,11 @@ COPY: Final = procedure(
         ON CONFLICT (app, id) DO UPDATE
         SET (state, source, token, is_held_failed, {_COPIED}) = (excluded.state, excluded.source, excluded.token,
             excluded.is_held_failed, excluded.{_COPIED.replace(", ", ", excluded.")}),
-            failed_before = CASE WHEN j.source = source_ AND j.token < token_ THEN j.failed_before ELSE j.at END
-        WHERE source_ IS NOT NULL AND (j.source = source_ AND j.token < token_
+            replaced_numbers = CASE WHEN {_IS_STALE} THEN j.replaced_numbers
+                ELSE ARRAY[j.at, j.enqueued_at, j.scheduled_at, j.rank, j.failures, j.crashes] END,
+            replaced_texts = CASE WHEN {_IS_STALE} THEN j.replaced_texts
+                ELSE ARRAY[j.queue, j.message_id, array_to_json(j.attempts)::text] END
+        WHERE source_ IS NOT NULL AND ({_IS_STALE}
             OR next.state <> {FAILED} AND (j.state = {FAILED} OR j.is_held_failed));
         n := n + FOUND::integer;
     END LOOP;
@@ -346,26 +368,22 @@ COPY: Final = procedure(
     reply := int8send(n);""",
 )
 
-_HOLD_STORED: Final = f"""UPDATE tenure_jobs SET state = {HELD}, owner = NULL, source = source_, token = token_,
-                is_held_failed = j.state = {FAILED} WHERE app = app_ AND id = j.id;
-            {_ADD_TO_PAGE}"""
 HOLD_STORED: Final = procedure(
     "hold_stored",
     "queue_ text, most bigint, source_ text, token_ bigint",
-    _PAGE_VARIABLES,
+    f"job tid; {_PAGE_VARIABLES}",
     f"""
-    FOR one IN {SCHEDULED} .. {State.BLOCKED} LOOP
-        FOR j IN SELECT * FROM {_IN_STATE} AND size < {MAX_PAGE_BYTES}
-            {QUEUE_ORDER} LIMIT most - cardinality(parts) FOR UPDATE
-        LOOP
-            {_HOLD_STORED}
-        END LOOP;
+    FOREACH job IN ARRAY ARRAY(
+        SELECT first.ctid FROM {EACH_UNFINISHED_STATE}, LATERAL (
+            SELECT ctid, rank, at, id FROM {_IN_STATE} {QUEUE_ORDER} LIMIT most FOR UPDATE) first
+        ORDER BY rank, at, id
+    ) || ARRAY(SELECT ctid FROM {_FAILED_JOBS} {_FAILED_ORDER} LIMIT most FOR UPDATE) LOOP
+        EXIT WHEN cardinality(parts) >= most;
+        SELECT * INTO STRICT j FROM tenure_jobs WHERE ctid = job;
+        UPDATE tenure_jobs SET state = {HELD}, owner = NULL, source = source_, token = token_,
+            is_held_failed = state = {FAILED} WHERE ctid = job;
+        {_ADD_TO_PAGE}
     END LOOP;
-    IF cardinality(parts) = 0 THEN
-        FOR j IN SELECT * FROM {_FAILED_JOBS} {_FAILED_ORDER} LIMIT most FOR UPDATE LOOP
-            {_HOLD_STORED}
-        END LOOP;
-    END IF;
     reply := {_PAGE};""",
 )
 
@@ -396,6 +414,10 @@ DROP_HELD: Final = procedure(
     f"""
     jobs := ARRAY(SELECT ctid FROM {_HELD_JOBS} AND source = source_ AND token < below
         AND (ids IS NULL OR array_position(ids, id) IS NOT NULL) {QUEUE_ORDER} FOR UPDATE);
-    DELETE FROM tenure_jobs WHERE ctid = ANY (jobs) AND failed_before IS NULL;
-    UPDATE tenure_jobs SET state = {FAILED}, at = failed_before, {_NOT_HELD} WHERE ctid = ANY (jobs);""",
+    DELETE FROM tenure_jobs WHERE ctid = ANY (jobs) AND replaced_numbers IS NULL;
+    UPDATE tenure_jobs SET state = {FAILED}, at = replaced_numbers[1], enqueued_at = replaced_numbers[2],
+        scheduled_at = replaced_numbers[3], rank = replaced_numbers[4], failures = replaced_numbers[5],
+        crashes = replaced_numbers[6], queue = replaced_texts[1], message_id = replaced_texts[2],
+        attempts = ARRAY(SELECT json_array_elements(replaced_texts[3]::json)), {_NOT_HELD}
+    WHERE ctid = ANY (jobs);""",
 )

@@ -83,7 +83,8 @@ CREATE TABLE tenure_jobs (
     source text COLLATE "C",          -- of a held job
     token bigint,
     is_held_failed boolean,           -- whether a held job is released as failed
-    failed_before float8,             -- the time of the failed job that a held one has replaced
+    replaced_numbers float8[],        -- the columns of the failed job that a held one has replaced
+    replaced_texts text[],
     expires_at float8,                -- of a finished job that keeps its result
     attempts json[],
     result bytea,

@@ -16,14 +16,14 @@ from leases.postgres._settings import lock_timeout, script_settings
 from lifecycle._util._environment import new_random
 
 from .. import _values
-from .._values import Cleanup, HeldJob, QueueRecord, WorkerRecord
+from .._values import HeldJob, QueueRecord, WorkerRecord
 from . import _admin_routines
+from ._cleanup import Cleaner
 from ._encoding import Reader, job_columns, text, texts, unescape
 from ._floors import MIN_RANK
 from ._hints import NOTIFY, Hints
 from ._insert import COUNTING_INSERT, counting_arguments, plain_insert, refused_ids
 from ._schema import CREATION, HAS_SCHEMA, MISSING_PRIVILEGES, SELECT_FORMAT
-from ._vacuum import Vacuum
 from ._worker import PostgresWorker
 
 if TYPE_CHECKING:
@@ -33,11 +33,10 @@ if TYPE_CHECKING:
     from leases.postgres._session import Session
 
     from .._protocol import JobStore, WorkerSession
-    from .._values import NewJob, QueueDeclaration, State, StoredJob, WorkerDeclaration
+    from .._values import Cleanup, NewJob, QueueDeclaration, State, StoredJob, WorkerDeclaration
 
 STEP: Final = 1000
-CLEANUP_STEP: Final = 10_000
-"""The most jobs that one transaction changes for an operator, and deletes in a cleanup."""
+"""The most jobs that one transaction changes for an operator."""
 
 SETUP_ADVICE: Final = "to create the job tables, run `tenure migrate URL` as the schema's owner"
 
@@ -85,7 +84,7 @@ class PostgresJobs:
         self._encoded_app = text(app)
         self._lock_timeout = lock_timeout(session.url.timeout)
         self._random = new_random()
-        self._vacuum = Vacuum(session)
+        self._cleaner = Cleaner(self, session)
 
     @property
     def can_listen(self) -> bool:
@@ -176,13 +175,7 @@ class PostgresJobs:
         yield PostgresWorker(self, worker)
 
     async def clean_up(self) -> Cleanup:
-        ages = double(_values.KEEP_FINISHED), double(_values.MIN_KEEP_FINISHED)
-        limits = bigint(_values.MAX_FINISHED), bigint(CLEANUP_STEP)
-        reply = await self.write("clean up", _admin_routines.CLEAN_UP, *ages, *limits, kind="bulk")
-        has_more, dropped = bool(reply.number()), reply.numbers_by_text()
-        if not dropped:  # A cancellation during the vacuum would lose the result.
-            await self._vacuum.run_if_due()
-        return Cleanup(dropped, has_more)
+        return await self._cleaner.clean_up()
 
     # ---------------------------------------------------------------- operators
 
@@ -191,7 +184,7 @@ class PostgresJobs:
         reply = await self._read("queues", _admin_routines.QUEUES, *arguments, extra_time=_COUNTING_TIME)
         records, workers = json.loads(reply.take(len(reply)))
         serving: dict[str, list[WorkerRecord]] = {}
-        for worker_id, worker_name, joined_at, beat, queues in sorted(workers):
+        for worker_id, worker_name, joined_at, beat, queues in workers:
             for queue in queues:
                 serving.setdefault(queue, []).append(WorkerRecord(worker_id, worker_name, joined_at, beat))
         for record in records:

@@ -74,7 +74,7 @@ class PostgresWorker:
             _worker_routines.JOIN,
             *(self._id, bigint(epoch), json.dumps(worker.name).encode(), texts(worker.queues), bigint(worker.threads)),
             *(texts(claims), bigint_array(claims.values())),
-            *(double(2 * self.beat_interval), double(WORKER_TTL), bigint(MAX_CONNECTIONS + 1)),
+            *(double(WORKER_TTL), bigint(MAX_CONNECTIONS + 1)),
         )
         returned, needed, allowed = reply.number(), reply.number(), reply.number()
         if needed > allowed and self._jobs.pool.is_direct and not self._has_warned:

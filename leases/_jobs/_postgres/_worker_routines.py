@@ -50,15 +50,7 @@ def _record_attempt(start: str, worker: str, crashed: str) -> str:
     """Return an expression for `attempts` with one more record. `start` is its JSON up to the worker."""
     return f"""attempts[cardinality(attempts) - {MAX_ATTEMPT_RECORDS - 2}:] || format(
             '%s"worker": %s, "started_at": %s, "ended_at": %s, "crashed": {crashed}}}',
-            {start}, {worker}, to_json(started_at), to_json(clock))::json"""
-
-
-def _heartbeat(had_error: str) -> str:
-    """Return the assignments that record a sign of life."""
-    return f"""beat_at = clock, server_started = pg_postmaster_start_time(), healthy_since = CASE
-            WHEN {had_error} OR clock - w.beat_at NOT BETWEEN 0 AND max_gap
-                OR w.server_started <> pg_postmaster_start_time() THEN clock
-            ELSE w.healthy_since END"""
+            {start}, {worker}, started_at::numeric, clock::numeric)::json"""
 
 
 _ADD_FINISHED: Final = """FOR i IN 1 .. cardinality(finished_queues) LOOP
@@ -70,12 +62,12 @@ _ADD_FINISHED: Final = """FOR i IN 1 .. cardinality(finished_queues) LOOP
 JOIN: Final = procedure(
     "join",
     """me bigint, epoch_ bigint, name_ text, queues_ text[], threads_ bigint, ids text[], tokens bigint[],
-    max_gap float8, ttl float8, own_connections bigint""",
+    ttl float8, own_connections bigint""",
     "returned bigint := 0; lost bytea;",
     f"""{_LOCK_WORKER}
     INSERT INTO tenure_job_workers AS w
     VALUES (app_, me, epoch_, clock, clock, clock, pg_postmaster_start_time(), threads_, name_::json, queues_)
-    ON CONFLICT (app, id) DO UPDATE SET epoch = epoch_, {_heartbeat("false")} WHERE w.epoch <= epoch_;
+    ON CONFLICT (app, id) DO UPDATE SET epoch = epoch_ WHERE w.epoch <= epoch_;
     IF FOUND THEN
         UPDATE tenure_jobs SET state = {_DUE_STATE}, owner = NULL
         WHERE {_running_jobs("me")} AND runs IS DISTINCT FROM tokens[array_position(ids, id)];
@@ -227,7 +219,10 @@ BEAT: Final = procedure(
     "me bigint, had_error boolean, max_gap float8, ttl float8, finished_queues text[], amounts bigint[]",
     "since float8; dead record; n bigint; rescued bigint := 0;",
     f"""
-    UPDATE tenure_job_workers w SET {_heartbeat("had_error")} WHERE {_ME} RETURNING healthy_since INTO since;
+    UPDATE tenure_job_workers SET beat_at = clock, server_started = pg_postmaster_start_time(), healthy_since = CASE
+        WHEN had_error OR clock - beat_at NOT BETWEEN 0 AND max_gap OR server_started <> pg_postmaster_start_time()
+        THEN clock ELSE healthy_since END
+    WHERE {_ME} RETURNING healthy_since INTO since;
     IF since <= clock - ttl THEN
         FOR dead IN SELECT id, name FROM tenure_job_workers WHERE app = app_ AND beat_at <= clock - ttl LOOP
             CONTINUE WHEN NOT pg_try_advisory_xact_lock(dead.id);

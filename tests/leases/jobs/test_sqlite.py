@@ -49,7 +49,7 @@ async def test_only_the_writes_of_workers_skip_the_fsync(table):
         modes.clear()
         return await table.store.run_sql_("test", lambda db: db.execute("PRAGMA synchronous").fetchone()[0])
 
-    await table.add("a")
+    await table.add(*"uvwxyz")
     await table.add_failed("failed")
     worker = await table.worker()
     await table.store.run_sql_("test", install, write=True)
