@@ -318,6 +318,19 @@ SCRIPTS = {
         """,
         200,
     ),
+    "competing processes": (
+        """
+        def enqueue(_):
+            for number in range(25):
+                work.enqueue_sync(number)
+
+        with multiprocessing.get_context("fork").Pool(8) as pool:
+            pool.map(enqueue, range(8))
+            pool.close()
+            pool.join()
+        """,
+        200,
+    ),
     "atexit": ("import atexit; atexit.register(work.enqueue_sync, 0); work.enqueue_sync(1)", 2),
 }
 
@@ -517,18 +530,22 @@ async def test_a_dead_network_ends_a_call_with_its_true_outcome(postgres, reques
 
 @pytest.mark.system
 async def test_a_job_that_no_standby_has_confirmed_is_not_reported_as_stored():
-    waiting = "FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
+    async def enqueue():
+        await producer(f"{url}?timeout=60&options=-csynchronous_commit=off").enqueue()
+        assert not needs_standby
+
+    needs_standby, waiting = True, "FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
     with PostgresServer() as server:
         await producer(url := server.create_database()).enqueue()
         sql(url, "ALTER SYSTEM SET synchronous_standby_names = '*'")
         server.stop()
         server.start()
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(producer(f"{url}?timeout=60&options=-csynchronous_commit=off").enqueue)
+            nursery.start_soon(enqueue)
             await until_row(url, f"SELECT pg_cancel_backend(pid) {waiting}")
             await until_row(url, "SELECT 1 FROM tenure_jobs HAVING count(*) = 2")
             await until_row(url, f"SELECT 1 {waiting}")  # The repeated insert finds the job, and waits again.
-            assert nursery.child_tasks
+            needs_standby = False
             sql(url, "ALTER SYSTEM SET synchronous_standby_names = ''")
             sql(url, "SELECT pg_reload_conf()")
         assert sql(url, "SELECT count(*) FROM tenure_jobs") == [(2,)]

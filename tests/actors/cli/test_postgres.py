@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import logging
 import math
+import os
 import secrets
 import sys
 from dataclasses import dataclass
@@ -13,13 +14,15 @@ import pytest
 import trio
 
 from actors import Request, handles, open_system
+from actors.app import App, EnqueueFailed
 from actors.cli import main
 from actors.entities import Entity, EntitySettings, open_entities
 from actors.mq import channels, open_kv_client
 from actors.testing import eventually
-from leases import MemberInfo, open_leases
+from leases import MemberInfo, PermissionRefused, open_leases
 from tests._ports import free_ports
 from tests._postgres import sql
+from tests._releases import extract_release
 
 
 @dataclass
@@ -53,8 +56,27 @@ def tenure(capsys, caplog):
     return run
 
 
+def shop(url):
+    app, ran = App("shop", store=url), []
+
+    @app.job
+    async def ship():
+        ran.append(None)
+
+    return app, ship, ran
+
+
+async def run_job(url):
+    app, ship, ran = shop(url)
+    await ship.enqueue()
+    async with app.open():
+        await ship.enqueue()
+        await eventually(lambda: len(ran) == 2, within=60)
+
+
 async def use(url):
-    """Run a channel with a large message, and an entity."""
+    """Run a job, a channel with a large message, and an entity."""
+    await run_job(url)
     async with open_kv_client(url) as kv, kv.producer("jobs") as producer, kv.consumer("jobs") as consumer:
         await producer.put(bytes(10_000))
         message = await consumer.get()
@@ -85,6 +107,28 @@ async def test_data_privileges_suffice_after_migrate(tenure, postgres, postgres_
     await use(url)
     assert json.loads(await tenure("migrate", url, "--json"))["entities"]["partitions"] == 8
     assert "partitions must be 8" in await tenure("migrate", postgres_url, "--partitions", "9", status=2)
+
+
+@pytest.mark.system
+@pytest.mark.parametrize("way", ["command", "script"])
+async def test_migrate_gives_the_job_tables_the_privileges_of_an_earlier_release(tenure, postgres, tmp_path, way):
+    owner, role = postgres.create_database(), f"app_{secrets.token_hex(4)}"
+    released = extract_release("89f4a21d", tmp_path)
+    command = [sys.executable, "-c", "from actors.cli import main; exit(main())", "migrate", owner]
+    await trio.run_process(command, cwd=released, env=os.environ | {"PYTHONPATH": str(released)}, capture_stdout=True)
+    sql(owner, f"CREATE ROLE {role} LOGIN PASSWORD 'secret'; REVOKE CREATE ON SCHEMA public FROM PUBLIC")
+    sql(owner, f"GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA public TO {role}")
+    app, ship, _ = shop(url := owner.replace("tenure@", f"{role}:secret@"))
+    with pytest.raises(EnqueueFailed, match=r"run `tenure migrate URL` as the schema's owner.*was not stored"):
+        await ship.enqueue()
+    with pytest.raises(PermissionRefused, match="run `tenure migrate URL` as the schema's owner"):
+        async with app.open():
+            pass
+    if way == "command":
+        await tenure("migrate", owner)
+    else:
+        sql(owner, (await tenure("migrate", "--sql")).encode())
+    await run_job(url)
 
 
 async def test_migrate_accepts_only_stores_with_tables(tenure, tmp_path):

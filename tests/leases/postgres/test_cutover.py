@@ -253,22 +253,39 @@ trio.run(main)
 """
 
 
+async def run(folder, url, *, enqueue="", serve=""):
+    options = {"cwd": folder, "env": os.environ | {"PYTHONPATH": str(folder)}}
+    command = [sys.executable, "-c", APPLICATION, f"{url}?timeout=60", enqueue, serve]
+    lines = (await trio.run_process(command, capture_stdout=True, **options)).stdout.decode().splitlines()
+    assert sorted(lines) == [f"{name} 10000" for name in serve.split()]
+
+
 @pytest.mark.parametrize("creator", ["released", "current"])
 async def test_a_release_without_the_check_loses_no_job_after_migrate_has_run(publisher, tmp_path, creator):
-    folders = {"released": extract_release("89f4a21d", tmp_path), "current": ROOT}
-
-    async def run(release, url, *, enqueue="", serve=""):
-        options = {"cwd": folders[release], "env": os.environ | {"PYTHONPATH": str(folders[release])}}
-        command = [sys.executable, "-c", APPLICATION, f"{url}?timeout=60", enqueue, serve]
-        lines = (await trio.run_process(command, capture_stdout=True, **options)).stdout.decode().splitlines()
-        assert sorted(lines) == [f"{name} 10000" for name in serve.split()]
-
+    released = extract_release("89f4a21d", tmp_path)
     source, target = Database.create(publisher), Database.create(publisher)
-    await run(creator, source.url, enqueue="a b c d")
+    if creator == "current":
+        await migrate(source.url)
+    await run(released, source.url, enqueue="a b c d")
     target.subscribe(source)
     await target.unsubscribe(source)
     await migrate(target.url)
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(lambda: run("released", target.url, enqueue="e f", serve="g h"))
-        nursery.start_soon(lambda: run("current", target.url, enqueue="g h", serve="e f"))
-    await run("released", target.url, serve="a b c d")
+    await run(released, target.url, enqueue="e f g h", serve="a b")
+    await run(ROOT, target.url, serve="c d e f g h")
+
+
+@pytest.mark.parametrize("how", ["replication", "dump"])
+async def test_the_job_table_carries_over(publisher, how):
+    source, target = Database.create(publisher), Database.create(publisher)
+    await run(ROOT, source.url, enqueue="a b")
+    if how == "replication":
+        target.subscribe(source)
+        await target.finish_copy()
+    await run(ROOT, source.url, enqueue="c", serve="a")  # Updates and deletes need a replica identity.
+    if how == "replication":
+        await target.unsubscribe(source)
+    else:
+        target.load(source)
+    await migrate(target.url)
+    await run(ROOT, target.url, enqueue="d", serve="b c")
+    assert sql(target.url, "SELECT count(*) FROM tenure_jobs") == [(4,)]

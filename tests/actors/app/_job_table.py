@@ -1,0 +1,89 @@
+"""The content of `tests/formats/jobs-1`. `python -m tests.actors.app._job_table FOLDER` wrote it.
+
+There is a job in each state that version 1 writes. The worker of the running one has ended without leaving.
+"""
+
+from __future__ import annotations
+
+import re
+import sys
+from pathlib import Path
+
+import trio
+
+from actors.app import App, current_job
+from leases import open_store
+from leases._jobs._protocol import open_job_store
+from leases._jobs._values import (
+    AttemptRecord,
+    Failure,
+    QueueDeclaration,
+    Settlement,
+    State,
+    StoredJob,
+    WorkerDeclaration,
+)
+from tests._postgres import PostgresServer
+
+from ._support import Order
+
+PAST, FUTURE = 1_591_000_000.0, 4_702_000_000.0  # in 2020 and 2119
+FAILURE = Failure(error_type="KeyError", error="KeyError: 'é\0'", location="shop.py:7 in ship", traceback="a\nb")
+CRASH = AttemptRecord(worker="east:1", started_at=PAST, ended_at=PAST + 1, crashed=True)
+
+JOBS = {
+    "succeeded": (State.SUCCEEDED, {"priority": 9}),
+    "failed": (State.FAILED, {"priority": 8, "message_id": "1-2-3"}),
+    "running": (State.RUNNING, {"priority": 7}),
+    "urgent": (State.READY, {"priority": 3}),
+    "ready": (State.READY, {"secret": "order"}),
+    "suspect": (State.SUSPECT, {"crashes": 2, "attempts": (CRASH, CRASH)}),
+    "scheduled": (State.SCHEDULED, {"at": FUTURE, "failures": 1}),
+    "held": (State.HELD, {}),
+}
+"""The state of each job, and the fields that it was stored with, by id."""
+
+
+def shop(url, runs):
+    app = App("shop", store=url)
+
+    @app.job
+    async def ship(order: Order):
+        runs.append((order, current_job()))
+
+    return app, ship
+
+
+def stored_job(id, arguments):
+    fields = {"at": PAST, "enqueued_at": PAST - 2, "scheduled_at": PAST - 1} | JOBS[id][1]
+    return StoredJob(id=id, queue="ship", state=State.READY, arguments=arguments, **fields)
+
+
+async def write(url):
+    app, ship = shop(url, [])
+    rows = {id: stored_job(id, ship._request((Order(id, 2),), {}).row(app.registry_, 0).arguments) for id in JOBS}
+    async with open_store(url) as store:
+        jobs = await open_job_store(store, "shop")
+        await jobs.declare([QueueDeclaration("ship", 500, None, True), QueueDeclaration("cron:report", 40, 1, True)])
+        await jobs.configure("ship", max_failed=50, settings='{"ttl": 20}')
+        await jobs.hold([rows.pop("held")], 500, "source", 5)
+        await jobs.restore([*rows.values()], 500)
+        async with jobs.worker(WorkerDeclaration(7, "east:1", ("ship",), 4)) as worker:
+            await worker.join(1, {})
+            await worker.exchange(1, [], [("ship", 3)], None)
+            ends = [Settlement("succeeded", 1, "succeeded"), Settlement("failed", 1, "failed", failure=FAILURE)]
+            await worker.exchange(1, ends, [], None)
+            await worker.beat({"ship": 2}, had_error=False)
+
+
+def dump(server, url, *options):
+    text = server.run("pg_dump", "--inserts", "--no-owner", "--no-privileges", *options, url)
+    return re.sub(r"\n{3,}", "\n\n", re.sub(r"(?m)^(--|\\(un)?restrict ).*\n", "", text)).strip() + "\n"
+
+
+if __name__ == "__main__":
+    (folder := Path(sys.argv[1])).mkdir()
+    trio.run(write, f"sqlite:{folder}/shop.db")
+    with PostgresServer() as server:
+        trio.run(write, url := server.create_database())
+        (folder / "postgres.sql").write_text(dump(server, url))
