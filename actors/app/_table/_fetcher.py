@@ -120,6 +120,8 @@ class Fetcher:
             else:
                 self._ready[slots] = None
                 self._wake_at(self._pause_until)
+                if slots.free <= 0:
+                    self._counters.note_backlog()
 
     def suspend(self, queue: str) -> None:
         """Claim no more jobs of a queue until `resume`. Running ones continue."""

@@ -22,6 +22,11 @@ from ._support import SIMULATED, Order, failed_jobs, start, until
 pytestmark = pytest.mark.tenure_simulation(seeds=1, time_limit=400 * 86_400)
 
 
+@pytest.fixture(params=[SIMULATED, "etcd://store:2379"], ids=["table", "channels"])
+def store(request):
+    return request.param
+
+
 async def test_arguments_arrive_as_their_declared_types(autojump_clock):
     app, calls = App("shop", store="embedded:"), []
 
@@ -65,8 +70,8 @@ async def test_each_way_to_pass_arguments_gives_the_same_call(autojump_clock):
     assert calls == [(1, 2, 3, 4)] * 3
 
 
-async def test_five_retries_are_six_attempts_and_the_id_survives_them_and_a_redrive(simulation):
-    app, attempts = App("shop", store=SIMULATED), []
+async def test_five_retries_are_six_attempts_and_the_id_survives_them_and_a_redrive(simulation, store):
+    app, attempts = App("shop", store=store), []
 
     @app.job(retries=5)
     async def charge():
@@ -74,7 +79,7 @@ async def test_five_retries_are_six_attempts_and_the_id_survives_them_and_a_redr
         raise ValueError("no such customer")
 
     await start(simulation, "worker", app)
-    async with app.open(jobs="none"), open_kv_client(SIMULATED, cluster="shop") as kv:
+    async with app.open(jobs="none"), open_kv_client(store, cluster="shop") as kv:
         job_id = await charge.enqueue()
         await trio.sleep(100)
         assert [each.attempt for each in attempts] == [1, 2, 3, 4, 5, 6]
@@ -88,8 +93,8 @@ async def test_five_retries_are_six_attempts_and_the_id_survives_them_and_a_redr
     }
 
 
-async def test_a_timeout_is_a_failure_and_do_not_retry_is_final(simulation):
-    app, started = App("shop", store=SIMULATED), []
+async def test_a_timeout_is_a_failure_and_do_not_retry_is_final(simulation, store):
+    app, started = App("shop", store=store), []
 
     @app.job(retries=1, timeout=timedelta(seconds=3), backoff=Backoff(10))
     async def work(hangs: bool):
@@ -103,7 +108,7 @@ async def test_a_timeout_is_a_failure_and_do_not_retry_is_final(simulation):
         await work.enqueue(False)
         await trio.sleep(60)
     assert sorted(started) == [False, True, True]
-    assert [each.fate.error for each in await failed_jobs(SIMULATED, "work")] == [
+    assert [each.fate.error for each in await failed_jobs(store, "work")] == [
         "DoNotRetry: invalid address",
         "TimeoutError: work did not finish within timeout=3 s",
     ]
@@ -129,8 +134,8 @@ async def test_delay_and_priority(autojump_clock):
     assert (runs["high"][1] - runs["now"][1]).total_seconds() == pytest.approx(60, abs=0.1)
 
 
-async def test_eight_jobs_run_at_a_time_and_def_jobs_do_not_block_the_loop(simulation):
-    app, starts = App("shop", store=SIMULATED), []
+async def test_eight_jobs_run_at_a_time_and_def_jobs_do_not_block_the_loop(simulation, store):
+    app, starts = App("shop", store=store), []
 
     @app.job
     def work():
@@ -146,8 +151,8 @@ async def test_eight_jobs_run_at_a_time_and_def_jobs_do_not_block_the_loop(simul
     assert len(starts) == 10
 
 
-async def test_a_backlog_never_expires(simulation):
-    app, done = App("shop", store=SIMULATED), []
+async def test_a_backlog_never_expires(simulation, store):
+    app, done = App("shop", store=store), []
 
     @app.job
     async def work():
@@ -155,15 +160,15 @@ async def test_a_backlog_never_expires(simulation):
 
     async with app.open(jobs=()):
         job_id = await work.enqueue()
-    (channel,) = await channels(SIMULATED, cluster="shop")
+    (channel,) = await channels(store, cluster="shop")
     assert (channel.name, channel.settings.capacity) == ("work", 1_000_000)
     await trio.sleep(365 * 86_400)
     async with app.open():
         await until(lambda: done == [job_id])
 
 
-async def test_the_jobs_of_a_dead_process_run_again_within_30_seconds(simulation):
-    app, runs = App("shop", store=SIMULATED), []
+async def test_the_jobs_of_a_dead_process_run_again_within_30_seconds(simulation, store):
+    app, runs = App("shop", store=store), []
 
     @app.job
     async def work():
@@ -179,9 +184,9 @@ async def test_the_jobs_of_a_dead_process_run_again_within_30_seconds(simulation
     assert runs[0] == runs[1]
 
 
-async def test_enqueue_raises_after_30_seconds_when_full_and_a_deploy_raises_the_capacity(simulation):
+async def test_enqueue_raises_after_30_seconds_when_full_and_a_deploy_raises_the_capacity(simulation, store):
     def release(capacity):
-        app = App("shop", store=SIMULATED)
+        app = App("shop", store=store)
 
         @app.job(capacity=capacity)
         async def work():
@@ -200,13 +205,13 @@ async def test_enqueue_raises_after_30_seconds_when_full_and_a_deploy_raises_the
         assert not caught.value.may_be_stored
         await start(simulation, "worker", release(3)[0])
         await work.enqueue()
-    assert (await channels(SIMULATED, cluster="shop"))[0].messages == 3
+    assert (await channels(store, cluster="shop"))[0].messages == 3
 
 
 @pytest.mark.tenure_simulation(seeds=3)
 @pytest.mark.parametrize("fault", ["outage", "partition", "lost replies"])
-async def test_enqueue_in_an_outage_raises_after_30_seconds_and_tells_the_truth(simulation, fault):
-    app, done, errors = App("shop", store=SIMULATED), [], []
+async def test_enqueue_in_an_outage_raises_after_30_seconds_and_tells_the_truth(simulation, store, fault):
+    app, done, errors = App("shop", store=store), [], []
 
     @app.job
     async def work():
@@ -260,8 +265,8 @@ async def test_dropping_an_old_failed_job_logs_an_error(tmp_path, caplog):
 # ---------------------------------------------------------------- deploys
 
 
-def old_release(calls):
-    app = App("shop", store=SIMULATED)
+def old_release(store, calls):
+    app = App("shop", store=store)
 
     @app.job(retries=0)
     async def ship(order: Order):
@@ -273,8 +278,8 @@ def old_release(calls):
 NewOrder = make_dataclass("Order", [("item", str), ("quantity", int, 1), ("gift", bool, False)])
 
 
-def new_release(calls):
-    app = App("shop", store=SIMULATED)
+def new_release(store, calls):
+    app = App("shop", store=store)
 
     @app.job(retries=0, name="ship")
     async def ship_order(order: NewOrder, express: bool = False):
@@ -283,21 +288,21 @@ def new_release(calls):
     return app, ship_order
 
 
-async def test_a_deploy_can_rename_a_job_and_add_a_parameter_with_a_default(simulation):
+async def test_a_deploy_can_rename_a_job_and_add_a_parameter_with_a_default(simulation, store):
     calls = []
-    app, ship = old_release(calls)
+    app, ship = old_release(store, calls)
     async with app.open(jobs="none"):
         await ship.enqueue(Order("tea"))
-    await start(simulation, "new", new_release(calls)[0])
+    await start(simulation, "new", new_release(store, calls)[0])
     await until(lambda: calls == [("new", "tea", False, False, 1)])
 
 
 @pytest.mark.tenure_simulation(seeds=scaled(1, 3), check_replay=False)
-async def test_a_worker_leaves_a_job_whose_arguments_it_lacks_for_one_that_has_them(simulation):
+async def test_a_worker_leaves_a_job_whose_arguments_it_lacks_for_one_that_has_them(simulation, store):
     calls = []
     for name in ("old-1", "old-2", "old-3"):
-        await start(simulation, name, old_release(calls)[0])
-    app, ship = new_release(calls)
+        await start(simulation, name, old_release(store, calls)[0])
+    app, ship = new_release(store, calls)
     async with app.open(jobs="none"):
         await trio.sleep(1)
         for _ in range(5):
@@ -310,14 +315,14 @@ async def test_a_worker_leaves_a_job_whose_arguments_it_lacks_for_one_that_has_t
     await start(simulation, "new", app)
     await trio.sleep(30)
     assert sorted(calls[1:]) == [("new", "express", False, True, 1)] * 5 + [("new", "gift", True, False, 1)]
-    assert await failed_jobs(SIMULATED, "ship") == ()
+    assert await failed_jobs(store, "ship") == ()
 
 
-async def test_a_job_that_its_function_no_longer_fits_is_kept_with_the_reason(simulation):
-    app, ship = old_release([])
+async def test_a_job_that_its_function_no_longer_fits_is_kept_with_the_reason(simulation, store):
+    app, ship = old_release(store, [])
     async with app.open(jobs="none"):
         await ship.enqueue(Order("tea"))
-    app = App("shop", store=SIMULATED)
+    app = App("shop", store=store)
 
     @app.job(retries=0)
     async def ship(order: int, address: str):
@@ -325,13 +330,13 @@ async def test_a_job_that_its_function_no_longer_fits_is_kept_with_the_reason(si
 
     async with app.open():
         await trio.sleep(5)
-    (letter,) = await failed_jobs(SIMULATED, "ship")
+    (letter,) = await failed_jobs(store, "ship")
     assert "invalid stored argument 'order'" in letter.fate.error
     assert "without 'address'; give that parameter a default" in letter.fate.error
 
 
-async def test_a_running_job_finishes_at_shutdown_and_can_enqueue_another(simulation):
-    app, runs = App("shop", store=SIMULATED), []
+async def test_a_running_job_finishes_at_shutdown_and_can_enqueue_another(simulation, store):
+    app, runs = App("shop", store=store), []
 
     @app.job
     async def second():
@@ -353,8 +358,8 @@ async def test_a_running_job_finishes_at_shutdown_and_can_enqueue_another(simula
 
 
 @pytest.mark.tenure_simulation(seeds=scaled(1, 5), check_replay=False)
-async def test_no_accepted_job_is_lost_under_random_faults(simulation):
-    app, accepted, done, ticks = App("shop", store=SIMULATED), set(), set(), []
+async def test_no_accepted_job_is_lost_under_random_faults(simulation, store):
+    app, accepted, done, ticks = App("shop", store=store), set(), set(), []
 
     @app.job
     async def work():
@@ -378,13 +383,13 @@ async def test_no_accepted_job_is_lost_under_random_faults(simulation):
     assert accepted
     assert accepted <= done
     assert ticks.count("02:45") == 1
-    assert await failed_jobs(SIMULATED, "work") == ()
+    assert await failed_jobs(store, "work") == ()
 
 
 @pytest.mark.tenure_simulation(seeds=8)
 @pytest.mark.parametrize("event", ["pause", "store outage"])
-async def test_jobs_that_are_enqueued_with_an_overdue_lease_run_once(simulation, event):
-    app, ran = App("shop", store=SIMULATED), []
+async def test_jobs_that_are_enqueued_with_an_overdue_lease_run_once(simulation, store, event):
+    app, ran = App("shop", store=store), []
 
     @app.job
     async def record(number: int):
