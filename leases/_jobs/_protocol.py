@@ -53,7 +53,8 @@ class JobStore(Protocol):
         """Store jobs durably and in order, and return the ids of those that were refused because their queue is full.
 
         A job whose id exists counts as stored, whatever its state and however full its queue is. A missing queue is
-        created. The stored capacity applies; see `COUNT_EVERY`. Workers get a hint.
+        created. The stored capacity applies; see `COUNT_EVERY`. Workers get a hint. It works in up to two steps, and
+        raises `OutcomeUnknown` if it fails after having stored a job.
         """
         ...
 
@@ -113,7 +114,7 @@ class JobStore(Protocol):
         ...
 
     async def delete(self, queue: str) -> bool:
-        """Delete a queue and, in steps, its unfinished and failed jobs. Return whether it existed."""
+        """Delete a queue and, in steps, its unfinished, held and failed jobs. Return whether it existed."""
         ...
 
     # ---------------------------------------------------------------- transfers
@@ -183,7 +184,8 @@ class WorkerSession(Protocol):
         waiting. The claims of a queue are its `READY` jobs of the highest priority, and then the lowest `at`, in that
         order. They respect its `max_running`, and a paused queue has none.
 
-        Returns None, and changes nothing, if the worker's row is gone or has another epoch.
+        Returns None, and changes nothing, if the worker's row is gone or has another epoch, or if the store may have
+        lost commits since its last `join`.
         """
         ...
 

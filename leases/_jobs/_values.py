@@ -142,7 +142,7 @@ class Beat(NamedTuple):
     """The result of a heartbeat."""
 
     is_member: bool
-    """False if the worker's row is gone, because it was taken for dead."""
+    """False if the worker must join again: it was taken for dead, or the store may have lost commits."""
     rescued: int
     """The number of jobs that this call has taken from dead workers."""
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from .._values import MAX_PAGE_BYTES, State
+from .._values import MAX_PAGE_BYTES
 from ._sql import (
     EACH_UNFINISHED_STATE,
     FAILED,
@@ -141,23 +141,17 @@ QUEUES: Final = function(
     "current tenure_job_queues; queue_ text; counts record; failed record; totals record; records json[] := '{}';",
 )
 
-# It deletes the queue only if it has none but held jobs, and returns whether it existed and whether it is gone.
+# It deletes the queue with its held jobs, and returns whether it existed.
 DELETE_QUEUE: Final = procedure(
     "delete_queue",
     "queue_ text",
     "",
     f"""
-    PERFORM FROM tenure_job_queues WHERE {_QUEUE} FOR UPDATE;
+    DELETE FROM tenure_jobs WHERE ctid = ANY (ARRAY(SELECT ctid FROM {_HELD_JOBS} AND queue = queue_ {QUEUE_ORDER}))
+        AND state + 0 = {HELD};
+    DELETE FROM tenure_job_queues WHERE {_QUEUE};
     reply := int8send(FOUND::integer);
-    IF {count_unfinished("queue_", "1")} > 0 OR (SELECT true FROM {_FAILED_JOBS} {_FAILED_ORDER} LIMIT 1) THEN
-        reply := reply || int8send(0);
-    ELSE
-        DELETE FROM tenure_jobs WHERE ctid = ANY (ARRAY(SELECT ctid FROM {_HELD_JOBS} AND queue = queue_
-            {QUEUE_ORDER}));
-        DELETE FROM tenure_job_queues WHERE {_QUEUE};
-        DELETE FROM tenure_job_counts WHERE app = app_ AND queue = queue_;
-        reply := reply || int8send(1);
-    END IF;""",
+    DELETE FROM tenure_job_counts WHERE app = app_ AND queue = queue_;""",
 )
 
 # ---------------------------------------------------------------- jobs
@@ -276,7 +270,8 @@ _VISITED: Final = "pg_stat_get_xact_tuples_returned('tenure_jobs_by_time'::regcl
 
 # One step, by one worker at a time. It deletes the succeeded jobs from `oldest` to `cutoff`, and finds these times if
 # they are NULL. It returns the times of the rest, the index entries that it read to find them, the deleted succeeded
-# jobs, whether there may be more failed ones, and those that were dropped by queue.
+# jobs, whether there may be more failed ones, and those that were dropped by queue. A larger `max_failed` than
+# 2**62 could overflow.
 CLEAN_UP: Final = procedure(
     "clean_up",
     "oldest float8, cutoff float8, keep float8, min_keep float8, max_finished bigint, most bigint",
@@ -300,7 +295,7 @@ CLEAN_UP: Final = procedure(
                 RETURNING at)
             SELECT count(*), max(at) INTO n, oldest FROM deleted;
         END IF;
-        FOR queue_, kept IN SELECT name, max_failed FROM tenure_job_queues WHERE app = app_ AND max_failed IS NOT NULL
+        FOR queue_, kept IN SELECT name, max_failed FROM tenure_job_queues WHERE app = app_ AND max_failed < {2**62}
             ORDER BY name
         LOOP
             SELECT count(*) - kept INTO excess FROM (SELECT FROM {_FAILED_JOBS} {_FAILED_ORDER} LIMIT kept + most) jobs;

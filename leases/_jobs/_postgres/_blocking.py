@@ -185,8 +185,11 @@ class BlockingPostgres:
             self._create(connection, coordination.HAS_SCHEMA, coordination.CREATION, _session.SETUP_ADVICE)
             _session.check_search_path(self.uid, *rows(coordination.SELECT_SCHEMAS, None)[0])
             _session.check_format(self.uid, rows(coordination.SELECT_FORMAT))
-            self._create(connection, _schema.HAS_SCHEMA, _schema.CREATION, _store.SETUP_ADVICE)
-        self._hints = Hints(_store.check_format(self.uid, rows(_schema.SELECT_FORMAT)), self._app)
+            self._create(connection, _schema.HAS_TABLES, _schema.CREATION, _store.SETUP_ADVICE)
+        tables_id = _store.check_format(self.uid, rows(_schema.SELECT_FORMAT))
+        if self._hints is None:
+            self._create(connection, _schema.HAS_ROUTINES, _schema.CREATION, _store.SETUP_ADVICE)
+        self._hints = Hints(tables_id, self._app)
 
     def _create(self, connection: BlockingConnection, exists: str, creation: str, advice: str) -> None:
         if not self._run(connection, exists, None).ntuples:

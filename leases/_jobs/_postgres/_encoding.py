@@ -18,6 +18,7 @@ if TYPE_CHECKING:
 
     from .._values import Failure
 
+_ATTEMPT_FIELDS: Final = tuple(msgspec.structs.asdict(AttemptRecord()))  # type: ignore[arg-type]  # pyright: ignore[reportArgumentType]
 _NUMBER: Final = Struct("!q")
 _JOB: Final = Struct("!dddiihh")  # at, enqueued_at, scheduled_at, failures, crashes, state, rank
 
@@ -59,6 +60,11 @@ def job_columns(jobs: Sequence[StoredJob]) -> list[bytes]:
         text_array(attempts),
         bytea_array([job.arguments for job in jobs]),
     ]
+
+
+def _attempt(record: dict[str, Any]) -> AttemptRecord:
+    """A later release may add fields."""
+    return AttemptRecord(**{name: record[name] for name in _ATTEMPT_FIELDS if name in record})
 
 
 @final
@@ -119,7 +125,7 @@ class Reader:
             queue=self.text(),
             secret=self.text(),
             message_id=self.text(),
-            attempts=tuple(AttemptRecord(**record) for record in json.loads(self.take(self.number()))),
+            attempts=tuple(map(_attempt, json.loads(self.take(self.number())))),
             arguments=self.take(self.number()),
             state=State(state),
             at=at,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from leases.postgres._settings import SCHEMA_LOCK
+from leases.postgres._settings import SCHEMA_LOCK, lock_timeout_domain
 
 from .._values import FORMAT, State
 from . import _admin_routines, _insert, _worker_routines
@@ -12,7 +12,13 @@ from ._sql import DOMAIN, FAILED, ROUTINES, SCHEDULED, SUCCEEDED
 
 _DEFINING_MODULES: Final = _admin_routines, _insert, _worker_routines  # Importing them fills `ROUTINES`.
 
-HAS_SCHEMA: Final = "SELECT 1 WHERE to_regclass('tenure_job_meta') IS NOT NULL"
+# The coordination store is in the first schema of the search path. A later one may have the tables of another store,
+# and `to_regclass` would also answer from a cache that waiting for a lock does not refresh.
+HAS_TABLES: Final = "SELECT 1 FROM pg_tables WHERE schemaname = current_schema() AND tablename = 'tenure_job_meta'"
+
+_SCHEMA: Final = "(SELECT oid FROM pg_namespace WHERE nspname = current_schema())"
+_OUR_ROUTINES: Final = f"pg_proc WHERE proname IN {tuple(ROUTINES)!r} AND pronamespace = {_SCHEMA}"
+HAS_ROUTINES: Final = f"SELECT 1 FROM {_OUR_ROUTINES} HAVING count(*) = {len(ROUTINES)}"
 SELECT_FORMAT: Final = "SELECT format, id FROM tenure_job_meta"
 
 TABLES: Final = ("tenure_job_meta", "tenure_job_queues", "tenure_job_counts", "tenure_job_workers", "tenure_jobs")
@@ -51,7 +57,8 @@ CREATE TABLE tenure_job_workers (
     joined_at float8 NOT NULL,
     beat_at float8 NOT NULL,
     healthy_since float8 NOT NULL,
-    server_started timestamptz NOT NULL,  -- as of the last heartbeat
+    server_started timestamptz NOT NULL,  -- as of the last join; it differs after a restart or a failover
+    table_id oid NOT NULL,                -- as of the last join; it differs after a restore from a dump
     threads bigint NOT NULL,
     name json NOT NULL,
     queues text[] NOT NULL,
@@ -101,10 +108,12 @@ CREATE UNIQUE INDEX tenure_jobs_by_unique_key ON tenure_jobs (app, queue, unique
 CREATE INDEX tenure_jobs_by_lock_key ON tenure_jobs (app, lock_key, holds DESC, at)
     WHERE lock_key IS NOT NULL AND state < {FAILED};
 INSERT INTO tenure_job_meta VALUES ({FORMAT}, left(encode(sha256(uuid_send(gen_random_uuid())), 'hex'), 16), 0);
+{lock_timeout_domain(DOMAIN)}
 """
 
-_OUR_ROUTINES: Final = f"""pg_proc WHERE proname IN {tuple(ROUTINES)!r}
-    AND pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = 'tenure_job_meta'::regclass)"""
+_ADD_ROUTINES: Final = "".join(
+    f"IF '{name}' <> ALL (existing) THEN\n{definition}END IF;\n" for name, definition in ROUTINES.items()
+)
 
 # New objects get the owner and the privileges of the coordination store's, whoever creates them. A role that cannot
 # give them away keeps them.
@@ -112,29 +121,31 @@ _COPY_PRIVILEGES: Final = f"""
 FOR command IN
     WITH copies (object, owner, acl) AS (
         SELECT 'TABLE ' || name, relowner, coalesce(relacl, acldefault('r', relowner))
-        FROM pg_class, unnest(ARRAY{list(TABLES)!r}) name WHERE oid = 'tenure_store'::regclass
+        FROM pg_class, unnest(ARRAY{list(TABLES)!r}) name WHERE oid = 'tenure_store'::regclass AND is_new
         UNION ALL
         SELECT 'ROUTINE ' || added.oid::regprocedure, proowner, coalesce(proacl, acldefault('f', proowner))
-        FROM pg_proc, (SELECT oid FROM {_OUR_ROUTINES}) added WHERE pg_proc.oid = 'tenure_confirm_1'::regproc
+        FROM pg_proc, (SELECT oid FROM {_OUR_ROUTINES} AND proname <> ALL (existing)) added
+        WHERE proname = 'tenure_confirm_1' AND pronamespace = {_SCHEMA}
     )
     SELECT format('GRANT %s ON %s TO %s', privilege_type, object, coalesce(nullif(grantee, 0)::regrole::text, 'PUBLIC'))
     FROM copies, aclexplode(acl)
     UNION ALL
     SELECT format('ALTER %s OWNER TO %s', object, owner::regrole)
-    FROM (SELECT object, owner FROM copies UNION ALL (SELECT 'DOMAIN {DOMAIN}', owner FROM copies LIMIT 1)) objects
+    FROM (SELECT object, owner FROM copies
+        UNION ALL (SELECT 'DOMAIN {DOMAIN}', owner FROM copies WHERE is_new LIMIT 1)) objects
     WHERE pg_has_role(owner, 'USAGE') AND has_schema_privilege(owner, current_schema(), 'CREATE')
 LOOP
     EXECUTE command;
 END LOOP;
 """
 
-# `to_regclass` would answer from a cache that waiting for the lock does not refresh.
-CREATION: Final = f"""DO $create$ DECLARE command text; BEGIN
+CREATION: Final = f"""DO $create$ DECLARE command text; is_new boolean; existing name[]; BEGIN
 PERFORM pg_advisory_xact_lock({SCHEMA_LOCK});
-PERFORM FROM pg_tables WHERE schemaname = current_schema() AND tablename = 'tenure_job_meta';
-IF NOT FOUND THEN{_TABLES}{"".join(ROUTINES.values())}{_COPY_PRIVILEGES}END IF;
-END $create$"""
-"""A script that creates the job tables beside those of the coordination store, unless they exist."""
+is_new := NOT EXISTS ({HAS_TABLES});
+existing := ARRAY(SELECT proname FROM {_OUR_ROUTINES});
+IF is_new THEN{_TABLES}END IF;
+{_ADD_ROUTINES}{_COPY_PRIVILEGES}END $create$"""
+"""A script that creates the missing job tables and routines, beside those of the coordination store."""
 
 MISSING_PRIVILEGES: Final = f"""
     SELECT string_agg(privilege, ', ') || ' on ' || name

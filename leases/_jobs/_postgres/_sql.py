@@ -1,4 +1,7 @@
-"""What the stored routines of the job table have in common. Changing a routine requires a new `FORMAT`.
+"""What the stored routines of the job table have in common.
+
+A routine's name ends in a checksum of its definition, and no routine is ever replaced. Each release adds those that it
+misses, so running processes of another release keep theirs, and only a change of the tables needs a new `FORMAT`.
 
 Each statement is planned once per server session, often on an empty table, where all indexes look alike. So a query
 either has no condition on `state`, which leaves only the primary key, or has the `ORDER BY` of the index that it means.
@@ -8,10 +11,11 @@ Updates find their rows by `ctid` from such a query. Parameters end in an unders
 from __future__ import annotations
 
 from typing import Final
+from zlib import crc32
 
-from leases.postgres._settings import PLANNER_CLAUSE, SET_PLANNER, lock_timeout_domain, placeholders, write_procedure
+from leases.postgres._settings import PLANNER_CLAUSE, SET_PLANNER, placeholders, write_procedure
 
-from .._values import FORMAT, ISOLATE_AFTER, State
+from .._values import ISOLATE_AFTER, State
 
 SCHEDULED, READY, SUSPECT, RUNNING = State.SCHEDULED, State.READY, State.SUSPECT, State.RUNNING
 HELD, FAILED, SUCCEEDED = State.HELD, State.FAILED, State.SUCCEEDED
@@ -28,28 +32,35 @@ EACH_UNFINISHED_STATE: Final = f"generate_series({SCHEDULED}, {State.BLOCKED}) s
 """A range of states would make an index scan read the other queues too."""
 
 DOMAIN: Final = "tenure_job_lock_timeout"
-ROUTINES: Final = {DOMAIN: f"{lock_timeout_domain(DOMAIN)}\n"}
-"""The definitions of the routines and their domain, by name."""
+ROUTINES: Final[dict[str, str]] = {}
+"""The definitions of the routines, by name."""
+
+
+def _define(name: str, definition: str) -> str:
+    """Register a definition that has `name` as its name, and return the name with the checksum."""
+    versioned = f"{name}_{crc32(definition.encode()):08x}"
+    ROUTINES[versioned] = definition.replace(name, versioned, 1)
+    return versioned
 
 
 def procedure(name: str, parameters: str, variables: str, body: str) -> str:
     """Define a write, and return the statement that calls it. Its arguments are the app, these, and a lock timeout."""
-    name, parameters = f"tenure_job_{name}_{FORMAT}", f"INOUT reply bytea, app_ text, {parameters}"
+    name, parameters = f"tenure_job_{name}", f"INOUT reply bytea, app_ text, {parameters}"
     body = f"\n    settings := {SET_PLANNER};{body}"
-    ROUTINES[name] = write_procedure(name, parameters, f"clock float8 := {CLOCK}; {variables}", body, DOMAIN)
-    return f"CALL {name}(NULL, {placeholders(parameters)})"
+    definition = write_procedure(name, parameters, f"clock float8 := {CLOCK}; {variables}", body, DOMAIN)
+    return f"CALL {_define(name, definition)}(NULL, {placeholders(parameters)})"
 
 
 def function(name: str, parameters: str, returns: str, body: str, variables: str = "") -> str:
     """Define a read, and return the statement that calls it. Its arguments are the app and these."""
-    name, parameters = f"tenure_job_{name}_{FORMAT}", f"app_ text, {parameters}".removesuffix(", ")
-    ROUTINES[name] = f"""CREATE FUNCTION {name}({parameters}) RETURNS {returns} LANGUAGE plpgsql STABLE
+    name, parameters = f"tenure_job_{name}", f"app_ text, {parameters}".removesuffix(", ")
+    definition = f"""CREATE FUNCTION {name}({parameters}) RETURNS {returns} LANGUAGE plpgsql STABLE
     {PLANNER_CLAUSE} AS $$
 DECLARE clock float8 := {CLOCK}; {variables}
 BEGIN{REFUSE_STANDBY}{body}
 END $$;
 """
-    return f"SELECT {name}({placeholders(parameters)})"
+    return f"SELECT {_define(name, definition)}({placeholders(parameters)})"
 
 
 REFUSE_STANDBY: Final = """

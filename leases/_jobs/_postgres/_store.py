@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final, final
 
 import trio
 
-from leases._errors import LeasesError, NewerFormat, NotAStore, PermissionRefused
+from leases._errors import LeasesError, NewerFormat, NotAStore, OutcomeUnknown, PermissionRefused
 from leases.postgres._binary import bigint, bigint_array, boolean, decode_rows, double
 from leases.postgres._settings import lock_timeout, script_settings
 from lifecycle._util._environment import new_random
@@ -23,7 +23,7 @@ from ._encoding import Reader, job_columns, text, texts, unescape
 from ._floors import MIN_RANK
 from ._hints import NOTIFY, Hints
 from ._insert import COUNTING_INSERT, counting_arguments, plain_insert, refused_ids
-from ._schema import CREATION, HAS_SCHEMA, MISSING_PRIVILEGES, SELECT_FORMAT
+from ._schema import CREATION, HAS_ROUTINES, HAS_TABLES, MISSING_PRIVILEGES, SELECT_FORMAT
 from ._worker import PostgresWorker
 
 if TYPE_CHECKING:
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 STEP: Final = 1000
 """The most jobs that one transaction changes for an operator."""
 
-SETUP_ADVICE: Final = "to create the job tables, run `tenure migrate URL` as the schema's owner"
+SETUP_ADVICE: Final = "to create the job tables and their routines, run `tenure migrate URL` as the schema's owner"
 
 _COUNTING_TIME: Final = 30.0
 """Extra seconds for a call that counts whole queues."""
@@ -48,18 +48,25 @@ _DISCARD_STEP: Final = Struct("!dq")  # its start, jobs
 
 
 async def open_jobs(session: Session, app: str, *, create: bool) -> JobStore | None:
-    """Check the job tables, and create them if they are missing and `create` is true."""
+    """Check the job tables, create them if they are missing and `create` is true, and add missing routines."""
     run, uid = session.pool.run, session.uid
-    if not (await run("open", HAS_SCHEMA, None)).ntuples:
+    if not (await run("open", HAS_TABLES, None)).ntuples:
         if not create:
             return None
-        try:
-            await run("create", script_settings(session.url.timeout) + CREATION, None)
-        except PermissionRefused as error:
-            raise PermissionRefused(uid, error.user, f"{error.operation}; {SETUP_ADVICE}") from None
+        await _create(session)
     if missing := [name for (name,) in decode_rows(await run("open", MISSING_PRIVILEGES, ()))]:
         raise PermissionRefused(uid, session.url.user, f"open: it needs {'; '.join(missing)}")
-    return PostgresJobs(session, app, check_format(uid, decode_rows(await run("open", SELECT_FORMAT, ()))))
+    tables_id = check_format(uid, decode_rows(await run("open", SELECT_FORMAT, ())))
+    if not (await run("open", HAS_ROUTINES, None)).ntuples:
+        await _create(session)
+    return PostgresJobs(session, app, tables_id)
+
+
+async def _create(session: Session) -> None:
+    try:
+        await session.pool.run("create", script_settings(session.url.timeout) + CREATION, None)
+    except PermissionRefused as error:
+        raise PermissionRefused(session.uid, error.user, f"{error.operation}; {SETUP_ADVICE}") from None
 
 
 def check_format(uid: str, rows: Sequence[Sequence[object]]) -> str:
@@ -139,36 +146,42 @@ class PostgresJobs:
             await trio.lowlevel.checkpoint()
             return []
         words, refused = self.hints.words(jobs), list[str]()
-        if not await self._insert_plainly(jobs, words):
+        if (stored := await self._insert_plainly(jobs, words)) < len(jobs):
             arguments = counting_arguments(self._app, jobs)[1:]
-            reply = await self.write("enqueue", COUNTING_INSERT, *arguments, extra_time=_COUNTING_TIME)
+            try:
+                reply = await self.write("enqueue", COUNTING_INSERT, *arguments, extra_time=_COUNTING_TIME)
+            except LeasesError as error:
+                if not stored or isinstance(error, OutcomeUnknown):
+                    raise
+                # Any other error would tell the callers that their jobs are safe to enqueue again.
+                raise OutcomeUnknown(self.uid, "enqueue", f"only a part of a batch was stored ({error})") from error
             if refused := refused_ids(jobs, reply.take(len(reply))):
                 ids = set(refused)
                 words = self.hints.words([job for job in jobs if job.id not in ids])
         await self.announce(words)
         return refused
 
-    async def _insert_plainly(self, jobs: Sequence[NewJob], words: Collection[bytes]) -> bool:
-        """Return whether all jobs are stored."""
+    async def _insert_plainly(self, jobs: Sequence[NewJob], words: Collection[bytes]) -> int:
+        """Return the number of jobs that it has stored."""
         luck = self._random.random()
         if jobs[0].capacity * luck <= _values.COUNT_EVERY:
-            return False  # Unless an operator has raised its capacity, the statement would skip this job.
-        session, hint, is_stored = self._session, self.hints.take(words, trio.current_time()), False
+            return 0  # Unless an operator has raised its capacity, the statement would skip this job.
+        session, hint, stored = self._session, self.hints.take(words, trio.current_time()), 0
 
-        async def send(hint: bytes) -> bool:
+        async def send(hint: bytes) -> int:
             sql, parameters = plain_insert(self._app, jobs, luck, self._lock_timeout, hint)
-            return (await session.run_write("enqueue", sql, parameters)).command_tuples == len(jobs)
+            return (await session.run_write("enqueue", sql, parameters)).command_tuples or 0
 
         if not hint:
             return await send(b"")
         try:
-            is_stored = await session.notifier.write(lambda: send(hint), lambda: send(b""))
+            stored = await session.notifier.write(lambda: send(hint), lambda: send(b""))
         finally:
-            if is_stored:
+            if stored == len(jobs):
                 self.pool.listener.hint_own_workers(hint)
             else:
                 self.hints.put_back(hint)
-        return is_stored
+        return stored
 
     @asynccontextmanager
     async def worker(self, worker: WorkerDeclaration) -> AsyncGenerator[WorkerSession]:
@@ -242,13 +255,14 @@ class PostgresJobs:
                 return int(total)
 
     async def delete(self, queue: str) -> bool:
-        while True:
-            reply = await self.write("delete", _admin_routines.DELETE_QUEUE, text(queue))
-            existed, is_gone = reply.number(), reply.number()
-            if is_gone:
-                return bool(existed)
-            await self.discard(queue, failed=False)
-            await self.discard(queue, failed=True)
+        await self._discard_all(queue)  # first, so that an interrupted call leaves no jobs without a queue
+        existed = (await self.write("delete", _admin_routines.DELETE_QUEUE, text(queue))).number()
+        await self._discard_all(queue)  # A busy queue is never empty. Later inserts create it again.
+        return bool(existed)
+
+    async def _discard_all(self, queue: str) -> None:
+        await self.discard(queue, failed=False)
+        await self.discard(queue, failed=True)
 
     # ---------------------------------------------------------------- transfers
 

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final, final
 
 import trio
 
+from leases._errors import LeasesError
 from leases.postgres._binary import bigint, bigint_array, boolean, double, double_array, text_array
 from leases.postgres._pool import MAX_CONNECTIONS
 from lifecycle._util._logs import get_logger
@@ -21,6 +22,8 @@ from ._hints import WINDOW
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping, Sequence
+
+    from leases.postgres._pool import CallKind
 
     from .._values import Settlement, WorkerDeclaration
     from ._encoding import Reader
@@ -35,6 +38,10 @@ MAX_POLL: Final = 0.5
 
 _LOCKED_WAIT: Final = 0.005
 """Seconds until the next survey if another worker is promoting the due jobs."""
+
+_MAX_EXTRA_TIME: Final = 120.0
+"""Under an open snapshot, a call without floors reads every dead index entry, and would come to time out forever. So
+each call gets twice the seconds of the last full survey or failed join beyond the timeout, up to this limit."""
 
 _SURVEY: Final = Struct("!ddqq")  # the time, the next due time, promoted jobs, dead index entries
 _HEAD: Final = Struct("!hhd")  # state, rank, at
@@ -60,6 +67,7 @@ class PostgresWorker:
         self._floors: Floors | None = None
         self._discarded: Floors | None = None
         self._rescans = 0
+        self._survey_time = self._join_time = 0.0
         self._on_hint: Callable[[str | None], None] | None = None
         self._second_looks: dict[str | None, float] = {}  # in the order of their times
         self._has_second_look = trio.Event()
@@ -67,15 +75,23 @@ class PostgresWorker:
         self._found_unhinted_at = -inf
         self._last_survey: tuple[float, float, Collection[str]] = inf, inf, self._served  # both clocks, ready queues
 
+    async def _write(self, operation: str, sql: str, *arguments: bytes | None, kind: CallKind = "ordinary") -> Reader:
+        extra_time = min(2 * max(self._survey_time, self._join_time), _MAX_EXTRA_TIME)
+        return await self._jobs.write(operation, sql, *arguments, kind=kind, extra_time=extra_time)
+
     async def join(self, epoch: int, claims: Mapping[str, int]) -> Collection[str]:
-        worker = self._worker
-        reply = await self._jobs.write(
-            "join",
-            _worker_routines.JOIN,
+        worker, began = self._worker, trio.current_time()
+        arguments = (
             *(self._id, bigint(epoch), json.dumps(worker.name).encode(), texts(worker.queues), bigint(worker.threads)),
             *(texts(claims), bigint_array(claims.values())),
             *(double(WORKER_TTL), bigint(MAX_CONNECTIONS + 1)),
         )
+        try:
+            reply = await self._write("join", _worker_routines.JOIN, *arguments)
+        except LeasesError:
+            self._join_time = trio.current_time() - began
+            raise
+        self._join_time = 0.0
         returned, needed, allowed = reply.number(), reply.number(), reply.number()
         if needed > allowed and self._jobs.pool.is_direct and not self._has_warned:
             self._has_warned = True
@@ -104,7 +120,7 @@ class PostgresWorker:
         ]
         if suspect is not None:
             claims.append((suspect, State.SUSPECT, 1, WHOLE_QUEUE))
-        reply = await self._jobs.write(
+        reply = await self._write(
             "exchange",
             _worker_routines.EXCHANGE,
             *(self._id, bigint(epoch)),
@@ -141,7 +157,11 @@ class PostgresWorker:
             scans = [(queue, one) for queue in self._served for one in floors.ranges(queue)]
             arguments = [double(earlier.since), texts([queue for queue, _ in scans])]
             arguments += _range_columns([one for _, one in scans])
-        reply = await self._jobs.write("survey", _worker_routines.SURVEY, *arguments)
+        try:
+            reply = await self._write("survey", _worker_routines.SURVEY, *arguments)
+        finally:
+            if floors is None:
+                self._survey_time = trio.current_time() - began
         now, due, promoted, dead = reply.fields(_SURVEY)
         heads: dict[int, dict[str, tuple[int, float]]] = {State.READY: {}, State.SUSPECT: {}}
         while reply:
@@ -219,12 +239,12 @@ class PostgresWorker:
             self._on_hint(queue)
 
     def _discard_floors(self) -> None:
-        self._floors, self._discarded = None, self._floors or self._discarded
+        self._discarded, self._floors = self._floors or self._discarded, None
         self._rescans += 1
 
     async def beat(self, finished: Mapping[str, int], *, had_error: bool) -> Beat:
         arguments = self._id, boolean(had_error), double(2 * self.beat_interval), double(WORKER_TTL)
-        reply = await self._jobs.write("beat", _worker_routines.BEAT, *arguments, *_counts(finished), kind="renewal")
+        reply = await self._write("beat", _worker_routines.BEAT, *arguments, *_counts(finished), kind="renewal")
         beat = Beat(bool(reply.number()), reply.number())
         if beat.rescued:
             self._discard_floors()
@@ -232,7 +252,7 @@ class PostgresWorker:
         return beat
 
     async def leave(self, finished: Mapping[str, int]) -> None:
-        if (await self._jobs.write("leave", _worker_routines.LEAVE, self._id, *_counts(finished))).number():
+        if (await self._write("leave", _worker_routines.LEAVE, self._id, *_counts(finished))).number():
             await self._jobs.announce_rescan()
 
 

@@ -3,6 +3,10 @@
 Invariants:
 - `join`, `exchange`, `leave` and a rescue hold an advisory lock on the worker's id, and read its row only afterward. So
   no job is claimed for a worker whose row is gone, or by a call from before its last `join`.
+- A worker's row is valid only in the server run and the table in which it has joined. A failover or a restore can undo
+  claims and settlements without failing any call, and only a `join` repairs that.
+- Whatever changes a running job and leaves it running must hold its owner's lock. An update by `ctid` skips a row that
+  another transaction is changing.
 - Rows are locked in this order: a worker, jobs, and counts by the name of their queue.
 """
 
@@ -36,6 +40,7 @@ _LOCK_WORKER: Final = f"""
     PERFORM pg_advisory_xact_lock(me);
     clock := {CLOCK};"""
 _ME: Final = "app = app_ AND id = me"
+_HAS_JOINED_HERE: Final = "(w.server_started = pg_postmaster_start_time() AND w.table_id = w.tableoid)"
 _DUE_STATE: Final = f"CASE WHEN crashes >= {ISOLATE_AFTER} THEN {SUSPECT} ELSE {READY} END"
 
 
@@ -66,8 +71,12 @@ JOIN: Final = procedure(
     "returned bigint := 0; lost bytea;",
     f"""{_LOCK_WORKER}
     INSERT INTO tenure_job_workers AS w
-    VALUES (app_, me, epoch_, clock, clock, clock, pg_postmaster_start_time(), threads_, name_::json, queues_)
-    ON CONFLICT (app, id) DO UPDATE SET epoch = epoch_ WHERE w.epoch <= epoch_;
+    VALUES (app_, me, epoch_, clock, clock, clock, pg_postmaster_start_time(), 'tenure_job_workers'::regclass,
+        threads_, name_::json, queues_)
+    ON CONFLICT (app, id) DO UPDATE
+    SET epoch = epoch_, server_started = excluded.server_started, table_id = excluded.table_id,
+        healthy_since = CASE WHEN {_HAS_JOINED_HERE} THEN w.healthy_since ELSE clock END
+    WHERE w.epoch <= epoch_;
     IF FOUND THEN
         UPDATE tenure_jobs SET state = {_DUE_STATE}, owner = NULL
         WHERE {_running_jobs("me")} AND runs IS DISTINCT FROM tokens[array_position(ids, id)];
@@ -100,7 +109,7 @@ EXCHANGE: Final = procedure(
     """worker json; ended record; room bigint; is_limited boolean; is_paused boolean; most bigint; n bigint;
     jobs bytea; budget bigint;""",
     f"""{_LOCK_WORKER}
-    SELECT name INTO worker FROM tenure_job_workers WHERE {_ME} AND epoch = epoch_;
+    SELECT name INTO worker FROM tenure_job_workers w WHERE {_ME} AND epoch = epoch_ AND {_HAS_JOINED_HERE};
     IF NOT FOUND THEN{REFUSE_STANDBY}
         COMMIT;
         RETURN;
@@ -213,16 +222,16 @@ SURVEY: Final = procedure(
     END IF;""",
 )
 
-# It returns whether the worker's row exists, and the number of rescued jobs. A worker that is locked is in a call.
+# It returns whether the worker's row is valid, and the number of rescued jobs. A worker that is locked is in a call.
 BEAT: Final = procedure(
     "beat",
     "me bigint, had_error boolean, max_gap float8, ttl float8, finished_queues text[], amounts bigint[]",
-    "since float8; dead record; n bigint; rescued bigint := 0;",
+    "since float8; is_member boolean; dead record; n bigint; rescued bigint := 0;",
     f"""
-    UPDATE tenure_job_workers SET beat_at = clock, server_started = pg_postmaster_start_time(), healthy_since = CASE
-        WHEN had_error OR clock - beat_at NOT BETWEEN 0 AND max_gap OR server_started <> pg_postmaster_start_time()
+    UPDATE tenure_job_workers w SET beat_at = clock, healthy_since = CASE
+        WHEN had_error OR clock - beat_at NOT BETWEEN 0 AND max_gap OR NOT {_HAS_JOINED_HERE}
         THEN clock ELSE healthy_since END
-    WHERE {_ME} RETURNING healthy_since INTO since;
+    WHERE {_ME} RETURNING healthy_since, {_HAS_JOINED_HERE} INTO since, is_member;
     IF since <= clock - ttl THEN
         FOR dead IN SELECT id, name FROM tenure_job_workers WHERE app = app_ AND beat_at <= clock - ttl LOOP
             CONTINUE WHEN NOT pg_try_advisory_xact_lock(dead.id);
@@ -240,7 +249,7 @@ BEAT: Final = procedure(
         END LOOP;
     END IF;
     {_ADD_FINISHED}
-    reply := int8send((since IS NOT NULL)::integer) || int8send(rescued);""",
+    reply := int8send((is_member IS TRUE)::integer) || int8send(rescued);""",
 )
 
 # It returns the number of returned jobs.

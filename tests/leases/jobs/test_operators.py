@@ -153,12 +153,21 @@ async def test_a_deleted_queue_starts_empty_and_still_repeats_no_succeeded_job(t
     await table.add_failed(*(f"failed {name}" for name in MANY))
     worker = await table.worker()
     await worker.settle(await worker.claim(1), "succeeded")
+    await table.jobs.hold([stored("held", 1.0)], 100, "source", 1)
     assert [await table.jobs.delete("q") for _ in range(2)] == [True, False]
     assert await table.jobs.queues() == []
     assert await table.sql("SELECT id FROM tenure_jobs") == [("done",)]
     assert not await table.jobs.insert([new("done", capacity=3), new(MANY[0], capacity=3)])
     record = await table.record()
     assert (record.capacity, record.waiting, record.failed) == (3, 1, 0)
+
+
+async def test_deleting_a_queue_spares_the_held_jobs_of_other_queues_and_apps(table):
+    blog = await table.other_client("blog")
+    for jobs in table.jobs, blog:
+        await jobs.hold([stored("a", 1.0), stored("b", 1.0, queue="r")], 100, "source", 1)
+    await table.jobs.delete("q")
+    assert [[each.job.id for each in await jobs.held()] for jobs in (table.jobs, blog)] == [["b"], ["a", "b"]]
 
 
 async def finish(table, worker, *names):

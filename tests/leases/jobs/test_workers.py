@@ -50,6 +50,45 @@ async def test_a_join_does_not_take_a_later_claim_of_a_job_for_the_known_one(tab
     assert await table.listed(State.READY) == ["a"]
 
 
+async def test_a_join_changes_no_job_that_the_worker_knows(table):
+    await table.jobs.restore([stored("a", 1.0, crashes=1)], 100)
+    worker = await table.worker()
+    claimed = await worker.claim()
+    before = await table.jobs.get("q", "a")
+    assert await worker.join(claimed) == []
+    assert await table.jobs.get("q", "a") == before
+
+
+async def test_a_join_takes_back_no_job_that_was_rescued_from_another_claim(table):
+    await table.add("a")
+    worker = await table.worker()
+    known = await worker.claim()
+    await worker.session.exchange(1, [Settlement("a", 1, "waiting")], [("q", 1)], None)  # Its reply is lost.
+    await table.rescue(await table.worker(), worker)
+    assert await worker.join(known) == ["a"]
+    assert await table.listed(State.READY) == ["a"]
+
+
+@pytest.mark.parametrize("outcome", ["succeeded", "failed"])
+async def test_a_settlement_does_not_apply_to_a_rescued_job(table, outcome):
+    await table.add("a")
+    worker = await table.worker()
+    claimed = await worker.claim()
+    await table.rescue(await table.worker(), worker)
+    await worker.join()
+    await worker.settle(claimed, outcome)
+    assert await table.listed(State.READY) == ["a"]
+
+
+async def test_a_rescue_returns_only_the_jobs_of_silent_workers(table):
+    await table.add("a", "b")
+    silent, live = await table.worker(), await table.worker()
+    await silent.claim(1)
+    await live.claim(1)
+    assert await table.rescue(await table.worker(), silent) == 1
+    assert await table.listed(State.RUNNING) == ["b"]
+
+
 async def test_a_late_join_changes_nothing(table):
     await table.add("a")
     worker = await table.worker()
