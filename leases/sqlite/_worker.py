@@ -58,6 +58,9 @@ _MAX_BUSY_PAUSE: Final = 0.02
 _QUIET_TIME: Final = 0.004
 _MIN_LOCK_RETRY: Final = 0.0005
 _MAX_LOCK_RETRY: Final = 0.005
+# Tries for the lock back off quickly, because they cost more than a small write. A connection that has waited this long
+# tries often again, so that it comes before the others.
+_EAGER_AFTER: Final = 0.04
 _EXPIRY_RETRY: Final = 0.5
 # SQLite's lock has no wait queue, so a process that always has writes queued must pause to let others in.
 _MAX_WRITE_STREAK: Final = 0.05
@@ -114,7 +117,8 @@ class SqliteWorker:
     def _wait(self) -> None:
         queue, now = self._queue, time.monotonic()
         if self.locked_since is not None:
-            queue.wait(min(_MIN_LOCK_RETRY + (now - self.locked_since) / 200, _MAX_LOCK_RETRY))
+            waited = now - self.locked_since
+            queue.wait(min(_MIN_LOCK_RETRY + waited / (1 if waited < _EAGER_AFTER else 200), _MAX_LOCK_RETRY))
         elif queue.has("write") or queue.has("read"):
             if now - self._streak_start < _MAX_WRITE_STREAK:
                 return

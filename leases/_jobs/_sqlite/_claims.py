@@ -20,18 +20,23 @@ if TYPE_CHECKING:
 
 _IS_OWN_CLAIM: Final = f"app = ? AND id = ? AND owner = ? AND runs = ? AND +state = {RUNNING}"
 
+# A state is never a parameter, because SQLite would then compile the statement again for each call, to see whether a
+# partial index applies.
+#
 # A loose index scan: one search for each queue that has a job in this state.
 _QUEUES_IN_STATE: Final = f"""
     WITH RECURSIVE found(id) AS (
         SELECT 0
         UNION ALL
-        SELECT (SELECT min(queue) FROM tenure_jobs WHERE {IS_ACTIVE} AND state = ?2 AND queue > found.id)
+        SELECT (SELECT min(queue) FROM tenure_jobs WHERE {IS_ACTIVE} AND state = {{state}} AND queue > found.id)
         FROM found WHERE id IS NOT NULL
     )
     SELECT name FROM found CROSS JOIN tenure_job_queues USING (id) WHERE app = ?1"""
+_READY_QUEUES: Final = _QUEUES_IN_STATE.format(state=READY)
+_SUSPECT_QUEUES: Final = _QUEUES_IN_STATE.format(state=SUSPECT)
 
-_NEXT_CLAIMS: Final = f"""
-    FROM tenure_jobs WHERE {IS_ACTIVE} AND state = ? AND queue = ? ORDER BY rank, at, id LIMIT ?"""
+_SUCCEED: Final = f"""
+    UPDATE tenure_jobs SET state = {SUCCEEDED}, at = ?, owner = NULL, arguments = x'' WHERE {_IS_OWN_CLAIM}"""
 
 
 class Findings(NamedTuple):
@@ -50,8 +55,8 @@ def look(tx: JobTransaction, with_presences: bool) -> Findings:
     (due,) = execute(f"SELECT min(at) FROM tenure_jobs WHERE state = {SCHEDULED} AND app = ?", (app,)).fetchone()
     presences = execute("SELECT presence FROM tenure_job_workers WHERE app = ?", (app,)) if with_presences else ()
     return Findings(
-        [name for (name,) in execute(_QUEUES_IN_STATE, (app, READY))],
-        [name for (name,) in execute(_QUEUES_IN_STATE, (app, SUSPECT))],
+        [name for (name,) in execute(_READY_QUEUES, (app,))],
+        [name for (name,) in execute(_SUSPECT_QUEUES, (app,))],
         inf if due is None else due - tx.now,
         [presence for (presence,) in presences],
     )
@@ -78,8 +83,11 @@ def exchange(
     if tx.connection.execute(query, (tx.app, worker.id)).fetchone() != (epoch,):
         return None
     limited = _at_limit(tx) if settlements else []
+    successes = [(tx.now, tx.app, one.id, worker.id, one.runs) for one in settlements if one.outcome == "succeeded"]
+    tx.connection.executemany(_SUCCEED, successes)
     for settlement in settlements:
-        _settle(tx, worker, settlement)
+        if settlement.outcome != "succeeded":
+            _settle(tx, worker, settlement)
     claimed = [job for queue, count in wanted for job in _claim(tx, worker, queue, READY, count)]
     if suspect is not None:
         claimed += _claim(tx, worker, suspect, SUSPECT, 1)
@@ -113,10 +121,7 @@ def _settle(tx: JobTransaction, worker: WorkerDeclaration, settlement: Settlemen
         )
         attempts = encode_attempts([*decode_attempts(row[2]), record])
         execute("UPDATE tenure_jobs SET failures = failures + 1, attempts = ? WHERE rowid = ?", (attempts, row[0]))
-    if settlement.outcome == "succeeded":
-        changes = f"state = {SUCCEEDED}, at = ?, owner = NULL, arguments = x''"
-        execute(f"UPDATE tenure_jobs SET {changes} WHERE {_IS_OWN_CLAIM}", (tx.now, *claim))
-    elif settlement.outcome == "failed":
+    if settlement.outcome == "failed":
         changes = f"state = {FAILED}, at = ?, owner = NULL"
         execute(f"UPDATE tenure_jobs SET {changes} WHERE {_IS_OWN_CLAIM}", (tx.take_at(), *claim))
     elif row := execute(f"SELECT rowid, at, crashes FROM tenure_jobs WHERE {_IS_OWN_CLAIM}", claim).fetchone():
@@ -135,10 +140,12 @@ def _claim(tx: JobTransaction, worker: WorkerDeclaration, queue: str, state: int
     id, count = execute(query, (tx.app, queue, count)).fetchone() or (0, 0)
     if count <= 0:
         return []
-    query = f"SELECT id, runs + 1, failures, crashes, scheduled_at, arguments {_NEXT_CLAIMS}"
-    claimed = [ClaimedJob(row[0], queue, *row[1:]) for row in execute(query, (state, id, count)).fetchall()]
+    query = f"""
+        SELECT rowid, id, runs + 1, failures, crashes, scheduled_at, arguments FROM tenure_jobs
+        WHERE {IS_ACTIVE} AND state = {state} AND queue = ? ORDER BY rank, at, id LIMIT ?"""
+    rows = execute(query, (id, count)).fetchall()
     statement = f"""
         UPDATE tenure_jobs SET state = {RUNNING}, owner = ?, worker = ?, started_at = ?, runs = runs + 1
-        WHERE rowid IN (SELECT rowid {_NEXT_CLAIMS})"""
-    execute(statement, (worker.id, worker.name, tx.now, state, id, count))
-    return claimed
+        WHERE rowid = ?"""
+    tx.connection.executemany(statement, [(worker.id, worker.name, tx.now, row[0]) for row in rows])
+    return [ClaimedJob(row[1], queue, *row[2:]) for row in rows]

@@ -15,12 +15,13 @@ if TYPE_CHECKING:
 
     from ._transaction import JobTransaction
 
+# Without room, the queue is NULL, and the row is ignored like a repeat. `INSERT ... SELECT` would fill a temporary table.
 INSERT: Final = f"""
-    INSERT INTO tenure_jobs (app, id, queue, state, rank, at, enqueued_at, scheduled_at, secret, arguments)
-    SELECT app, ?3, id, ?4, ?5, ?6, ?7, ?8, ?9, ?10 FROM tenure_job_queues
-    WHERE app = ?1 AND name = ?2 AND waiting + scheduled + running < capacity
-        AND (SELECT max(format) FROM tenure_job_meta) = {FORMAT}
-    ON CONFLICT (app, id) DO NOTHING"""
+    INSERT OR IGNORE INTO tenure_jobs (app, id, queue, state, rank, at, enqueued_at, scheduled_at, secret, arguments)
+    VALUES (?1, ?3, (
+        SELECT id FROM tenure_job_queues WHERE app = ?1 AND name = ?2 AND waiting + scheduled + running < capacity
+            AND (SELECT format FROM tenure_job_meta) = {FORMAT}
+    ), ?4, ?5, ?6, ?7, ?8, ?9, ?10)"""
 """Inserts one job by itself. If it changes no row, `insert` finds out why."""
 
 _EXISTS: Final = "SELECT 1 FROM tenure_jobs WHERE app = ? AND id = ?"
