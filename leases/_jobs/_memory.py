@@ -64,7 +64,7 @@ class MemoryTables:
     def __init__(self, server: MemoryServer) -> None:
         self.listeners: list[tuple[str, Callable[[str | None], None]]] = []
         self.presences: set[str] = set()
-        self.presences_created = 0
+        self.presences_created: int = 0
         self._uid = server.uid
         self._now: float = 0.0
         self._next_at: float = 0.0
@@ -73,7 +73,7 @@ class MemoryTables:
     def clear(self) -> None:
         """Start with an empty database."""
         # The garbage collector closes it, in any thread.
-        self.connection = sqlite3.connect(":memory:", isolation_level=None, check_same_thread=False)
+        self.connection: sqlite3.Connection = sqlite3.connect(":memory:", isolation_level=None, check_same_thread=False)
         weakref.finalize(self, self.connection.close).atexit = False
         self.connection.execute("PRAGMA temp_store = MEMORY")
         create_tables(self.connection, self._uid)

@@ -18,7 +18,7 @@ def test_every_mutation_applies_and_names_an_existing_test():
         if bool(each.test) == bool(each.equivalent):
             problems.append(f"{each.name}: set either `test` or `equivalent`")
         elif each.test:
-            path, _, name = each.test.partition("::")
+            path, _, name = each.test.partition("[")[0].partition("::")
             source = (ROOT / path).read_text(encoding="utf-8") if (ROOT / path).is_file() else ""
             if not re.search(rf"\bdef {re.escape(name)}\(", source):
                 problems.append(f"{each.name}: there is no test {each.test}")

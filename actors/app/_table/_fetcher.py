@@ -120,8 +120,6 @@ class Fetcher:
             else:
                 self._ready[slots] = None
                 self._wake_at(self._pause_until)
-                if slots.free <= 0:
-                    self._counters.note_backlog()
 
     def suspend(self, queue: str) -> None:
         """Claim no more jobs of a queue until `resume`. Running ones continue."""
@@ -257,6 +255,8 @@ class Fetcher:
         if granted or suspect is not None or now >= self._settle_at:
             await self._exchange(granted, suspect)
             return
+        if self._ready and now >= self._pause_until:
+            self._counters.note_backlog()
         has_work = (self._ready or self._suspect) and now < self._pause_until
         with trio.CancelScope(deadline=min(timer, self._settle_at, self._pause_until if has_work else inf)) as scope:
             self._sleep = scope

@@ -153,7 +153,7 @@ class Connection(_NetworkPath):
         super().__init__(stores, client.name, server)
         self.client = client
         self.limits = limits
-        self.is_database = server not in (ETCD, REDIS)
+        self.is_database: bool = server not in (ETCD, REDIS)
 
     def server_time(self) -> float:
         return EPOCH + self._network.clock.now

@@ -28,14 +28,14 @@ class JobTransaction:
     __slots__ = ("app", "boot_id", "connection", "hints", "next_at", "now", "uptime")
 
     def __init__(self, connection: Connection, app: str, now: float, uptime: float, boot_id: str) -> None:
-        self.connection = connection
-        self.app = app
-        self.now = now
+        self.connection: Connection = connection
+        self.app: str = app
+        self.now: float = now
         """Seconds since the epoch."""
-        self.uptime = uptime
+        self.uptime: float = uptime
         """The clock of heartbeats. It is monotonic as long as `boot_id` stays the same."""
-        self.boot_id = boot_id
-        self.next_at = now
+        self.boot_id: str = boot_id
+        self.next_at: float = now
         self.hints: dict[str | None, None] = {}
         """What to report to `WorkerSession.listen` after the commit."""
 
