@@ -13,6 +13,8 @@ from actors._core._inbox import Inbox
 from actors.mq import ChannelError, ChannelNotFound
 from actors.mq._channel._retry import StoreRetry
 from leases import NO_LEASE, InstantStore, LeasesError, Put
+from leases._jobs._protocol import open_job_store
+from leases._jobs._values import QueueDeclaration
 from lifecycle._util._rate_limited_log import RateLimitedLog
 
 from ._queues import EnqueueFailed, JobRequest
@@ -150,6 +152,7 @@ class Scheduler:
         try:
             queue = await self._queues.client.channel(self._job.channel)
         except ChannelNotFound:
+            await self._recreate_queue()
             return False
         # A process that starts finds an old backlog because of the downtime, and must still add the latest tick.
         if self._is_first or queue.messages - self._job.concurrency < MAX_UNFINISHED:
@@ -160,6 +163,12 @@ class Scheduler:
         skipped = "a tick" if ticks == 1 else f"{ticks} ticks"
         self._warnings.warning("overloaded", text, skipped, self._job.name, queue.messages)
         return True
+
+    async def _recreate_queue(self) -> None:
+        """Declare a queue that an operator has deleted. An insert would create it without its limit on running jobs."""
+        job, stores = self._job, self._stores
+        if (table := await open_job_store(stores.control, stores.cluster, create=False)) is not None:
+            await table.declare([QueueDeclaration(job.channel, job.capacity, job.concurrency, is_served=True)])
 
     def _request(self, tick: float) -> JobRequest:
         job_id = f"{self._job.name}-{datetime.fromtimestamp(tick, UTC):%Y%m%dT%H%M%SZ}"

@@ -140,7 +140,10 @@ class JobStore(Protocol):
         ...
 
     async def hold_stored(self, queue: str, limit: int, source: str, token: int) -> list[StoredJob]:
-        """Make a page of a queue's unfinished or failed jobs `HELD`, and return them as they were, in order."""
+        """Make a page of a queue's unfinished or failed jobs `HELD`, and return them as they were, in order.
+
+        It holds nothing while a worker that `queues` would list is running one of them.
+        """
         ...
 
     async def held(self, source: str | None = None) -> list[HeldJob]:

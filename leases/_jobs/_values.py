@@ -33,6 +33,8 @@ COUNT_EVERY: Final = 100
 
 MAX_PAGE_BYTES: Final = 16 * 1024**2
 
+SIZE_SAMPLE: Final = 1000
+
 
 class State(IntEnum):
     """The stored state of a job. `at` is the time by which the jobs of a state are sorted."""
@@ -205,6 +207,8 @@ class QueueRecord(Struct, frozen=True, kw_only=True):
     scheduled: int
     running: int
     failed: int
+    size: int
+    """The bytes of the unfinished jobs' arguments. Beyond `SIZE_SAMPLE` jobs of one state, it is an estimate."""
     oldest: float | None
     """Seconds since the enqueue of the oldest job that is running or due. Of each priority, only the first is read."""
     oldest_failed: float | None

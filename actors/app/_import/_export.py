@@ -11,10 +11,11 @@ import trio
 from actors._errors import ActorError
 from actors.app._channels._queues import channel_options
 from actors.mq import ChannelSettings, open_channels
+from actors.mq._jobs._conversion import unfinished
 from actors.mq._jobs._transfers import sources
 from actors.mq._transfer import LockLost, hold_transfer_lock
 from leases._jobs._protocol import open_job_store
-from leases._jobs._values import WORKER_TTL, State
+from leases._jobs._values import WORKER_TTL
 
 from ._settings import exported_settings, import_settings
 from ._transfer import Transfer
@@ -25,7 +26,7 @@ if TYPE_CHECKING:
     from actors.mq import ChannelClient
     from leases import CoordinationStore
     from leases._jobs._protocol import JobStore
-    from leases._jobs._values import QueueRecord, StoredJob
+    from leases._jobs._values import QueueRecord
 
 LOCK_TIMEOUT: Final = 60.0
 """Seconds to wait for a channel's lock, which a killed process keeps until its lease ends."""
@@ -50,7 +51,7 @@ class ExportedQueue:
 async def export_jobs(store: CoordinationStore, app: str | None) -> list[ExportedQueue]:
     """Move the jobs of one app, or of all, into their channels. After an error or a kill it is safe to call again.
 
-    Raises `ExportRefused` while a worker is alive, and channel and store errors.
+    Raises `ExportRefused` while a worker is alive or jobs are being enqueued, and channel and store errors.
     """
     if (first := await open_job_store(store, app or "", create=False)) is None:
         return []
@@ -65,12 +66,22 @@ async def export_jobs(store: CoordinationStore, app: str | None) -> list[Exporte
     for name, table in tables.items():
         async with open_channels(store, cluster=name) as client:
             held = {each.source for each in await table.held()}
-            for queue in await table.queues():
-                has_jobs = queue.waiting or queue.scheduled or queue.running or queue.failed
-                if has_jobs or queue.max_failed or queue.settings or not held.isdisjoint(sources(queue.name)):
-                    exported.append(ExportedQueue(name, queue.name, *await _export_queue(client, table, queue)))
-        _refuse_workers(name, await table.queues())  # One that has started meanwhile imports the jobs again.
+            exported += [
+                ExportedQueue(name, queue.name, *await _export_queue(client, table, queue))
+                for queue in await table.queues()
+                if _has_jobs(queue) or queue.max_failed or queue.settings or not held.isdisjoint(sources(queue.name))
+            ]
+        _refuse_workers(name, queues := await table.queues())  # One that has started meanwhile imports the jobs again.
+        if left := [queue.name for queue in queues if _has_jobs(queue)]:
+            raise ExportRefused(
+                f"App {name!r} has new jobs in {', '.join(left)}. Stop the processes that enqueue them, and run the "
+                "command again."
+            )
     return [each for each in exported if each.unfinished or each.failed]
+
+
+def _has_jobs(queue: QueueRecord) -> bool:
+    return bool(unfinished(queue) or queue.failed)
 
 
 def _refuse_workers(app: str, queues: Iterable[QueueRecord]) -> None:
@@ -86,10 +97,6 @@ async def _export_queue(client: ChannelClient, table: JobStore, queue: QueueReco
     options = channel_options(client, name, queue.capacity)
     wanted = ChannelSettings.of(options)
 
-    async def check(jobs: list[StoredJob]) -> None:
-        if any(job.state is State.RUNNING for job in jobs):
-            _refuse_workers(stores.cluster, await table.queues(name))
-
     # This comes first, because it can move the channel to new leases, which ends every membership.
     await (await client.open_tolerant_producer_(name, wanted)).aclose()
     channel = await client.channel(name)
@@ -103,9 +110,7 @@ async def _export_queue(client: ChannelClient, table: JobStore, queue: QueueReco
             async with hold_transfer_lock(stores, name, wanted) as lock:
                 transfer = Transfer(table, name, lock)
                 await transfer.recover()
-                with suppress(ExportRefused):
-                    return await transfer.export(check)
-                await transfer.recover()
+                return await transfer.export()
         _refuse_workers(stores.cluster, await table.queues(name))
         await trio.sleep(_POLL_INTERVAL)
     raise ExportRefused(f"Another process is moving the jobs of {name!r}. Stop it and run the command again.")

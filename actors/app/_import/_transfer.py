@@ -37,12 +37,9 @@ from leases import NO_LEASE, Put
 from ._convert import RowBuilder, message_of
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
     from actors.mq._channel._client_context import ClientContext
     from actors.mq._transfer import TransferLock
     from leases._jobs._protocol import JobStore
-    from leases._jobs._values import StoredJob
 
 MIN_SKEW: Final = 1.0
 """Seconds by which the clocks of the store and of this process must differ before due times are converted."""
@@ -97,14 +94,10 @@ class Transfer:
         await self._lock.release(sub)
         return reader.revision
 
-    async def export(self, check: Callable[[list[StoredJob]], Awaitable[None]]) -> list[int]:
-        """Move all unfinished and failed jobs into the channel, and return the number of each.
-
-        `check` gets each page while it is held. If it raises, `recover` returns that page to the table.
-        """
+    async def export(self) -> list[int]:
+        """Move the unfinished and failed jobs into the channel until a worker runs one. Return the number of each."""
         writer, counts = MessageWriter(self._lock), [0, 0]
         while jobs := await self._table.hold_stored(self._queue, writer.page_size, self._exporting, self._lock.token):
-            await check(jobs)
             messages, token = [message_of(job, self._skew) for job in jobs], self._lock.token
             await writer.write(messages, [self._mark(token)])
             await self._table.drop_held(self._exporting, token + 1, [job.id for job in jobs])

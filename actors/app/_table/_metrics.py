@@ -113,14 +113,14 @@ class Counters:
 
     def _consumer(self, counts: QueueCounts) -> ConsumerSnapshot:
         """Its backlog is an equal share of the waiting jobs, so that the sum over all workers is the whole queue."""
-        backlog, oldest = counts.claims, None
+        backlog, size, oldest = counts.claims, 0, None
         if trio.lowlevel.in_trio_run():
             self._scraped_at = trio.current_time()
             self.note_backlog()
         if (record := self._backlogs.get(counts.queue)) is not None:
             backlog += -(-(record.waiting + record.scheduled) // max(1, len(record.workers)))
-            oldest = record.oldest
-        feed = FeedSnapshot("", backlog, 0, counts.claims, oldest)
+            size, oldest = record.size // max(1, len(record.workers)), record.oldest
+        feed = FeedSnapshot("", backlog, size, counts.claims, oldest)
         return ConsumerSnapshot(
             0,
             counts.queue,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
@@ -11,8 +11,9 @@ import trio
 from actors.mq._channel._engine import EndpointEngine
 from actors.mq._channel._members import ChannelMembers
 from actors.mq._channel._records import encode_json
-from actors.mq._errors import ChannelClosed
+from actors.mq._errors import ChannelClosed, SettingRefused
 from actors.mq._stats._local import consumer_snapshot
+from leases import LeasesError
 from lifecycle import scope_until
 from lifecycle._util._background import running
 
@@ -30,13 +31,16 @@ if TYPE_CHECKING:
     from actors.mq._channel._membership import RoleName
     from actors.mq._channel._settings import ChannelSettings
     from actors.mq._stats._local import ConsumerSnapshot
-    from leases import LeasesError, PrefixView
+    from leases import PrefixView
     from lifecycle import ShutdownDeadline
 
     from ._receiver import ConsumerOptions
 
 FINISH_WITHIN: Final = 2.0
 """Seconds allowed for writing pending settlements when a session ends."""
+
+QUEUE_CHECK_INTERVAL: Final = 30.0
+"""Seconds between checks of whether the channel has become a job queue. A row can create one without writing a key."""
 
 
 class ConsumerEngine(EndpointEngine):
@@ -127,12 +131,24 @@ class ConsumerEngine(EndpointEngine):
             tasks = [receiver.run, maintenance.run]
             if membership.only_sub is None:
                 tasks.append(WorkSharing(membership, roster, receiver).run)
+            if stores.cluster != "default" and membership.meta.name is not None:  # An app's cluster has its name.
+                tasks.append(self._end_at_job_queue)
             async with running(*tasks):
                 self._started.set()
                 await claims.run(view)
         for error in claims.set_aside.values():  # its only sub-channel is corrupt, which rejoining does not repair
             self.shut(str(error))
         self.interrupt(TAKEN_OVER)
+
+    async def _end_at_job_queue(self) -> None:
+        """Stop delivering, with an error, once an app's job table has a queue of this name."""
+        while self.receiver.closed is None:
+            await trio.sleep(QUEUE_CHECK_INTERVAL)
+            try:
+                with suppress(LeasesError):  # The other tasks report an outage.
+                    await self._stores.directory.check_consumable(self.membership.meta.name)
+            except SettingRefused as refused:
+                self.receiver.close(ChannelClosed(self.membership.name, "consumer", refused.problem))
 
     def _suspend(self, reason: str) -> None:
         for feed in list(self.receiver.feeds.values()):

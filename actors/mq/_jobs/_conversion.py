@@ -89,6 +89,7 @@ def queue_snapshot(queue: QueueRecord, channel: ChannelSnapshot | None) -> Chann
         settings=settings,
         age=_greater(channel.age, queue.age),
         messages=channel.messages + unfinished(queue),
+        size=channel.size + queue.size,
         in_hand=channel.in_hand + (queue.running if queue.workers else 0),  # A dead worker's jobs are waiting.
         oldest=_greater(channel.oldest, queue.oldest),
         consumers=tuple(consumers[:1] if settings.kind == MPSC else consumers),

@@ -60,9 +60,10 @@ class TransferLock:
         self.member: ChannelMembership = member
         self.token: int = 0
         """Greater than that of every earlier page of this channel, or of an earlier channel with its name."""
+        self.subs: tuple[str, ...] = (LOCK, *kept_subs)
+        """The sub-channels that it owns for as long as it is held."""
         self._control = member.stores.control
-        self._kept_subs = kept_subs
-        self._keys = [member.keys.owner(sub) for sub in (LOCK, *kept_subs)]
+        self._keys = [member.keys.owner(sub) for sub in self.subs]
 
     async def acquire(self) -> None:
         """Take the lock. Raises LockLost."""
@@ -97,7 +98,7 @@ class TransferLock:
     async def release(self, sub: str) -> None:
         """Leave a claimed sub-channel to the consumers."""
         key = self.member.keys.owner(sub)
-        if sub not in self._kept_subs:
+        if sub not in self.subs:
             await self._control.transact([Compare.leased_by(key, self.member.lease)], [Delete(key)])
 
     def _own(self, key: str) -> Put:

@@ -53,9 +53,9 @@ class ChannelState:
         return FIRST_SUB in self.owners and self.owners[FIRST_SUB] != self.owners.get(LOCK)
 
     def has_lost(self, lock: TransferLock) -> bool:
-        """Return whether a lock is known to be gone."""
-        is_current = self.revision >= lock.token
-        return is_current and (self.owners.get(LOCK) != lock.member.lease or self.id != lock.member.channel)
+        """Return whether a lock is known to be gone, or the consumer's place that it had, which a purge takes."""
+        has_all = self.id == lock.member.channel and all(self.owners.get(sub) == lock.member.lease for sub in lock.subs)
+        return self.revision >= lock.token and not has_all
 
     def unowned(self, lock: TransferLock | None = None) -> dict[str, int]:
         """Return the entries of `written` that no other client owns. With a `lock`, those are real sub-channels."""
@@ -153,10 +153,12 @@ class ChannelWatch:
                     after = f"{self._channels}{channel}/{LAST}"
                 elif rest == "meta":
                     existing.add(channel)
+                elif rest.startswith("log/"):
+                    sub = rest.split("/")[1]
+                    state.written[sub] = revision  # The keys that are skipped may be that new.
+                    after = f"{self._channels}{channel}/log/{sub}/{LAST}"
                 else:
                     _record(state, rest, item)
-                    if rest.startswith("log/"):
-                        after = f"{self._channels}{channel}/log/{rest.split('/')[1]}/{LAST}"
             after, more = max(after, page.items[-1].key if page.items else ""), page.more
         return existing
 

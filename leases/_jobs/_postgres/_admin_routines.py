@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from .._values import MAX_PAGE_BYTES
+from .._values import MAX_PAGE_BYTES, SIZE_SAMPLE
 from ._sql import (
     EACH_UNFINISHED_STATE,
     FAILED,
@@ -119,6 +119,9 @@ QUEUES: Final = function(
         SELECT coalesce(sum(n) FILTER (WHERE one NOT IN ({SCHEDULED}, {RUNNING})), 0) AS waiting,
             coalesce(sum(n) FILTER (WHERE one = {SCHEDULED}), 0) AS scheduled,
             coalesce(sum(n) FILTER (WHERE one = {RUNNING}), 0) AS running,
+            coalesce(round(sum(n * (SELECT avg(octet_length(arguments)) FROM (
+                SELECT arguments FROM {_IN_STATE} AND rank = ranks.rank {QUEUE_ORDER} LIMIT {SIZE_SAMPLE}) sample))), 0)
+                AS size,
             clock - min((SELECT CASE WHEN one <> {SCHEDULED} OR at <= clock THEN least(enqueued_at, clock) END
                 FROM {_IN_STATE} AND rank = ranks.rank {QUEUE_ORDER} LIMIT 1)) AS oldest
         INTO counts FROM {EACH_UNFINISHED_STATE}, LATERAL (
@@ -131,7 +134,7 @@ QUEUES: Final = function(
             'name', queue_, 'id', current.id, 'age', greatest(clock - current.created_at, 0)::numeric,
             'capacity', current.capacity,
             'max_running', current.max_running, 'max_failed', current.max_failed, 'settings', current.settings,
-            'waiting', counts.waiting, 'scheduled', counts.scheduled, 'running', counts.running,
+            'waiting', counts.waiting, 'scheduled', counts.scheduled, 'running', counts.running, 'size', counts.size,
             'oldest', counts.oldest::numeric, 'failed', failed.n, 'oldest_failed', failed.oldest::numeric,
             'finished', coalesce(totals.finished, 0), 'dropped', coalesce(totals.dropped, 0));
     END LOOP;
@@ -363,16 +366,23 @@ COPY: Final = procedure(
     reply := int8send(n);""",
 )
 
+# It looks for workers after it has locked the jobs, so none can claim one in between.
 HOLD_STORED: Final = procedure(
     "hold_stored",
-    "queue_ text, most bigint, source_ text, token_ bigint",
-    f"job tid; {_PAGE_VARIABLES}",
+    "queue_ text, most bigint, source_ text, token_ bigint, ttl float8",
+    f"job tid; jobs tid[]; {_PAGE_VARIABLES}",
     f"""
-    FOREACH job IN ARRAY ARRAY(
+    jobs := ARRAY(
         SELECT first.ctid FROM {EACH_UNFINISHED_STATE}, LATERAL (
             SELECT ctid, rank, at, id FROM {_IN_STATE} {QUEUE_ORDER} LIMIT most FOR UPDATE) first
         ORDER BY rank, at, id
-    ) || ARRAY(SELECT ctid FROM {_FAILED_JOBS} {_FAILED_ORDER} LIMIT most FOR UPDATE) LOOP
+    ) || ARRAY(SELECT ctid FROM {_FAILED_JOBS} {_FAILED_ORDER} LIMIT most FOR UPDATE);
+    IF ARRAY(SELECT id FROM tenure_job_workers WHERE app = app_ AND beat_at > clock - ttl)
+        && ARRAY(SELECT owner FROM tenure_jobs WHERE app = app_ AND state = {RUNNING} AND queue = queue_ {QUEUE_ORDER})
+    THEN
+        jobs := '{{}}';
+    END IF;
+    FOREACH job IN ARRAY jobs LOOP
         EXIT WHEN cardinality(parts) >= most;
         SELECT * INTO STRICT j FROM tenure_jobs WHERE ctid = job;
         UPDATE tenure_jobs SET state = {HELD}, owner = NULL, source = source_, token = token_,

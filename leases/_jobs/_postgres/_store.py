@@ -280,7 +280,7 @@ class PostgresJobs:
         await self.write("hold", _admin_routines.COPY, *arguments, kind="bulk")
 
     async def hold_stored(self, queue: str, limit: int, source: str, token: int) -> list[StoredJob]:
-        arguments = text(queue), bigint(limit), text(source), bigint(token)
+        arguments = text(queue), bigint(limit), text(source), bigint(token), double(_values.WORKER_TTL)
         return (await self.write("hold", _admin_routines.HOLD_STORED, *arguments, kind="bulk")).jobs()
 
     async def held(self, source: str | None = None) -> list[HeldJob]:

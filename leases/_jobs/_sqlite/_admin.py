@@ -38,6 +38,11 @@ _OLDEST_ENQUEUE: Final = f"""
         ORDER BY at LIMIT 1
     )) FROM ranks"""
 
+_MEAN_SIZE: Final = f"""
+    SELECT coalesce(avg(size), 0) FROM (
+        SELECT length(arguments) AS size FROM tenure_jobs INDEXED BY tenure_jobs_active
+        WHERE {IS_ACTIVE} AND state IN (?, ?) AND queue = ? LIMIT {_values.SIZE_SAMPLE})"""
+
 
 def queues(tx: JobTransaction, name: str | None, beat_interval: float) -> list[QueueRecord]:
     """See `JobStore.queues`."""
@@ -53,6 +58,8 @@ def queues(tx: JobTransaction, name: str | None, beat_interval: float) -> list[Q
         waiting, scheduled, running, failed, first_failed_at = row[9:]
         counts = {SCHEDULED: scheduled, READY: waiting, SUSPECT: waiting, RUNNING: running}
         ages = [_oldest(tx, id, state) for state, count in counts.items() if count]
+        groups = (SCHEDULED, SCHEDULED, scheduled), (READY, SUSPECT, waiting), (RUNNING, RUNNING, running)
+        size = sum(n * tx.connection.execute(_MEAN_SIZE, (*states, id)).fetchone()[0] for *states, n in groups if n)
         records.append(
             QueueRecord(
                 name=queue,
@@ -66,6 +73,7 @@ def queues(tx: JobTransaction, name: str | None, beat_interval: float) -> list[Q
                 scheduled=scheduled,
                 running=running,
                 failed=failed,
+                size=round(size),
                 oldest=max((age for age in ages if age is not None), default=None),
                 oldest_failed=None if first_failed_at is None else max(tx.now - first_failed_at, 0.0),
                 finished=finished,

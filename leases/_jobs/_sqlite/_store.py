@@ -122,7 +122,8 @@ class SqliteJobStore:
         await self._executor.write("hold", _transfers.hold, [*jobs], capacity, source, token, size=size)
 
     async def hold_stored(self, queue: str, limit: int, source: str, token: int) -> list[StoredJob]:
-        return await self._executor.write("hold_stored", _transfers.hold_stored, queue, limit, source, token)
+        interval = self._executor.beat_interval
+        return await self._executor.write("hold_stored", _transfers.hold_stored, queue, limit, source, token, interval)
 
     async def held(self, source: str | None = None) -> list[HeldJob]:
         return await self._executor.read("held", _transfers.held, source)

@@ -12,7 +12,8 @@ from lifecycle._util._struct import replace
 from ._admin import page
 from ._insert import ensure_queue
 from ._rows import JOB_COLUMNS, encode_attempts, page_of, stored_job, waiting_state
-from ._schema import FAILED, HELD, IS_ACTIVE
+from ._schema import FAILED, HELD, IS_ACTIVE, RUNNING
+from ._workers import by_queue
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
@@ -54,8 +55,14 @@ def hold(tx: JobTransaction, jobs: Sequence[StoredJob], capacity: int, source: s
         execute(statement, (source, token, job.state == FAILED, replaced, runs, *key))
 
 
-def hold_stored(tx: JobTransaction, queue: str, limit: int, source: str, token: int) -> list[StoredJob]:
+def hold_stored(
+    tx: JobTransaction, queue: str, limit: int, source: str, token: int, beat_interval: float
+) -> list[StoredJob]:
     """See `JobStore.hold_stored`."""
+    query = f"SELECT owner FROM tenure_jobs WHERE {IS_ACTIVE} AND state = {RUNNING} AND queue = ?"
+    owners = {owner for (owner,) in tx.connection.execute(query, (tx.queue_id(queue),))}
+    if any(worker.id in owners for workers in by_queue(tx, beat_interval).values() for worker in workers):
+        return []
     pages = [page(tx, queue, state, limit, None) for state in UNFINISHED]
     jobs = page_of(merge(*pages, key=lambda job: (-job.priority, job.at, job.id)), limit)
     jobs = page_of([*jobs, *page(tx, queue, State.FAILED, limit - len(jobs), None)], limit)

@@ -14,6 +14,7 @@ import trio
 from actors.app import App, current_job
 from actors.app._scheduler import Scheduler
 from actors.app._ticks import TickRecord, plan, record_key
+from actors.mq import open_channels
 from leases import LeasesError
 from lifecycle import Cron
 from tests._scale import sample, scaled
@@ -325,6 +326,18 @@ async def test_a_clock_that_was_far_ahead_does_not_stop_the_schedule(simulation)
     await trio.sleep_until(370)
     assert schedule.ticks[-3:] == [240, 300, 360]
     assert len(schedule.ticks) == len(set(schedule.ticks))
+
+
+async def test_runs_do_not_overlap_after_their_queue_was_deleted(simulation):
+    schedule = Schedule("* * * * *", lambda tick: 150 if tick == 60 else 1)
+    for name in ("east", "west"):
+        await start(simulation, name, schedule.app)
+    await trio.sleep(10)
+    async with open_channels(SIMULATED, cluster="shop") as client:
+        await client.delete("cron:report")
+    await trio.sleep_until(250)
+    assert schedule.ticks == [60, 120, 180, 240]
+    assert all(earlier[1] <= later[0] for earlier, later in pairwise(sorted(schedule.spans)))
 
 
 @pytest.mark.parametrize("overlap", [False, True])

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import logging
 from contextlib import suppress
+from copy import copy
+from functools import partial
 from math import inf
 
 import msgspec
@@ -14,10 +16,10 @@ from actors import DoNotRetry
 from actors.app import App, current_job
 from actors.app._import._export import ExportRefused, export_jobs
 from actors.app._import._transfer import Transfer
-from actors.mq import ChannelError, ChannelSettings, Outgoing, open_channels
+from actors.mq import ChannelError, ChannelSettings, ConsumerPresent, Outgoing, open_channels
 from actors.mq._channel._keys import ChannelKeys
 from actors.mq._consumer._receiver import ConsumerOptions
-from actors.mq._transfer import hold_transfer_lock
+from actors.mq._transfer import ChannelWatch, MessageReader, MessageWriter, hold_transfer_lock
 from leases import CompareFailed, LeasesError, open_store
 from leases._jobs._protocol import open_job_store
 from leases._jobs._values import NewJob, State
@@ -295,20 +297,23 @@ async def test_recovery_tells_a_committed_page_from_an_abandoned_one(simulation,
     assert shop.ran == [0]
 
 
-async def test_a_former_holder_of_the_lock_writes_no_page(simulation):
+async def test_a_former_holder_of_the_lock_writes_no_page(simulation, monkeypatch):
     async with Shop().app.open(jobs="none"), open_channels(SIMULATED, cluster="shop") as client:
         stores, table = client.stores, await open_job_store(client.stores.control, "shop")
         await table.insert([NewJob("job", "ship", b"\x80", 10)])
         async with hold_transfer_lock(stores, "ship", ChannelSettings(**RELEASED)) as lock:
+            write = MessageWriter.write
 
-            async def lose_lock(_):
+            async def lose_lock(*args):
                 assert await channel_keys("ship") == 0
                 await stores.control.delete(lock.member.keys.owner("transfer"))
                 async with hold_transfer_lock(stores, "ship", ChannelSettings()) as other:
                     await Transfer(table, "ship", other).recover()
+                await write(*args)
 
+            monkeypatch.setattr(MessageWriter, "write", lose_lock)
             with pytest.raises(CompareFailed):
-                await Transfer(table, "ship", lock).export(lose_lock)
+                await Transfer(table, "ship", lock).export()
     assert (await table_state(), await channel_keys("ship")) == ((0, 1, []), 0)
 
 
@@ -330,4 +335,119 @@ async def test_a_running_worker_recovers_rows_that_a_paused_command_holds_late(s
         await trio.sleep(5)
         assert await (await open_job_store(store, "shop")).hold_stored("ship", 10, "export ship", 1)
         await trio.sleep(100)
+    assert shop.ran == [0]
+
+
+def before_the_first_page(monkeypatch, action):
+    original = Transfer.export
+
+    async def export(*args):
+        monkeypatch.setattr(Transfer, "export", original)
+        await action()
+        return await original(*args)
+
+    monkeypatch.setattr(Transfer, "export", export)
+
+
+async def test_a_worker_that_starts_during_the_way_back_repeats_no_job(simulation, monkeypatch):
+    app, started = App("shop", SIMULATED), []
+
+    @app.job(concurrency=2)
+    async def ship(number: int):
+        started.append(number)
+        await trio.sleep(10)
+
+    async def start_worker():
+        await start(simulation, "east", app)
+        await trio.sleep(1)
+
+    async with app.open(jobs="none"):
+        for number in range(5):
+            await ship.enqueue(number)
+    before_the_first_page(monkeypatch, start_worker)
+    with pytest.raises(ExportRefused, match="has running workers"):
+        await export()
+    await trio.sleep(200)
+    assert sorted(started) == [*range(5)]
+
+
+async def test_the_way_back_reports_a_job_that_it_has_left_in_the_table(simulation, monkeypatch):
+    shop = Shop()
+    early = shop.app.job(name="early")(lambda: None)
+    async with shop.app.open(jobs="none"):
+        await shop.ship.enqueue(0)
+        before_the_first_page(monkeypatch, early.enqueue)
+        with pytest.raises(ExportRefused, match="has new jobs in early"):
+            await export()
+
+
+async def test_a_watch_that_reloads_during_a_pass_keeps_the_later_messages(simulation, monkeypatch):
+    monkeypatch.setattr("actors.mq._transfer._watch.PAGE_SIZE", 1)
+    async with open_channels(SIMULATED, cluster="shop") as client, client.producer("ship") as producer:
+        watch = ChannelWatch(client.stores, ["ship"], lambda _: None)
+        state = watch.states["ship"]
+        await producer.put("in the pass")
+        await watch.load()
+        began = state.revision
+        await producer.put("later")
+        await watch.load()
+        state.mark_read("1", began)
+        assert [*state.unowned()] == ["1"]
+
+
+async def test_an_old_worker_cannot_start_beside_a_tick_after_a_purge(simulation):
+    app = App("shop", SIMULATED)
+    app.cron("0 12 * * *", name="report")(lambda: None)
+    await put(channel="cron:report", kind="mpsc")
+    await start(simulation, "east", app)
+    await trio.sleep(10)
+    async with open_channels(SIMULATED, cluster="shop") as client:
+        await client.purge("cron:report")
+    await trio.sleep(10)
+    with pytest.raises(ConsumerPresent):
+        await run_old_worker([], 1, "cron:report")
+
+
+@pytest.mark.parametrize("is_written", [False, True])
+async def test_the_way_back_tells_a_committed_page_from_an_abandoned_one(simulation, monkeypatch, is_written):
+    shop, write = Shop(), MessageWriter.write
+    async with shop.app.open(jobs="none"):
+        await shop.ship.enqueue(0)
+
+    async def stall(*args):
+        monkeypatch.setattr(MessageWriter, "write", write)
+        if is_written:
+            await write(*args)
+        await trio.sleep_forever()
+
+    monkeypatch.setattr(MessageWriter, "write", stall)
+    first = await simulation.start_host("first", export)
+    await trio.sleep(1)
+    first.crash()
+    await export()
+    await run_old_worker(shop.ran, 10)
+    assert (shop.ran, await table_state()) == ([0], (0, 0, []))
+
+
+async def test_recovery_fences_a_page_that_is_still_on_its_way(simulation, monkeypatch):
+    shop, settle, late = Shop(), MessageReader.settle, []
+
+    async def time_out(reader, actions):
+        late.append(partial(settle, copy(reader), actions))
+        late[0].args[0]._lock = copy(reader._lock)  # The request has the token of this moment.
+        raise TimeoutError
+
+    await put([message(0)])
+    async with open_channels(SIMULATED, cluster="shop") as client:
+        table = await open_job_store(client.stores.control, "shop")
+        async with hold_transfer_lock(client.stores, "ship", ChannelSettings()) as lock:
+            transfer = Transfer(table, "ship", lock)
+            with monkeypatch.context() as patch, pytest.raises(TimeoutError):
+                patch.setattr(MessageReader, "settle", time_out)
+                await transfer.import_sub("1", 10)
+            await transfer.recover()
+            with suppress(CompareFailed):
+                await late[0]()
+    await start(simulation, "east", shop.app)
+    await trio.sleep(10)
     assert shop.ran == [0]

@@ -11,6 +11,7 @@ import trio
 from actors import Child, one_for_one, open_system
 from actors.app._status import JobMonitor
 from actors.mq import (
+    ChannelClosed,
     ChannelDiffers,
     ChannelMetrics,
     ChannelNotFound,
@@ -67,6 +68,7 @@ async def test_a_snapshot_counts_rows_of_tables_that_appear_later(store, client)
         for seen in listed, await client.channel(listed.id), *await channels(store, "work", cluster="shop"):
             assert (seen.id, seen.name, seen.messages, seen.in_hand, seen.finished) == (listed.id, "work", 3, 1, 1)
             assert (seen.dead_letters.messages, [each.instance for each in seen.consumers]) == (1, ["host:1"])
+            assert seen.size == sum([len((await table.get("work", id)).arguments) for id in ("later", "a", "b")])
             assert None not in (seen.oldest, seen.age, seen.dead_letters.oldest)
     settings = listed.settings
     assert (settings.kind, settings.capacity, settings.retention) == ("mpmc", 100, math.inf)
@@ -195,6 +197,19 @@ async def test_a_consumer_of_a_queue_is_refused(store, client, dead_letters):
             await client.open_consumer(target, dead_letters=dead_letters)
     async with client.consumer("own", dead_letters=dead_letters):
         pass
+
+
+@pytest.mark.parametrize("dead_letters", [False, True])
+async def test_a_consumer_that_is_older_than_the_queue_gets_an_error(autojump_clock, dead_letters):
+    async with (
+        open_store("embedded:") as store,
+        open_channels(store, cluster="shop") as client,
+        client.consumer("work", dead_letters=dead_letters) as consumer,
+    ):
+        await trio.sleep(100)
+        await enqueue(store, "a")
+        with trio.fail_after(31), pytest.raises(ChannelClosed, match="is a job queue of the app 'shop'"):
+            await anext(consumer)
 
 
 async def test_a_channel_worker_on_a_queue_fails(store, caplog):

@@ -241,7 +241,9 @@ class Run:
             claims = [*dict([self.random.choice(self.past_claims[-10:]), *claims]).items()]
         endings = [("succeeded",), ("failed", 0, Failure()), ("waiting",), ("waiting", 1500, Failure())]
         settlements = [Settlement(*claim, *self.random.choice(endings)) for claim in claims]
-        wanted = [(name, self.random.randint(1, 3)) for name in self.random.sample([*QUEUES], self.random.randint(0, 2))]
+        wanted = [
+            (name, self.random.randint(1, 3)) for name in self.random.sample([*QUEUES], self.random.randint(0, 2))
+        ]
         call = worker.epoch - self.chance(0.1), settlements, wanted, queue if self.chance(0.5) else None
         claimed = await worker.session.exchange(*call)
         same(claimed and [job[:5] for job in claimed], self.model.exchange(worker.id, *call))
@@ -315,10 +317,13 @@ class Run:
         self.model.hold(job, token)
 
     async def hold_stored(self, _, queue):
-        found = []
+        found, are_dead = [], self.chance(0.5)
+        await self.table.set_health(self.workers, silent_for=are_dead * 2 * self.table.ttl(self.workers[0]))
         while page := await self.jobs.hold_stored(queue, 3, "source", 2):
             found += page
-        jobs = self.model.select(queue, *UNFINISHED, State.FAILED)
+        await self.table.set_health(self.workers)
+        is_refused = not are_dead and self.model.select(queue, State.RUNNING)
+        jobs = [] if is_refused else self.model.select(queue, *UNFINISHED, State.FAILED)
         same({job.id: job.state for job in found}, {job.id: job.state for job in jobs})
         for job in jobs:
             job.state, job.owner, job.token = job.due_state() if job.state == State.RUNNING else job.state, None, 2

@@ -25,9 +25,15 @@ async def test_queues_have_exact_counts_without_held_or_succeeded_jobs(table):
     records = await table.jobs.queues()
     counts = [(each.name, each.waiting, each.scheduled, each.running, each.failed) for each in records]
     assert counts == [("a", 1, 0, 0, 0), ("q", 3, 4, 3, 1)]
+    assert [each.size for each in records] == [len("other"), 9 + len("suspect")]
     assert await table.jobs.queue_ids() == {each.name: each.id for each in records}
     assert min(each.id for each in records) >= 1
     assert await table.jobs.queues("missing") == []
+
+
+async def test_the_size_of_a_long_queue_covers_all_of_its_jobs(table):
+    await table.add(*MANY, capacity=len(MANY))
+    assert (await table.record()).size == 4 * len(MANY)
 
 
 async def test_only_running_and_due_jobs_have_an_age(table):

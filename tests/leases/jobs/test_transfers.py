@@ -117,3 +117,12 @@ async def test_stored_jobs_are_held_in_pages_and_can_be_released_again(table):
     await table.jobs.drop_held("out", 2, ["first"])
     await table.jobs.release_held(ids(jobs))
     assert [await table.jobs.get("q", job.id) for job in jobs] == [None if job.id == "first" else job for job in jobs]
+
+
+async def test_no_job_is_held_while_a_live_worker_runs_one(table):
+    await table.add("a", "b")
+    worker = await table.worker()
+    await worker.claim(1)
+    assert await table.jobs.hold_stored("q", 9, "out", 1) == []
+    await table.set_health([worker], silent_for=table.ttl(worker) + 1)
+    assert ids(await table.jobs.hold_stored("q", 9, "out", 1)) == ["a", "b"]

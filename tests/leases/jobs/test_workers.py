@@ -165,6 +165,7 @@ async def test_a_join_takes_back_no_job_that_the_worker_has_given_up(table, how)
     elif how == "joined":
         await worker.join()
     else:
+        await table.set_health([worker], silent_for=table.ttl(worker) + 1)
         await table.jobs.hold_stored("q", 1, "source", 1)
         await table.jobs.release_held(["a"])
     assert await worker.join(claimed) == ["a"]

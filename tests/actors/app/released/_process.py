@@ -1,7 +1,8 @@
 """A process of a rolling deploy, which runs on this version and on release 89f4a21d.
 
-Its arguments are the store's URL, the jobs to serve, and optionally the call of the job table after or before which it
-kills itself. It prints each run as JSON. A line `FIRST END` on stdin enqueues those numbers, and EOF stops it.
+Its arguments are the store's URL, the jobs to serve or "migrate", and optionally the call of the job table after or
+before which it kills itself. It prints each run as JSON. A line `FIRST END` on stdin enqueues those numbers, and EOF
+stops it.
 """
 
 from __future__ import annotations
@@ -73,4 +74,8 @@ async def main(url, jobs):
 if __name__ == "__main__":
     if sys.argv[3:]:
         kill_at(sys.argv[3])
+    if sys.argv[2] == "migrate":
+        from actors import cli
+
+        sys.exit(cli.main(["migrate", sys.argv[1], "--jobs-to-channels", "--json"]))
     trio.run(main, *sys.argv[1:3])

@@ -154,3 +154,38 @@ def test_the_way_back_and_forward_again(deployment, capsys):
     deployment.stop(new)
     deployment.assert_ran_once(range(-2, 110))
     assert migrate() == [{"app": "shop", "queue": "ship", "unfinished": 0, "failed": 2}]
+
+
+@pytest.mark.parametrize("step", ["after hold_stored", "before drop_held"])
+def test_a_killed_way_back_loses_and_repeats_nothing_beside_an_old_worker(deployment, step):
+    web, old = deployment.start("new", "none"), deployment.start("old")
+    deployment.enqueue(web, 0, 150)
+    deployment.stop(web)
+    assert deployment.spawn("new", "migrate", step).finish()[0] == -signal.SIGKILL
+    assert deployment.spawn("new", "migrate").finish()[0] == 0
+    deployment.wait_for(range(150))
+    deployment.stop(old)
+    new = deployment.start("new")
+    deployment.enqueue(new, 150, 151)
+    deployment.wait_for([150])
+    deployment.stop(new)
+    deployment.assert_ran_once(range(151))
+
+
+def test_a_schedule_returns_to_an_old_worker_when_the_new_one_stops(deployment):
+    deployment.variables["WITH_SCHEDULE"] = "1"
+    first = deployment.start("old")
+    wait_until(lambda: values("tick", first))
+    new = deployment.start("new")
+    deployment.stop(first)
+    wait_until(lambda: values("tick", new))
+    old = deployment.start("old")
+    deployment.stop(new)
+    assert deployment.spawn("new", "migrate").finish()[0] == 0
+    wait_until(lambda: values("tick", old))
+    last = deployment.start("new")
+    deployment.stop(old)
+    wait_until(lambda: values("tick", last))
+    deployment.stop(last)
+    ticks = sorted(values("tick", *deployment.children))
+    assert {later - earlier for earlier, later in pairwise(ticks)} == {1}
