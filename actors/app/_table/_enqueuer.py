@@ -58,6 +58,7 @@ class Enqueuer(JobQueues):
         self._registry = registry
         self._counters = counters
         self._stores = client.stores
+        self._uid = client.stores.control.uid
         self._pending: dict[_Entry, None] = {}
         self._sending: trio.Event | None = None
         self._has_company = False
@@ -65,11 +66,9 @@ class Enqueuer(JobQueues):
         """Only one caller at a time polls a full queue, and later ones wait behind it."""
 
     async def enqueue(self, request: JobRequest, within: float = ENQUEUE_TIMEOUT) -> None:
-        outcome, counts = EnqueueOutcome(request, self._stores.control.uid), self._counters.of(request.channel)
-        entry, turn = (
-            _Entry(request.row(self._registry, self._stores.clock.now()), outcome),
-            self._turns[request.channel],
-        )
+        outcome, counts = EnqueueOutcome(request, self._uid), self._counters.of(request.channel)
+        row = request.row(self._registry, self._stores.clock.now() if request.delay else 0.0)
+        entry, turn = _Entry(row, outcome), self._turns[request.channel]
         counts.enqueueing += 1
         try:
             with trio.move_on_after(within):

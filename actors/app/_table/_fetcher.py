@@ -70,7 +70,7 @@ class Fetcher:
         self.queues: dict[str, Slots] = {each.queue: each for each in queues}
         self.had_error: bool = False
         """Whether a call has failed since the heartbeat last reset this."""
-        self._stopping = system.stopping
+        self.stopping: trio.Event = system.stopping
         self._stores = stores
         self._session = session
         self._threads = threads
@@ -249,7 +249,7 @@ class Fetcher:
         timer = self._run_timers(now) if self._lagging or self._claimed_ahead else inf
         granted: dict[Slots, int] = {}
         suspect = None
-        if now >= self._pause_until and not self._stopping.is_set():
+        if now >= self._pause_until and not self.stopping.is_set():
             suspect = self._choose_suspect() if self._suspect else None
             granted = allot(self._ready, self._threads) if suspect is None else {}
         if granted or suspect is not None or now >= self._settle_at:
@@ -388,7 +388,7 @@ class Fetcher:
             slots.waiting.append(claim)
             if job.crashes:  # Another crash would count against every job that was claimed with it.
                 slots.stop_claiming_ahead()
-        if slots.start is None or slots.is_suspended or self._stopping.is_set():
+        if slots.start is None or slots.is_suspended or self.stopping.is_set():
             self.return_waiting(slots)
             return
         for _ in range(min(granted, len(jobs))):

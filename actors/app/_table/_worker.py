@@ -105,7 +105,7 @@ class JobWorker(QueueWorkerBase[Claim]):
             if run.process.attempts and (earlier := await run.process.earlier_result(key)) is not None:
                 attempt = earlier
                 run.process.attempts.pop(key, None)
-            elif fetcher.owns(claim) and not run.context.system.stopping.is_set():
+            elif fetcher.owns(claim) and not fetcher.stopping.is_set():
                 is_settled = self._decline(run, claim)
                 if not is_settled:
                     claim.attempt = attempt
