@@ -28,7 +28,7 @@ from ._schema import CREATION, HAS_SCHEMA, MISSING_PRIVILEGES, SELECT_FORMAT, SE
 from ._settings import lock_timeout, script_settings
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Awaitable, Callable, Sequence
 
     from psycopg.pq.abc import PGresult
 
@@ -72,6 +72,8 @@ class Session:
         self._lock_timeout = bigint(lock_timeout(url.timeout))
         self.doubts: int = 0
         """Counts the writes that may be visible without being confirmed."""
+        self.check_job_format: Callable[[], Awaitable[object]] | None = None
+        """Set once the job tables are open. It is called when a table or a routine is missing."""
         self._resolved = 0
         self._confirming = trio.Lock()
         self._seen: int = 0  # the highest revision in any reply
@@ -238,6 +240,8 @@ class Session:
             problem = error.problem
         try:
             await self._check_format()
+            if self.check_job_format is not None:
+                await self.check_job_format()
         except NotAStore:
             pass  # A restore drops the tables or the database for a while.
         raise StoreUnavailable(self.uid, operation, problem)

@@ -56,7 +56,11 @@ async def open_jobs(session: Session, app: str, *, create: bool) -> JobStore | N
         await _create(session)
     if missing := [name for (name,) in decode_rows(await run("open", MISSING_PRIVILEGES, ()))]:
         raise PermissionRefused(uid, session.url.user, f"open: it needs {'; '.join(missing)}")
-    tables_id = check_format(uid, decode_rows(await run("open", SELECT_FORMAT, ())))
+
+    async def read_id() -> str:
+        return check_format(uid, decode_rows(await run("open", SELECT_FORMAT, ())))
+
+    tables_id, session.check_job_format = await read_id(), read_id
     if not (await run("open", HAS_ROUTINES, None)).ntuples:
         await _create(session)
     return PostgresJobs(session, app, tables_id)

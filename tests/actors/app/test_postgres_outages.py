@@ -101,7 +101,8 @@ async def test_a_job_whose_result_the_database_has_lost_runs_again(server, urls,
 
     def go_back():
         if loss == "restore":
-            server.run("pg_restore", "--clean", "--single-transaction", "--dbname", url, "dump")
+            patient = f"{url}?options=-cdeadlock_timeout%3D30s"  # The app gives way in a deadlock.
+            server.run("pg_restore", "--clean", "--single-transaction", "--dbname", patient, "dump")
         else:
             server.kill()
             shutil.rmtree(server.place / "data")

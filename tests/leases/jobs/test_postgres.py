@@ -10,8 +10,9 @@ from contextlib import asynccontextmanager
 import psycopg
 import pytest
 import trio
+import trio.testing
 
-from leases import OutcomeUnknown, PermissionRefused, StoreUnavailable, open_store
+from leases import NewerFormat, OutcomeUnknown, PermissionRefused, StoreUnavailable, open_store
 from leases._jobs._postgres import _cleanup, _floors
 from leases._jobs._postgres._blocking import BlockingPostgres
 from leases._jobs._postgres._hints import WINDOW
@@ -300,6 +301,7 @@ async def test_a_scan_that_takes_longer_than_the_timeout_gets_more_time(table, o
             for _ in range(2):
                 await until(lambda: ... not in calls.results)
                 await calls.start(worker.join if call == "join" else worker.session.survey)
+                await trio.testing.wait_all_tasks_blocked()
                 mock_clock.jump(61)
                 await trio.to_thread.run_sync(time.sleep, 0.05)
     assert [isinstance(result, OutcomeUnknown) for result in calls.results] == [True, False]
@@ -430,6 +432,16 @@ async def test_the_job_tables_of_a_later_schema_in_the_search_path_are_not_used(
         await insert_async(postgres_url)
     async with open_store(f"{postgres_url}&options=-csearch_path=own,public") as store:
         assert await open_job_store(store, "shop", create=False) is None
+
+
+async def test_a_migration_that_drops_the_routines_stops_an_open_store(table):
+    worker = await table.worker()
+    await table.sql("DROP DOMAIN tenure_job_lock_timeout CASCADE")
+    with pytest.raises(StoreUnavailable):  # as during a restore
+        await worker.claim()
+    await table.sql("UPDATE tenure_job_meta SET format = 99")
+    with pytest.raises(NewerFormat):
+        await worker.claim()
 
 
 async def test_an_attempt_can_have_the_fields_of_a_later_release(table):
