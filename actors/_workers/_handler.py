@@ -22,9 +22,10 @@ from lifecycle._util._text import error_text
 from lifecycle._util._thread_limit import NO_THREAD, is_thread_limit
 
 from ._failures import is_interruption
+from ._process import process_jobs
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Coroutine
+    from collections.abc import Awaitable, Callable, Coroutine
 
     from ._process import Attempt
 
@@ -32,6 +33,10 @@ J = TypeVar("J")
 
 BLOCKING_LIMIT: Final = 1.0
 """Seconds between two checkpoints of a handler from which a warning is logged."""
+
+MIN_EXTENSION: Final = 0.05
+MAX_EXTENSION: Final = 60.0
+"""A handler that blocks for the first number of seconds extends the timeouts of the others, in all up to the second."""
 
 _HOLD_VIRTUAL_CLOCK_FOR: Final = 1.0  # real seconds
 
@@ -59,7 +64,7 @@ class JobHandler(Generic[J]):
         The function gets a fresh copy of the caller's context variables. Raises only interruptions. A thread is then
         abandoned, and updates `attempt` when it ends.
         """
-        call = _Call(self._call(attempt, job, warn))
+        call = _Call(self._call(attempt, job, warn), attempt)
         try:
             await call
         except BaseException as error:  # noqa: ASYNC103
@@ -93,10 +98,7 @@ class JobHandler(Generic[J]):
                 if deadline == inf:
                     await result
                 else:
-                    with trio.move_on_at(deadline) as scope:
-                        await result
-                    if scope.cancelled_caught:
-                        raise TimeoutError(f"{self.name} did not finish within timeout={self._timeout:g} s")
+                    await self._await_until(deadline, attempt, result)
             finally:
                 attempt.state = "idle"
         elif inspect.isgenerator(result) or inspect.isasyncgen(result):
@@ -104,6 +106,17 @@ class JobHandler(Generic[J]):
         elif self._is_async is None:
             self._is_async = False
         attempt.state = "done"
+
+    async def _await_until(self, deadline: float, attempt: Attempt, result: Awaitable[object]) -> None:
+        timeouts = process_jobs().timeouts
+        with trio.move_on_at(deadline) as scope:
+            timeouts[attempt] = scope, deadline + MAX_EXTENSION
+            try:
+                await result
+            finally:
+                del timeouts[attempt]
+        if scope.cancelled_caught:
+            raise TimeoutError(f"{self.name} did not finish within timeout={self._timeout:g} s")
 
     async def _call_in_thread(
         self, attempt: Attempt, argument: object, deadline: float, warn: Callable[[str, str], None]
@@ -157,10 +170,11 @@ class JobHandler(Generic[J]):
 class _Call(InContext):
     """Awaits an attempt in its own context, and measures its longest step."""
 
-    __slots__ = ("longest_step",)
+    __slots__ = ("_attempt", "longest_step")
 
-    def __init__(self, coroutine: Coroutine[Any, Any, None]) -> None:
+    def __init__(self, coroutine: Coroutine[Any, Any, None], attempt: Attempt) -> None:
         super().__init__(coroutine, fresh_context())
+        self._attempt = attempt
         self.longest_step: float = 0.0
 
     def send(self, value: object = None) -> object:
@@ -175,7 +189,9 @@ class _Call(InContext):
             raise with_ordinary_errors(group) from None
         finally:
             del value  # it may hold a cancellation, whose traceback refers to this frame
-            self.longest_step = max(self.longest_step, trio.current_time() - began)
+            if (seconds := trio.current_time() - began) >= MIN_EXTENSION:
+                self.longest_step = max(self.longest_step, seconds)
+                process_jobs().extend_timeouts(self._attempt, seconds)
 
     __next__ = send
 

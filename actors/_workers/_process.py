@@ -48,6 +48,8 @@ class ProcessJobs:
 
     def __init__(self) -> None:
         self.attempts: dict[Hashable, Attempt] = {}
+        self.timeouts: dict[Attempt, tuple[trio.CancelScope, float]] = {}
+        """The scope of each async attempt that has a timeout, and the latest that its deadline may become."""
         self._is_isolating: bool = False
         self._waiters: dict[Callable[[], None], None] = {}
 
@@ -70,6 +72,12 @@ class ProcessJobs:
     def stop_waiting(self, on_free: Callable[[], None]) -> None:
         """Withdraw a callback of `acquire_isolation`."""
         self._waiters.pop(on_free, None)
+
+    def extend_timeouts(self, blocker: Attempt, seconds: float) -> None:
+        """Give the other attempts back the time for which one has blocked the event loop."""
+        for attempt, (scope, latest) in self.timeouts.items():
+            if attempt is not blocker:
+                scope.deadline = min(scope.deadline + seconds, latest)
 
     def remember(self, key: Hashable, attempt: Attempt) -> None:
         """Keep an attempt, so that its job does not run again if it is redelivered to this process."""

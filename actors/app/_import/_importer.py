@@ -67,6 +67,8 @@ class _Queue:
     has_head_start: bool = False
     is_consumer: bool = False
     is_suspended: bool = False
+    lock: TransferLock | None = None
+    """The lock that this process holds, or whose block has ended with an error."""
 
     @property
     def has_channel(self) -> bool:
@@ -177,8 +179,12 @@ class Importer:
         while True:
             changed = queue.changed
             try:
+                if queue.lock is not None:
+                    await queue.lock.revoke()
+                    queue.lock = None
                 if await self._has_work(queue):
                     await self._hold(queue, retry)
+                    queue.lock = None
                     continue
                 self._end_head_start(queue)
                 if not changed.is_set():
@@ -231,7 +237,7 @@ class Importer:
         # Only the recovery after a deletion creates a channel, because the lock is one of its keys.
         target, settings = (channel.name, settings) if channel.id is None else (channel.id, _only_ttl(settings))
         async with hold_transfer_lock(self._stores, target, settings, as_consumer=as_consumer) as lock:
-            transfer, queue.needs_recovery = Transfer(self._table, channel.name, lock), True
+            transfer, queue.needs_recovery, queue.lock = Transfer(self._table, channel.name, lock), True, lock
             try:
                 while not channel.has_lost(lock):
                     changed = queue.changed

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final, final
 from actors.mq._channel._join import join_channel
 from actors.mq._channel._membership import FIRST_SUB
 from actors.mq._channel._records import encode_json
+from actors.mq._channel._retention import revoke_lease
 from actors.mq._errors import ChannelError
 from leases import Compare, Delete, Get, KeyValue, Put
 
@@ -100,6 +101,10 @@ class TransferLock:
         key = self.member.keys.owner(sub)
         if sub not in self.subs:
             await self._control.transact([Compare.leased_by(key, self.member.lease)], [Delete(key)])
+
+    async def revoke(self) -> None:
+        """End a lost lock that the store still has, as it does for a whole TTL after a restart. Raises store errors."""
+        await revoke_lease(self._control, self.member.lease)
 
     def _own(self, key: str) -> Put:
         return Put(key, self.member.member.encode(), lease=self.member.lease)

@@ -254,6 +254,26 @@ async def test_a_schedule_stays_with_an_old_worker_and_loses_no_tick_in_a_long_h
     assert ticks == [1, 2, 3, 4]
 
 
+@pytest.mark.parametrize("has_channel", [False, True])
+async def test_ticks_run_promptly_after_an_outage(simulation, has_channel):
+    app, ran = App("shop", SIMULATED), []
+
+    @app.cron("*/5 * * * * *")
+    async def report():
+        ran.append(trio.current_time())
+
+    if has_channel:
+        await put(channel="cron:report", kind="mpsc")
+    await start(simulation, "east", app)
+    await start(simulation, "west", app)
+    await trio.sleep_until(12)
+    simulation.stop_store()
+    await trio.sleep_until(52)
+    simulation.start_store()
+    await trio.sleep_until(62)
+    assert len(ran) == 12
+
+
 async def test_only_the_process_in_the_place_of_the_old_worker_runs_ticks(simulation):
     app, ran = App("shop", SIMULATED), []
 

@@ -242,6 +242,20 @@ async def test_timeout_cancels_an_async_handler(queue, caplog):
     assert "did not finish within timeout=30 s" in caplog.text
 
 
+async def test_a_handler_that_blocks_the_loop_uses_up_only_its_own_timeout(queue):
+    async def handle(job):
+        await trio.sleep(0.5)
+        if text_of(job) == "blocks":
+            block_loop(3)
+        await trio.sleep(1000 if text_of(job) == "hangs" else 0.5)
+
+    await queue.put("healthy", "hangs", "blocks")
+    await queue.start(handle, timeout=2, concurrency=3, max_deliveries=1)
+    await trio.sleep(10)
+    waiting, failed = await queue.outcome()
+    assert (waiting, sorted(failed)) == (0, ["blocks", "hangs"])
+
+
 async def test_thread_past_its_timeout_keeps_its_slot_and_its_result(queue, caplog, monkeypatch):
     monkeypatch.setattr(HOLD, 0)
     runs, finish = [], threading.Event()
