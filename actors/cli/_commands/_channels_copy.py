@@ -77,7 +77,7 @@ def _rows(copied: Copied) -> list[_Row]:
         if (row := by_name.get(queue.name)) is None:
             rows.append(row := _Row(source.app, queue.id, QUEUE_ID_BASE + source.record.id, source.record.name))
         row.messages += source.unfinished
-        row.size += source.size
+        row.size += source.record.size
         row.dead_letters += source.failed
         row.already_copied &= queue.existed
     return sorted(rows, key=lambda row: (row.cluster, row.source_id))

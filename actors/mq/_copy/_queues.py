@@ -54,14 +54,13 @@ class QueueMarker(Struct, frozen=True):
 
 @attrs.define
 class SourceQueue:
-    """A queue as it was before the copy began. `checksum` covers its jobs and settings, and `size` their arguments."""
+    """A queue as it was before the copy began. `checksum` covers its jobs and settings."""
 
     app: str
     store: CoordinationStore
     table: JobStore
     record: QueueRecord
     checksum: str = ""
-    size: int = 0
     held: Sequence[StoredJob] = ()
     """The rows of an interrupted transfer whose jobs are not in the channel, which is copied with the others."""
 
@@ -81,16 +80,14 @@ class SourceQueue:
     def failed(self) -> int:
         return self.record.failed + sum(job.state == State.FAILED for job in self.held)
 
-    async def read(self, on_page: Callable[[list[StoredJob]], Awaitable[None]] | None = None) -> tuple[str, int]:
-        """Pass on all jobs, and return the current checksum and size."""
-        digest, size = sha256(), 0
+    async def read(self, on_page: Callable[[list[StoredJob]], Awaitable[None]] | None = None) -> str:
+        """Pass on all jobs, and return the current checksum."""
+        digest = sha256()
         for now in await self.table.queues(self.record.name):
             digest.update(ascii((now.capacity, now.max_running, now.max_failed, now.settings)).encode())
 
         async def add(page: list[StoredJob]) -> None:
-            nonlocal size
             for job in page:
-                size += len(job.arguments)
                 digest.update(ascii((job.id, job.state == State.FAILED, job.at, job.failures, job.crashes)).encode())
             if on_page is not None:
                 await on_page(page)
@@ -104,7 +101,7 @@ class SourceQueue:
             while page := await self.table.page(self.record.name, state, _PAGE, last):
                 await add(page)
                 last = page[-1]
-        return digest.hexdigest(), size
+        return digest.hexdigest()
 
     def check_unchanged(self, checksum: str) -> None:
         """Raise CopyFailed unless it still has this checksum."""
@@ -128,7 +125,7 @@ async def read_queues(queues: Sequence[SourceQueue], report: Callable[[str], Non
     for queue in queues:
         if await queue.table.held(_part(*queue.name, 0)):
             raise CopyFailed(f"{queue.label} is an unfinished copy; first repeat the command that was copying it")
-        queue.checksum, queue.size = await queue.read()
+        queue.checksum = await queue.read()
 
 
 async def _check_stopped(queues: Sequence[SourceQueue], report: Callable[[str], None]) -> None:
@@ -222,7 +219,7 @@ class QueueCopy:
                 current, size = self._part(next(numbers)), 0
                 part.clear()
 
-        self.source.check_unchanged((await self.source.read(hold))[0])
+        self.source.check_unchanged(await self.source.read(hold))
         await self._verify(current, part)
 
     async def publish(self) -> None:

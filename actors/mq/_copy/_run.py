@@ -85,7 +85,7 @@ async def copy_channels(
         for one in channels:
             await check_unchanged(source, one)
         for queue in queues:
-            queue.check_unchanged((await queue.read())[0])
+            queue.check_unchanged(await queue.read())
         if (
             (channel is None and not set(await list_channels(source.control, cluster)) <= set(listed))
             or (cluster is None and await read_counters(source.control) != counters)

@@ -93,9 +93,12 @@ def interrupt_at(simulation, host, point, fault):
 
 @pytest.mark.parametrize("fault", ["crash", "pause"])
 @pytest.mark.parametrize("successor", ["old", "new"])
-@pytest.mark.parametrize("point", sample(range(1, 100), 3))
+@pytest.mark.parametrize("point", sample(range(1, 120), 3))
 async def test_an_interrupted_import_loses_and_repeats_nothing(simulation, fault, successor, point):
     shop, numbers = Shop(), range(110)  # two pages
+    await put([message(-1)])
+    async with open_channels(SIMULATED, cluster="shop") as client, client.consumer("ship") as consumer:
+        await (await consumer.get()).nack(error=DoNotRetry("out of stock"))
     await put(*([message(number, delay=100)] for number in numbers))
     first = await start(simulation, "first", shop.app)
     with interrupt_at(simulation, first, point, fault):
@@ -107,7 +110,8 @@ async def test_an_interrupted_import_loses_and_repeats_nothing(simulation, fault
     first.resume()
     await trio.sleep(60)
     assert sorted(shop.ran) == [*numbers]
-    assert (await table_state(), await channel_keys("ship")) == ((0, 0, []), 0)
+    held, unfinished, failed = await table_state()
+    assert (held, unfinished, [job.id for job in failed], await channel_keys("ship")) == (0, 0, ["job--1"], 0)
 
 
 @pytest.mark.parametrize("seed", sample(range(20), 2))
@@ -466,7 +470,7 @@ async def test_recovery_fences_a_page_that_is_still_on_its_way(simulation, monke
                 patch.setattr(MessageReader, "settle", time_out)
                 await transfer.import_sub("1", 10)
             await transfer.recover()
-            with suppress(CompareFailed):
+            with pytest.raises(CompareFailed):  # Its rows are gone.
                 await late[0]()
     await start(simulation, "east", shop.app)
     await trio.sleep(10)
