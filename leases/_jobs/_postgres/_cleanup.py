@@ -1,7 +1,7 @@
 """Delete old jobs, and vacuum their table.
 
-Each job leaves two or three dead rows. Autovacuum looks once a minute and is throttled, so at thousands of jobs a second
-it would let the table grow to several times the size that it needs.
+Each job leaves two or three dead rows. Autovacuum looks once a minute and is throttled, so at thousands of jobs a
+second it would let the table grow to several times the size that it needs.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ _STATISTICS: Final = """SELECT pg_stat_get_tuples_updated(oid) + pg_stat_get_tup
 
 @final
 class Cleaner:
-    """Implements `JobStore.clean_up`. It blocks no other statement, and leaves connections for claims and heartbeats."""
+    """Implements `JobStore.clean_up`. It blocks no other statement, and leaves connections for a worker's calls."""
 
     def __init__(self, jobs: PostgresJobs, session: Session) -> None:
         self._jobs = jobs

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
     from ._transaction import JobTransaction
 
-# Without room, the queue is NULL, and the row is ignored like a repeat. `INSERT ... SELECT` would fill a temporary table.
+# Without room, the queue is NULL, and the row is ignored like a repeat. A SELECT would need a temporary table.
 INSERT: Final = f"""
     INSERT OR IGNORE INTO tenure_jobs (app, id, queue, state, rank, at, enqueued_at, scheduled_at, secret, arguments)
     VALUES (?1, ?3, (

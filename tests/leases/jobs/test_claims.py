@@ -179,7 +179,7 @@ async def expect_hint(worker):
     async with trio.open_nursery() as nursery:
         nursery.start_soon(worker.session.listen, hints.append)
         with trio.fail_after(60):
-            while not hints:  # Every store begins with a request to survey.
+            while not hints:  # noqa: ASYNC110 (Every store begins with a request to survey.)
                 await trio.sleep(0.01)
         while hints:
             hints.clear()
@@ -187,7 +187,7 @@ async def expect_hint(worker):
             await trio.sleep(0.1)
         yield
         with trio.fail_after(30):
-            while not hints:
+            while not hints:  # noqa: ASYNC110
                 await trio.sleep(0.01)
         assert set(hints) <= {"q", None}
         nursery.cancel_scope.cancel()

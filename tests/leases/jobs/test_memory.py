@@ -110,7 +110,7 @@ async def test_a_simulated_write_can_take_effect_without_a_reply_and_after_its_t
 async def test_a_restart_of_a_simulated_database_delays_rescues(simulation):
     async def seconds_until_rescue():
         start = trio.current_time()
-        while not (await rescuer.beat()).rescued:
+        while not (await rescuer.beat()).rescued:  # noqa: ASYNC110
             await trio.sleep(1)
         return trio.current_time() - start
 
