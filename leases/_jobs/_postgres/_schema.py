@@ -84,7 +84,7 @@ CREATE TABLE tenure_jobs (
     module text,                      -- of the job's function
     unique_key text COLLATE "C",      -- the first claim clears it
     lock_key text COLLATE "C",
-    headers json,                     -- for tracing
+    headers text,                     -- for tracing
     entity bytea,                     -- to tell of its end
     message_id text COLLATE "C",      -- in the channel that it was imported from
     source text COLLATE "C",          -- of a held job
@@ -101,12 +101,12 @@ CREATE TABLE tenure_jobs (
     vacuum_truncate = off, toast.autovacuum_vacuum_scale_factor = 0.02, toast.vacuum_truncate = off);
 CREATE INDEX tenure_jobs_by_queue ON tenure_jobs (app, state, queue, rank, at, id) WHERE state < {FAILED};
 CREATE INDEX tenure_jobs_by_time ON tenure_jobs (app, state, expires_at, at)
-    WHERE state = {SCHEDULED} OR state >= {SUCCEEDED};
+    WHERE state = {SCHEDULED} OR state = {State.INCOMING} OR state >= {SUCCEEDED};
 CREATE INDEX tenure_jobs_failed ON tenure_jobs (app, queue, at, id) WHERE state = {FAILED};
 CREATE INDEX tenure_jobs_by_message ON tenure_jobs (app, message_id) WHERE message_id IS NOT NULL;
 CREATE UNIQUE INDEX tenure_jobs_by_unique_key ON tenure_jobs (app, queue, unique_key) WHERE unique_key IS NOT NULL;
-CREATE INDEX tenure_jobs_by_lock_key ON tenure_jobs (app, lock_key, holds DESC, at)
-    WHERE lock_key IS NOT NULL AND state < {FAILED};
+CREATE INDEX tenure_jobs_by_lock_key ON tenure_jobs (app, lock_key, holds DESC, at, id)
+    WHERE lock_key IS NOT NULL AND (state < {State.HELD} OR holds);
 INSERT INTO tenure_job_meta VALUES ({FORMAT}, left(encode(sha256(uuid_send(gen_random_uuid())), 'hex'), 16), 0);
 {lock_timeout_domain(DOMAIN)}
 """

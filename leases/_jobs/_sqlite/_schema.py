@@ -88,8 +88,8 @@ _TABLES: Final = (
         is_failed INTEGER,
         replaced TEXT,                          -- JSON: the failed job that it has replaced
         secret TEXT NOT NULL DEFAULT '',
-        module TEXT,
-        trace TEXT,                             -- JSON: trace headers
+        module TEXT NOT NULL DEFAULT '',
+        trace TEXT NOT NULL DEFAULT '',         -- JSON: trace headers
         notify BLOB,                            -- the entity to tell of its end
         attempts TEXT NOT NULL DEFAULT '[]',    -- JSON
         result BLOB,
@@ -104,8 +104,9 @@ _TABLES: Final = (
     "CREATE INDEX tenure_jobs_results ON tenure_jobs (app, result_expires_at) WHERE result_expires_at IS NOT NULL",
     "CREATE INDEX tenure_jobs_imported ON tenure_jobs (queue, message_id) WHERE message_id IS NOT NULL",
     "CREATE UNIQUE INDEX tenure_jobs_unique ON tenure_jobs (queue, unique_key) WHERE unique_key IS NOT NULL",
-    f"""CREATE INDEX tenure_jobs_locked ON tenure_jobs (app, lock_key, holds DESC, at)
-        WHERE lock_key IS NOT NULL AND state < {HELD}""",
+    # Queries must repeat this condition. Without the plus, the planner would search that range instead of one state.
+    f"""CREATE INDEX tenure_jobs_locked ON tenure_jobs (app, lock_key, holds, state, at)
+        WHERE lock_key IS NOT NULL AND +{IS_ACTIVE}""",
     # SQLite has one writer at a time, so exact counts cause no contention, and no call has to count rows.
     f"""CREATE TRIGGER tenure_jobs_count_insert AFTER INSERT ON tenure_jobs BEGIN
         UPDATE tenure_job_queues SET

@@ -13,6 +13,7 @@ import pydantic
 import pytest
 
 from actors.app import App
+from actors.cli import main
 from tests._releases import extract_release
 from tests._subprocess import ROOT, Child, environment
 from tests.actors.app._support import until
@@ -103,4 +104,6 @@ def test_releases_read_each_others_arguments(tmp_path):
     exact = "Order(price=Decimal('10.50'), plan=<Plan.PRO: 'pro'>, extra={'a': [1]}) one two"
     for writer, reader, expected in (release, ROOT, as_released), (ROOT, release, as_released), (ROOT, ROOT, exact):
         run(writer, "enqueue")
+        if reader is release:
+            assert main(["migrate", f"sqlite:{tmp_path}/shop.db", "--jobs-to-channels"]) == 0
         assert run(reader, "run") == expected

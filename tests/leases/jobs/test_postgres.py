@@ -273,7 +273,8 @@ async def test_a_job_that_another_process_returns_to_an_old_place_is_found_at_on
         nursery.start_soon(worker.session.listen, hints.append)
         await until(lambda: hints)
         await add_late(table, "a", HOUR)
-        claimed = await first.claim()
+        claimed = await (jobs.hold_stored("q", 1, "source", 1) if how == "released" else first.claim())
+        assert ids(claimed) == ["a"]
         await worker.session.survey()
         hints.clear()
         if how == "returned":
@@ -285,7 +286,7 @@ async def test_a_job_that_another_process_returns_to_an_old_place_is_found_at_on
         elif how == "rescued":
             await table.rescue(second, first)
         else:
-            await jobs.release_held(ids(await jobs.hold_stored("q", 1, "source", 1)))
+            await jobs.release_held(ids(claimed))
         await until(lambda: None in hints)
         assert ids(await worker.claim()) == ["a"]
         nursery.cancel_scope.cancel()

@@ -14,7 +14,7 @@ import trio.testing
 
 from leases import NO_LEASE, NewerFormat
 from leases._jobs._sqlite import _file, _signal
-from leases._jobs._values import Failure, QueueDeclaration, State
+from leases._jobs._values import SIZE_SAMPLE, Failure, QueueDeclaration, State
 from leases.sqlite._commit_signal import open_inotify
 from leases.sqlite._requests import RequestQueue, SqliteRequest
 from tests.leases.sqlite._helpers import write_lock
@@ -203,15 +203,19 @@ async def test_no_call_reads_the_jobs_that_it_does_not_need(table, path):
         await worker.settle(await worker.claim(), "succeeded")
         return found
 
+    def add_ballast(numbers):
+        ballast = [("other", State.READY, 1), ("q", State.SCHEDULED, 4e9), ("q", State.FAILED, 1)]
+        with closing(sqlite3.connect(path)) as db, db:
+            for queue, state, at in *ballast, ("q", State.SUCCEEDED, time.time() + HOUR):
+                db.executemany(
+                    "INSERT INTO tenure_jobs (app, id, queue, state, rank, at, enqueued_at, scheduled_at, arguments) "
+                    "VALUES ('shop', ?, ?, ?, 0, ?, 1, 1, x'')",
+                    [(f"{state}-{number}", queues[queue], state, at + number) for number in numbers],
+                )
+
+    queues = await table.jobs.queue_ids()
+    add_ballast(range(SIZE_SAMPLE))  # `queues` reads this many for the size.
     few = await costs(1)
-    queues, now = await table.jobs.queue_ids(), time.time()
-    ballast = [("other", State.READY, 1), ("q", State.SCHEDULED, 4e9), ("q", State.FAILED, 1)]
-    with closing(sqlite3.connect(path)) as db, db:
-        for queue, state, at in *ballast, ("q", State.SUCCEEDED, now + HOUR):
-            db.executemany(
-                "INSERT INTO tenure_jobs (app, id, queue, state, rank, at, enqueued_at, scheduled_at, arguments) "
-                "VALUES ('shop', ?, ?, ?, 0, ?, 1, 1, x'')",
-                [(f"{state}-{number}", queues[queue], state, at + number) for number in range(2000)],
-            )
+    add_ballast(range(SIZE_SAMPLE, SIZE_SAMPLE + 2000))
     many = await costs(2)
     assert [place for place, (a, b) in enumerate(zip(few, many, strict=True)) if b > a + 100] == [], (few, many)

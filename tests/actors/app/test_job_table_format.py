@@ -1,0 +1,84 @@
+"""Version 1 of the job table, in `tests/formats/jobs-1`, as a file and restored from dumps."""
+
+from __future__ import annotations
+
+import shutil
+import sqlite3
+from contextlib import closing
+
+import pytest
+import trio
+from msgspec.structs import replace
+
+from leases import open_store
+from leases._jobs._protocol import open_job_store
+from leases._jobs._values import FORMAT, State
+from tests._postgres import sql
+from tests._subprocess import ROOT
+from tests.leases.sqlite._helpers import restore_from_dump
+
+from ._job_table import FAILURE, JOBS, PAST, shop, stored_job, write
+from ._support import Order, until
+
+FIXTURES = ROOT / "tests/formats/jobs-1"
+
+
+@pytest.fixture(params=["copy", "iterdump", "shell", "postgresql"])
+def restored(request, tmp_path):
+    if request.param == "postgresql":
+        sql(url := request.getfixturevalue("postgres").create_database(), (FIXTURES / "postgres.sql").read_bytes())
+        return url
+    path = shutil.copy(FIXTURES / "shop.db", tmp_path)
+    if request.param != "copy":
+        restore_from_dump(request.param, path, path := tmp_path / "restored.db")
+    return f"sqlite:{path}"
+
+
+async def test_version_1_has_every_job_and_setting(restored):
+    async with open_store(restored) as store:
+        jobs = await open_job_store(store, "shop", create=False)
+        [held] = await jobs.held()
+        assert held == (stored_job("held", held.job.arguments), "source", 5)
+        for id in "running", "urgent", "ready", "suspect", "scheduled":
+            job = await jobs.get("ship", id)
+            assert job == replace(stored_job(id, job.arguments), state=JOBS[id][0])
+        assert (await jobs.get("ship", "succeeded")).state == State.SUCCEEDED
+        failed = await jobs.get("ship", "1-2-3")
+        assert (failed.id, failed.state, failed.failures, failed.attempts[0].worker) == ("failed", 7, 1, "east:1")
+        assert all(getattr(failed.attempts[0], name) == getattr(FAILURE, name) for name in FAILURE.__struct_fields__)
+        report, ship = await jobs.queues()
+        assert (report.name, report.capacity, report.max_running) == ("cron:report", 40, 1)
+        assert (ship.capacity, ship.max_failed, ship.settings, ship.finished) == (500, 50, '{"ttl": 20}', 2)
+        assert (ship.waiting, ship.scheduled, ship.running, ship.failed) == (3, 1, 1, 1)
+
+
+async def test_version_1_runs_its_jobs_and_takes_new_ones(restored):
+    app, ship = shop(restored, runs := [])
+    async with open_store(restored) as store:
+        assert await (await open_job_store(store, "shop")).retry("ship") == 1
+    new = await ship.enqueue(Order("new"))
+    async with app.open():
+        await until(lambda: {"urgent", "ready", "suspect", "failed", new} <= {job.id for _, job in runs})
+    for order, job in runs:
+        assert job.id not in ("succeeded", "scheduled")
+        assert order == (Order("new") if job.id == new else Order(job.id, 2))
+    assert {job.scheduled_at.timestamp() for _, job in runs if job.id in ("urgent", "ready")} == {PAST - 1}
+
+
+def schema(url):
+    if url.startswith("sqlite:"):
+        with closing(sqlite3.connect(url.removeprefix("sqlite:"))) as file:
+            return sorted(file.execute("SELECT name, sql FROM sqlite_master WHERE name LIKE 'tenure_job%'"))
+    query = """
+        SELECT indexdef FROM pg_indexes WHERE tablename LIKE 'tenure_job%'
+        UNION ALL SELECT concat_ws(' ', table_name, column_name, udt_name, is_nullable, column_default)
+        FROM information_schema.columns WHERE table_name LIKE 'tenure_job%'"""
+    return sorted(sql(url, query))
+
+
+@pytest.mark.parametrize("restored", ["copy", "postgresql"], indirect=True)
+def test_the_tables_change_only_with_their_format(restored, request, tmp_path):
+    is_sqlite = restored.startswith("sqlite:")
+    new = f"sqlite:{tmp_path}/new.db" if is_sqlite else request.getfixturevalue("postgres").create_database()
+    trio.run(write, new)
+    assert (FORMAT, schema(new)) == (1, schema(restored))
