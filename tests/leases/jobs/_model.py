@@ -278,6 +278,9 @@ class Run:
     async def age(self, worker, _):
         await self.table.age(AGE)
         self.model.now += AGE
+        for job in self.model.jobs.values():
+            if job.failed_before is not None:  # The table does not age the failed job inside a held one.
+                job.failed_before = job.failed_before[0] + AGE, job.failed_before[1]
         self.model.promote()
         survey = await worker.session.survey()
         for found, state in (survey.ready, State.READY), (survey.suspect, State.SUSPECT):
