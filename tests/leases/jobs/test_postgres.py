@@ -253,7 +253,7 @@ async def test_claims_keep_their_order_above_the_floors(table, worker, monkeypat
         assert ids(claimed) == expected
 
 
-async def test_a_job_that_another_worker_promotes_long_after_its_time_is_found(table, worker, monkeypatch):
+async def test_a_job_that_another_worker_promotes_long_after_its_time_is_found(table, worker, mock_clock, monkeypatch):
     monkeypatch.setattr(_floors, "LOOK_BACK", 0.0)
     monkeypatch.setattr(_floors, "MARGIN", 0.0)
     await table.add(*map(str, range(1001)), delay=0.001)
