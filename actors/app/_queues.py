@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from abc import ABC, abstractmethod
 from typing import TYPE_CHECKING, Final, final
 
@@ -79,6 +80,12 @@ class JobRequest(Struct, kw_only=True):
     """Its scheduled time, including the delay. None means that the delay counts from the time it is stored."""
     secret: str | msgspec.UnsetType = msgspec.UNSET
     """The parameters whose arguments may hold secrets, with commas."""
+    module: str | msgspec.UnsetType = msgspec.UNSET
+    """Where its function is defined."""
+    headers: dict[str, str] | msgspec.UnsetType = msgspec.UNSET
+    """The trace context of its enqueue."""
+    lock: str | msgspec.UnsetType = msgspec.UNSET
+    unique: str | msgspec.UnsetType = msgspec.UNSET
 
     def failure(self, problem: str, *, may_be_stored: bool = False) -> EnqueueFailed:
         """Return the error for its caller."""
@@ -90,9 +97,20 @@ class JobRequest(Struct, kw_only=True):
 
     def row(self, registry: Registry, now: float) -> NewJob:
         """Return it as a row of the job table."""
-        capacity, secret = registry.capacity(self.channel), self.secret if isinstance(self.secret, str) else ""
-        arguments = _encode(self.arguments)
-        return NewJob(self.id, self.channel, arguments, capacity, self.priority, self.delay_left(now), self.at, secret)
+        return NewJob(
+            self.id,
+            self.channel,
+            _encode(self.arguments),
+            registry.capacity(self.channel),
+            self.priority,
+            self.delay_left(now),
+            self.at,
+            self.secret or "",
+            self.module or "",
+            json.dumps(self.headers) if self.headers else "",
+            self.lock or "",
+            self.unique or "",
+        )
 
 
 @final

@@ -19,9 +19,9 @@ from lifecycle._util._fork import hold_during_fork
 from lifecycle._util._parse import is_postgres_url, normalize_url
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Generator
+    from collections.abc import Callable, Generator, Sequence
 
-    from ._values import NewJob
+    from ._values import Inserted, NewJob
 
 MAX_STORES: Final = 16
 """Beyond this number, the oldest is closed. A test suite makes many apps."""
@@ -37,6 +37,10 @@ class BlockingStore(Protocol):
 
         Raises store errors, of which only `OutcomeUnknown` leaves the job in doubt.
         """
+        ...
+
+    def insert_all(self, jobs: Sequence[NewJob], deadline: float) -> Inserted:
+        """Like `JobStore.insert_all`, with the deadline and the errors of `insert`."""
         ...
 
     def close(self) -> None:

@@ -2,6 +2,12 @@
 
 Every call is one transaction, unless it says that it works in steps. Every call can be cancelled, raises the errors of
 a coordination store, and is safe to repeat after `OutcomeUnknown`. A store sees only the rows of one app.
+
+Lock keys: Of an app's jobs with one key, at most one *holds* it, and only that one can be claimed. The due job with the
+lowest `at` gets a free key, whatever its queue and priority; the other due ones are `BLOCKED`. A job holds its key from
+then until it succeeds, fails for good or is deleted: through retries, returns and rescues. A delayed job that has not
+been due holds nothing, and a failed job that is retried goes to the end. No key stays free while a job waits for it,
+whatever overlaps or is interrupted. The cost of a call does not grow with the number of blocked jobs.
 """
 
 from __future__ import annotations
@@ -19,6 +25,7 @@ if TYPE_CHECKING:
         ClaimedJob,
         Cleanup,
         HeldJob,
+        Inserted,
         NewJob,
         QueueDeclaration,
         QueueRecord,
@@ -55,6 +62,15 @@ class JobStore(Protocol):
         A job whose id exists counts as stored, whatever its state and however full its queue is. A missing queue is
         created. The stored capacity applies; see `COUNT_EVERY`. Workers get a hint. It works in up to two steps, and
         raises `OutcomeUnknown` if it fails after having stored a job.
+        """
+        ...
+
+    async def insert_all(self, jobs: Sequence[NewJob]) -> Inserted:
+        """Like `insert`, but store all jobs or none, in one transaction, and apply their unique keys.
+
+        If a job of the same queue has the unique key, which may be an earlier one of `jobs`, nothing is stored or
+        changed for this one, and it needs no room. That job is durable when the call returns, and was unclaimed at some
+        time during the call. Concurrent calls neither deadlock nor fail each other, whatever the order of their keys.
         """
         ...
 
@@ -185,7 +201,11 @@ class WorkerSession(Protocol):
 
         A settlement applies only if the worker owns the job and `runs` matches. Workers get a hint if it leaves a job
         waiting. The claims of a queue are its `READY` jobs of the highest priority, and then the lowest `at`, in that
-        order. They respect its `max_running`, and a paused queue has none.
+        order. They respect its `max_running`, and a paused queue has none. A claim clears the unique key.
+
+        A settlement that frees a lock key passes it on before the claims. Workers get a hint for the next holder, and
+        this session's `listen` gets it even where hints are lost. When a place under `max_running` becomes free, some
+        worker with a free slot learns of it through a hint or its next survey.
 
         Returns None, and changes nothing, if the worker's row is gone or has another epoch, or if the store may have
         lost commits since its last `join`.

@@ -31,6 +31,9 @@ oldest go earlier, but not before `MIN_KEEP_FINISHED`."""
 COUNT_EVERY: Final = 100
 """An insert counts its queue with the probability `COUNT_EVERY / capacity` per job, so a small capacity is exact."""
 
+MAX_KEY_BYTES: Final = 500
+"""The longest lock key or unique key, in UTF-8. A key may contain any character except a lone surrogate."""
+
 MAX_PAGE_BYTES: Final = 16 * 1024**2
 
 SIZE_SAMPLE: Final = 1000
@@ -48,9 +51,9 @@ class State(IntEnum):
     RUNNING = 3
     """Claimed by a worker. `at` is unchanged, so a job that is returned keeps its place."""
     INCOMING = 4
-    """Reserved for a job whose lock key has not been looked at."""
+    """Due since `at`, with a lock key that has not been looked at. A store need not use it."""
     BLOCKED = 5
-    """Reserved for a job that waits for its lock key."""
+    """Due since `at`, and waits for its lock key."""
     HELD = 6
     """On its way from or to a channel. Only the calls for transfers see it."""
     FAILED = 7
@@ -80,6 +83,23 @@ class NewJob(NamedTuple):
     """The time to report to the job. None means the time of the insert plus `delay`."""
     secret: str = ""
     """The parameters whose arguments may hold secrets, with commas."""
+    module: str = ""
+    """Where its function is defined, or empty. The table only stores it."""
+    headers: str = ""
+    """Trace headers as a JSON object in ASCII, or empty. The table only stores them."""
+    lock_key: str = ""
+    """Any text of up to `MAX_KEY_BYTES`, or empty. See "Lock keys" in `_protocol.py`."""
+    unique_key: str = ""
+    """Likewise. Only `insert_all` takes a job that has one."""
+
+
+class Inserted(NamedTuple):
+    """The result of `JobStore.insert_all`."""
+
+    ids: list[str]
+    """For each job, its own id or that of the job that has its unique key. Empty if nothing was stored."""
+    full_queue: str = ""
+    """A queue that lacks room for its jobs. Nothing was stored then."""
 
 
 class ClaimedJob(NamedTuple):
@@ -92,6 +112,9 @@ class ClaimedJob(NamedTuple):
     crashes: int
     scheduled_at: float
     arguments: bytes
+    module: str = ""
+    headers: str = ""
+    has_lock: bool = False
 
 
 class Failure(Struct, frozen=True, kw_only=True):
@@ -119,11 +142,14 @@ class Settlement(NamedTuple):
     """The end of a claim.
 
     A job that is "waiting" is scheduled after `delay`. Without a delay or a failure, it returns to its old place.
+
+    "crashed" counts and records a crash, as a rescue does. The job then waits like one that was inserted with `delay`,
+    so it goes behind the others, and no worker can take it back.
     """
 
     id: str
     runs: int
-    outcome: Literal["succeeded", "failed", "waiting"]
+    outcome: Literal["succeeded", "failed", "waiting", "crashed"]
     delay: float = 0.0
     failure: Failure | None = None
     """If present, it is counted in `failures` and recorded in `attempts`."""
@@ -239,6 +265,13 @@ class StoredJob(Struct, frozen=True, kw_only=True):
     """The last `MAX_ATTEMPT_RECORDS`, oldest first."""
     message_id: str = ""
     """Its id in the channel that it was imported from."""
+    module: str = ""
+    headers: str = ""
+    lock_key: str = ""
+    unique_key: str = ""
+    """Empty from its first claim. A copy that `restore` or `hold` stores loses it if another job has it."""
+    holds: bool = False
+    """Whether it has its lock key. A copy that had it comes first among the copies with that key."""
 
 
 class HeldJob(NamedTuple):

@@ -28,7 +28,7 @@ from ._enqueuer import Enqueuer
 from ._fetcher import Fetcher
 from ._heartbeat import Heartbeat
 from ._metrics import Counters
-from ._retry import Retry
+from ._retry import CallRetry
 from ._slots import Slots, Threads
 from ._worker import JobWorker
 
@@ -96,7 +96,7 @@ class Engine:
         await self._call_at_start("create its queues", partial(self._jobs.declare, queues))
 
     async def _call_at_start(self, action: str, call: Callable[[], Awaitable[None]]) -> None:
-        retry, deadline = Retry(self._stores, action), trio.current_time() + ENQUEUE_TIMEOUT
+        retry, deadline = CallRetry(self._stores, action), trio.current_time() + ENQUEUE_TIMEOUT
         while True:
             try:
                 return await call()
@@ -161,7 +161,7 @@ class Engine:
                     _log.warning(text, self._stores.cluster)
 
     async def _leave(self, fetcher: Fetcher) -> None:
-        retry = Retry(self._stores, "write the results of its last jobs")
+        retry = CallRetry(self._stores, "write the results of its last jobs")
         while True:
             try:
                 await fetcher.leave()

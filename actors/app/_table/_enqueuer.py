@@ -16,7 +16,7 @@ from actors._supervision._backoff import Backoff
 from actors.app._queues import ENQUEUE_TIMEOUT, PERMANENT_ERRORS, EnqueueOutcome, JobQueues
 from leases import LeasesError, StoreClosed
 
-from ._retry import BACKOFF, Retry
+from ._retry import BACKOFF, CallRetry
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Sequence
@@ -86,7 +86,7 @@ class Enqueuer(JobQueues):
         raise outcome.timed_out() from outcome.error
 
     async def put_many(self, requests: Sequence[JobRequest]) -> None:
-        now, retry, tries = self._stores.clock.now(), Retry(self._stores, "enqueue the jobs of entities"), 0
+        now, retry, tries = self._stores.clock.now(), CallRetry(self._stores, "enqueue the jobs of entities"), 0
         rows = [each.row(self._registry, now) for each in requests]
         while rows:
             batch = rows[: _batch_length(rows)]

@@ -23,7 +23,7 @@ from leases import LeasesError
 from leases._jobs._values import Settlement
 from lifecycle._util._background import running
 
-from ._retry import Retry
+from ._retry import CallRetry
 from ._slots import Claim, allot
 
 if TYPE_CHECKING:
@@ -200,7 +200,7 @@ class Fetcher:
         self._is_closing, self._must_join = False, True
         message: object
         async with running(self._listen, self._survey), trio.open_nursery() as nursery:
-            nursery.start_soon(self._run, retry := Retry(self._stores, "claim jobs and write their results"))
+            nursery.start_soon(self._run, retry := CallRetry(self._stores, "claim jobs and write their results"))
             async for message in inbox:
                 inbox.refuse(message)
             # Cancelling a call would cost its connection and leave its outcome unknown.
@@ -213,7 +213,7 @@ class Fetcher:
         await self._session.listen(self.hint)
 
     async def _survey(self) -> None:
-        retry = Retry(self._stores, "look for jobs")
+        retry = CallRetry(self._stores, "look for jobs")
         while True:
             self._survey_wanted = trio.Event()
             try:
@@ -233,7 +233,7 @@ class Fetcher:
                 # While jobs are waiting, surveys find little that the exchanges do not.
                 await trio.sleep_until(max(self._pause_until, now + (MAX_PAUSE if self._ready else PAUSE_PER_JOB)))
 
-    async def _run(self, retry: Retry) -> None:
+    async def _run(self, retry: CallRetry) -> None:
         while not self._is_closing:
             try:
                 await (self._join() if self._must_join else self._step())

@@ -11,7 +11,7 @@ from leases import LeasesError
 from lifecycle._util._background import running
 from lifecycle._util._logs import get_logger
 
-from ._retry import Retry
+from ._retry import CallRetry
 
 if TYPE_CHECKING:
     from actors.mq._channel._client_context import ClientContext
@@ -26,9 +26,7 @@ REPORT_DELAY: Final = 1.0
 CLEAN_UP_PAUSE: Final = 4.0
 IDLE_CLEAN_UP: Final = 60.0
 
-_DROPPED: Final = (
-    "Dropped %d of the failed jobs of %s, because it has more than its max_dead_letters. Retry or discard the others."
-)
+_DROPPED: Final = "Dropped %d of the failed jobs of %s, because it has more than its max_dead_letters. CallRetry or discard the others."
 
 _log = get_logger("tenure.mq")
 
@@ -54,7 +52,7 @@ class Heartbeat:
                 inbox.refuse(message)
 
     async def _beat(self) -> None:
-        fetcher, retry = self._fetcher, Retry(self._stores, "renew its claims of jobs")
+        fetcher, retry = self._fetcher, CallRetry(self._stores, "renew its claims of jobs")
         while True:
             if not retry.is_failing:
                 with trio.move_on_after(self._session.beat_interval):
@@ -79,7 +77,7 @@ class Heartbeat:
                 fetcher.hint(None)
 
     async def _clean_up(self) -> None:
-        retry = Retry(self._stores, "delete old jobs")
+        retry = CallRetry(self._stores, "delete old jobs")
         while True:
             with trio.move_on_after(max(IDLE_CLEAN_UP, self._session.beat_interval)):
                 await self._has_finished.wait()

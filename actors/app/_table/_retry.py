@@ -15,7 +15,7 @@ BACKOFF: Final = Backoff(0.02, max=1.0, jitter=0.5)
 
 
 @final
-class Retry:
+class CallRetry:
     """The state of one operation. `action` completes the sentence "App NAME cannot ..." in the log."""
 
     def __init__(self, stores: ClientContext, action: str) -> None:
