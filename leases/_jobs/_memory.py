@@ -17,13 +17,12 @@ from leases._errors import ServerError
 from leases.memory._network import SimulatedRequest
 from lifecycle._util._wall_clock import WallClock
 
-from ._sqlite._insert import insert
 from ._sqlite._schema import create_tables
 from ._sqlite._store import SqliteJobStore
 from ._sqlite._transaction import JobTransaction
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Collection, Generator, Iterable, Sequence
+    from collections.abc import Awaitable, Callable, Generator, Iterable
     from contextlib import AbstractContextManager
 
     from leases.memory._network import SimulatedNetwork
@@ -155,8 +154,8 @@ class _MemoryExecutor:
 
         return effect
 
-    async def insert(self, jobs: Sequence[NewJob]) -> Collection[str]:
-        return await self.write("enqueue", insert, jobs)
+    async def insert_alone(self, job: NewJob) -> bool:
+        return False
 
     def hold_presence(self) -> AbstractContextManager[Presence | None]:
         return self._embedded_presence() if self._connection is None else nullcontext()

@@ -7,7 +7,12 @@ Lock keys: Of an app's jobs with one key, at most one *holds* it, and only that 
 lowest `at` gets a free key, whatever its queue and priority; the other due ones are `BLOCKED`. A job holds its key from
 then until it succeeds, fails for good or is deleted: through retries, returns and rescues. A delayed job that has not
 been due holds nothing, and a failed job that is retried goes to the end. No key stays free while a job waits for it,
-whatever overlaps or is interrupted. The cost of a call does not grow with the number of blocked jobs.
+whatever overlaps or is interrupted. The cost of a call does not grow with the number of blocked jobs. Blocked jobs
+count as waiting, and toward the capacity. A holder that becomes `HELD` keeps its key until it is dropped.
+
+Limits: No claim and no `join` brings a queue's `RUNNING` jobs, suspects included, above its `max_running`. A job has
+its place until it is settled, returned, rescued or deleted. Workers then get a hint if a job is waiting for that place,
+even if the worker that freed it claims no more. A queue at its limit causes no hints and no shorter `Survey.wait`.
 """
 
 from __future__ import annotations
@@ -130,7 +135,11 @@ class JobStore(Protocol):
         ...
 
     async def delete(self, queue: str) -> bool:
-        """Delete a queue and, in steps, its unfinished, held and failed jobs. Return whether it existed."""
+        """Delete a queue and, in steps, its unfinished, held and failed jobs. Return whether it existed.
+
+        The queue's row stays while it has a `max_running` and a worker that `queues` would list. An insert would
+        otherwise create it again without the limit.
+        """
         ...
 
     # ---------------------------------------------------------------- transfers
@@ -189,8 +198,9 @@ class WorkerSession(Protocol):
 
         It waits for an earlier `exchange` that may still be running, and fences one that has not begun. The worker's
         running jobs that are not in `claims` return to their places. Those in `claims` that were rescued and not
-        claimed since are running again, and that crash is no longer counted. Returns the ids in `claims` that are not
-        the worker's. A call whose epoch is lower than the stored one changes nothing.
+        claimed since are running again, and that crash is no longer counted, as far as `max_running` leaves room.
+        Returns the ids in `claims` that are not the worker's. A call whose epoch is lower than the stored one changes
+        nothing.
         """
         ...
 

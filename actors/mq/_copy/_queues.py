@@ -290,10 +290,10 @@ def _is_used(queue: QueueRecord) -> bool:
 
 
 def _is_same(job: StoredJob, copy: StoredJob) -> bool:
-    """Compare two rows, except for the rounding of times and the waiting state, which depends on the clock."""
+    """Compare two rows, except for the rounding of times and what depends on the target's clock and other jobs."""
     times = {name: getattr(job, name) for name in ("at", "enqueued_at", "scheduled_at")}
     return (
         all(isclose(time, getattr(copy, name), rel_tol=0, abs_tol=0.001) for name, time in times.items())
         and (job.state == State.FAILED) == (copy.state == State.FAILED)
-        and replace(copy, state=job.state, **times) == job
+        and replace(copy, state=job.state, holds=job.holds, **times) == job
     )

@@ -6,20 +6,24 @@ from contextlib import closing
 from typing import TYPE_CHECKING, Final
 
 from leases._jobs import _values
-from leases._jobs._values import UNFINISHED, Cleanup, QueueRecord
+from leases._jobs._values import Cleanup, QueueRecord
 
+from ._locks import admit, pass_on
 from ._rows import JOB_COLUMNS, page_of, stored_job
-from ._schema import FAILED, HELD, IS_ACTIVE, READY, RUNNING, SCHEDULED, SUCCEEDED, SUSPECT
+from ._schema import BLOCKED, FAILED, HELD, INCOMING, IS_ACTIVE, READY, RUNNING, SCHEDULED, SUCCEEDED, SUSPECT
 from ._transaction import STEP
 from ._workers import by_queue
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from leases._jobs._values import State, StoredJob
 
     from ._transaction import JobTransaction
 
 _FAILED_JOBS: Final = f"FROM tenure_jobs INDEXED BY tenure_jobs_failed WHERE state = {FAILED} AND queue = ?"
-_UNFINISHED_STATES: Final = ", ".join(str(state.value) for state in UNFINISHED)
+_DELETION_ORDER: Final = (BLOCKED, SCHEDULED, READY, SUSPECT, RUNNING)
+"""The holders of lock keys come last, so that no step passes a key to a job that the next step would delete."""
 _FINISHED_JOBS: Final = f"""
     FROM tenure_jobs INDEXED BY tenure_jobs_finished
     WHERE state >= {SUCCEEDED} AND result_expires_at IS NULL AND app = ?"""
@@ -41,7 +45,7 @@ _OLDEST_ENQUEUE: Final = f"""
 _MEAN_SIZE: Final = f"""
     SELECT coalesce(avg(size), 0) FROM (
         SELECT length(arguments) AS size FROM tenure_jobs INDEXED BY tenure_jobs_active
-        WHERE {IS_ACTIVE} AND state IN (?, ?) AND queue = ? LIMIT {_values.SIZE_SAMPLE})"""
+        WHERE {IS_ACTIVE} AND state IN ({{}}) AND queue = ? LIMIT {_values.SIZE_SAMPLE})"""
 
 
 def queues(tx: JobTransaction, name: str | None, beat_interval: float) -> list[QueueRecord]:
@@ -56,10 +60,10 @@ def queues(tx: JobTransaction, name: str | None, beat_interval: float) -> list[Q
     for row in tx.connection.execute(query, (tx.app, name)).fetchall():
         id, queue, created_at, capacity, max_running, max_failed, settings, finished, dropped = row[:9]
         waiting, scheduled, running, failed, first_failed_at = row[9:]
-        counts = {SCHEDULED: scheduled, READY: waiting, SUSPECT: waiting, RUNNING: running}
+        counts = {SCHEDULED: scheduled, READY: waiting, SUSPECT: waiting, BLOCKED: waiting, RUNNING: running}
         ages = [_oldest(tx, id, state) for state, count in counts.items() if count]
-        groups = (SCHEDULED, SCHEDULED, scheduled), (READY, SUSPECT, waiting), (RUNNING, RUNNING, running)
-        size = sum(n * tx.connection.execute(_MEAN_SIZE, (*states, id)).fetchone()[0] for *states, n in groups if n)
+        groups = {f"{SCHEDULED}": scheduled, f"{READY}, {SUSPECT}, {BLOCKED}": waiting, f"{RUNNING}": running}
+        size = sum(n * tx.connection.execute(_MEAN_SIZE.format(s), (id,)).fetchone()[0] for s, n in groups.items() if n)
         records.append(
             QueueRecord(
                 name=queue,
@@ -157,7 +161,7 @@ def page(tx: JobTransaction, queue: str, state: State, limit: int, after: Stored
 
 def retry_one(tx: JobTransaction, queue: str, id: str) -> int:
     """Retry the job that `get` finds, if it is failed."""
-    return _retry(tx, queue, _find(tx, queue, id))
+    return _retry(tx, queue, [_find(tx, queue, id)])
 
 
 def retry_step(tx: JobTransaction, queue: str, since: float | None) -> tuple[int, float]:
@@ -168,15 +172,19 @@ def retry_step(tx: JobTransaction, queue: str, since: float | None) -> tuple[int
     # A time in the future is from another clock, and so also from before the first step.
     query = f"SELECT rowid {_FAILED_JOBS} AND at NOT BETWEEN ? AND ? ORDER BY at, id LIMIT ?"
     rows = tx.connection.execute(query, (id, since, tx.next_at + 1, max(min(room, STEP), 0))).fetchall()
-    return sum(_retry(tx, queue, rowid) for (rowid,) in rows), since
+    return _retry(tx, queue, [rowid for (rowid,) in rows]), since
 
 
-def _retry(tx: JobTransaction, queue: str, rowid: int | None) -> int:
+def _retry(tx: JobTransaction, queue: str, rowids: Sequence[int | None]) -> int:
     statement = f"""
-        UPDATE tenure_jobs SET state = {READY}, at = ?, rank = 0, failures = 0, crashes = 0
+        UPDATE tenure_jobs SET at = ?, rank = 0, failures = 0, crashes = 0,
+            state = CASE WHEN lock_key IS NULL THEN {READY} ELSE {INCOMING} END
         WHERE rowid = ? AND state = {FAILED}"""
-    tx.hint(queue)
-    return tx.connection.execute(statement, (tx.take_at(), rowid)).rowcount
+    count = tx.connection.executemany(statement, [(tx.take_at(), rowid) for rowid in rowids]).rowcount
+    admit(tx)
+    if rowids:
+        tx.hint(queue)
+    return count
 
 
 def discard_one(tx: JobTransaction, queue: str, id: str) -> int:
@@ -190,22 +198,30 @@ def discard_step(tx: JobTransaction, queue: str, failed: bool) -> int:
     id = tx.queue_id(queue)
     if failed:
         return _delete_failed(tx, id, STEP)
-    count = _delete_active(tx, id, _UNFINISHED_STATES)
+    count = _delete_active(tx, id, _DELETION_ORDER)
     tx.connection.execute("UPDATE tenure_job_queues SET finished = finished + ? WHERE id = ?", (count, id))
     return count
 
 
-def delete_step(tx: JobTransaction, queue: str) -> bool | None:
+def delete_step(tx: JobTransaction, queue: str, beat_interval: float) -> bool | None:
     """Delete some of a queue's jobs, and the queue with the last. Return whether it existed, or None to continue."""
-    id = tx.queue_id(queue)
-    if _delete_active(tx, id, f"{_UNFINISHED_STATES}, {HELD}") == STEP or _delete_failed(tx, id, STEP) == STEP:
+    execute, id = tx.connection.execute, tx.queue_id(queue)
+    if _delete_active(tx, id, (*_DELETION_ORDER, HELD)) == STEP or _delete_failed(tx, id, STEP) == STEP:
         return None
-    return tx.connection.execute("DELETE FROM tenure_job_queues WHERE id = ?", (id,)).rowcount > 0
+    is_limited = execute("SELECT 1 FROM tenure_job_queues WHERE id = ? AND max_running IS NOT NULL", (id,)).fetchone()
+    if is_limited and queue in by_queue(tx, beat_interval):
+        return True
+    return execute("DELETE FROM tenure_job_queues WHERE id = ?", (id,)).rowcount > 0
 
 
-def _delete_active(tx: JobTransaction, queue: int | None, states: str) -> int:
-    jobs = f"SELECT rowid FROM tenure_jobs WHERE {IS_ACTIVE} AND state IN ({states}) AND queue = ? LIMIT {STEP}"
-    return tx.connection.execute(f"DELETE FROM tenure_jobs WHERE rowid IN ({jobs})", (queue,)).rowcount
+def _delete_active(tx: JobTransaction, queue: int | None, states: Sequence[int]) -> int:
+    rows: list[tuple[int, str | None]] = []
+    for state in states:
+        query = f"SELECT rowid, lock_key FROM tenure_jobs WHERE {IS_ACTIVE} AND state = {state} AND queue = ? LIMIT ?"
+        rows += tx.connection.execute(query, (queue, STEP - len(rows)))
+    tx.connection.executemany("DELETE FROM tenure_jobs WHERE rowid = ?", [row[:1] for row in rows])
+    pass_on(tx, [key for _, key in rows])
+    return len(rows)
 
 
 def _delete_failed(tx: JobTransaction, queue: int | None, limit: int) -> int:

@@ -16,19 +16,20 @@ from typing import TYPE_CHECKING, Final, final
 
 from leases._errors import LeasesError, NotAStore, OutcomeUnknown, StoreUnavailable
 from leases._jobs._blocking import signals_blocked
+from leases._jobs._values import Inserted
 from leases.sqlite._database import Database
 from leases.sqlite._error_mapping import is_locked, store_error
 from leases.sqlite._fork import is_inherited
 from lifecycle._util._environment import id_random
 
 from ._file import MAX_STATEMENT_BYTES, begin
-from ._insert import INSERT, insert, insert_parameters
+from ._insert import insert_all, insert_statement
 from ._schema import create_tables, has_tables
 from ._signal import send_signal
 from ._subprocess import insert_in_subprocess
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection
+    from collections.abc import Callable, Sequence
 
     from leases._jobs._values import NewJob
     from leases.sqlite._url import SqliteUrl
@@ -46,13 +47,14 @@ _REFUSALS: Final = (sqlite3.SQLITE_ERROR, sqlite3.SQLITE_READONLY, sqlite3.SQLIT
 
 @final
 class _Call:
-    """One caller's job. `result` is whether it was stored, or the error of its commit."""
+    """One caller's jobs. A small call can share a transaction with those of other threads."""
 
-    __slots__ = ("job", "result")
+    __slots__ = ("is_small", "jobs", "result")
 
-    def __init__(self, job: NewJob) -> None:
-        self.job = job
-        self.result: bool | LeasesError | None = None
+    def __init__(self, jobs: Sequence[NewJob]) -> None:
+        self.jobs = jobs
+        self.is_small = len(jobs) == 1 and len(jobs[0].arguments) <= MAX_STATEMENT_BYTES
+        self.result: Inserted | LeasesError | None = None
 
 
 @final
@@ -72,9 +74,12 @@ class BlockingSqlite:
         self._streak_start = self._written_at = 0.0
 
     def insert(self, job: NewJob, deadline: float) -> bool:
+        return not self.insert_all((job,), deadline).full_queue
+
+    def insert_all(self, jobs: Sequence[NewJob], deadline: float) -> Inserted:
         if self._open is None and is_inherited(self._url.path):
-            return insert_in_subprocess(self._url, self._app, job, deadline)
-        call, delay = _Call(job), _MIN_LOCK_RETRY
+            return insert_in_subprocess(self._url, self._app, jobs, deadline)
+        call, delay = _Call(jobs), _MIN_LOCK_RETRY
         try:
             while True:
                 self._pause_after_streak()
@@ -153,15 +158,15 @@ class BlockingSqlite:
         try:
             database = self._connect()
             database.prepare_write()
-            if len(call.job.arguments) <= MAX_STATEMENT_BYTES:
-                others = [each for each in [*self._waiting] if len(each.job.arguments) <= MAX_STATEMENT_BYTES]
-                group += [each for each in others if each.result is None][:_MAX_GROUP]
-            now, committing = time.time(), True
-            refused: Collection[str] = ()
-            if len(group) > 1 or not database.autocommit(INSERT, insert_parameters(self._app, call.job, now, now)):
+            if call.is_small and self._waiting:
+                group += [each for each in [*self._waiting] if each.is_small and each.result is None][:_MAX_GROUP]
+            now, jobs, committing = time.time(), call.jobs, True
+            if len(group) == len(jobs) == 1 and database.autocommit(*insert_statement(self._app, jobs[0], now, now)):
+                results = [Inserted([jobs[0].id])]
+            else:
                 committing = False
                 with database.transaction(write=True) as transaction:
-                    refused = transaction.run_sql(self._insert, ([each.job for each in group],))
+                    results = transaction.run_sql(self._insert, (group,))
                     committing = True
                     transaction.commit()
         except (sqlite3.Error, OSError, LeasesError) as error:
@@ -177,14 +182,17 @@ class BlockingSqlite:
                 each.result = OutcomeUnknown(self.uid, "enqueue", "the thread that stored it was interrupted")
             raise
         else:
-            for each in group:
-                each.result = each.job.id not in refused
-            if len(refused) < len(group):
+            has_stored = False
+            for each, result in zip(group, results, strict=True):
+                each.result = result
+                has_stored = has_stored or not result.full_queue
+            if has_stored:
                 send_signal(self._url.path)
             self._written_at = time.monotonic()
 
-    def _insert(self, connection: sqlite3.Connection, jobs: list[NewJob]) -> Collection[str]:
-        return insert(begin(connection, self.uid, self._app), jobs)
+    def _insert(self, connection: sqlite3.Connection, calls: list[_Call]) -> list[Inserted]:
+        tx = begin(connection, self.uid, self._app)
+        return [insert_all(tx, call.jobs) for call in calls]
 
     def _connect(self) -> Database:
         if self._open is not None:

@@ -7,8 +7,9 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from leases._jobs._values import AttemptRecord, ClaimedJob
 
-from ._rows import decode_attempts, encode_attempts, waiting_state
-from ._schema import DUE_STATE, FAILED, IS_ACTIVE, READY, RUNNING, SCHEDULED, SUCCEEDED, SUSPECT
+from ._locks import NEWLY_DUE_STATE, admit, pass_on
+from ._rows import add_crash, decode_attempts, encode_attempts, waiting_state
+from ._schema import FAILED, IS_ACTIVE, READY, RUNNING, SCHEDULED, SUCCEEDED, SUSPECT
 from ._transaction import STEP
 
 if TYPE_CHECKING:
@@ -35,8 +36,8 @@ _QUEUES_IN_STATE: Final = f"""
 _READY_QUEUES: Final = _QUEUES_IN_STATE.format(state=READY)
 _SUSPECT_QUEUES: Final = _QUEUES_IN_STATE.format(state=SUSPECT)
 
-_SUCCEED: Final = f"""
-    UPDATE tenure_jobs SET state = {SUCCEEDED}, at = ?, owner = NULL, arguments = x'' WHERE {_IS_OWN_CLAIM}"""
+_SUCCEED: Final = f"UPDATE tenure_jobs SET state = {SUCCEEDED}, at = ?, owner = NULL, arguments = x''"
+_SUCCEED_UNLOCKED: Final = f"{_SUCCEED} WHERE {_IS_OWN_CLAIM} AND NOT holds"
 
 
 class Findings(NamedTuple):
@@ -63,11 +64,12 @@ def look(tx: JobTransaction, with_presences: bool) -> Findings:
 
 
 def promote(tx: JobTransaction) -> None:
-    """Make the scheduled jobs that are due ready."""
+    """Make the scheduled jobs that are due ready, or blocked."""
     statement = f"""
-        UPDATE tenure_jobs SET state = {DUE_STATE} WHERE rowid IN (
+        UPDATE tenure_jobs SET state = {NEWLY_DUE_STATE} WHERE rowid IN (
             SELECT rowid FROM tenure_jobs WHERE state = {SCHEDULED} AND app = ? AND at <= ? ORDER BY at LIMIT {STEP})"""
     tx.connection.execute(statement, (tx.app, tx.now))
+    admit(tx)
 
 
 def exchange(
@@ -84,9 +86,9 @@ def exchange(
         return None
     limited = _at_limit(tx) if settlements else []
     successes = [(tx.now, tx.app, one.id, worker.id, one.runs) for one in settlements if one.outcome == "succeeded"]
-    tx.connection.executemany(_SUCCEED, successes)
+    is_complete = tx.connection.executemany(_SUCCEED_UNLOCKED, successes).rowcount == len(successes)
     for settlement in settlements:
-        if settlement.outcome != "succeeded":
+        if settlement.outcome != "succeeded" or not is_complete:
             _settle(tx, worker, settlement)
     claimed = [job for queue, count in wanted for job in _claim(tx, worker, queue, READY, count)]
     if suspect is not None:
@@ -105,31 +107,41 @@ def _at_limit(tx: JobTransaction) -> list[tuple[int]]:
 
 
 def _settle(tx: JobTransaction, worker: WorkerDeclaration, settlement: Settlement) -> None:
-    execute, failure = tx.connection.execute, settlement.failure
-    claim = (tx.app, settlement.id, worker.id, settlement.runs)
-    if failure is not None and (
-        row := execute(f"SELECT rowid, started_at, attempts FROM tenure_jobs WHERE {_IS_OWN_CLAIM}", claim).fetchone()
-    ):
+    execute, failure, outcome = tx.connection.execute, settlement.failure, settlement.outcome
+    query = f"SELECT rowid, at, crashes, lock_key, started_at, attempts FROM tenure_jobs WHERE {_IS_OWN_CLAIM}"
+    row = execute(query, (tx.app, settlement.id, worker.id, settlement.runs)).fetchone()
+    if row is None:
+        return
+    rowid, at, crashes, lock_key, started_at, attempts = row
+    if failure is not None:
         record = AttemptRecord(
             error_type=failure.error_type,
             error=failure.error,
             location=failure.location,
             traceback=failure.traceback,
             worker=worker.name,
-            started_at=row[1],
+            started_at=started_at,
             ended_at=tx.now,
         )
-        attempts = encode_attempts([*decode_attempts(row[2]), record])
-        execute("UPDATE tenure_jobs SET failures = failures + 1, attempts = ? WHERE rowid = ?", (attempts, row[0]))
-    if settlement.outcome == "failed":
-        changes = f"state = {FAILED}, at = ?, owner = NULL"
-        execute(f"UPDATE tenure_jobs SET {changes} WHERE {_IS_OWN_CLAIM}", (tx.take_at(), *claim))
-    elif row := execute(f"SELECT rowid, at, crashes FROM tenure_jobs WHERE {_IS_OWN_CLAIM}", claim).fetchone():
+        attempts = encode_attempts([*decode_attempts(attempts), record])
+        execute("UPDATE tenure_jobs SET failures = failures + 1, attempts = ? WHERE rowid = ?", (attempts, rowid))
+    if outcome == "crashed":
+        crashes, attempts = crashes + 1, add_crash(attempts, worker.name, started_at, tx.now)
+        execute("UPDATE tenure_jobs SET crashes = ?, attempts = ? WHERE rowid = ?", (crashes, attempts, rowid))
+    if outcome == "succeeded":
+        execute(f"{_SUCCEED}, holds = 0 WHERE rowid = ?", (tx.now, rowid))
+    elif outcome == "failed":
+        changes = f"state = {FAILED}, at = ?, owner = NULL, holds = 0"
+        execute(f"UPDATE tenure_jobs SET {changes} WHERE rowid = ?", (tx.take_at(), rowid))
+    else:
         delay = max(settlement.delay, 0.0)
-        at = tx.take_at() + delay if delay or failure else row[1]
-        state = SCHEDULED if delay else waiting_state(at, row[2], inf).value
-        execute("UPDATE tenure_jobs SET state = ?, at = ?, owner = NULL WHERE rowid = ?", (state, at, row[0]))
+        if delay or failure or outcome == "crashed":
+            at = tx.take_at() + delay
+        state = SCHEDULED if delay else waiting_state(at, crashes, inf).value
+        execute("UPDATE tenure_jobs SET state = ?, at = ?, owner = NULL WHERE rowid = ?", (state, at, rowid))
         tx.hint()
+        return
+    pass_on(tx, [lock_key])
 
 
 def _claim(tx: JobTransaction, worker: WorkerDeclaration, queue: str, state: int, count: int) -> list[ClaimedJob]:
@@ -141,11 +153,13 @@ def _claim(tx: JobTransaction, worker: WorkerDeclaration, queue: str, state: int
     if count <= 0:
         return []
     query = f"""
-        SELECT rowid, id, runs + 1, failures, crashes, scheduled_at, arguments FROM tenure_jobs
-        WHERE {IS_ACTIVE} AND state = {state} AND queue = ? ORDER BY rank, at, id LIMIT ?"""
+        SELECT rowid, id, runs + 1, failures, crashes, scheduled_at, arguments, module, trace, holds, unique_key
+        FROM tenure_jobs WHERE {IS_ACTIVE} AND state = {state} AND queue = ? ORDER BY rank, at, id LIMIT ?"""
     rows = execute(query, (id, count)).fetchall()
     statement = f"""
         UPDATE tenure_jobs SET state = {RUNNING}, owner = ?, worker = ?, started_at = ?, runs = runs + 1
         WHERE rowid = ?"""
     tx.connection.executemany(statement, [(worker.id, worker.name, tx.now, row[0]) for row in rows])
-    return [ClaimedJob(row[1], queue, *row[2:]) for row in rows]
+    if unique := [row[:1] for row in rows if row[10]]:  # In the statement above, every job would pay for the index.
+        tx.connection.executemany("UPDATE tenure_jobs SET unique_key = NULL WHERE rowid = ?", unique)
+    return [ClaimedJob._make((row[1], queue, *row[2:9], row[9] == 1)) for row in rows]

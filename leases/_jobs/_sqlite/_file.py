@@ -14,14 +14,14 @@ from leases.sqlite import _clock
 from leases.sqlite._presence import hold_presence_lock
 from lifecycle._util._logs import get_logger
 
-from ._insert import INSERT, hint_for, insert, insert_parameters
+from ._insert import hint_for, insert_statement
 from ._schema import check_format, create_tables, has_tables
 from ._signal import open_receiver, send_signal, take_signals
 from ._store import SqliteJobStore
 from ._transaction import JobTransaction
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
+    from collections.abc import Awaitable, Callable, Collection, Iterable
     from contextlib import AbstractContextManager
     from pathlib import Path
     from sqlite3 import Connection
@@ -94,13 +94,13 @@ class _FileExecutor:
         transaction = begin(connection, self._file.uid, self._app)
         return function(transaction, *args), transaction.hints
 
-    async def insert(self, jobs: Sequence[NewJob]) -> Collection[str]:
-        if len(jobs) == 1 and len(jobs[0].arguments) <= MAX_STATEMENT_BYTES:
+    async def insert_alone(self, job: NewJob) -> bool:
+        if len(job.arguments) <= MAX_STATEMENT_BYTES:
             now = time.time()
-            if await self._file.write_sql_("enqueue", INSERT, insert_parameters(self._app, jobs[0], now, now)):
-                self._send([hint_for(jobs[0])])
-                return ()
-        return await self.write("enqueue", insert, jobs, size=sum(len(job.arguments) for job in jobs))
+            if await self._file.write_sql_("enqueue", *insert_statement(self._app, job, now, now)):
+                self._send([hint_for(job)])
+                return True
+        return False
 
     def hold_presence(self) -> AbstractContextManager[Presence | None]:
         return hold_presence_lock(str(self._path))

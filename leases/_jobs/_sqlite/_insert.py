@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import TYPE_CHECKING, Final
 
-from leases._jobs._values import FORMAT
+from leases._jobs._values import FORMAT, Inserted
 
-from ._schema import READY, SCHEDULED
+from ._locks import MUST_WAIT
+from ._schema import BLOCKED, READY, SCHEDULED
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -16,22 +18,44 @@ if TYPE_CHECKING:
     from ._transaction import JobTransaction
 
 # Without room, the queue is NULL, and the row is ignored like a repeat. A SELECT would need a temporary table.
-INSERT: Final = f"""
-    INSERT OR IGNORE INTO tenure_jobs (app, id, queue, state, rank, at, enqueued_at, scheduled_at, secret, arguments)
-    VALUES (?1, ?3, (
-        SELECT id FROM tenure_job_queues WHERE app = ?1 AND name = ?2 AND waiting + scheduled + running < capacity
+_TEMPLATE: Final = f"""
+    INSERT OR IGNORE INTO tenure_jobs (
+        app, lock_key, enqueued_at, queue, id, rank, at, scheduled_at, secret, module, trace, unique_key, arguments,
+        state, holds)
+    VALUES (?1, nullif(?2, ''), ?3, (
+        SELECT id FROM tenure_job_queues WHERE app = ?1 AND name = ?4 AND waiting + scheduled + running < capacity
             AND (SELECT format FROM tenure_job_meta) = {FORMAT}
-    ), ?4, ?5, ?6, ?7, ?8, ?9, ?10)"""
-"""Inserts one job by itself. If it changes no row, `insert` finds out why."""
+    ), ?5, ?6, ?7, ?8, ?9, ?10, ?11, nullif(?12, ''), ?13, {{}}, {{}})"""
+_INSERT_READY: Final = _TEMPLATE.format(READY, 0)
+_INSERT_DELAYED: Final = _TEMPLATE.format(SCHEDULED, 0)
+_INSERT_LOCKED: Final = _TEMPLATE.format(f"CASE WHEN {MUST_WAIT} THEN {BLOCKED} ELSE {READY} END", f"NOT {MUST_WAIT}")
 
 _EXISTS: Final = "SELECT 1 FROM tenure_jobs WHERE app = ? AND id = ?"
 
 
-def insert_parameters(app: str, job: NewJob, now: float, at: float) -> tuple[object, ...]:
-    """Return the parameters of `INSERT`."""
-    state, delay = (SCHEDULED, job.delay) if job.delay > 0 else (READY, 0.0)
-    scheduled_at = now + delay if job.scheduled_at is None else job.scheduled_at
-    return app, job.queue, job.id, state, -job.priority, at + delay, now, scheduled_at, job.secret, job.arguments
+def insert_statement(app: str, job: NewJob, now: float, at: float) -> tuple[str, tuple[object, ...]]:
+    """Return a statement that inserts one job by itself, and its parameters. It changes no row if anything is amiss."""
+    id, queue, arguments, _, priority, delay, scheduled_at, secret, module, headers, lock_key, unique_key = job
+    if delay > 0:
+        statement = _INSERT_DELAYED
+    else:
+        statement, delay = _INSERT_LOCKED if lock_key else _INSERT_READY, 0.0
+    at, due = at + delay, now + delay if scheduled_at is None else scheduled_at
+    return statement, (
+        app,
+        lock_key,
+        now,
+        queue,
+        id,
+        -priority,
+        at,
+        due,
+        secret,
+        module,
+        headers,
+        unique_key,
+        arguments,
+    )
 
 
 def hint_for(job: NewJob) -> str | None:
@@ -44,14 +68,52 @@ def insert(tx: JobTransaction, jobs: Sequence[NewJob]) -> list[str]:
     execute = tx.connection.execute
     refused: list[str] = []
     for job in jobs:
-        parameters = insert_parameters(tx.app, job, tx.now, tx.take_at())
-        if not execute(INSERT, parameters).rowcount and not execute(_EXISTS, (tx.app, job.id)).fetchone():
+        statement = insert_statement(tx.app, job, tx.now, tx.take_at())
+        if not execute(*statement).rowcount and not execute(_EXISTS, (tx.app, job.id)).fetchone():
             ensure_queue(tx, job.queue, job.capacity)
-            if not execute(INSERT, parameters).rowcount:
+            if not execute(*statement).rowcount:
                 refused.append(job.id)
                 continue
         tx.hint(hint_for(job))  # also for a repeat, whose first call may have sent no hint
     return refused
+
+
+def insert_all(tx: JobTransaction, jobs: Sequence[NewJob]) -> Inserted:
+    """See `JobStore.insert_all`. It decides before it writes, because other calls may share its transaction."""
+    execute = tx.connection.execute
+    ids: list[str] = []
+    missing: dict[str, NewJob] = {}
+    by_key: dict[tuple[str, str], str] = {}
+    for job in jobs:
+        id, key = job.id, (job.queue, job.unique_key)
+        if id not in missing and not execute(_EXISTS, (tx.app, id)).fetchone():
+            if job.unique_key:
+                id = by_key.get(key) or find_unique(tx, *key) or id
+            if id == job.id:
+                missing[id] = job
+        by_key.setdefault(key, id)
+        ids.append(id)
+    query = "SELECT capacity - waiting - scheduled - running FROM tenure_job_queues WHERE app = ? AND name = ?"
+    capacities = {job.queue: job.capacity for job in reversed(missing.values())}
+    for queue, count in Counter(job.queue for job in missing.values()).items():
+        (room,) = execute(query, (tx.app, queue)).fetchone() or (capacities[queue],)
+        if count > room:
+            return Inserted([], queue)
+    refused = insert(tx, [*missing.values()])
+    assert not refused
+    for job, id in zip(jobs, ids, strict=True):
+        if id == job.id:
+            tx.hint(hint_for(job))  # also for a repeat
+    return Inserted(ids)
+
+
+def find_unique(tx: JobTransaction, queue: str, key: str) -> str | None:
+    """Return the id of the job that has a unique key."""
+    query = """
+        SELECT id FROM tenure_jobs INDEXED BY tenure_jobs_unique
+        WHERE queue = (SELECT id FROM tenure_job_queues WHERE app = ? AND name = ?) AND unique_key = ?"""
+    row: tuple[str] | None = tx.connection.execute(query, (tx.app, queue, key)).fetchone()
+    return None if row is None else row[0]
 
 
 def ensure_queue(tx: JobTransaction, name: str, capacity: int, max_running: int | None = None) -> int:

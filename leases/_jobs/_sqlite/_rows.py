@@ -10,16 +10,17 @@ from leases._jobs._values import ISOLATE_AFTER, MAX_ATTEMPT_RECORDS, MAX_PAGE_BY
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
-JOB_COLUMNS: Final = (
-    "id, state, at, enqueued_at, scheduled_at, rank, secret, failures, crashes, message_id, attempts, arguments"
-)
+JOB_COLUMNS: Final = """
+    id, state, at, enqueued_at, scheduled_at, rank, secret, failures, crashes, message_id,
+    module, trace, lock_key, unique_key, holds, attempts, arguments"""
 
 _ATTEMPT_FIELDS: Final = ("worker", "started_at", "ended_at", "crashed", "error_type", "error", "location", "traceback")
 
 
 def stored_job(queue: str, row: Sequence[Any]) -> StoredJob:
     """Convert a row of `JOB_COLUMNS`."""
-    id, state, at, enqueued_at, scheduled_at, rank, secret, failures, crashes, message_id, attempts, arguments = row
+    id, state, at, enqueued_at, scheduled_at, rank, secret, failures, crashes, message_id = row[:10]
+    module, headers, lock_key, unique_key, holds, attempts, arguments = row[10:]
     return StoredJob(
         id=id,
         queue=queue,
@@ -34,6 +35,11 @@ def stored_job(queue: str, row: Sequence[Any]) -> StoredJob:
         crashes=crashes,
         attempts=decode_attempts(attempts),
         message_id=message_id or "",
+        module=module,
+        headers=headers,
+        lock_key=lock_key or "",
+        unique_key=unique_key or "",
+        holds=bool(holds),
     )
 
 
@@ -61,6 +67,12 @@ def encode_attempts(attempts: Sequence[AttemptRecord]) -> str:
     """Return the column `attempts`, with the last `MAX_ATTEMPT_RECORDS`."""
     kept = attempts[-MAX_ATTEMPT_RECORDS:]
     return json.dumps([{name: getattr(attempt, name) for name in _ATTEMPT_FIELDS} for attempt in kept])
+
+
+def add_crash(attempts: str, worker: str, started_at: float, now: float) -> str:
+    """Return the column `attempts` with the record of a crash."""
+    record = AttemptRecord(worker=worker, started_at=started_at, ended_at=now, crashed=True)
+    return encode_attempts([*decode_attempts(attempts), record])
 
 
 def decode_attempts(text: str) -> tuple[AttemptRecord, ...]:

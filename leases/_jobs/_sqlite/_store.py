@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, final
 
 import trio
 
-from leases._jobs._values import Survey
+from leases._jobs._values import Inserted, Survey
 
 from . import _admin, _claims, _insert, _transfers, _workers
 from ._transaction import STEP
@@ -53,7 +53,16 @@ class SqliteJobStore:
             await self._executor.write("declare", _insert.declare, differing)
 
     async def insert(self, jobs: Sequence[NewJob]) -> Collection[str]:
-        return await self._executor.insert([*jobs])
+        if len(jobs) == 1 and await self._executor.insert_alone(jobs[0]):
+            return ()
+        size = sum(len(job.arguments) for job in jobs)
+        return await self._executor.write("enqueue", _insert.insert, [*jobs], size=size)
+
+    async def insert_all(self, jobs: Sequence[NewJob]) -> Inserted:
+        if len(jobs) == 1 and await self._executor.insert_alone(jobs[0]):
+            return Inserted([jobs[0].id])
+        size = sum(len(job.arguments) for job in jobs)
+        return await self._executor.write("enqueue", _insert.insert_all, [*jobs], size=size)
 
     @asynccontextmanager
     async def worker(self, worker: WorkerDeclaration) -> AsyncGenerator[WorkerSession]:
@@ -107,7 +116,7 @@ class SqliteJobStore:
     async def delete(self, queue: str) -> bool:
         existed = None
         while existed is None:
-            existed = await self._executor.write("delete", _admin.delete_step, queue)
+            existed = await self._executor.write("delete", _admin.delete_step, queue, self._executor.beat_interval)
         return existed
 
     async def now(self) -> float:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, Protocol, TypeVar, TypeVarTuple, final
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Collection, Sequence
+    from collections.abc import Awaitable, Callable
     from contextlib import AbstractContextManager
     from sqlite3 import Connection
 
@@ -89,8 +89,8 @@ class Executor(Protocol):
         """Call a function that writes about `size` bytes. Unless `is_durable`, a power failure may undo it."""
         ...
 
-    async def insert(self, jobs: Sequence[NewJob]) -> Collection[str]:
-        """Do what `JobStore.insert` does."""
+    async def insert_alone(self, job: NewJob) -> bool:
+        """Try to store a job with a single statement, which is faster than `write`. Return whether that stored it."""
         ...
 
     def hold_presence(self) -> AbstractContextManager[Presence | None]:

@@ -10,7 +10,8 @@ from leases._jobs._values import UNFINISHED, HeldJob, State
 from lifecycle._util._struct import replace
 
 from ._admin import page
-from ._insert import ensure_queue
+from ._insert import ensure_queue, find_unique
+from ._locks import HAS_HOLDER, admit, pass_on
 from ._rows import JOB_COLUMNS, encode_attempts, page_of, stored_job, waiting_state
 from ._schema import FAILED, HELD, IS_ACTIVE, RUNNING
 from ._workers import by_queue
@@ -30,19 +31,21 @@ _FAILED_COLUMNS: Final = "queue, at, enqueued_at, scheduled_at, rank, failures, 
 def restore(tx: JobTransaction, jobs: Sequence[StoredJob], capacity: int) -> int:
     """See `JobStore.restore`."""
     tx.hint()
-    return sum(_store(tx, job, capacity, _real_state(tx, job.state == FAILED, job.at, job.crashes)) for job in jobs)
+    count = sum(_store(tx, job, capacity, _real_state(tx, job.state == FAILED, job.at, job.crashes)) for job in jobs)
+    admit(tx)
+    return count
 
 
 def hold(tx: JobTransaction, jobs: Sequence[StoredJob], capacity: int, source: str, token: int) -> None:
     """See `JobStore.hold`."""
     execute = tx.connection.execute
     query = f"""
-        SELECT state = {FAILED} OR is_failed, source = ? AND token < ?, replaced, runs, {_FAILED_COLUMNS}
+        SELECT state = {FAILED} OR is_failed, source = ? AND token < ?, replaced, runs, lock_key, {_FAILED_COLUMNS}
         FROM tenure_jobs WHERE app = ? AND id = ?"""
     for job in jobs:
-        key, replaced, runs = (tx.app, job.id), None, 0
+        key, replaced, runs, lock_key = (tx.app, job.id), None, 0, None
         if row := execute(query, (source, token, *key)).fetchone():
-            is_failed, is_stale, replaced, runs, *columns = row
+            is_failed, is_stale, replaced, runs, lock_key, *columns = row
             if not is_stale:
                 if not is_failed or job.state == FAILED:
                     continue
@@ -53,6 +56,7 @@ def hold(tx: JobTransaction, jobs: Sequence[StoredJob], capacity: int, source: s
             UPDATE tenure_jobs SET source = ?, token = ?, is_failed = ?, replaced = ?, runs = ?
             WHERE app = ? AND id = ?"""
         execute(statement, (source, token, job.state == FAILED, replaced, runs, *key))
+        pass_on(tx, [lock_key])
 
 
 def hold_stored(
@@ -70,6 +74,7 @@ def hold_stored(
         UPDATE tenure_jobs SET state = {HELD}, owner = NULL, source = ?, token = ?, is_failed = (state = {FAILED})
         WHERE app = ? AND id = ?"""
     tx.connection.executemany(statement, [(source, token, tx.app, job.id) for job in jobs])
+    pass_on(tx, [job.lock_key for job in jobs])
     return jobs
 
 
@@ -90,12 +95,13 @@ def release_held(tx: JobTransaction, ids: Collection[str], token: int | None) ->
     """See `JobStore.release_held`."""
     execute = tx.connection.execute
     query = f"""
-        SELECT rowid, is_failed, at, crashes FROM tenure_jobs
+        SELECT rowid, lock_key IS NOT NULL AND NOT holds, is_failed, at, crashes FROM tenure_jobs
         WHERE app = ? AND id = ? AND state = {HELD} AND token = coalesce(?, token)"""
     for id in ids:
         if row := execute(query, (tx.app, id, token)).fetchone():
-            state = _real_state(tx, *row[1:])
+            state = _awaiting_key(_real_state(tx, *row[2:]), lacks_key=row[1])
             execute(f"UPDATE tenure_jobs SET state = ?, {_NOT_HELD} WHERE rowid = ?", (state.value, row[0]))
+    admit(tx)
     tx.hint()
 
 
@@ -103,28 +109,38 @@ def drop_held(tx: JobTransaction, source: str, below: int, ids: Collection[str] 
     """See `JobStore.drop_held`."""
     execute, wanted = tx.connection.execute, None if ids is None else set(ids)
     query = f"""
-        SELECT rowid, id, replaced FROM tenure_jobs
+        SELECT rowid, id, replaced, lock_key FROM tenure_jobs
         WHERE {IS_ACTIVE} AND state = {HELD} AND +app = ? AND source = ? AND token < ?"""
-    for rowid, id, replaced in execute(query, (tx.app, source, below)).fetchall():
+    rows = execute(query, (tx.app, source, below)).fetchall()
+    for rowid, id, replaced, _ in rows:
         if wanted is not None and id not in wanted:
             continue
         if replaced is None:
             execute("DELETE FROM tenure_jobs WHERE rowid = ?", (rowid,))
         else:
             statement = f"""
-                UPDATE tenure_jobs SET state = {FAILED}, {_NOT_HELD}, ({_FAILED_COLUMNS}) = (?, ?, ?, ?, ?, ?, ?, ?, ?)
+                UPDATE tenure_jobs SET state = {FAILED}, {_NOT_HELD}, holds = 0, unique_key = NULL,
+                    ({_FAILED_COLUMNS}) = (?, ?, ?, ?, ?, ?, ?, ?, ?)
                 WHERE rowid = ?"""
             execute(statement, (*json.loads(replaced), rowid))
+    pass_on(tx, [lock_key for *_, lock_key in rows])
 
 
 def _real_state(tx: JobTransaction, is_failed: bool, at: float, crashes: int) -> State:
     return State.FAILED if is_failed else waiting_state(at, crashes, tx.next_at)
 
 
+def _awaiting_key(state: State, *, lacks_key: bool) -> State:
+    return State.INCOMING if lacks_key and state in (State.READY, State.SUSPECT) else state
+
+
 def _store(tx: JobTransaction, job: StoredJob, capacity: int, state: State) -> int:
+    execute, is_unfinished = tx.connection.execute, job.state != FAILED
+    holds = job.holds and is_unfinished and not execute(f"SELECT {HAS_HOLDER}", (tx.app, job.lock_key)).fetchone()[0]
+    is_unique = job.unique_key and is_unfinished and find_unique(tx, job.queue, job.unique_key) is None
+    state = _awaiting_key(state, lacks_key=bool(job.lock_key) and not holds)
     statement = f"""
-        INSERT INTO tenure_jobs (app, queue, {JOB_COLUMNS}) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
-        ON CONFLICT (app, id) DO NOTHING"""
+        INSERT INTO tenure_jobs (app, queue, {JOB_COLUMNS}) VALUES (?{", ?" * 18}) ON CONFLICT (app, id) DO NOTHING"""
     row = (
         tx.app,
         ensure_queue(tx, job.queue, capacity),
@@ -138,7 +154,12 @@ def _store(tx: JobTransaction, job: StoredJob, capacity: int, state: State) -> i
         job.failures,
         job.crashes,
         job.message_id or None,
+        job.module,
+        job.headers,
+        job.lock_key or None,
+        job.unique_key if is_unique else None,
+        holds,
         encode_attempts(job.attempts),
         job.arguments,
     )
-    return tx.connection.execute(statement, row).rowcount
+    return execute(statement, row).rowcount

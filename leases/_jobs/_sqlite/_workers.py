@@ -5,10 +5,10 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Final
 
-from leases._jobs._values import ISOLATE_AFTER, MAX_SUSPECT_DELAY, WORKER_TTL, AttemptRecord, Beat, WorkerRecord
+from leases._jobs._values import ISOLATE_AFTER, MAX_SUSPECT_DELAY, WORKER_TTL, Beat, WorkerRecord
 
 from ._claims import look, promote
-from ._rows import decode_attempts, encode_attempts
+from ._rows import add_crash, decode_attempts, encode_attempts
 from ._schema import DUE_STATE, IS_ACTIVE, READY, RUNNING, SCHEDULED
 
 if TYPE_CHECKING:
@@ -57,8 +57,11 @@ def join(
         if found is None or not (is_current or found[1] == RUNNING):
             lost.append(id)
         elif found[1] != RUNNING:  # Only a rescue keeps the owner, and its crash is the last record.
-            statement = f"UPDATE tenure_jobs SET state = {RUNNING}, crashes = crashes - 1, attempts = ? WHERE rowid = ?"
-            execute(statement, (encode_attempts(decode_attempts(found[2])[:-1]), found[0]))
+            statement = f"""
+                UPDATE tenure_jobs SET state = {RUNNING}, crashes = crashes - 1, attempts = ? WHERE rowid = ?
+                AND NOT EXISTS (SELECT 1 FROM tenure_job_queues WHERE id = queue AND running >= max_running)"""
+            if not execute(statement, (encode_attempts(decode_attempts(found[2])[:-1]), found[0])).rowcount:
+                lost.append(id)
     return lost
 
 
@@ -117,10 +120,9 @@ def _rescue(tx: JobTransaction, worker: int) -> int:
         state, at = READY, old_at
         if crashes >= ISOLATE_AFTER:
             state, at = SCHEDULED, tx.take_at() + min(2 ** (crashes - ISOLATE_AFTER), MAX_SUSPECT_DELAY)
-        record = AttemptRecord(worker=name, started_at=started_at, ended_at=tx.now, crashed=True)
         tx.connection.execute(
             "UPDATE tenure_jobs SET state = ?, at = ?, crashes = ?, attempts = ? WHERE rowid = ?",
-            (state, at, crashes, encode_attempts([*decode_attempts(attempts), record]), rowid),
+            (state, at, crashes, add_crash(attempts, name, started_at, tx.now), rowid),
         )
     _delete(tx, worker)
     return len(rows)

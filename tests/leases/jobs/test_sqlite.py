@@ -19,7 +19,7 @@ from leases.sqlite._commit_signal import open_inotify
 from leases.sqlite._requests import RequestQueue, SqliteRequest
 from tests.leases.sqlite._helpers import write_lock
 
-from ._table import HOUR, stored
+from ._table import HOUR, new, stored
 from .test_claims import expect_hint
 
 needs_inotify = pytest.mark.skipif(sys.platform != "linux", reason="needs inotify")
@@ -164,7 +164,7 @@ async def test_a_worker_from_before_a_reboot_is_dead_even_without_presence_locks
 async def test_no_call_reads_the_jobs_that_it_does_not_need(table, path):
     """Count SQLite's instructions, which do not depend on the machine's load."""
     worker, steps = await table.worker(), [0]
-    await table.jobs.declare([QueueDeclaration(name, 10**6, None, True) for name in ("q", "other")])
+    await table.jobs.declare([QueueDeclaration(name, 10**6, None, True) for name in ("q", "other", "locked")])
 
     def count():
         steps[0] += 1
@@ -201,19 +201,33 @@ async def test_no_call_reads_the_jobs_that_it_does_not_need(table, path):
         await cost(table.jobs.clean_up())
         await worker.join()
         await worker.settle(await worker.claim(), "succeeded")
+        await cost(table.add(f"e{round}", lock_key="busy"))
+        await cost(table.add(f"f{round}", f"g{round}", lock_key="delayed"))
+        await cost(table.jobs.insert_all([new(f"h{round}", unique_key="u"), new(f"i{round}", unique_key="u")]))
+        await cost(worker.settle(await worker.claim(), "succeeded"))
+        await cost(worker.settle(await worker.claim(), "failed"))
+        await cost(worker.settle(await worker.claim(queue="locked"), "succeeded"))
         return found
 
     def add_ballast(numbers):
-        ballast = [("other", State.READY, 1), ("q", State.SCHEDULED, 4e9), ("q", State.FAILED, 1)]
         with closing(sqlite3.connect(path)) as db, db:
-            for queue, state, at in *ballast, ("q", State.SUCCEEDED, time.time() + HOUR):
+            for kind, (queue, state, at, key) in enumerate(ballast):
                 db.executemany(
-                    "INSERT INTO tenure_jobs (app, id, queue, state, rank, at, enqueued_at, scheduled_at, arguments) "
-                    "VALUES ('shop', ?, ?, ?, 0, ?, 1, 1, x'')",
-                    [(f"{state}-{number}", queues[queue], state, at + number) for number in numbers],
+                    "INSERT INTO tenure_jobs "
+                    "(app, id, queue, state, rank, at, lock_key, enqueued_at, scheduled_at, arguments) "
+                    "VALUES ('shop', ?, ?, ?, 0, ?, ?, 1, 1, x'')",
+                    [(f"{kind}-{number}", queues[queue], state, at + number, key) for number in numbers],
                 )
 
+    await table.add("holder", queue="locked", lock_key="busy")
     queues = await table.jobs.queue_ids()
+    ballast = [
+        ("other", State.READY, 1, None),
+        ("q", State.SCHEDULED, 4e9, "delayed"),
+        ("q", State.FAILED, 1, "busy"),
+        ("q", State.SUCCEEDED, time.time() + HOUR, "busy"),
+        ("locked", State.BLOCKED, 1, "busy"),
+    ]
     few = await costs(1)
     add_ballast(range(2 * SIZE_SAMPLE))
     many = await costs(2)

@@ -1,0 +1,50 @@
+"""The SQL of lock keys; see "Lock keys" in `leases._jobs._protocol`.
+
+A call that makes a job with a key due writes it as `INCOMING`, and ends with `admit`, so no such row is ever committed.
+A call that takes a job with a key out of the unfinished states ends with `pass_on`.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from ._schema import BLOCKED, DUE_STATE, INCOMING, IS_ACTIVE, SCHEDULED, SUSPECT
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from ._transaction import JobTransaction
+
+NEWLY_DUE_STATE: Final = f"CASE WHEN lock_key IS NULL OR holds THEN {DUE_STATE} ELSE {INCOMING} END"
+
+# These take the app as ?1, the key as ?2 and the present as ?3.
+_WITH_KEY: Final = f"FROM tenure_jobs INDEXED BY tenure_jobs_locked WHERE +{IS_ACTIVE} AND app = ?1 AND lock_key = ?2"
+_BLOCKED: Final = f"{_WITH_KEY} AND holds = 0 AND state = {BLOCKED}"
+_OVERDUE: Final = f"{_WITH_KEY} AND holds = 0 AND state = {SCHEDULED} AND at <= ?3"
+"""Jobs that are due, although no survey has promoted them yet."""
+HAS_HOLDER: Final = f"EXISTS (SELECT 1 {_WITH_KEY} AND holds = 1)"
+MUST_WAIT: Final = f"({HAS_HOLDER} OR EXISTS (SELECT 1 {_OVERDUE}))"
+"""Whether a new job is blocked."""
+
+_NEXT_HOLDER: Final = f"""
+    SELECT at, rowid, {DUE_STATE}, (SELECT name FROM tenure_job_queues WHERE id = queue) FROM tenure_jobs
+    WHERE NOT {HAS_HOLDER}
+    AND rowid IN ((SELECT rowid {_BLOCKED} ORDER BY at LIMIT 1), (SELECT rowid {_OVERDUE} ORDER BY at LIMIT 1))"""
+
+
+def pass_on(tx: JobTransaction, keys: Iterable[str | None]) -> None:
+    """Give each of the keys that is free to the first job that waits for it. It skips None and empty keys."""
+    execute = tx.connection.execute
+    for key in dict.fromkeys(keys):
+        if key and (candidates := execute(_NEXT_HOLDER, (tx.app, key, tx.now)).fetchall()):
+            _, rowid, state, queue = min(candidates)
+            execute("UPDATE tenure_jobs SET state = ?, holds = 1 WHERE rowid = ?", (state, rowid))
+            tx.hint(None if state == SUSPECT else queue)
+
+
+def admit(tx: JobTransaction) -> None:
+    """Make each `INCOMING` job the holder of its key, or else blocked."""
+    is_incoming = f"{IS_ACTIVE} AND state = {INCOMING}"
+    if keys := [key for (key,) in tx.connection.execute(f"SELECT lock_key FROM tenure_jobs WHERE {is_incoming}")]:
+        tx.connection.execute(f"UPDATE tenure_jobs SET state = {BLOCKED} WHERE {is_incoming}")
+        pass_on(tx, keys)
