@@ -38,6 +38,10 @@ def text_array(values: Collection[str]) -> bytes:
     return _array(_TEXT, [_length(len(value)) + value for value in map(str.encode, values)])
 
 
+def encoded_text_array(values: Collection[bytes | None]) -> bytes:
+    return _array(_TEXT, [_NULL if value is None else _length(len(value)) + value for value in values])
+
+
 def bigint_array(values: Collection[int]) -> bytes:
     return _array(_BIGINT, [_bigint_element(8, value) for value in values])
 

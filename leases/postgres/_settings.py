@@ -22,7 +22,7 @@ SET_PLANNER: Final = " || ".join(f"set_config('{name}', '{value}', true)" for na
 PLANNER_CLAUSE: Final = " ".join(f"SET {name} = {value}" for name, value in _PLANNER.items())
 
 # An interrupted wait for a synchronous standby is a success with a warning, which must reach the client.
-_CONFIRM_COMMITS: Final = """set_config('client_min_messages', 'warning', true),
+CONFIRM_COMMITS: Final = """set_config('client_min_messages', 'warning', true),
         set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true)"""
 
 HAS_SAFE_DEFAULTS: Final = """current_setting('transaction_isolation') = 'read committed'
@@ -40,7 +40,7 @@ def script_settings(timeout: float, mode: str = "READ COMMITTED") -> str:
     return f"""SET TRANSACTION ISOLATION LEVEL {mode};
         SET LOCAL statement_timeout = 0;
         SET LOCAL lock_timeout = {lock_timeout(timeout)};
-        SELECT {_CONFIRM_COMMITS};"""
+        SELECT {CONFIRM_COMMITS};"""
 
 
 def lock_timeout_domain(name: str) -> str:
@@ -72,7 +72,7 @@ BEGIN
     IF NOT ({HAS_SAFE_DEFAULTS}) THEN
         COMMIT;
         SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
-        PERFORM {_CONFIRM_COMMITS};
+        PERFORM {CONFIRM_COMMITS};
     END IF;
     settings := set_config('lock_timeout', lock_timeout::text, true);{body}
     COMMIT;

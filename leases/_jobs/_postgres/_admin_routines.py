@@ -23,6 +23,7 @@ from ._sql import (
     procedure,
     sized,
     waiting_state,
+    with_unique_key,
 )
 
 _QUEUE: Final = "app = app_ AND name = queue_"
@@ -40,10 +41,11 @@ _BEFORE_START: Final = "{} NOT BETWEEN coalesce(started, 'infinity') AND clock +
 def _job(state: str = "j.state") -> str:
     """Return an expression that encodes the row `j` for `Reader.job`."""
     attempts = "coalesce(array_to_json(j.attempts)::text, '[]')"
+    optional = "message_id", "module", "headers", "lock_key", "unique_key"
     return f"""float8send(j.at) || float8send(j.enqueued_at) || float8send(j.scheduled_at) || int4send(j.failures)
-            || int4send(j.crashes) || int2send(({state})::smallint) || int2send(j.rank)
+            || int4send(j.crashes) || int2send(({state})::smallint) || int2send(j.rank) || boolsend(j.holds)
             || {sized("j.id")} || {sized("j.queue")} || {sized("j.secret")}
-            || {sized("coalesce(j.message_id, '')")} || {sized(attempts)}
+            || {" || ".join(sized(f"coalesce(j.{name}, '')") for name in optional)} || {sized(attempts)}
             || int8send(octet_length(j.arguments)) || j.arguments"""
 
 
@@ -319,7 +321,8 @@ CLEAN_UP: Final = procedure(
 # ---------------------------------------------------------------- transfers
 
 _COPIED: Final = (
-    "queue, at, enqueued_at, scheduled_at, rank, failures, crashes, secret, message_id, attempts, arguments"
+    "queue, at, enqueued_at, scheduled_at, rank, failures, crashes, secret, message_id, attempts, arguments, module, "
+    "headers, lock_key, unique_key, holds"
 )
 
 _IS_STALE: Final = "j.source = source_ AND j.token < token_"
@@ -330,17 +333,21 @@ COPY: Final = procedure(
     "copy",
     """ids text[], queues text[], states bigint[], times float8[], enqueue_times float8[], scheduled_times float8[],
     ranks bigint[], failure_counts bigint[], crash_counts bigint[], secrets text[], message_ids text[], records text[],
-    data bytea[], capacity_ bigint, source_ text, token_ bigint""",
+    data bytea[], modules text[], header_texts text[], lock_keys text[], unique_keys text[], holders bigint[],
+    capacity_ bigint, source_ text, token_ bigint""",
     "queue_ text; next record; n bigint := 0;",
     f"""
     FOREACH queue_ IN ARRAY queues LOOP
         {create_queue("queue_", "capacity_")}
     END LOOP;
     FOR next IN SELECT * FROM unnest(ids, queues, states, times, enqueue_times, scheduled_times, ranks, failure_counts,
-        crash_counts, secrets, message_ids, records, data)
+        crash_counts, secrets, message_ids, records, data, modules, header_texts, lock_keys, unique_keys, holders)
         job (id, queue, state, at, enqueued_at, scheduled_at, rank, failures, crashes, secret, message_id, attempts,
-            arguments)
+            arguments, module, headers, lock_key, unique_key, holds)
     LOOP
+        IF next.unique_key = '' OR next.state = {FAILED} OR (SELECT id <> next.id {with_unique_key("next")}) THEN
+            next.unique_key := NULL;
+        END IF;
         INSERT INTO tenure_jobs AS j (app, id, state, source, token, is_held_failed, {_COPIED})
         VALUES (app_, next.id,
             CASE WHEN source_ IS NOT NULL THEN {HELD} WHEN next.state = {FAILED} THEN {FAILED}
@@ -348,7 +355,8 @@ COPY: Final = procedure(
             source_, token_, CASE WHEN source_ IS NOT NULL THEN next.state = {FAILED} END,
             next.queue, next.at, next.enqueued_at, next.scheduled_at, next.rank, next.failures, next.crashes,
             next.secret, nullif(next.message_id, ''), ARRAY(SELECT json_array_elements(next.attempts::json)),
-            next.arguments)
+            next.arguments, nullif(next.module, ''), nullif(next.headers, ''), nullif(next.lock_key, ''),
+            next.unique_key, next.holds = 1)
         ON CONFLICT (app, id) DO UPDATE
         SET (state, source, token, is_held_failed, {_COPIED}) = (excluded.state, excluded.source, excluded.token,
             excluded.is_held_failed, excluded.{_COPIED.replace(", ", ", excluded.")}),
@@ -423,6 +431,7 @@ DROP_HELD: Final = procedure(
     UPDATE tenure_jobs SET state = {FAILED}, at = replaced_numbers[1], enqueued_at = replaced_numbers[2],
         scheduled_at = replaced_numbers[3], rank = replaced_numbers[4], failures = replaced_numbers[5],
         crashes = replaced_numbers[6], queue = replaced_texts[1], message_id = replaced_texts[2],
-        attempts = ARRAY(SELECT json_array_elements(replaced_texts[3]::json)), {_NOT_HELD}
+        attempts = ARRAY(SELECT json_array_elements(replaced_texts[3]::json)), unique_key = NULL, holds = false,
+        {_NOT_HELD}
     WHERE ctid = ANY (jobs);""",
 )

@@ -11,10 +11,10 @@ import os
 import threading
 import time
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar, final
 
 from leases._errors import NotAStore, PermissionRefused, ServerError, StoreUnavailable
-from leases._jobs._values import COUNT_EVERY
+from leases._jobs._values import COUNT_EVERY, Inserted
 from leases.postgres import _schema as coordination, _session
 from leases.postgres._binary import bigint, decode_rows
 from leases.postgres._blocking import connect
@@ -25,8 +25,9 @@ from leases.postgres._url import PostgresUrl
 from lifecycle._util._environment import id_random
 
 from . import _schema, _store
+from ._encoding import Reader
 from ._hints import NOTIFY, Hints
-from ._insert import COUNTING_INSERT, counting_arguments, plain_insert
+from ._insert import COUNTING_INSERT, INSERT_ALL, counting_arguments, insert_all_arguments, inserted, plain_insert
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -35,6 +36,10 @@ if TYPE_CHECKING:
 
     from leases._jobs._values import NewJob
     from leases.postgres._blocking import BlockingConnection
+
+T = TypeVar("T")
+_Send: TypeAlias = "Callable[[BlockingConnection, Hints, Sequence[NewJob]], tuple[T, bool]]"
+"""Returns the result of a call, and whether it has stored its jobs."""
 
 MAX_CONNECTIONS: Final = 4
 _MAX_IDLE: Final = 30.0
@@ -75,6 +80,12 @@ class BlockingPostgres:
         self._is_closed = False
 
     def insert(self, job: NewJob, deadline: float) -> bool:
+        return self._call(self._send, [job], deadline)
+
+    def insert_all(self, jobs: Sequence[NewJob], deadline: float) -> Inserted:
+        return self._call(self._send_all, jobs, deadline) if jobs else Inserted([])
+
+    def _call(self, send: _Send[T], jobs: Sequence[NewJob], deadline: float) -> T:
         self._check_process()
         line, place = self._line, _Place()
         try:
@@ -83,7 +94,8 @@ class BlockingPostgres:
                 self._wait_for_turn(line, place, deadline)
             while True:
                 with suppress(_HintRefused):
-                    return self._insert(job, min(self._url.timeout, max(_MIN_TIMEOUT, deadline - time.monotonic())))
+                    timeout = min(self._url.timeout, max(_MIN_TIMEOUT, deadline - time.monotonic()))
+                    return self._insert(send, jobs, timeout)
         finally:
             try:
                 line.remove(place)
@@ -118,7 +130,7 @@ class BlockingPostgres:
             asleep.acquire(timeout=left)
         place.wake_up = None
 
-    def _insert(self, job: NewJob, timeout: float) -> bool:
+    def _insert(self, send: _Send[T], jobs: Sequence[NewJob], timeout: float) -> T:
         idle, connection, keep = self._idle, self._take_idle(), False
         try:
             if connection is None:
@@ -127,9 +139,9 @@ class BlockingPostgres:
                 self._set_up(connection)
             connection.timeout = timeout
             assert self._hints is not None
-            is_stored = self._send(connection, self._hints, job)
-            keep = not is_stored or self._announce(connection, self._hints, job)
-            return is_stored
+            result, is_stored = send(connection, self._hints, jobs)
+            keep = not is_stored or self._announce(connection, self._hints, jobs)
+            return result
         except NotAStore as error:
             if self._hints is None:
                 raise
@@ -142,14 +154,14 @@ class BlockingPostgres:
                 else:
                     connection.close()
 
-    def _send(self, connection: BlockingConnection, hints: Hints, job: NewJob) -> bool:
+    def _send(self, connection: BlockingConnection, hints: Hints, jobs: Sequence[NewJob]) -> tuple[bool, bool]:
         luck, milliseconds = id_random().random(), lock_timeout(connection.timeout)
-        if job.capacity * luck > COUNT_EVERY:
-            hint, is_stored = self._take_hint(hints, job), False
+        if jobs[0].capacity * luck > COUNT_EVERY:
+            hint, is_stored = self._take_hint(hints, jobs), False
             try:
-                sql, parameters = plain_insert(self._app, [job], luck, milliseconds, hint)
+                sql, parameters = plain_insert(self._app, jobs, luck, milliseconds, hint)
                 if is_stored := bool(self._run(connection, sql, parameters, write=True).command_tuples):
-                    return True
+                    return True, True
             except (ServerError, PermissionRefused):
                 if not hint:
                     raise
@@ -158,16 +170,23 @@ class BlockingPostgres:
             finally:
                 if not is_stored:
                     hints.put_back(hint)
-        arguments = [*counting_arguments(self._app, [job]), bigint(milliseconds)]
-        return not self._run(connection, COUNTING_INSERT, arguments, write=True).get_value(0, 0)
+        arguments = [*counting_arguments(self._app, jobs), bigint(milliseconds)]
+        is_stored = not self._run(connection, COUNTING_INSERT, arguments, write=True).get_value(0, 0)
+        return is_stored, is_stored
 
-    def _take_hint(self, hints: Hints, job: NewJob) -> bytes:
+    def _send_all(self, connection: BlockingConnection, _: Hints, jobs: Sequence[NewJob]) -> tuple[Inserted, bool]:
+        arguments = insert_all_arguments(self._app, jobs, id_random().random())
+        reply = self._run(connection, INSERT_ALL, [*arguments, bigint(lock_timeout(connection.timeout))], write=True)
+        result = inserted(jobs, Reader(reply.get_value(0, 0) or b""))
+        return result, bool(result.ids)
+
+    def _take_hint(self, hints: Hints, jobs: Sequence[NewJob]) -> bytes:
         now = time.monotonic()
-        return hints.take(hints.words([job]), now) if now >= self._silent_until else b""
+        return hints.take(hints.words(jobs), now) if now >= self._silent_until else b""
 
-    def _announce(self, connection: BlockingConnection, hints: Hints, job: NewJob) -> bool:
-        """Send a hint for a stored job, unless a recent one covers it. Return whether the connection still works."""
-        if hint := self._take_hint(hints, job):
+    def _announce(self, connection: BlockingConnection, hints: Hints, jobs: Sequence[NewJob]) -> bool:
+        """Send a hint for stored jobs, unless a recent one covers them. Return whether the connection still works."""
+        if hint := self._take_hint(hints, jobs):
             try:
                 connection.execute(NOTIFY, [hint])
             except StatementFailed:  # Workers also poll.

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, final
 
 import msgspec
 
-from leases.postgres._binary import bigint_array, bytea_array, double_array, text_array
+from leases.postgres._binary import bigint_array, bytea_array, double_array, encoded_text_array, text_array
 
 from .._values import MAX_ATTEMPT_RECORDS, AttemptRecord, State, StoredJob
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 _ATTEMPT_FIELDS: Final = tuple(msgspec.structs.asdict(AttemptRecord()))  # type: ignore[arg-type]  # pyright: ignore[reportArgumentType]
 _NUMBER: Final = Struct("!q")
-_JOB: Final = Struct("!dddiihh")  # at, enqueued_at, scheduled_at, failures, crashes, state, rank
+_JOB: Final = Struct("!dddiihh?")  # at, enqueued_at, scheduled_at, failures, crashes, state, rank, holds
 
 
 def text(value: str) -> bytes:
@@ -30,6 +30,11 @@ def text(value: str) -> bytes:
 
 def texts(values: Iterable[str]) -> bytes:
     return text_array([text(value).decode() for value in values])
+
+
+def optional_texts(values: Iterable[str]) -> bytes:
+    """Like `texts`, with NULL for an empty string."""
+    return encoded_text_array([text(value) if value else None for value in values])
 
 
 def unescape(stored: bytes) -> str:
@@ -59,6 +64,11 @@ def job_columns(jobs: Sequence[StoredJob]) -> list[bytes]:
         texts(job.message_id for job in jobs),
         text_array(attempts),
         bytea_array([job.arguments for job in jobs]),
+        texts(job.module for job in jobs),
+        texts(job.headers for job in jobs),
+        texts(job.lock_key for job in jobs),
+        texts(job.unique_key for job in jobs),
+        bigint_array([job.holds for job in jobs]),
     ]
 
 
@@ -119,12 +129,16 @@ class Reader:
         return found
 
     def job(self) -> StoredJob:
-        at, enqueued_at, scheduled_at, failures, crashes, state, rank = self.fields(_JOB)
+        at, enqueued_at, scheduled_at, failures, crashes, state, rank, holds = self.fields(_JOB)
         return StoredJob(
             id=self.text(),
             queue=self.text(),
             secret=self.text(),
             message_id=self.text(),
+            module=self.text(),
+            headers=self.text(),
+            lock_key=self.text(),
+            unique_key=self.text(),
             attempts=tuple(map(_attempt, json.loads(self.take(self.number())))),
             arguments=self.take(self.number()),
             state=State(state),
@@ -134,4 +148,5 @@ class Reader:
             priority=-rank,
             failures=failures,
             crashes=crashes,
+            holds=holds,
         )

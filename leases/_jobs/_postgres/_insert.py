@@ -2,7 +2,8 @@
 
 Design: A producer first sends `plain_insert`, which neither counts nor locks. It skips the jobs of a queue that is
 missing, full or due for a count, and those that exist. If it inserts fewer rows than it was given, the producer calls
-`COUNTING_INSERT` with the same jobs, which is exact.
+`COUNTING_INSERT` with the same jobs, which is exact. `INSERT_ALL` inserts first and counts afterward, so it holds no
+queue's lock while it waits for another transaction's unique key.
 """
 
 from __future__ import annotations
@@ -13,9 +14,21 @@ from typing import TYPE_CHECKING, Final
 from leases.postgres._binary import bigint, bigint_array, bytea_array, double, double_array
 from leases.postgres._listener import JOB_CHANNEL
 
-from .._values import COUNT_EVERY
-from ._encoding import text, texts
-from ._sql import CLOCK, READY, SCHEDULED, TICK, count_unfinished, create_queue, lock, procedure
+from .._values import COUNT_EVERY, Inserted
+from ._encoding import Reader, optional_texts, text, texts
+from ._sql import (
+    CLOCK,
+    READY,
+    SCHEDULED,
+    TICK,
+    count_unfinished,
+    create_queue,
+    lock,
+    next_transaction,
+    procedure,
+    sized,
+    with_unique_key,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -26,17 +39,22 @@ _RECOUNT_FREELY: Final = 10_000
 _PAUSE_PER_JOB: Final = 3e-6
 """A full queue with more jobs than `_RECOUNT_FREELY` is not counted again for these seconds for each of them."""
 
-_NAMES: Final = "id, queue, rank, delay, scheduled_at, secret, arguments"
-_TYPES: Final = ("text", "text", "bigint", "float8", "float8", "text", "bytea")
+_NAMES: Final = "id, queue, rank, delay, scheduled_at, secret, arguments, module, headers, lock_key"
+_TYPES: Final = ("text", "text", "bigint", "float8", "float8", "text", "bytea", "text", "text", "text")
+_ARRAYS: Final = "ids, queues, ranks, delays, times, secrets, data, modules, header_texts, lock_keys"
+_PARAMETERS: Final = ", ".join(f"{name} {kind}[]" for name, kind in zip(_ARRAYS.split(", "), _TYPES, strict=True))
+_NEXT: Final = f"(VALUES (next.{_NAMES.replace(', ', ', next.')}, next.place))"
 
 
-def insert_sql(app: str, jobs: str, now: str, condition: str) -> str:
+def insert_sql(app: str, jobs: str, now: str, condition: str, unique_key: str = "NULL") -> str:
     """Return an INSERT of the rows of `jobs` that meet `condition`. They have the columns `_NAMES` and `place`."""
-    return f"""INSERT INTO tenure_jobs (app, id, queue, state, rank, at, enqueued_at, scheduled_at, secret, arguments)
+    return f"""INSERT INTO tenure_jobs (app, id, queue, state, rank, at, enqueued_at, scheduled_at, secret, arguments,
+            module, headers, lock_key, unique_key)
         SELECT {app}, id, queue, CASE WHEN delay > 0 THEN {SCHEDULED} ELSE {READY} END, rank,
-            {now} + delay + (place - 1) * {TICK}, {now}, coalesce(scheduled_at, {now} + delay), secret, arguments
+            {now} + delay + (place - 1) * {TICK}, {now}, coalesce(scheduled_at, {now} + delay), secret, arguments,
+            module, headers, lock_key, {unique_key}
         FROM {jobs} job ({_NAMES}, place) WHERE {condition}
-        ON CONFLICT (app, id) DO NOTHING"""
+        ON CONFLICT {"(app, id) " if unique_key == "NULL" else ""}DO NOTHING"""
 
 
 def has_room(app: str, count_up_to: str) -> str:
@@ -56,18 +74,31 @@ def _plain(jobs: str, suffix: str) -> tuple[str, str]:
     parameters = ", ".join(f"${number}::{name}{suffix}" for number, name in enumerate(_TYPES, 4))
     condition = f"{_SETTINGS} AND {has_room('$1::text', '$2::float8')}"
     sql = insert_sql("$1::text", jobs.format(parameters), "date_part('epoch', statement_timestamp())", condition)
-    return sql, f"{sql} RETURNING pg_notify('{JOB_CHANNEL}', $11::text)"  # The server drops repeated notifications.
+    return sql, f"{sql} RETURNING pg_notify('{JOB_CHANNEL}', $14::text)"  # The server drops repeated notifications.
 
 
 _ONE: Final = _plain("(VALUES ({}, 1))", "")
 _MANY: Final = _plain("unnest({}) WITH ORDINALITY", "[]")
 
+_LOCK_QUEUE: Final = f"""{lock("tenure_job_queues", "hashtext(app_ || '/' || next.queue)")}
+                SELECT * INTO current FROM tenure_job_queues WHERE app = app_ AND name = next.queue;
+                IF NOT FOUND THEN
+                    RAISE serialization_failure USING MESSAGE = 'the queue has just been deleted';
+                END IF;
+                clock := {CLOCK};
+                is_counted := (current.full_until BETWEEN clock AND clock + current.capacity * {_PAUSE_PER_JOB})
+                    IS NOT TRUE;"""
+_RECORD_ROOM: Final = f"""current.full_until := CASE WHEN room > 0 OR current.capacity <= {COUNT_EVERY} THEN NULL
+                WHEN current.capacity <= {_RECOUNT_FREELY} THEN 0
+                ELSE clock + current.capacity * {_PAUSE_PER_JOB} END;
+            UPDATE tenure_job_queues SET full_until = current.full_until
+            WHERE app = app_ AND name = next.queue AND is_counted AND full_until IS DISTINCT FROM current.full_until;"""
+
 # A job that exists may be from a commit that no standby has confirmed. Finding one therefore makes a write, whose
 # commit waits for all earlier ones. Locks are taken in the order of the queues' names.
 COUNTING_INSERT: Final = procedure(
     "insert",
-    """ids text[], queues text[], ranks bigint[], delays float8[], times float8[], secrets text[], data bytea[],
-    capacities bigint[]""",
+    f"{_PARAMETERS}, capacities bigint[]",
     "next record; current tenure_job_queues; room bigint; is_counted boolean; has_repeat boolean := false;",
     f"""
     reply := '';
@@ -76,28 +107,21 @@ COUNTING_INSERT: Final = procedure(
     END LOOP;
     FOR next IN
         SELECT *, lead(queue) OVER (ORDER BY queue COLLATE "C", place) IS DISTINCT FROM queue AS is_last
-        FROM unnest(ids, queues, ranks, delays, times, secrets, data) WITH ORDINALITY job ({_NAMES}, place)
+        FROM unnest({_ARRAYS}) WITH ORDINALITY job ({_NAMES}, place)
         ORDER BY queue COLLATE "C", place
     LOOP
         IF EXISTS (SELECT FROM tenure_jobs WHERE app = app_ AND id = next.id) THEN
             has_repeat := true;
         ELSE
             IF room IS NULL THEN
-                {lock("tenure_job_queues", "hashtext(app_ || '/' || next.queue)")}
-                SELECT * INTO current FROM tenure_job_queues WHERE app = app_ AND name = next.queue;
-                IF NOT FOUND THEN
-                    RAISE serialization_failure USING MESSAGE = 'the queue has just been deleted';
-                END IF;
-                clock := {CLOCK};
-                is_counted := (current.full_until BETWEEN clock AND clock + current.capacity * {_PAUSE_PER_JOB})
-                    IS NOT TRUE;
+                {_LOCK_QUEUE}
                 room := 0;
                 IF is_counted THEN
                     room := current.capacity - {count_unfinished("next.queue", "current.capacity")};
                 END IF;
             END IF;
             IF room > 0 THEN
-                {insert_sql("app_", f"(VALUES (next.{_NAMES.replace(', ', ', next.')}, next.place))", "clock", "true")};
+                {insert_sql("app_", _NEXT, "clock", "true")};
                 room := room - FOUND::integer;
                 has_repeat := has_repeat OR NOT FOUND;
             ELSIF NOT EXISTS (SELECT FROM tenure_jobs WHERE app = app_ AND id = next.id) THEN
@@ -107,11 +131,7 @@ COUNTING_INSERT: Final = procedure(
             END IF;
         END IF;
         IF next.is_last AND room IS NOT NULL THEN
-            current.full_until := CASE WHEN room > 0 OR current.capacity <= {COUNT_EVERY} THEN NULL
-                WHEN current.capacity <= {_RECOUNT_FREELY} THEN 0
-                ELSE clock + current.capacity * {_PAUSE_PER_JOB} END;
-            UPDATE tenure_job_queues SET full_until = current.full_until
-            WHERE app = app_ AND name = next.queue AND is_counted AND full_until IS DISTINCT FROM current.full_until;
+            {_RECORD_ROOM}
             room := NULL;
         END IF;
     END LOOP;
@@ -120,6 +140,65 @@ COUNTING_INSERT: Final = procedure(
     END IF;""",
 )
 """Takes `counting_arguments` and a lock timeout. Returns one value, for `refused_ids`."""
+
+# All calls take their unique keys in one order, and then the queues' locks. `FOR KEY SHARE` keeps a duplicate from
+# being claimed or deleted until the commit, but not from being promoted or getting its lock key. A claim skips a locked
+# job, so a call with only duplicates unlocks them before it waits for the disk, or a stream of such calls would keep
+# the job from ever starting. Locking a row is a write, so the last commit waits for all earlier ones.
+INSERT_ALL: Final = procedure(
+    "insert_all",
+    f"{_PARAMETERS}, capacities bigint[], unique_keys text[], count_per_job float8",
+    """next record; current tenure_job_queues; room bigint; is_counted boolean; existing text; added text[] := '{}';
+    duplicates bytea[] := '{}';""",
+    f"""
+    FOR next IN SELECT DISTINCT ON (name) * FROM unnest(queues, capacities) wanted (name, capacity) LOOP
+        {create_queue("next.name", "next.capacity")}
+    END LOOP;
+    FOR next IN SELECT * FROM unnest({_ARRAYS}, unique_keys) WITH ORDINALITY job ({_NAMES}, unique_key, place)
+        ORDER BY queue COLLATE "C", unique_key COLLATE "C", place
+    LOOP
+        LOOP
+            {insert_sql("app_", _NEXT, "clock", "true", "next.unique_key")};
+            IF FOUND THEN
+                added := added || next.queue;
+                EXIT;
+            END IF;
+            EXIT WHEN EXISTS (SELECT FROM tenure_jobs WHERE app = app_ AND id = next.id);
+            SELECT id INTO existing {with_unique_key("next")} FOR KEY SHARE;
+            CONTINUE WHEN NOT FOUND;
+            duplicates := duplicates || (int8send(next.place - 1) || {sized("existing")});
+            EXIT;
+        END LOOP;
+    END LOOP;
+    FOR next IN SELECT queue, count(*) AS n FROM unnest(added) job (queue) GROUP BY queue ORDER BY queue COLLATE "C"
+    LOOP
+        IF (SELECT full_until IS NULL AND capacity > count_per_job * next.n FROM tenure_job_queues
+            WHERE app = app_ AND name = next.queue) IS NOT TRUE
+        THEN
+            {_LOCK_QUEUE}
+            room := -1;
+            IF is_counted THEN
+                room := current.capacity - {count_unfinished("next.queue", "least(current.capacity, 1e18) + 1")};
+            END IF;
+            IF room < 0 THEN
+                {next_transaction("ROLLBACK")}
+                reply := int8send(-1) || {sized("next.queue")};
+                room := room + next.n;
+            END IF;
+            {_RECORD_ROOM}
+            EXIT WHEN reply IS NOT NULL;
+        END IF;
+    END LOOP;
+    IF added = '{{}}' THEN
+        settings := set_config('synchronous_commit', 'off', true);
+        {next_transaction("COMMIT")}
+        PERFORM FROM tenure_job_meta WHERE id > '' FOR KEY SHARE;
+    END IF;
+    IF reply IS NULL AND duplicates <> '{{}}' THEN
+        SELECT string_agg(part, '') INTO reply FROM unnest(duplicates) part;
+    END IF;""",
+)
+"""Takes `insert_all_arguments` and a lock timeout. Returns one value, for `inserted`."""
 
 
 def plain_insert(
@@ -135,7 +214,8 @@ def plain_insert(
         statements, [job] = _ONE, jobs
         scheduled_at = None if job.scheduled_at is None else double(job.scheduled_at)
         parameters += text(job.id), text(job.queue), bigint(-job.priority), double(job.delay), scheduled_at
-        parameters += text(job.secret), job.arguments
+        parameters += text(job.secret), job.arguments, text(job.module) if job.module else None
+        parameters += text(job.headers) if job.headers else None, text(job.lock_key) if job.lock_key else None
     else:
         statements = _MANY
         parameters += _columns(jobs)
@@ -150,6 +230,20 @@ def refused_ids(jobs: Sequence[NewJob], reply: bytes) -> list[str]:
     return [jobs[int.from_bytes(reply[start : start + 8])].id for start in range(0, len(reply), 8)]
 
 
+def insert_all_arguments(app: str, jobs: Sequence[NewJob], luck: float) -> list[bytes]:
+    keys = optional_texts([job.unique_key for job in jobs])
+    return [*counting_arguments(app, jobs), keys, double(COUNT_EVERY / max(luck, 1e-18))]
+
+
+def inserted(jobs: Sequence[NewJob], reply: Reader) -> Inserted:
+    ids = [job.id for job in jobs]
+    while reply:
+        if (place := reply.number()) < 0:
+            return Inserted([], reply.text())
+        ids[place] = reply.text()
+    return Inserted(ids)
+
+
 def _columns(jobs: Sequence[NewJob]) -> list[bytes]:
     return [
         texts([job.id for job in jobs]),
@@ -159,4 +253,7 @@ def _columns(jobs: Sequence[NewJob]) -> list[bytes]:
         double_array([job.scheduled_at for job in jobs]),
         texts([job.secret for job in jobs]),
         bytea_array([job.arguments for job in jobs]),
+        optional_texts([job.module for job in jobs]),
+        optional_texts([job.headers for job in jobs]),
+        optional_texts([job.lock_key for job in jobs]),
     ]

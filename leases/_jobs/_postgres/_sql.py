@@ -13,7 +13,7 @@ from __future__ import annotations
 from typing import Final
 from zlib import crc32
 
-from leases.postgres._settings import PLANNER_CLAUSE, SET_PLANNER, placeholders, write_procedure
+from leases.postgres._settings import CONFIRM_COMMITS, PLANNER_CLAUSE, SET_PLANNER, placeholders, write_procedure
 
 from .._values import ISOLATE_AFTER, State
 
@@ -75,6 +75,13 @@ def lock(table: str, key: str) -> str:
     return f"PERFORM pg_advisory_xact_lock('{table}'::regclass::oid::integer, {key});"
 
 
+def next_transaction(ending: str) -> str:
+    """Return statements that end a procedure's transaction with COMMIT or ROLLBACK, and begin one like it."""
+    return f"""{ending} AND CHAIN;
+        settings := {SET_PLANNER} || set_config('lock_timeout', lock_timeout::text, true);
+        PERFORM {CONFIRM_COMMITS};"""
+
+
 def waiting_state(at: str, crashes: str = "crashes") -> str:
     """Return an expression for the state of a job that is due at `at`."""
     return f"CASE WHEN {at} > clock THEN {SCHEDULED} WHEN {crashes} >= {ISOLATE_AFTER} THEN {SUSPECT} ELSE {READY} END"
@@ -94,6 +101,12 @@ def create_queue(name: str, capacity: str, max_running: str = "NULL") -> str:
             ON CONFLICT (app, name) DO NOTHING;
             INSERT INTO tenure_job_counts (app, queue) VALUES (app_, {name}) ON CONFLICT (app, queue) DO NOTHING;
         END IF;"""
+
+
+def with_unique_key(job: str) -> str:
+    """Return the clauses that find the row with the queue and the unique key of the record `job`."""
+    return f"""FROM tenure_jobs WHERE app = app_ AND queue = {job}.queue
+            AND unique_key BETWEEN {job}.unique_key AND {job}.unique_key ORDER BY unique_key LIMIT 1"""
 
 
 def count_unfinished(queue: str, limit: str) -> str:

@@ -16,13 +16,21 @@ from leases.postgres._settings import lock_timeout, script_settings
 from lifecycle._util._environment import new_random
 
 from .. import _values
-from .._values import HeldJob, QueueRecord, WorkerRecord
+from .._values import HeldJob, Inserted, QueueRecord, WorkerRecord
 from . import _admin_routines
 from ._cleanup import Cleaner
 from ._encoding import Reader, job_columns, text, texts, unescape
 from ._floors import MIN_RANK
 from ._hints import NOTIFY, Hints
-from ._insert import COUNTING_INSERT, counting_arguments, plain_insert, refused_ids
+from ._insert import (
+    COUNTING_INSERT,
+    INSERT_ALL,
+    counting_arguments,
+    insert_all_arguments,
+    inserted,
+    plain_insert,
+    refused_ids,
+)
 from ._schema import CREATION, HAS_ROUTINES, HAS_TABLES, MISSING_PRIVILEGES, SELECT_FORMAT
 from ._worker import PostgresWorker
 
@@ -164,6 +172,16 @@ class PostgresJobs:
                 words = self.hints.words([job for job in jobs if job.id not in ids])
         await self.announce(words)
         return refused
+
+    async def insert_all(self, jobs: Sequence[NewJob]) -> Inserted:
+        if not jobs:
+            await trio.lowlevel.checkpoint()
+            return Inserted([])
+        arguments = insert_all_arguments(self._app, jobs, self._random.random())[1:]
+        result = inserted(jobs, await self.write("enqueue", INSERT_ALL, *arguments, extra_time=_COUNTING_TIME))
+        if result.ids:  # Also for a duplicate, which a claim may have skipped while it was locked.
+            await self.announce(self.hints.words(jobs))
+        return result
 
     async def _insert_plainly(self, jobs: Sequence[NewJob], words: Collection[bytes]) -> int:
         """Return the number of jobs that it has stored."""

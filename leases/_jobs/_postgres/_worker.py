@@ -47,7 +47,7 @@ _SURVEY: Final = Struct("!ddqq")  # the time, the next due time, promoted jobs, 
 _HEAD: Final = Struct("!hhd")  # state, rank, at
 _TIME: Final = Struct("!d")
 _RANGE: Final = Struct("!i?")  # jobs, whether room is left
-_CLAIM: Final = Struct("!hddiiiii")  # rank, at, scheduled_at, runs, failures, crashes, the sizes of id and arguments
+_CLAIM: Final = Struct("!hddiii?ii")  # rank, at, scheduled_at, runs, failures, crashes, holds, two sizes
 
 _log = get_logger("tenure.app")
 
@@ -109,8 +109,8 @@ class PostgresWorker:
         self, epoch: int, settlements: Sequence[Settlement], wanted: Sequence[tuple[str, int]], suspect: str | None
     ) -> list[ClaimedJob] | None:
         others = [one for one in settlements if one.outcome != "succeeded"]
-        waiting = [one for one in others if one.outcome == "waiting"]
-        if has_returned := any(not (one.delay > 0 or one.failure) for one in waiting):
+        waiting = [one for one in others if one.outcome != "failed"]
+        if has_returned := any(not (one.delay > 0 or _failure(one)) for one in waiting):
             self._discard_floors()
         floors = self._floors
         claims = [
@@ -268,8 +268,14 @@ def _other_settlements(settlements: Sequence[Settlement]) -> Sequence[bytes | No
     return (
         *_successes(settlements),
         double_array([None if one.outcome == "failed" else max(one.delay, 0.0) for one in settlements]),
-        text_array(["" if one.failure is None else failure_json(one.failure) for one in settlements]),
+        text_array([_failure(one) for one in settlements]),
     )
+
+
+def _failure(settlement: Settlement) -> str:
+    if settlement.outcome == "crashed":
+        return _worker_routines.CRASH
+    return "" if settlement.failure is None else failure_json(settlement.failure)
 
 
 def _range_columns(ranges: Sequence[Range]) -> list[bytes]:
@@ -287,9 +293,15 @@ def _read_claims(reply: Reader, queue: str, ranges: int) -> tuple[list[tuple[int
     for _ in range(ranges):
         count, has_room = reply.fields(_RANGE)
         for _ in range(count):
-            rank, at, scheduled_at, runs, failures, crashes, id_size, size = reply.fields(_CLAIM)
-            job_id = unescape(reply.take(id_size))
-            found.append((rank, at, ClaimedJob(job_id, queue, runs, failures, crashes, scheduled_at, reply.take(size))))
+            rank, at, scheduled_at, runs, failures, crashes, holds, names_size, size = reply.fields(_CLAIM)
+            names = reply.take(names_size)  # Escaped text has no line break, and seldom an escape.
+            job_id, module, headers = (
+                map(unescape, names.split(b"\n")) if b"\\" in names else names.decode().split("\n")
+            )
+            job = ClaimedJob(
+                job_id, queue, runs, failures, crashes, scheduled_at, reply.take(size), module, headers, holds
+            )
+            found.append((rank, at, job))
     found.sort()
     return found, has_room
 

@@ -36,6 +36,8 @@ from ._sql import (
 MAX_CLAIM_BYTES: Final = 64 * 1024**2
 """An exchange claims no more once it has this many bytes of jobs, because a result cannot exceed 1 GB."""
 
+CRASH: Final = "crash"
+
 _LOCK_WORKER: Final = f"""
     PERFORM pg_advisory_xact_lock(me);
     clock := {CLOCK};"""
@@ -95,8 +97,9 @@ JOIN: Final = procedure(
     INTO reply FROM tenure_job_workers WHERE beat_at > clock - ttl;""",
 )
 
-# `other_*` are the settlements without success: a failure is JSON or empty, and the delay of a failed job is NULL. The
-# last arrays have an element for each range of ranks to scan. A range with a `rooms` of 0 continues the claim before.
+# `other_*` are the settlements without success: a failure is JSON, empty or `CRASH`, and the delay of a failed job is
+# NULL. The last arrays have an element for each range of ranks to scan. A range with a `rooms` of 0 continues the
+# claim before.
 #
 # It returns nothing to a worker that is fenced. Otherwise it returns the time, and for each range the number of its
 # jobs, whether room is left, and the jobs. Counting and claiming are separate statements, so that the count has a
@@ -122,16 +125,18 @@ EXCHANGE: Final = procedure(
         AND owner = me AND state + 0 = {RUNNING};
     END IF;
     IF other_ids IS NOT NULL THEN
-        FOR ended IN SELECT *, delay = 0 AND failure = '' AS is_returned
+        FOR ended IN SELECT *, delay = 0 AND failure = '' AS is_returned, (failure = '{CRASH}')::integer AS crash
             FROM unnest(other_ids, other_tokens, other_delays, other_failures) WITH ORDINALITY
                 claim (id, runs, delay, failure, place)
         LOOP
             UPDATE tenure_jobs SET owner = NULL,
-                state = CASE WHEN ended.delay IS NULL THEN {FAILED} ELSE {waiting_state("clock + ended.delay")} END,
+                state = CASE WHEN ended.delay IS NULL THEN {FAILED}
+                    ELSE {waiting_state("clock + ended.delay", "crashes + ended.crash")} END,
                 at = CASE WHEN ended.is_returned THEN at
                     ELSE clock + coalesce(ended.delay, 0) + (ended.place - 1) * {TICK} END,
-                failures = failures + (ended.failure <> '')::integer,
+                failures = failures + (ended.failure <> '')::integer - ended.crash, crashes = crashes + ended.crash,
                 attempts = CASE WHEN ended.failure = '' THEN attempts
+                    WHEN ended.crash = 1 THEN {_record_attempt("'{'", "worker", "true")}
                     ELSE {_record_attempt("left(ended.failure, -1) || ', '", "worker", "false")} END
             WHERE app = app_ AND id = ended.id AND owner = me AND runs = ended.runs AND state + 0 = {RUNNING};
         END LOOP;
@@ -153,7 +158,8 @@ EXCHANGE: Final = procedure(
         budget := {MAX_CLAIM_BYTES} - octet_length(reply);
         IF room > 0 AND budget > 0 THEN
             WITH claimed AS (
-                UPDATE tenure_jobs SET state = {RUNNING}, owner = me, runs = runs + 1, started_at = clock
+                UPDATE tenure_jobs SET state = {RUNNING}, owner = me, runs = runs + 1, started_at = clock,
+                    unique_key = NULL
                 WHERE ctid = ANY (ARRAY(SELECT ctid FROM (
                     SELECT ctid, sum(size) OVER (ROWS UNBOUNDED PRECEDING) - size AS before FROM (
                         SELECT ctid, octet_length(arguments) AS size FROM tenure_jobs
@@ -161,10 +167,11 @@ EXCHANGE: Final = procedure(
                             AND rank BETWEEN lows[i] AND highs[i] AND at >= floors[i]
                         {QUEUE_ORDER} LIMIT room FOR UPDATE SKIP LOCKED) locked) sized
                     WHERE before < budget))
-                RETURNING rank, at, scheduled_at, runs, failures, crashes, id, arguments)
+                RETURNING rank, at, scheduled_at, runs, failures, crashes, holds, arguments,
+                    id || E'\\n' || coalesce(module, '') || E'\\n' || coalesce(headers, '') AS names)
             SELECT count(*), string_agg(int2send(rank) || float8send(at) || float8send(scheduled_at) || int4send(runs)
-                || int4send(failures) || int4send(crashes) || int4send(octet_length(id))
-                || int4send(octet_length(arguments)) || textsend(id) || arguments, '')
+                || int4send(failures) || int4send(crashes) || boolsend(holds) || int4send(octet_length(names))
+                || int4send(octet_length(arguments)) || textsend(names) || arguments, '')
             INTO n, jobs FROM claimed;
             room := room - n;
         END IF;
