@@ -8,10 +8,26 @@ import trio
 
 from leases import MemoryStore, open_store
 from leases._jobs._protocol import open_job_store
-from leases._jobs._values import WORKER_TTL, NewJob, Settlement, State, StoredJob, WorkerDeclaration
+from leases._jobs._values import MAX_KEY_BYTES, WORKER_TTL, NewJob, Settlement, State, StoredJob, WorkerDeclaration
 
 STORES = ("memory", "sqlite", "postgres")
 HOUR = 3600.0
+KEYS = [
+    "k",
+    "K",
+    "k ",
+    "k\0",
+    "k\0x",
+    "k\\0",
+    "1",
+    "01",
+    "NULL",
+    "'\"%s{},",
+    "é",
+    "e\u0301",
+    "😀" * (MAX_KEY_BYTES // 4),
+]
+"""Keys that a store must keep apart."""
 
 
 def new(id, queue="q", capacity=100, **fields):
@@ -29,6 +45,12 @@ def ids(jobs):
 
 def runs(jobs):
     return {job.id: job.runs for job in jobs}
+
+
+async def restore(store, jobs, capacity=100):
+    """Store exact copies of jobs in a `JobStore`, as a transfer does."""
+    await store.hold(jobs, capacity, "restore", 1)
+    await store.release_held(ids(jobs), 1)
 
 
 @asynccontextmanager
@@ -103,11 +125,14 @@ class Table:
     async def add(self, *names, **fields):
         assert not await self.jobs.insert([new(name, **fields) for name in names])
 
+    async def restore(self, jobs, capacity=100):
+        await restore(self.jobs, jobs, capacity)
+
     async def add_failed(self, *names, queue="q", **fields):
         """Store jobs that have failed in this order, a minute ago."""
         at = await self.jobs.now() - 60
         jobs = [stored(name, at + place / 1000, State.FAILED, queue, **fields) for place, name in enumerate(names)]
-        assert await self.jobs.restore(jobs, 100) == len(jobs)
+        await self.restore(jobs)
 
     async def listed(self, state, queue="q"):
         return ids(await self.jobs.page(queue, state, 10_000))

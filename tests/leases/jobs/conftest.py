@@ -11,11 +11,15 @@ from ._table import STORES, open_table
 
 @pytest.fixture(params=STORES)
 def table_url(request):
-    """The URL of an empty store. `embedded:` runs on the virtual clock, which stands still between calls."""
-    if request.param == "memory":
+    return url_of(request, request.param)
+
+
+def url_of(request, store):
+    """Return the URL of an empty store. `embedded:` runs on the virtual clock, which stands still between calls."""
+    if store == "memory":
         request.node.add_marker(pytest.mark.trio(run=_run_virtual), append=False)
         return "embedded:"
-    if request.param == "sqlite":
+    if store == "sqlite":
         return f"sqlite:{request.getfixturevalue('tmp_path')}/state.db?timeout=60"
     return request.getfixturevalue("postgres_schema")
 

@@ -107,7 +107,34 @@ async def test_a_returned_job_keeps_its_place_and_a_retried_one_goes_last(table)
     assert [(job.id, job.failures) for job in await worker.claim()] == [("b", 0)]
 
 
-@pytest.mark.parametrize("outcome", ["succeeded", "failed", "waiting"])
+async def test_a_crashed_job_is_recorded_goes_last_and_cannot_be_taken_back(table):
+    await table.add("a", "b")
+    worker = await table.worker()
+    claimed = await worker.claim(1)
+    for _ in range(2):
+        await worker.settle(claimed, "crashed")
+    assert await worker.join(claimed) == ["a"]
+    job = await table.jobs.get("q", "a")
+    [attempt] = job.attempts
+    assert (job.crashes, job.failures, attempt.crashed, attempt.worker, attempt.error) == (1, 0, True, "host:1", "")
+    assert job.enqueued_at <= attempt.started_at <= attempt.ended_at
+    await worker.session.survey()
+    assert [(job.id, job.crashes) for job in await worker.claim()] == [("b", 0), ("a", 1)]
+
+
+@pytest.mark.parametrize("delay", [0.0, HOUR])
+async def test_a_job_is_a_suspect_after_its_second_crashed_settlement(table, delay):
+    await table.restore([stored("a", 1.0, crashes=1)])
+    worker = await table.worker()
+    await worker.settle(await worker.claim(), "crashed", delay=delay)
+    await worker.session.survey()
+    assert await table.listed(State.SCHEDULED if delay else State.SUSPECT) == ["a"]
+    await table.age(2 * HOUR)
+    await worker.session.survey()
+    assert (await worker.claim(), ids(await worker.claim_suspect())) == ([], ["a"])
+
+
+@pytest.mark.parametrize("outcome", ["succeeded", "failed", "waiting", "crashed"])
 async def test_a_settlement_needs_the_owner_and_the_token_of_the_claim(table, outcome):
     await table.add("a")
     worker, other = await table.worker(), await table.worker()

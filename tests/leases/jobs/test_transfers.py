@@ -14,10 +14,11 @@ ATTEMPTS = (AttemptRecord(error="a\0\udc80", worker="w", started_at=1.5), Attemp
 async def copies(table):
     """Return jobs in all the states that a copy can get."""
     fields = {"priority": 3, "secret": "x", "failures": 4, "attempts": ATTEMPTS, "enqueued_at": 0.5}
+    fields |= {"module": "shop.jobs", "headers": '{"a": "b"}'}
     return [
-        stored("failed", 1.0, State.FAILED, message_id="m", **fields),
-        stored("ready", 2.0, State.READY, crashes=1, **fields),
-        stored("scheduled", await table.jobs.now() + HOUR, State.SCHEDULED, crashes=2, **fields),
+        stored("failed", 1.0, State.FAILED, message_id="m", lock_key="k", **fields),
+        stored("ready", 2.0, State.READY, crashes=1, lock_key="k", holds=True, **fields),
+        stored("scheduled", await table.jobs.now() + HOUR, State.SCHEDULED, crashes=2, unique_key="u", **fields),
         stored("suspect", 3.0, State.SUSPECT, crashes=2, **fields),
     ]
 
