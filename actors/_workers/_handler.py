@@ -6,7 +6,7 @@ import inspect
 import os
 import threading
 import time
-from contextvars import copy_context
+from contextvars import ContextVar, copy_context
 from math import inf
 from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
@@ -39,6 +39,9 @@ MAX_EXTENSION: Final = 60.0
 """A handler that blocks for the first number of seconds extends the timeouts of the others, in all up to the second."""
 
 _HOLD_VIRTUAL_CLOCK_FOR: Final = 1.0  # real seconds
+
+TIMEOUT: Final[ContextVar[trio.CancelScope | None]] = ContextVar("tenure_job_timeout", default=None)
+"""The scope that an async attempt's timeout cancels."""
 
 
 class JobHandler(Generic[J]):
@@ -111,12 +114,13 @@ class JobHandler(Generic[J]):
         timeouts = process_jobs().timeouts
         with trio.move_on_at(deadline) as scope:
             timeouts[attempt] = scope, deadline + MAX_EXTENSION
+            TIMEOUT.set(scope)
             try:
                 await result
             finally:
                 del timeouts[attempt]
         if scope.cancelled_caught:
-            raise TimeoutError(f"{self.name} did not finish within timeout={self._timeout:g} s")
+            raise timeout_error(self.name, self._timeout)
 
     async def _call_in_thread(
         self, attempt: Attempt, argument: object, deadline: float, warn: Callable[[str, str], None]
@@ -194,6 +198,11 @@ class _Call(InContext):
                 process_jobs().extend_timeouts(self._attempt, seconds)
 
     __next__ = send
+
+
+def timeout_error(name: str, timeout: float | None) -> TimeoutError:
+    """Return the error of an attempt that its timeout has cancelled."""
+    return TimeoutError(f"{name} did not finish within timeout={timeout:g} s")
 
 
 def _needs_event_loop(error: BaseException | None) -> bool:

@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from ._app import App as App
     from ._job import Job as Job, JobAttempt as JobAttempt, current_job as current_job
     from ._queues import EnqueueFailed as EnqueueFailed
+    from ._retry import Retry as Retry
 else:
     from lifecycle._util._lazy import export_lazily
 

@@ -36,14 +36,15 @@ from ._settings import AppSettings, check_threads, environment_variable
 
 if TYPE_CHECKING:
     import ssl
-    from collections.abc import AsyncGenerator, Callable, Generator, Iterable
-    from contextlib import AbstractAsyncContextManager
+    from collections.abc import AsyncGenerator, Callable, Generator, Iterable, Iterator
+    from contextlib import AbstractAsyncContextManager, AbstractContextManager
 
     from actors import Ref, System
     from actors._supervision._handle import ActorType
     from actors.entities import Entity, EntityRef, EntitySettings
     from lifecycle import ServiceContext
 
+    from ._job import JobAttempt
     from ._queues import JobRequest
     from ._running import RunningApp
     from ._settings import Selection
@@ -52,6 +53,7 @@ M = TypeVar("M")
 P = ParamSpec("P")
 R = TypeVar("R")
 B = TypeVar("B", bound="Callable[..., object]")
+H = TypeVar("H", bound="Callable[[JobAttempt], AbstractContextManager[object] | Iterator[object]]")
 E = TypeVar("E", bound="Callable[..., Entity[Any, Any]]")
 
 
@@ -227,6 +229,7 @@ class App:
     def _add_job(self, function: Callable[..., Any], /, *, name: str | None, **options: Any) -> Job[Any, Any]:
         if not callable(function):
             raise InvalidSetting(f"A job must be a function (got {function!r}). Pass options by keyword, as in name=.")
+        options["hooks"] = self.registry_.hooks
         definition = JobDefinition(name=name_of(function) if name is None else name, function=function, **options)
         self.registry_.check_unused(definition.name)
         self._check_stopped(definition.name)
@@ -264,6 +267,21 @@ class App:
         factory: Any = partial(body, **kwargs) if kwargs else body
         self.registry_.actors[name] = ActorDefinition(body, Child(factory, *args, name=name), singleton)
         return body
+
+    def around_attempt(self, hook: H, /) -> H:
+        """Register a context manager function to wrap each attempt of each job, and return it, as a decorator does.
+
+        `hook` takes the `JobAttempt`. It runs in the attempt's own thread, task or child process, so the job sees the
+        context variables that it sets. The first hook that was registered is the outermost. Direct calls skip hooks.
+
+        What leaves the hooks is the attempt's result: they can suppress an error, or raise another, such as `Retry`.
+        They see a timeout as `TimeoutError`. They cannot suppress or replace the cancellation of a shutdown.
+
+        Raises `InvalidSetting` if `hook` is async or takes other arguments.
+        """
+        self._check_stopped(name_of(hook))
+        self.registry_.hooks.add_around_attempt(hook)
+        return hook
 
     def _check_stopped(self, name: str) -> None:
         if self.running_() is not None:

@@ -10,17 +10,21 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
 from actors import ActorStopped, SystemStopped, aio
 from actors._workers._handler import JobHandler
 from lifecycle import leaves
-from lifecycle._util._callables import wraps_async
+from lifecycle._util._exceptions import clear_locals
+from lifecycle._util._logs import get_logger
 from lifecycle._util._text import MAX_DESCRIPTION, describe_error, error_text
 from transport.wire._values import UnknownFields
 
-from ._job import JobAttempt, call_as
+from ._hooks import HookedCall
+from ._job import CURRENT, JobAttempt, call_as
 from ._queues import EnqueueFailed
+from ._retry import is_snooze
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
     from actors._workers._base import WorkerRun
+    from actors._workers._process import Attempt
 
     from ._definition import JobDefinition
 
@@ -37,6 +41,8 @@ MAX_PASS_DELAY: Final = 30.0
 
 _SHUTDOWN_ERRORS: Final = (ActorStopped, SystemStopped, EnqueueFailed)
 
+_log: Final = get_logger("tenure.app")
+
 _WRONG_LOOP: Final = {
     "trio": (
         ("no running event loop", "no current event loop", "unrecognized yield message", "used inside a task"),
@@ -51,17 +57,39 @@ _WRONG_LOOP: Final = {
 
 
 def prepare(
-    job: JobDefinition, id: str, failures: int, scheduled_at: float, read: Callable[[J], Mapping[str, bytes]], stored: J
-) -> Call:
-    """Return the call of an attempt. Raises `UnknownFields` if this version of the function cannot take it."""
+    job: JobDefinition, id: str, failures: int, scheduled_at: float, read: Callable[[J], Mapping[str, bytes]],
+    stored: J, headers: str = "",
+) -> Call:  # fmt: skip
+    """Return the call of an attempt, with its hooks and span. `headers` are those that were stored with the job.
+
+    Raises `UnknownFields` if this version of the function cannot take it.
+    """
+    is_hooked = job.hooks.around_attempt or job.hooks.tracing.tracer() is not None
+    function: Callable[[], object]
     try:
         args, kwargs = job.arguments.decode(read(stored))
-        attempt = JobAttempt(id, job.name, failures + 1, datetime.fromtimestamp(scheduled_at, UTC))
+        function = partial(job.function, *args, **kwargs)
     except UnknownFields:
         raise
     except Exception as error:
-        return error
-    return partial(call_as, attempt, partial(job.function, *args, **kwargs))
+        if not is_hooked:
+            return error
+        function = partial(_raise, error)
+    attempt = describe(job, id, failures, scheduled_at)
+    return partial(call_as, attempt, HookedCall(job, attempt, headers, function) if is_hooked else function)
+
+
+def describe(job: JobDefinition, id: str, failures: int, scheduled_at: float) -> JobAttempt:
+    """Return what `current_job` returns during an attempt."""
+    try:
+        at = datetime.fromtimestamp(scheduled_at, UTC)
+    except (ValueError, OverflowError, OSError):  # Only another program can have stored such a time.
+        at = datetime.fromtimestamp(0, UTC)
+    return JobAttempt(id, job.name, failures + 1, at, is_last=failures >= job.retries)
+
+
+def _raise(error: Exception) -> None:
+    raise error
 
 
 def job_handler(job: JobDefinition, call_of: Callable[[J], Call]) -> JobHandler[J]:
@@ -77,7 +105,7 @@ def job_handler(job: JobDefinition, call_of: Callable[[J], Call]) -> JobHandler[
         if isawaitable(result := call(stored)):
             await result
 
-    handler = JobHandler[J](call_async if wraps_async(job.function) else call, job.timeout)
+    handler = JobHandler[J](call_async if job.is_async else call, job.timeout)
     handler.name = job.name
     handler.never_rerun_on_loop()
     return handler
@@ -92,6 +120,26 @@ async def _await(job: JobDefinition, coroutine: Awaitable[Any]) -> None:
         if any(sign in text for text in texts for sign in signs):
             raise RuntimeError(f"Job {job.name} {advice}") from error
         raise
+
+
+def note_job(attempt: Attempt, described: JobAttempt) -> None:
+    """Make the report of a failed attempt a log record of its job."""
+    assert attempt.variables is not None
+    attempt.variables = attempt.variables.copy()
+    attempt.variables.run(CURRENT.set, described)
+
+
+def report_retry(attempt: Attempt, label: str, outcome: str) -> None:
+    """Log an attempt that has raised `Retry` and will get it. That is no error, so it has no traceback."""
+    error, variables = attempt.error, attempt.variables
+    assert error is not None
+    assert variables is not None
+    if is_snooze(error):
+        variables.run(_log.debug, "Snoozing %s (%s).", label, outcome)
+    else:
+        cause = "" if error.__cause__ is None else f" Cause: {describe_error(error.__cause__, MAX_DESCRIPTION)}"
+        variables.run(_log.info, "Retry requested by %s (%s).%s", label, outcome, cause)
+    clear_locals(error)
 
 
 def cut_short(run: WorkerRun, error: BaseException | None) -> str | None:

@@ -17,10 +17,12 @@ import attrs
 
 from actors._errors import InvalidSetting
 from actors._supervision._backoff import Backoff
-from lifecycle._util._callables import call_target, layers, own_signature
+from lifecycle._util._callables import call_target, layers, own_signature, wraps_async
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._validation import is_integer, is_number
 from transport.wire._values import UnknownFields, ValueCodec, shown_value
+
+from ._hooks import Hooks
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -70,7 +72,10 @@ class JobDefinition:
     loop: Loop
     cron: Cron | None = None
     catch_up: bool = True
+    hooks: Hooks = attrs.field(factory=Hooks)
+    """Those of its app."""
     arguments: ArgumentCodec = attrs.field(init=False)
+    is_async: bool = attrs.field(init=False)
 
     def __attrs_post_init__(self) -> None:
         check_name("job", self.name)
@@ -84,6 +89,7 @@ class JobDefinition:
         if inspect.isgeneratorfunction(target) or inspect.isasyncgenfunction(target):
             raise InvalidSetting(f"Job {self.name} is a generator function, so it would not run. Remove its `yield`.")
         object.__setattr__(self, "arguments", ArgumentCodec(self.name, self.function))
+        object.__setattr__(self, "is_async", wraps_async(self.function))
         if self.cron is not None:
             try:
                 self.arguments.encode((), {})
@@ -121,6 +127,7 @@ class Registry:
         self.jobs: dict[str, JobDefinition] = {}
         self.actors: dict[str, ActorDefinition] = {}
         self.entities: dict[type[object], Callable[[], Any]] = {}
+        self.hooks: Hooks = Hooks()
 
     def served_jobs(self, selected: frozenset[str] | None) -> list[JobDefinition]:
         """Return the jobs of a process that selects these, or all. Unless it selects none, it has the schedules too."""

@@ -50,6 +50,9 @@ class JobAttempt:
     scheduled_at: datetime
     """The time of the cron tick, or that of `enqueue` plus the delay, in UTC."""
 
+    is_last: bool = attrs.field(default=False, kw_only=True, eq=False)
+    """Whether the job has no retries left, so that it fails for good if this attempt fails. Comparisons ignore it."""
+
 
 CURRENT: Final[ContextVar[JobAttempt | None]] = ContextVar("tenure_job", default=None)
 
@@ -134,7 +137,8 @@ class Job(Generic[P, R_co]):
 
     def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R_co:
         """Run the function. Unless another job calls it, `current_job` describes a first attempt with a new id."""
-        attempt = CURRENT.get() or JobAttempt(_new_id(), self.name, 1, datetime.fromtimestamp(wall_time(), UTC))
+        now = datetime.fromtimestamp(wall_time(), UTC)
+        attempt = CURRENT.get() or JobAttempt(_new_id(), self.name, 1, now, is_last=True)
         result: R_co = call_as(attempt, partial(self._definition.function, *args, **kwargs))
         return result
 

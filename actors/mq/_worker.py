@@ -138,6 +138,9 @@ class ChannelWorker(QueueWorkerBase[Message]):
     def _describe_attempt(self, message: Message, outcome: str) -> str:
         return f"delivery {message.deliveries}; {outcome}"
 
+    def _retry_delay(self, run: WorkerRun, message: Message, error: BaseException) -> float:
+        return self._backoff.delay(message.deliveries, run.context.system.random)
+
     async def _serve(self, run: WorkerRun) -> None:
         retry, stopper = StoreRetry(self._client.stores, repr(self._channel), "consume messages"), _Stopper(run)
         try:
@@ -227,7 +230,7 @@ class ChannelWorker(QueueWorkerBase[Message]):
         elif error is None:
             await message.ack()
         else:
-            delay = self._backoff.delay(message.deliveries, run.context.system.random)
+            delay = self._retry_delay(run, message, error)
             await message.nack(delay, error=error)
             outcome = "final, now a dead letter" if message.is_dead_letter_ else f"retrying in {delay:.1f} s"
         if error is not None:

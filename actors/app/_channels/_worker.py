@@ -7,7 +7,17 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, cast, final
 
 import trio
 
-from actors.app._attempts import FINAL, cut_short, job_handler, leave_for_another, prepare
+from actors.app._attempts import (
+    FINAL,
+    cut_short,
+    describe,
+    job_handler,
+    leave_for_another,
+    note_job,
+    prepare,
+    report_retry,
+)
+from actors.app._retry import is_retry, is_snooze, retry_delay
 from actors.mq import ChannelNotFound, PayloadDamaged
 from actors.mq._jobs._conversion import ID_HEADER, TIME_HEADER
 from actors.mq._worker import ChannelWorker
@@ -50,6 +60,15 @@ class JobWorker(ChannelWorker):
         outcome = FINAL if message.is_dead_letter_ else outcome
         return f"attempt {message.failures_ + (not message.is_settled_)} of {self._job.retries + 1}; {outcome}"
 
+    def _retry_delay(self, run: WorkerRun, message: Message, error: BaseException) -> float:
+        return retry_delay(error, super()._retry_delay(run, message, error))
+
+    def _report_failure(self, run: WorkerRun, job: Message, attempt: Attempt, outcome: str) -> None:
+        if attempt.error is not None and is_retry(attempt.error) and not job.is_dead_letter_:
+            report_retry(attempt, self._label(job), outcome)
+        else:
+            super()._report_failure(run, job, attempt, outcome)
+
     async def _consume(self, run: WorkerRun, retry: StoreRetry) -> None:
         with run.until_stopping(), suppress(ChannelNotFound):
             settings = (await self._client.channel(self._channel)).settings
@@ -83,9 +102,16 @@ class JobWorker(ChannelWorker):
             del self._running[message]
 
     async def _settle(self, run: WorkerRun, message: Message, attempt: Attempt) -> None:
-        if (text := cut_short(run, attempt.error)) is not None and message.is_in_flight:
+        if (error := attempt.error) is not None:
+            note_job(attempt, describe(self._job, _id_of(message), message.failures_, _scheduled_time(message)))
+        if (text := cut_short(run, error)) is not None and message.is_in_flight:
             self._warn(run, message, "interrupted", text)
             message.put_back()
+        elif error is not None and is_snooze(error) and message.is_in_flight:
+            number, delay = message.failures_ + 1, self._retry_delay(run, message, error)
+            message.pass_on_(delay)
+            text = f"attempt {number} of {self._job.retries + 1}; retrying in {delay:.1f} s"
+            report_retry(attempt, self._label(message), text)
         else:
             await super()._settle(run, message, attempt)
 

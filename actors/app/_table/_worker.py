@@ -12,7 +12,17 @@ from actors._core._inbox import Inbox
 from actors._workers._base import QueueWorkerBase, WorkerRun
 from actors._workers._failures import is_permanent
 from actors._workers._process import RUNS_ISOLATED, Attempt
-from actors.app._attempts import FINAL, cut_short, job_handler, leave_for_another, prepare
+from actors.app._attempts import (
+    FINAL,
+    cut_short,
+    describe,
+    job_handler,
+    leave_for_another,
+    note_job,
+    prepare,
+    report_retry,
+)
+from actors.app._retry import is_retry, is_snooze, retry_delay
 from actors.mq import PayloadDamaged
 from leases._jobs._values import ISOLATE_AFTER, Failure, Settlement
 from lifecycle._util._logs import get_logger
@@ -130,7 +140,9 @@ class JobWorker(QueueWorkerBase[Claim]):
             self._finish(claim, Settlement(job.id, job.runs, "failed"))
             return True
         try:
-            claim.call = prepare(self._job, job.id, job.failures, job.scheduled_at, _arguments_of, job.arguments)
+            claim.call = prepare(
+                self._job, job.id, job.failures, job.scheduled_at, _arguments_of, job.arguments, job.headers
+            )
         except UnknownFields as error:
             delay = leave_for_another(run, self._label(claim), error, self._stores.clock.now() - job.scheduled_at)
             self._slots.passed_at = trio.current_time()
@@ -150,17 +162,24 @@ class JobWorker(QueueWorkerBase[Claim]):
             self._fetcher.put_back(claim)
             return
         number, attempts = job.failures + 1, self._job.retries + 1
-        self._counts.failed += 1
+        is_failure = not is_snooze(error)
+        self._counts.failed += is_failure
         if not self._fetcher.owns(claim):
             outcome = "this process had lost it"
-        elif number >= attempts or is_permanent(error):
+        elif is_failure and (number >= attempts or is_permanent(error)):
             outcome = FINAL
             self._finish(claim, Settlement(job.id, job.runs, "failed", failure=_failure(error)))
         else:
-            delay = self._backoff.delay(number, run.context.system.random)
+            delay = retry_delay(error, self._backoff.delay(number, run.context.system.random))
             outcome = f"retrying in {delay:.1f} s"
-            self._fetcher.settle(claim, Settlement(job.id, job.runs, "waiting", delay, _failure(error)))
-        self._report_failure(run, claim, attempt, f"attempt {number} of {attempts}; {outcome}")
+            failure = _failure(error) if is_failure else None
+            self._fetcher.settle(claim, Settlement(job.id, job.runs, "waiting", delay, failure))
+        note_job(attempt, describe(self._job, job.id, job.failures, job.scheduled_at))
+        text = f"attempt {number} of {attempts}; {outcome}"
+        if outcome != FINAL and is_retry(error):
+            report_retry(attempt, self._label(claim), text)
+        else:
+            self._report_failure(run, claim, attempt, text)
 
     def _finish(self, claim: Claim, settlement: Settlement) -> None:
         if self._fetcher.owns(claim):

@@ -1,0 +1,171 @@
+"""An app's hooks and tracer, and the call of a job's function inside them."""
+
+from __future__ import annotations
+
+import inspect
+import sys
+from contextlib import AbstractContextManager, ExitStack, asynccontextmanager, contextmanager, suppress
+from typing import TYPE_CHECKING, Any, Final, TypeAlias, final
+
+import trio
+
+from actors._errors import InvalidSetting
+from actors._workers._handler import TIMEOUT, timeout_error
+from lifecycle._util._callables import call_target, layers, name_of, own_signature
+from lifecycle._util._exceptions import is_from_signal, leaves, split_cancelled
+from lifecycle._util._logs import get_logger
+
+from ._tracing import Tracing
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Generator
+    from contextlib import AbstractAsyncContextManager
+
+    from ._definition import JobDefinition
+    from ._job import JobAttempt
+
+AttemptHook: TypeAlias = "Callable[[JobAttempt], AbstractContextManager[object]]"
+RunHook: TypeAlias = "Callable[[], AbstractAsyncContextManager[object]]"
+
+_log: Final = get_logger("tenure.app")
+
+
+@final
+class Hooks:
+    """What surrounds the attempts and the run of one app. The first of each list is the outermost."""
+
+    def __init__(self) -> None:
+        self.around_attempt: list[AttemptHook] = []
+        self.around_run: list[RunHook] = []
+        self.tracing: Tracing = Tracing()
+
+    def add_around_attempt(self, hook: Any) -> None:
+        """Register a hook of `App.around_attempt`. Raises `InvalidSetting`."""
+        _check_call("around_attempt", hook, "one argument, the JobAttempt", None)
+        if any(inspect.isasyncgenfunction(one) or inspect.iscoroutinefunction(one) for one in layers(hook)):
+            raise InvalidSetting(
+                f"around_attempt hook {name_of(hook)} is async, but it also runs in the threads of `def` jobs. Make it "
+                "a plain `def` with @contextmanager. Use around_run for async setup and cleanup."
+            )
+        self.around_attempt.append(contextmanager(hook) if inspect.isgeneratorfunction(call_target(hook)) else hook)
+
+    def add_around_run(self, hook: Any) -> None:
+        """Register a hook of `App.around_run`. Raises `InvalidSetting`."""
+        _check_call("around_run", hook, "no arguments")
+        if inspect.iscoroutinefunction(call_target(hook)) or any(map(inspect.isgeneratorfunction, layers(hook))):
+            raise InvalidSetting(
+                f"around_run hook {name_of(hook)} must return an async context manager. Make it an `async def` that "
+                "yields once, with @asynccontextmanager."
+            )
+        self.around_run.append(asynccontextmanager(hook) if inspect.isasyncgenfunction(call_target(hook)) else hook)
+
+
+def _check_call(kind: str, hook: Any, expected: str, *arguments: object) -> None:
+    try:
+        if not callable(hook):
+            raise TypeError
+        own_signature(hook, follow_wrapped=True).bind(*arguments)
+    except TypeError:
+        raise InvalidSetting(f"An {kind} hook must be a function that takes {expected} (got {hook!r})") from None
+
+
+@final
+class HookedCall:
+    """One attempt's call of `function`, inside its span and the app's `around_attempt` hooks."""
+
+    def __init__(self, job: JobDefinition, attempt: JobAttempt, headers: str, function: Callable[[], Any]) -> None:
+        self._job = job
+        self._attempt = attempt
+        self._headers = headers
+        self._function = function
+        self._interruption: BaseException | None = None
+
+    def __call__(self) -> object:
+        """Make the call. For an async job, return a coroutine, so that the hooks run in the task that awaits it."""
+        if self._job.is_async:
+            return self._await(self._function)
+        result = None
+        with self._hooks(), self._noting_interruption():
+            result = self._function()
+        # The hooks cannot stay open from this thread to the task that awaits the result, so they run there again.
+        return self._await(lambda: result) if inspect.isawaitable(result) else result
+
+    async def _await(self, function: Callable[[], Awaitable[object] | object]) -> None:
+        with self._hooks(), self._noting_interruption():
+            try:
+                if inspect.isawaitable(result := function()):
+                    await result
+            except BaseException as error:  # noqa: ASYNC103
+                if (failure := self._failure_behind(error)) is None:
+                    raise
+                raise failure  # noqa: ASYNC104, B904 (as a cause, the cancellation would be in the stored text)
+
+    def _failure_behind(self, error: BaseException) -> BaseException | None:
+        """Return the error that the worker would record in place of a cancellation, so that the hooks can see it."""
+        if self._job.loop == "asyncio":
+            import asyncio
+
+            if not isinstance(error, asyncio.CancelledError):
+                return None
+            failure: BaseException
+            if self._has_timed_out():
+                failure = timeout_error(self._job.name, self._job.timeout)
+            elif (task := asyncio.current_task()) is not None and not task.cancelling():
+                failure = RuntimeError(f"Job {self._job.name} raised CancelledError, although it was not cancelled")
+            else:
+                return None
+        else:
+            cancelled, rest = split_cancelled(error)
+            if cancelled is None or not self._has_timed_out():
+                return None
+            if rest is not None:
+                return rest
+            failure = timeout_error(self._job.name, self._job.timeout)
+        return failure
+
+    def _has_timed_out(self) -> bool:
+        with suppress(RuntimeError):  # A scope that is not cancelled reads Trio's clock, which other threads cannot.
+            return self._job.timeout is not None and (scope := TIMEOUT.get()) is not None and scope.cancel_called
+        return False
+
+    @contextmanager
+    def _noting_interruption(self) -> Generator[None, None, None]:
+        try:
+            yield
+        except BaseException as error:
+            if any(map(_is_interruption, leaves(error))):
+                self._interruption = error
+            raise
+
+    @contextmanager
+    def _hooks(self) -> Generator[None, None, None]:
+        """Enter the span and the hooks. Whatever they do with an interruption, it propagates."""
+        hooks = self._job.hooks
+        with hooks.tracing.attempt(self._attempt, self._headers), ExitStack() as stack:
+            stack.push(self._restore_interruption)
+            for hook in hooks.around_attempt:
+                stack.enter_context(_context_manager(hook, self._attempt))
+            yield
+
+    def _restore_interruption(self, _type: object, error: BaseException | None, _traceback: object) -> None:
+        interruption, self._interruption = self._interruption, None
+        if interruption is not None and error is not interruption:
+            if error is not None:
+                text = "An around_attempt hook raised while job %s %s was being interrupted."
+                _log.warning(text, self._job.name, self._attempt.id, exc_info=error)
+            raise interruption
+
+
+def _context_manager(hook: Callable[[JobAttempt], object], attempt: JobAttempt) -> AbstractContextManager[object]:
+    manager = hook(attempt)
+    if not isinstance(manager, AbstractContextManager):
+        raise TypeError(
+            f"around_attempt hook {name_of(hook)} must return a context manager (got {type(manager).__name__}). "
+            "Make it yield once, with @contextmanager."
+        )
+    return manager  # pyright: ignore[reportUnknownVariableType]
+
+
+def _is_interruption(error: BaseException) -> bool:
+    cancelled: Any = getattr(sys.modules.get("asyncio"), "CancelledError", ())
+    return isinstance(error, (trio.Cancelled, cancelled, KeyboardInterrupt, GeneratorExit)) or is_from_signal(error)
