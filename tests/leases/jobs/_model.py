@@ -1,7 +1,9 @@
 """The rules of the job table in plain Python, and random operations that compare a store with them.
 
 Time passes only when the rows are aged, by `AGE` at a time. Delays lie between its multiples, so the real time that a
-run takes never decides whether a job is due.
+run takes never decides whether a job is due. A survey follows each operation that may leave a job `INCOMING`.
+
+Copies have no keys, and no job with a key is held: the contract leaves open when such a job gets or loses its key.
 """
 
 from __future__ import annotations
@@ -9,6 +11,7 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import dataclass, replace
 from itertools import count
+from operator import attrgetter
 from random import Random
 
 from leases._jobs._values import (
@@ -17,6 +20,7 @@ from leases._jobs._values import (
     MAX_SUSPECT_DELAY,
     AttemptRecord,
     Failure,
+    Inserted,
     QueueDeclaration,
     Settlement,
     State,
@@ -27,7 +31,7 @@ from ._table import new, stored
 AGE = 1000
 QUEUES = {"plain": (12, None), "limited": (8, 2), "small": (3, None)}
 """The capacity and `max_running` of each."""
-UNFINISHED = State.SCHEDULED, State.READY, State.SUSPECT, State.RUNNING
+UNFINISHED = State.SCHEDULED, State.READY, State.SUSPECT, State.BLOCKED, State.RUNNING
 
 
 @dataclass
@@ -46,11 +50,16 @@ class Job:
     token: int | None = None
     """If it is held. `state` is then its real state."""
     failed_before: tuple[int, int] | None = None
+    lock_key: str = ""
+    unique_key: str = ""
+    holds: bool = False
 
     def return_to_place(self):
         self.state, self.owner = self.due_state(), None
 
     def due_state(self):
+        if self.lock_key and not self.holds:
+            return State.BLOCKED
         return State.SUSPECT if self.crashes >= ISOLATE_AFTER else State.READY
 
     def record_attempt(self):
@@ -83,22 +92,48 @@ class Model:
             if job.id not in self.jobs and not self.room(job.queue):
                 refused.append(job.id)
             elif job.id not in self.jobs:
-                state = State.SCHEDULED if job.delay else State.READY
-                self.jobs[job.id] = Job(job.id, job.queue, state, self.at(job.delay), job.priority)
+                row = Job(job.id, job.queue, State.SCHEDULED, self.at(job.delay), job.priority)
+                row.lock_key, row.unique_key = job.lock_key, job.unique_key
+                row.state = row.state if job.delay else row.due_state()
+                self.jobs[job.id] = row
         return refused
+
+    def insert_all(self, jobs):
+        """Return the acceptable results."""
+        before, found, full = dict(self.jobs), [], set()
+        for job in jobs:
+            keys = {(each.queue, each.unique_key): each.id for each in self.jobs.values() if each.unique_key}
+            found.append(job.id if job.id in self.jobs else keys.get((job.queue, job.unique_key), job.id))
+            if found[-1] == job.id and self.insert([job]):
+                full.add(job.queue)
+        if full:
+            self.jobs = before
+        return [Inserted([], queue) for queue in full] or [Inserted(found)]
+
+    def pass_keys(self):
+        taken = {job.lock_key for job in self.jobs.values() if job.holds}
+        for job in sorted(self.jobs.values(), key=lambda job: job.at):
+            if job.state == State.BLOCKED and job.lock_key not in taken:
+                taken.add(job.lock_key)
+                job.holds = True
+                job.state = job.due_state()
+
+    def places(self, queue):
+        return max((QUEUES[queue][1] or 1000) - len(self.select(queue, State.RUNNING)), 0)
 
     def claim_of(self, worker, id, runs):
         job = self.jobs.get(id)
         return job if job and (job.owner, job.runs) == (worker, runs) else None
 
-    def join(self, worker, epoch, claims):
+    def join(self, worker, epoch, claims, lost):
+        """The store chooses which jobs do not fit a limit, so those that it reports as `lost` come last."""
         if epoch >= self.epochs.get(worker, 0):
             self.epochs[worker] = epoch
             for job in self.running_on(worker):
                 if claims.get(job.id) != job.runs:
                     job.return_to_place()
-            for claim in claims.items():
-                if (job := self.claim_of(worker, *claim)) and job.state != State.RUNNING:
+            for claim in sorted(claims.items(), key=lambda claim: claim[0] in lost):
+                if (job := self.claim_of(worker, *claim)) and job.state != State.RUNNING and self.places(job.queue):
                     job.state, job.crashes, job.attempts = State.RUNNING, job.crashes - 1, job.attempts - 1
         return sorted(claims.keys() - {job.id for job in self.running_on(worker) if job.runs == claims.get(job.id)})
 
@@ -108,12 +143,12 @@ class Model:
         for settlement in settlements:
             if (job := self.claim_of(worker, settlement.id, settlement.runs)) and job.state == State.RUNNING:
                 self._settle(job, settlement)
+        self.pass_keys()
         claims = [(queue, State.READY, most) for queue, most in wanted] + [(suspect, State.SUSPECT, 1)] * bool(suspect)
         claimed = []
         for queue, state, most in claims:
-            room = (QUEUES[queue][1] or 1000) - len(self.select(queue, State.RUNNING))
-            for job in self.select(queue, state)[: max(min(most, room), 0)]:
-                job.state, job.owner, job.runs = State.RUNNING, worker, job.runs + 1
+            for job in self.select(queue, state)[: min(most, self.places(queue))]:
+                job.state, job.owner, job.runs, job.unique_key = State.RUNNING, worker, job.runs + 1, ""
                 claimed.append((job.id, job.queue, job.runs, job.failures, job.crashes))
         return claimed
 
@@ -122,8 +157,12 @@ class Model:
         if settlement.failure:
             job.failures += 1
             job.record_attempt()
-        if settlement.outcome != "waiting":
-            job.state, job.at = State[settlement.outcome.upper()], self.at()
+        if settlement.outcome == "crashed":
+            job.crashes += 1
+            job.record_attempt()
+            job.state, job.at = State.SCHEDULED if settlement.delay else job.due_state(), self.at(settlement.delay)
+        elif settlement.outcome != "waiting":
+            job.state, job.at, job.holds = State[settlement.outcome.upper()], self.at(), False
         elif settlement.delay:
             job.state, job.at = State.SCHEDULED, self.at(settlement.delay)
 
@@ -150,7 +189,8 @@ class Model:
 
     def retry(self, jobs):
         for job in jobs:
-            job.state, job.at, job.priority, job.failures, job.crashes = State.READY, self.at(), 0, 0, 0
+            job.at, job.priority, job.failures, job.crashes = self.at(), 0, 0, 0
+            job.state = job.due_state()
         return len(jobs)
 
     def discard(self, jobs):
@@ -177,8 +217,8 @@ class Run:
     """Applies each operation to a table and to the model. Workers also make the calls that they must not make."""
 
     WEIGHTS = (
-        *(("insert", 8), ("exchange", 14), ("join", 4), ("rescue", 2), ("leave", 1), ("age", 1)),
-        *(("retry", 1), ("discard", 1), ("restore", 1), ("hold", 2), ("end_transfer", 2), ("hold_stored", 0.3)),
+        *(("insert", 5), ("insert_all", 4), ("exchange", 14), ("join", 4), ("rescue", 2), ("leave", 1), ("age", 1)),
+        *(("retry", 1), ("discard", 1), ("hold", 3), ("end_transfer", 3), ("hold_stored", 1)),
     )
 
     def __init__(self, table, seed):
@@ -198,6 +238,9 @@ class Run:
         for step, name in enumerate(self.random.choices(names, weights, k=steps)):
             try:
                 await getattr(self, name)(self.random.choice(self.workers), self.random.choice([*QUEUES]))
+                if name in ("insert", "insert_all", "retry", "discard"):
+                    await self.workers[0].session.survey()
+                self.model.pass_keys()
                 if step % 5 == 0 or step == steps - 1:
                     await self.compare()
             except AssertionError as error:
@@ -212,7 +255,9 @@ class Run:
                 page, expected = await self.jobs.page(queue, state, 10_000), self.model.select(queue, state)
                 found = [(job.id, job.priority, job.failures, job.crashes, len(job.attempts)) for job in page]
                 same(found, [(job.id, job.priority, job.failures, job.crashes, job.attempts) for job in expected])
-                counts[State.READY if state == State.SUSPECT else state] += len(expected)
+                keys = attrgetter("lock_key", "unique_key", "holds")
+                same([*map(keys, page)], [*map(keys, expected)])
+                counts[State.READY if state in (State.SUSPECT, State.BLOCKED) else state] += len(expected)
             same([record.scheduled, record.waiting, record.running, record.failed], [*counts.values()])
         expected = {job.id: (job.state, job.token) for job in self.model.jobs.values() if job.token is not None}
         same({each.job.id: (each.job.state, each.token) for each in await self.jobs.held()}, expected)
@@ -228,18 +273,30 @@ class Run:
         self.queue_of[id] = queue
         return id, queue
 
+    def new_job(self, queue, unique_keys=("",)):
+        choice = self.random.choice
+        keys = {"lock_key": choice(["", "", "k", "l"]), "unique_key": choice(unique_keys)}
+        id, queue = self.some_id(queue, 0.15)
+        return new(id, queue, priority=choice([0, 0, 1, -1]), delay=choice([0, 0, 0, 1500]), **keys)
+
     async def insert(self, _, queue):
-        jobs = [
-            new(*self.some_id(queue, 0.15), priority=self.random.choice([0, 0, 1, -1]), delay=delay)
-            for delay in self.random.choices([0, 0, 0, 1500], k=self.random.choice([1, 1, 2, 4]))
-        ]
+        jobs = [self.new_job(queue) for _ in range(self.random.choice([1, 1, 2, 4]))]
         same(sorted(await self.jobs.insert(jobs)), sorted(self.model.insert(jobs)))
+
+    async def insert_all(self, _, __):
+        queues = self.random.choices([*QUEUES], k=self.random.choice([1, 1, 2, 4]))
+        jobs = [*{job.id: job for job in (self.new_job(queue, ("", "u", "v")) for queue in queues)}.values()]
+        if any(job.id in self.model.jobs for job in jobs):  # A real repeat has the keys of the first call.
+            jobs = [job._replace(unique_key="") for job in jobs]
+        found, expected = await self.jobs.insert_all(jobs), self.model.insert_all(jobs)
+        same(found, found if found in expected else expected[0])
 
     async def exchange(self, worker, queue):
         claims = [claim for claim in self.claims[worker].items() if self.chance(0.4)]
         if self.past_claims and self.chance(0.3):
             claims = [*dict([self.random.choice(self.past_claims[-10:]), *claims]).items()]
         endings = [("succeeded",), ("failed", 0, Failure()), ("waiting",), ("waiting", 1500, Failure())]
+        endings += [("succeeded",), ("crashed", self.random.choice([0, 1500]))]
         settlements = [Settlement(*claim, *self.random.choice(endings)) for claim in claims]
         wanted = [
             (name, self.random.randint(1, 3)) for name in self.random.sample([*QUEUES], self.random.randint(0, 2))
@@ -258,7 +315,7 @@ class Run:
         worker.epoch += not is_late
         call = (worker.epoch - 1, dict(self.past_claims[-3:])) if is_late else (worker.epoch, self.claims[worker])
         lost = sorted(await worker.session.join(*call))
-        same(lost, self.model.join(worker.id, *call))
+        same(lost, self.model.join(worker.id, *call, lost))
         if not is_late:
             self.claims[worker] = {id: runs for id, runs in self.claims[worker].items() if id not in lost}
 
@@ -282,6 +339,7 @@ class Run:
             if job.failed_before is not None:  # The table does not age the failed job inside a held one.
                 job.failed_before = job.failed_before[0] + AGE, job.failed_before[1]
         self.model.promote()
+        self.model.pass_keys()
         survey = await worker.session.survey()
         for found, state in (survey.ready, State.READY), (survey.suspect, State.SUSPECT):
             same(set(found), {queue for queue in QUEUES if self.model.select(queue, state)})
@@ -310,16 +368,16 @@ class Run:
         fields = {"priority": job.priority, "failures": job.failures, "crashes": job.crashes}
         return job, stored(id, at, state, queue, attempts=(AttemptRecord(),) * job.attempts, **fields)
 
-    async def restore(self, _, queue):
-        job, row = await self.copy(queue)
-        same(await self.jobs.restore([row], 1), self.model.jobs.setdefault(job.id, job) is job)
-
     async def hold(self, _, queue):
         (job, row), token = await self.copy(queue), self.random.randint(1, 3)
+        if job.id in self.model.jobs and self.model.jobs[job.id].lock_key:
+            return
         await self.jobs.hold([row], 1, "source", token)
         self.model.hold(job, token)
 
     async def hold_stored(self, _, queue):
+        if any(job.lock_key or job.unique_key for job in self.model.select(queue, *UNFINISHED, State.FAILED)):
+            return
         found, are_dead = [], self.chance(0.5)
         await self.table.set_health(self.workers, silent_for=are_dead * 2 * self.table.ttl(self.workers[0]))
         while page := await self.jobs.hold_stored(queue, 3, "source", 2):
