@@ -24,7 +24,7 @@ from actors.mq import (
 )
 from leases import PermissionRefused, open_store
 from leases._jobs._protocol import open_job_store
-from leases._jobs._values import AttemptRecord, State, StoredJob
+from leases._jobs._values import AttemptRecord, NewJob, State, StoredJob
 from lifecycle._util._struct import replace
 from tests._subprocess import TIMEOUT
 
@@ -53,6 +53,20 @@ async def client(store):
 async def counts(client, channel="work"):
     seen = await client.channel(channel)
     return seen.messages, seen.dead_letters.messages
+
+
+async def test_jobs_that_wait_for_a_lock_key_are_counted_and_purged(store, client):
+    table = await open_job_store(store, "shop")
+    await table.insert(
+        [NewJob(id, "other" if id == "holder" else "work", b"\x80", 9, lock_key="k") for id in ("holder", "a", "b")]
+    )
+    async with working(table) as session:
+        await session.survey()
+    seen = await client.channel("work")
+    assert (seen.messages, seen.in_hand, seen.size) == (2, 0, 2)
+    assert seen.oldest is not None
+    assert await client.purge("work") == 2
+    assert (await counts(client), await counts(client, "other")) == ((0, 0), (1, 0))
 
 
 async def test_a_snapshot_counts_rows_of_tables_that_appear_later(store, client):

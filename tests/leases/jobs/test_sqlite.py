@@ -49,13 +49,14 @@ async def test_only_the_writes_of_workers_skip_the_fsync(table):
         modes.clear()
         return await table.store.run_sql_("test", lambda db: db.execute("PRAGMA synchronous").fetchone()[0])
 
-    await table.add(*"uvwxyz")
+    await table.add(*"tuvwxyz")
     await table.add_failed("failed")
     worker = await table.worker()
     await table.store.run_sql_("test", install, write=True)
     for call in (
         lambda: table.add("b"),
         lambda: table.add("c", "d"),
+        lambda: table.jobs.insert_all([new("e"), new("f")]),
         lambda: table.store.put("key", b"", lease=NO_LEASE),
         lambda: table.jobs.hold([stored("held", 1.0)], 100, "source", 1),
         lambda: table.jobs.release_held(["held"]),
