@@ -17,8 +17,7 @@ from actors._supervision._child import Child
 from actors._workers._base import DEFAULT_BACKOFF
 from lifecycle._util._callables import call_target, name_of
 from lifecycle._util._durations import to_seconds
-from lifecycle._util._environment import PerProcess, simulated_environment
-from lifecycle._util._parse import normalize_url
+from lifecycle._util._environment import PerProcess
 from lifecycle._util._validation import is_number
 
 from ._definition import (
@@ -30,8 +29,8 @@ from ._definition import (
     check_loop,
     check_name,
 )
-from ._job import Job
-from ._sender import enqueue_without_app
+from ._job import Job, batch_requests
+from ._sender import store_jobs, store_jobs_blocking
 from ._settings import AppSettings, check_threads, environment_variable
 
 if TYPE_CHECKING:
@@ -44,8 +43,7 @@ if TYPE_CHECKING:
     from actors.entities import Entity, EntityRef, EntitySettings
     from lifecycle import ServiceContext
 
-    from ._job import JobAttempt
-    from ._queues import JobRequest
+    from ._job import JobAttempt, JobCall
     from ._running import RunningApp
     from ._settings import Selection
 
@@ -151,13 +149,13 @@ class App:
     def job(
         self, /, *, name: str | None = None, retries: int = 9, timeout: float | timedelta | None = None,
         backoff: Backoff = DEFAULT_BACKOFF, concurrency: int = DEFAULT_CONCURRENCY, capacity: int = DEFAULT_CAPACITY,
-        loop: Literal["trio", "asyncio"] | None = None,
+        loop: Literal["trio", "asyncio"] | None = None, global_concurrency: int | None = None,
     ) -> Callable[[Callable[P, R]], Job[P, R]]: ...  # fmt: skip
     def job(
         self, function: Callable[P, R] | None = None, /, *, name: str | None = None, retries: int = 9,
         timeout: float | timedelta | None = None, backoff: Backoff = DEFAULT_BACKOFF,
         concurrency: int = DEFAULT_CONCURRENCY, capacity: int = DEFAULT_CAPACITY,
-        loop: Literal["trio", "asyncio"] | None = None,
+        loop: Literal["trio", "asyncio"] | None = None, global_concurrency: int | None = None,
     ) -> Job[P, R] | Callable[[Callable[P, R]], Job[P, R]]:  # fmt: skip
         """Register a function as a background job: `@app.job` or `@app.job(retries=5)`. A `def` runs in a thread.
 
@@ -172,6 +170,8 @@ class App:
             concurrency: The most attempts that one process runs at a time.
             capacity: The most unfinished jobs. Beyond it, `enqueue` waits.
             loop: The event loop of an `async def`. Defaults to the app's.
+            global_concurrency: The most attempts that all processes together run at a time. The worker that started
+                last sets it for all. It needs PostgreSQL, SQLite or `embedded:`.
 
         Raises `InvalidSetting` for an invalid option or parameter, or a name that is in use.
         """
@@ -183,6 +183,7 @@ class App:
             backoff=backoff,
             concurrency=concurrency,
             capacity=capacity,
+            global_concurrency=global_concurrency,
             loop=loop or self._loop,
         )
         return register if function is None else register(function)
@@ -351,15 +352,28 @@ class App:
             )
         return running
 
-    def enqueue_without_running_(self, request: JobRequest) -> None:
-        """Store a job although the app is not running in this process. Blocks."""
-        store = self.store_()
-        if normalize_url(store).rstrip("/") == "embedded:" or simulated_environment() is not None:
-            raise RuntimeError(
-                f"App {self.name!r} is not running, and a job in an in-memory or simulated store would be lost. "
-                "Enqueue it inside `async with app.open()`."
-            )
-        enqueue_without_app(self.registry_, store, request)
+    # ---------------------------------------------------------------- enqueueing
+
+    async def enqueue_many(self, calls: Iterable[JobCall], /) -> list[str]:
+        """Store calls from `Job.prepare`, all or none, and return their ids in order. Await it on Trio or asyncio.
+
+        The calls may differ in job and options. It needs PostgreSQL, SQLite or `embedded:`, but no running app. A
+        cancelled call may have stored all of them.
+
+        Raises:
+            EnqueueFailed: As for `Job.enqueue`. It names the first call, and `may_be_stored` applies to all.
+            ValueError: There are over 10,000 calls or 32 MB of arguments, or more calls of a job than its `capacity`.
+            TypeError: An item is not a `JobCall`.
+            InvalidSetting: A call belongs to another app, or the store is etcd.
+            RuntimeError: The caller is an entity's handler.
+        """
+        requests = batch_requests(self, calls, "enqueue_many")
+        return await store_jobs(self, requests, is_batch=True) if requests else []
+
+    def enqueue_many_sync(self, calls: Iterable[JobCall], /) -> list[str]:
+        """Like `enqueue_many`, but block, as `Job.enqueue_sync` does."""
+        requests = batch_requests(self, calls, "enqueue_many_sync")
+        return store_jobs_blocking(self, requests, "app.enqueue_many", is_batch=True) if requests else []
 
     # ---------------------------------------------------------------- running
 

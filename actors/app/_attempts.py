@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from actors._workers._process import Attempt
 
     from ._definition import JobDefinition
+    from ._origin import OtherFunction
 
 J = TypeVar("J")
 
@@ -155,11 +156,18 @@ def cut_short(run: WorkerRun, error: BaseException | None) -> str | None:
     return f"was cut short by the shutdown, so the job returns to its queue. Cause: {cause}"
 
 
-def leave_for_another(run: WorkerRun, label: str, error: UnknownFields, age: float) -> float:
+def leave_for_another(run: WorkerRun, label: str, error: UnknownFields | OtherFunction, age: float) -> float:
     """Warn that a job needs other code, and return the seconds that it should wait."""
-    text = (
-        "Leaving %s for a process with other code, because it was enqueued with %s, which this version lacks. If "
-        "that was removed deliberately, add it back with a default until such jobs have run."
-    )
-    run.warnings.warning("unknown arguments", text, label, ", ".join(map(repr, error.paths)))
+    if isinstance(error, UnknownFields):
+        text = (
+            "Leaving %s for a process with other code, because it was enqueued with %s, which this version lacks. If "
+            "that was removed deliberately, add it back with a default until such jobs have run."
+        )
+        run.warnings.warning("unknown arguments", text, label, ", ".join(map(repr, error.paths)))
+    else:
+        text = (
+            "Leaving %s for a process that imports %r, which has its own job of this name, instead of running the "
+            "one in %r. Pass another name= for one of them. If the function has moved, delete the old one and restart."
+        )
+        run.warnings.warning("other function", text, label, error.origin, error.own)
     return min(MAX_PASS_DELAY, max(MIN_PASS_DELAY, age / 10))

@@ -23,6 +23,7 @@ from lifecycle._util._validation import is_integer, is_number
 from transport.wire._values import UnknownFields, ValueCodec, shown_value
 
 from ._hooks import Hooks
+from ._origin import origin_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -74,6 +75,8 @@ class JobDefinition:
     catch_up: bool = True
     hooks: Hooks = attrs.field(factory=Hooks)
     """Those of its app."""
+    global_concurrency: int | None = None
+    origin: str = attrs.field(init=False)
     arguments: ArgumentCodec = attrs.field(init=False)
     is_async: bool = attrs.field(init=False)
 
@@ -82,6 +85,8 @@ class JobDefinition:
         check_loop(self.loop)
         for setting, least in (("retries", 0), ("concurrency", 1), ("capacity", 1)):
             self._require(is_integer(getattr(self, setting), least, 10**9), setting, f"an integer from {least} to 1e9")
+        is_limit = self.global_concurrency is None or is_integer(self.global_concurrency, 1, 10**9)
+        self._require(is_limit, "global_concurrency", "an integer from 1 to 1e9, or None")
         is_timeout = self.timeout is None or (is_number(self.timeout, allow_inf=True) and self.timeout > 0)
         self._require(is_timeout, "timeout", "a positive number of seconds, or None")
         self._require(type(self.backoff) is Backoff, "backoff", "a Backoff, such as Backoff(1.0, max=300)")
@@ -90,6 +95,7 @@ class JobDefinition:
             raise InvalidSetting(f"Job {self.name} is a generator function, so it would not run. Remove its `yield`.")
         object.__setattr__(self, "arguments", ArgumentCodec(self.name, self.function))
         object.__setattr__(self, "is_async", wraps_async(self.function))
+        object.__setattr__(self, "origin", origin_of(self.function, self.name))
         if self.cron is not None:
             try:
                 self.arguments.encode((), {})
@@ -100,6 +106,11 @@ class JobDefinition:
     def _require(self, is_valid: bool, setting: str, expected: str) -> None:
         if not is_valid:
             raise InvalidSetting(f"{setting} of job {self.name} must be {expected} (got {getattr(self, setting)!r})")
+
+    @property
+    def max_running(self) -> int | None:
+        """The limit for its attempts over all processes."""
+        return self.global_concurrency if self.cron is None else self.concurrency
 
     @property
     def channel(self) -> str:

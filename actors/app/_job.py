@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from contextvars import ContextVar
 from datetime import UTC, datetime, timedelta
 from functools import partial, update_wrapper
@@ -10,18 +11,18 @@ from typing import TYPE_CHECKING, Any, Final, Generic, ParamSpec, TypeVar, final
 
 import attrs
 import msgspec
-import trio
 
 from actors._core._current import current_cell
-from actors._errors import InvalidSetting, SystemStopped
-from lifecycle._util._durations import to_seconds
+from actors._errors import InvalidSetting
 from lifecycle._util._environment import id_random, wall_time
-from lifecycle._util._validation import is_integer, is_number
 
-from ._queues import JobRequest
+from ._options import EnqueueOptions
+from ._queues import FORMAT_WITH_LOCK, JobRequest
+from ._sender import store_jobs, store_jobs_blocking
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
+    from uuid import UUID
 
     from ._app import App
     from ._definition import JobDefinition
@@ -30,7 +31,9 @@ if TYPE_CHECKING:
 P = ParamSpec("P")
 R_co = TypeVar("R_co", covariant=True)
 
-MAX_DELAY: Final = 100 * 365 * 86_400
+MAX_CALLS: Final = 10_000
+MAX_CALL_BYTES: Final = 32_000_000
+"""The limits of `App.enqueue_many`, whose transaction holds up other writers."""
 
 
 @attrs.frozen
@@ -124,8 +127,7 @@ class Job(Generic[P, R_co]):
         update_wrapper(self, definition.function, updated=())
         self._app = app
         self._definition = definition
-        self._delay = delay
-        self._priority = priority
+        self._options = EnqueueOptions(delay, priority)
 
     def __repr__(self) -> str:
         return f"<Job {self.name} of app {self._app.name}>"
@@ -142,21 +144,35 @@ class Job(Generic[P, R_co]):
         result: R_co = call_as(attempt, partial(self._definition.function, *args, **kwargs))
         return result
 
-    def options(self, *, delay: float | timedelta | None = None, priority: int | None = None) -> Job[P, R_co]:
+    def options(
+        self,
+        *,
+        delay: float | timedelta | None = None,
+        priority: int | None = None,
+        at: datetime | None = None,
+        unique: str | int | UUID | None = None,
+        lock: str | int | UUID | None = None,
+    ) -> Job[P, R_co]:
         """Return a copy for enqueueing with other options, as in `job.options(delay=60).enqueue(...)`.
 
         Args:
             delay: Seconds until the job may start (default 0).
             priority: From -1000 to 1000 (default 0). Among the waiting calls of this job, the highest starts first.
+            at: The time, with a time zone, from which the job may start, instead of `delay`. A past time means now.
+            unique: A key. If a call of this job with the same key has not started yet, enqueueing returns that call's
+                id and changes nothing. An entity cannot use this option.
+            lock: A key. Of all the app's jobs with the same key, one runs at a time, in the order in which they became
+                due. One that waits for a retry keeps the lock.
 
-        Raises `InvalidSetting`.
+        Keys are compared as text, and need PostgreSQL, SQLite or `embedded:`. Raises `InvalidSetting`.
         """
-        seconds = self._delay if delay is None else to_seconds(delay)
-        if not is_number(seconds, 0, MAX_DELAY):
-            raise InvalidSetting(f"delay must be a timedelta or seconds, from 0 to 100 years (got {delay!r})")
-        if priority is not None and not is_integer(priority, -1000, 1000):
-            raise InvalidSetting(f"priority must be an integer from -1000 to 1000 (got {priority!r})")
-        return Job(self._app, self._definition, float(seconds), self._priority if priority is None else priority)
+        job: Job[P, R_co] = Job(self._app, self._definition)
+        job._options = self._options.changed(delay, priority, at, unique, lock)
+        return job
+
+    def prepare(self, /, *args: P.args, **kwargs: P.kwargs) -> JobCall:
+        """Return a call for `App.enqueue_many`. This copies the arguments and stores nothing. Raises `TypeError`."""
+        return JobCall(self, self._definition.arguments.encode(args, kwargs))
 
     async def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> str:
         """Store a call of the function, and return the job's id once it is durable. Await it on Trio or asyncio.
@@ -167,21 +183,11 @@ class Job(Generic[P, R_co]):
         Raises:
             EnqueueFailed: The store was unavailable or the queue was full for 30 s, or the store refused the job.
             TypeError: The arguments do not match the parameters or their annotations.
+            InvalidSetting: The store is etcd, and the job has `unique` or `lock`.
             RuntimeError: The caller is an entity's handler, which must use `Entity.enqueue`.
         """
         request = self._direct_request(args, kwargs, "enqueue")
-        if (running := self._app.running_()) is not None:
-            try:
-                await running.bridge.call(partial(running.queues.enqueue, request))
-            except SystemStopped as error:
-                raise request.failure("the app has stopped", may_be_stored=True) from error
-        elif trio.lowlevel.in_trio_task():
-            await trio.to_thread.run_sync(self._app.enqueue_without_running_, request, abandon_on_cancel=True)
-        else:
-            import asyncio
-
-            await asyncio.to_thread(self._app.enqueue_without_running_, request)
-        return request.id
+        return (await store_jobs(self._app, [request]))[0]
 
     def enqueue_sync(self, /, *args: P.args, **kwargs: P.kwargs) -> str:
         """Like `enqueue`, but block. Call it from `def` endpoints and jobs, Django, Flask or a script, in any thread.
@@ -192,18 +198,7 @@ class Job(Generic[P, R_co]):
         Also raises `RuntimeError` in the thread that runs the app, which it would block.
         """
         request = self._direct_request(args, kwargs, "enqueue_sync")
-        if (running := self._app.running_()) is None:
-            self._app.enqueue_without_running_(request)
-        elif running.bridge.is_own_thread:
-            raise RuntimeError(
-                f"{self.name}.enqueue_sync() would block the app's event loop. Use `await {self.name}.enqueue(...)`."
-            )
-        else:
-            try:
-                running.bridge.call_blocking(partial(running.queues.enqueue, request))
-            except SystemStopped as error:
-                raise request.failure("the app has stopped", may_be_stored=True) from error
-        return request.id
+        return store_jobs_blocking(self._app, [request], f"{self.name}.enqueue")[0]
 
     @property
     def outbox_(self) -> str:
@@ -212,32 +207,102 @@ class Job(Generic[P, R_co]):
 
     def for_outbox_(self, args: tuple[Any, ...], kwargs: dict[str, Any], now: float) -> tuple[str, bytes, bytes]:
         """Return a new job's id, and its key and data in the outbox."""
-        request = self._request(args, kwargs)
-        request.at = now + request.delay
+        if self._options.unique:
+            raise InvalidSetting(
+                f"An entity cannot enqueue {self.name} with unique=, because it gets the id before the job is stored. "
+                "Record in the entity's state that the job is pending."
+            )
+        request = self.request_(self._definition.arguments.encode(args, kwargs))
+        request.at = now + request.delay if request.at is None else request.at
+        request.format = FORMAT_WITH_LOCK if request.lock else request.format
         return request.id, request.channel.encode(), msgspec.msgpack.encode(request)
 
     def _direct_request(self, args: tuple[Any, ...], kwargs: dict[str, Any], method: str) -> JobRequest:
         if current_cell() is not None:
-            from actors.entities._entities import is_in_turn
+            refuse_in_turn(f"{self.name}.{method}", self.name)
+        return self.request_(self._definition.arguments.encode(args, kwargs))
 
-            if is_in_turn():
-                raise RuntimeError(
-                    f"{self.name}.{method}() is not part of an entity's turn, which can roll back or run again. Use "
-                    f"`self.enqueue({self.name}, ...)`, which commits with the turn."
-                )
-        return self._request(args, kwargs)
-
-    def _request(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> JobRequest:
-        job = self._definition
-        arguments, secret = job.arguments.encode(args, kwargs), job.arguments.secret or msgspec.UNSET
+    def request_(self, arguments: dict[str, bytes]) -> JobRequest:
+        """Return a new job with serialized arguments."""
+        job, (delay, priority, at, unique, lock) = self._definition, self._options
+        if at is not None:
+            delay = max(0.0, at - wall_time())
         return JobRequest(
             channel=job.channel,
             id=_new_id(),
             arguments=arguments,
-            priority=self._priority,
-            delay=self._delay,
-            secret=secret,
+            priority=priority,
+            delay=delay,
+            at=at if delay else None,
+            secret=job.arguments.secret or msgspec.UNSET,
+            module=job.origin,
+            lock=lock or msgspec.UNSET,
+            unique=unique or msgspec.UNSET,
         )
+
+    @property
+    def app_(self) -> App:
+        """The app that it is registered with."""
+        return self._app
+
+
+@final
+class JobCall:
+    """A job with its options and arguments, from `Job.prepare`. Each time that it is enqueued, it becomes a new job.
+
+    Example::
+
+        app = App("shop", "embedded:")
+
+        @app.job
+        def mail(user: int) -> None: ...
+
+        async with app.open():
+            ids = await app.enqueue_many([mail.prepare(1), mail.options(delay=60).prepare(2)])
+            assert len(ids) == 2
+    """
+
+    __slots__ = ("arguments_", "job_")
+
+    def __init__(self, job: Job[..., object], arguments: dict[str, bytes], /) -> None:
+        self.job_: Job[..., object] = job
+        self.arguments_: dict[str, bytes] = arguments
+
+    def __repr__(self) -> str:
+        return f"<JobCall of {self.job_.name}>"
+
+
+def batch_requests(app: App, calls: Iterable[JobCall], method: str) -> list[JobRequest]:
+    """Return a new job for each of the `calls` of `App.enqueue_many`, whose errors it raises."""
+    refuse_in_turn(f"app.{method}", "JOB")
+    if not isinstance(calls, Iterable):  # pyright: ignore[reportUnnecessaryIsInstance]
+        raise TypeError(f"{method}() takes a list of calls, such as [job.prepare(1), job.prepare(2)] (got {calls!r})")
+    requests, size = list[JobRequest](), 0
+    for call in calls:
+        if type(call) is not JobCall:
+            raise TypeError(f"{method}() takes calls from job.prepare(...) (got {type(call).__name__})")
+        if call.job_.app_ is not app:
+            raise InvalidSetting(f"Cannot enqueue {call.job_!r} through another App. Call {method}() of its own.")
+        requests.append(call.job_.request_(call.arguments_))
+        size += sum(map(len, call.arguments_.values()))
+        if len(requests) > MAX_CALLS or size > MAX_CALL_BYTES:
+            raise ValueError(
+                f"{method}() takes at most {MAX_CALLS:,} calls with {MAX_CALL_BYTES // 10**6} MB of arguments (got at "
+                f"least {len(requests):,} with {size:,} bytes). Split them into several batches."
+            )
+    return requests
+
+
+def refuse_in_turn(method: str, job: str) -> None:
+    """Raise `RuntimeError` in an entity's handler."""
+    if current_cell() is not None:
+        from actors.entities._entities import is_in_turn
+
+        if is_in_turn():
+            raise RuntimeError(
+                f"{method}() is not part of an entity's turn, which can roll back or run again. Use "
+                f"`self.enqueue({job}, ...)`, which commits with the turn."
+            )
 
 
 def _new_id() -> str:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final, final
 import attrs
 import msgspec
 
-from actors._errors import ActorError
+from actors._errors import ActorError, InvalidSetting
 from leases import (
     CertificateRefused,
     InstantStore,
@@ -19,6 +19,7 @@ from leases import (
     NotAStore,
     OutcomeUnknown,
     PermissionRefused,
+    StoreClosed,
 )
 from leases._jobs._values import NewJob
 from lifecycle._util._error_classes import exported_from
@@ -35,6 +36,9 @@ if TYPE_CHECKING:
     from ._definition import Registry
 
 ENQUEUE_TIMEOUT: Final = 30.0
+
+FORMAT_WITH_LOCK: Final = 2
+"""The format of a job in the outbox that has a lock key. A release that would ignore the key refuses it."""
 
 PERMANENT_ERRORS: Final = (
     LoginRefused, PermissionRefused, CertificateRefused, NotAStore, LeaseContractViolation, NewerFormat,
@@ -117,11 +121,12 @@ class JobRequest(Struct, kw_only=True):
 class EnqueueOutcome:
     """What the unsuccessful tries to store one job in the store `uid` have shown. Sans-I/O."""
 
-    __slots__ = ("_request", "_uid", "error", "is_full", "may_be_stored")
+    __slots__ = ("_queue", "_request", "_uid", "error", "is_full", "may_be_stored")
 
     def __init__(self, request: JobRequest, uid: str) -> None:
         self._request = request
         self._uid = uid
+        self._queue = "its queue"
         self.may_be_stored: bool = False
         self.is_full: bool = False
         self.error: LeasesError | None = None
@@ -130,22 +135,48 @@ class EnqueueOutcome:
         """Record that the queue is full."""
         self.is_full, self.error = True, None
 
+    def batch_refused(self, requests: Sequence[JobRequest], queue: str, registry: Registry) -> None:
+        """Record that `queue` lacks room for its part of a batch. Raises `ValueError` if it will never have enough."""
+        name, capacity = queue.removeprefix(CRON_PREFIX), registry.capacity(queue)
+        count = len({each.unique or each.id for each in requests if each.channel == queue})
+        if count > capacity:
+            raise ValueError(
+                f"Cannot enqueue {count:,} calls of {name} at once, because its capacity is {capacity:,}. Split them "
+                "into several batches, or raise its capacity=."
+            )
+        self.refused()
+        self._queue = "its queue" if len(requests) == 1 else f"the queue of {name}"
+
     def failed(self, error: LeasesError) -> None:
         """Record an error of the store. Raises `EnqueueFailed` unless another try can succeed."""
         self.error = error
         self.may_be_stored |= isinstance(error, OutcomeUnknown)
-        if isinstance(error, PERMANENT_ERRORS):
-            raise self._request.failure(str(error), may_be_stored=self.may_be_stored) from error
+        if isinstance(error, (*PERMANENT_ERRORS, StoreClosed)):
+            problem = "the app has stopped" if isinstance(error, StoreClosed) else str(error)
+            raise self._request.failure(problem, may_be_stored=self.may_be_stored) from error
 
     def timed_out(self) -> EnqueueFailed:
         """Return the error for a caller that has waited for `ENQUEUE_TIMEOUT`."""
         if self.error is not None:
             problem = f"the store was unavailable for {ENQUEUE_TIMEOUT:g} s ({self.error})"
         elif self.is_full:
-            problem = f"its queue was full for {ENQUEUE_TIMEOUT:g} s. Start more workers, or raise the job's capacity="
+            problem = f"{self._queue} was full for {ENQUEUE_TIMEOUT:g} s. Start more workers, or raise its capacity="
         else:
             problem = f"the store {self._uid} did not accept it within {ENQUEUE_TIMEOUT:g} s"
         return self._request.failure(problem, may_be_stored=self.may_be_stored)
+
+
+def needs_table(feature: str, otherwise: str = "") -> InvalidSetting:
+    """Return the error for a feature that etcd lacks. `otherwise` continues the advice."""
+    advice = f"Use a postgresql:// or sqlite: store{otherwise}."
+    return InvalidSetting(f"{feature} needs the job table, which etcd does not have. {advice}")
+
+
+def refusal_on_etcd(request: JobRequest) -> InvalidSetting:
+    """Return the error for a job that has a key, or else for the batch that it begins."""
+    if request.unique or request.lock:
+        return needs_table(f"{'unique' if request.unique else 'lock'}= of job {request.channel}")
+    return needs_table("enqueue_many()", ", or enqueue the jobs one at a time")
 
 
 def failover_time(store: CoordinationStore) -> int:
@@ -167,6 +198,10 @@ class JobQueues(ABC):
         """Store a job, or give up after `within` seconds. Raises `EnqueueFailed`."""
 
     @abstractmethod
+    async def enqueue_all(self, requests: Sequence[JobRequest]) -> list[str]:
+        """Store all jobs or none, and return their ids, as `JobStore.insert_all` does. Raises `EnqueueFailed`."""
+
+    @abstractmethod
     async def put_many(self, requests: Sequence[JobRequest]) -> None:
         """Store jobs of one queue in order, waiting through outages and while the queue is full."""
 
@@ -178,6 +213,6 @@ class JobQueues(ABC):
             request = msgspec.msgpack.decode(data, type=JobRequest)
         except msgspec.MsgspecError as error:
             raise PayloadDamaged(f"it is not a job ({error})") from error
-        if request.format != 1:
+        if request.format not in (1, FORMAT_WITH_LOCK):
             raise PayloadDamaged(f"the job has format {request.format}, which needs a newer Tenure", request.format)
         return request

@@ -17,7 +17,7 @@ import trio
 from actors._core._inbox import Inbox
 from actors._core._recovery import record_crash
 from actors._core._ref import Ref
-from actors._errors import ActorStopped, InvalidSetting, StartFailed, SystemStopped
+from actors._errors import ActorStopped, StartFailed, SystemStopped
 from actors._supervision._backoff import Backoff
 from actors._supervision._child import Child
 from actors._supervision._policy import one_for_one
@@ -30,7 +30,7 @@ from lifecycle._util._logs import get_logger
 from lifecycle._util._rate_limited_log import RateLimitedLog
 
 from ._bridge import Bridge, BridgedRef
-from ._queues import JobQueues, failover_time
+from ._queues import JobQueues, failover_time, needs_table
 from ._scheduler import Scheduler
 from ._status import JobMonitor
 
@@ -149,10 +149,10 @@ async def _start_engine(
         await stack.enter_async_context(engine.running(registry.served_jobs(served), threads))
         return engine.queues, engine.worker, engine.importer
     if threads is not None and registry.jobs:
-        raise InvalidSetting(
-            f"threads={threads} needs the job table, which etcd does not have. Use a postgresql:// or sqlite: store, "
-            "or remove threads and TENURE_THREADS and set each job's concurrency."
-        )
+        raise needs_table(f"threads={threads}", ", or remove threads and TENURE_THREADS and set each job's concurrency")
+    for job in registry.jobs.values():
+        if job.global_concurrency is not None:
+            raise needs_table(f"global_concurrency= of job {job.name}", ", or serve that job in only one process")
     from ._channels._queues import ChannelQueues
     from ._channels._worker import JobWorker
 

@@ -13,10 +13,17 @@ import trio
 
 from actors._errors import ActorError
 from actors.app._definition import CRON_PREFIX
-from actors.app._queues import ENQUEUE_TIMEOUT, PERMANENT_ERRORS, EnqueueOutcome, JobQueues, failover_time
+from actors.app._queues import (
+    ENQUEUE_TIMEOUT,
+    PERMANENT_ERRORS,
+    EnqueueOutcome,
+    JobQueues,
+    failover_time,
+    refusal_on_etcd,
+)
 from actors.mq import ChannelError, ChannelSettings, ClientClosed, Outgoing, PutInterrupted
 from actors.mq._channel._retry import StoreRetry
-from actors.mq._jobs._conversion import ID_HEADER, TIME_HEADER
+from actors.mq._jobs._conversion import ID_HEADER, ORIGIN_HEADER, TIME_HEADER
 from actors.mq._payload._codec import SECRET_HEADER
 from leases import LeasesError, StoreUnavailable
 
@@ -55,6 +62,8 @@ class ChannelQueues(JobQueues):
                 raise self._open_errors.get(job.channel) or StoreUnavailable(uid, "open", problem)
 
     async def enqueue(self, request: JobRequest, within: float = ENQUEUE_TIMEOUT) -> None:
+        if request.lock:
+            raise refusal_on_etcd(request)
         producer, cause = None, None
         with trio.move_on_after(within):
             try:
@@ -71,6 +80,9 @@ class ChannelQueues(JobQueues):
         outcome.may_be_stored, outcome.error = _is_in_doubt(cause), self._open_errors.get(request.channel)
         outcome.is_full = producer is not None and producer.is_full_ and not outcome.may_be_stored
         raise outcome.timed_out() from outcome.error
+
+    async def enqueue_all(self, requests: Sequence[JobRequest]) -> list[str]:
+        raise refusal_on_etcd(requests[0])
 
     async def put_many(self, requests: Sequence[JobRequest]) -> None:
         producer, now = await self._producer(requests[0].channel), self.client.stores.clock.now()
@@ -114,6 +126,8 @@ def _schedule(request: JobRequest, now: float) -> tuple[dict[str, str | float], 
     """Return a job's headers and delay."""
     at = now + request.delay if request.at is None else request.at
     headers: dict[str, str | float] = {ID_HEADER: request.id, TIME_HEADER: at}
+    if request.module:
+        headers[ORIGIN_HEADER] = request.module
     if isinstance(request.secret, str):
         headers[SECRET_HEADER] = request.secret
     return headers, request.delay_left(now)

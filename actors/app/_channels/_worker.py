@@ -17,9 +17,10 @@ from actors.app._attempts import (
     prepare,
     report_retry,
 )
+from actors.app._origin import Origins, OtherFunction
 from actors.app._retry import is_retry, is_snooze, retry_delay
 from actors.mq import ChannelNotFound, PayloadDamaged
-from actors.mq._jobs._conversion import ID_HEADER, TIME_HEADER
+from actors.mq._jobs._conversion import ID_HEADER, ORIGIN_HEADER, TIME_HEADER
 from actors.mq._worker import ChannelWorker
 from lifecycle._util._background import running
 from transport.wire._values import UnknownFields
@@ -49,6 +50,7 @@ class JobWorker(ChannelWorker):
         options["max_deliveries"] = job.retries + 1
         super().__init__(client, job.channel, job.function, concurrency=job.concurrency, backoff=job.backoff, **options)
         self._job = job
+        self._origins = Origins(job.name, job.origin)
         self._running: dict[Message, Call] = {}
         self._handler = job_handler(job, self._running.__getitem__)
         self._has_started = trio.Event()
@@ -89,8 +91,9 @@ class JobWorker(ChannelWorker):
     async def _process(self, run: WorkerRun, message: Message, key: str) -> None:
         at = _scheduled_time(message)
         try:
+            self._origins.check(str(message.headers.get(ORIGIN_HEADER, "")))
             self._running[message] = prepare(self._job, _id_of(message), message.failures_, at, _arguments_of, message)
-        except UnknownFields as error:
+        except (UnknownFields, OtherFunction) as error:
             delay = leave_for_another(run, self._label(message), error, self._client.stores.clock.now() - at)
             if message.is_in_flight:
                 message.pass_on_(delay)

@@ -12,15 +12,19 @@ from typing import TYPE_CHECKING, Any, Final, final
 import msgspec
 
 from actors.mq import DeadLetterInfo, PayloadDamaged
-from actors.mq._jobs._conversion import ID_HEADER, TIME_HEADER, failed_message
+from actors.mq._jobs._conversion import ID_HEADER, ORIGIN_HEADER, TIME_HEADER, failed_message
 from actors.mq._payload._codec import SECRET_HEADER, pack, unpack
 from actors.mq._transfer import StoredMessage
-from leases._jobs._values import ISOLATE_AFTER, AttemptRecord, State, StoredJob
+from leases._jobs._values import ISOLATE_AFTER, MAX_KEY_BYTES, AttemptRecord, State, StoredJob
 
 if TYPE_CHECKING:
     from actors.mq._payload._codec import Scalar
 
 NOT_A_JOB: Final = "it is not a job; only enqueue() may write to a job's channel"
+
+_LOCK_HEADER: Final = "job_lock"
+_UNIQUE_HEADER: Final = "job_unique"
+"""No channel applies a job's keys. They are kept for its return to the table."""
 
 _STEP: Final = 2e-6
 """Seconds between jobs that were put at the same time, so that the table keeps their order."""
@@ -85,6 +89,9 @@ class RowBuilder:
             crashes=crashes,
             attempts=attempts,
             message_id=message.id,
+            module=_text(headers.get(ORIGIN_HEADER)),
+            lock_key=_text(headers.get(_LOCK_HEADER)),
+            unique_key=_text(headers.get(_UNIQUE_HEADER)),
         )
 
     def _in_order(self, state: State, at: float) -> float:
@@ -103,6 +110,10 @@ def _history(cause: DeadLetterInfo) -> tuple[int, int, tuple[AttemptRecord, ...]
     error_type = cause.error.partition(":")[0]
     last = AttemptRecord(error_type=error_type, error=cause.error or cause.reason, location=cause.location)
     return cause.deliveries, 0, (last,)
+
+
+def _text(header: object) -> str:
+    return header if isinstance(header, str) and len(header.encode(errors="replace")) <= MAX_KEY_BYTES else ""
 
 
 def _arguments(payload: Any) -> bytes:
@@ -135,5 +146,7 @@ def _parts(job: StoredJob) -> tuple[bytes, ...]:
     headers: dict[str, Scalar] = {ID_HEADER: job.id, TIME_HEADER: float(job.scheduled_at)}
     if job.secret:
         headers[SECRET_HEADER] = job.secret
+    optional = {ORIGIN_HEADER: job.module, _LOCK_HEADER: job.lock_key, _UNIQUE_HEADER: job.unique_key}
+    headers |= {name: text for name, text in optional.items() if text}
     packed = pack(job.arguments if content is None else content, headers)  # A corrupt row fails there too.
     return packed.head, *map(bytes, packed.buffers)

@@ -90,8 +90,7 @@ class Engine:
         queues: list[QueueDeclaration] = []
         names = {job.name for job in served}
         for job in self._registry.jobs.values():
-            limit = None if job.cron is None else job.concurrency
-            queues.append(QueueDeclaration(job.channel, job.capacity, limit, job.name in names))
+            queues.append(QueueDeclaration(job.channel, job.capacity, job.max_running, job.name in names))
             self._counters.of(job.channel)
         await self._call_at_start("create its queues", partial(self._jobs.declare, queues))
 

@@ -19,7 +19,7 @@ from leases import LeasesError, StoreClosed
 from ._retry import BACKOFF, CallRetry
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Sequence
+    from collections.abc import Callable, Collection, Iterable, Sequence
 
     from actors.app._definition import Registry
     from actors.app._queues import JobRequest
@@ -85,6 +85,37 @@ class Enqueuer(JobQueues):
             counts.enqueueing -= 1
         raise outcome.timed_out() from outcome.error
 
+    async def enqueue_all(self, requests: Sequence[JobRequest]) -> list[str]:
+        first, tries = requests[0], 0
+        outcome, counts = EnqueueOutcome(first, self._uid), self._counters.of(first.channel)
+        counts.enqueueing += 1
+        try:
+            with trio.move_on_after(ENQUEUE_TIMEOUT):
+                while (ids := await self._insert_all(requests, outcome)) is None:  # noqa: ASYNC110
+                    await trio.sleep(FULL_BACKOFF.delay(tries := tries + 1, self._stores.random))
+                return ids
+        finally:
+            counts.enqueueing -= 1
+        raise outcome.timed_out() from outcome.error
+
+    async def _insert_all(self, requests: Sequence[JobRequest], outcome: EnqueueOutcome) -> list[str] | None:
+        """Try once, and return the ids, or None to try again."""
+        now, doubt = self._stores.clock.now(), outcome.may_be_stored
+        rows = [each.row(self._registry, now) for each in requests]
+        outcome.may_be_stored = True  # A caller that times out during the call cannot know its outcome.
+        try:
+            inserted = await self._jobs.insert_all(rows)
+        except LeasesError as error:
+            outcome.may_be_stored = doubt
+            outcome.failed(error)
+            return None
+        outcome.may_be_stored = doubt
+        if inserted.full_queue:
+            outcome.batch_refused(requests, inserted.full_queue, self._registry)
+            return None
+        self._report(row for row, id in zip(rows, inserted.ids, strict=True) if row.id == id)
+        return inserted.ids
+
     async def put_many(self, requests: Sequence[JobRequest]) -> None:
         now, retry, tries = self._stores.clock.now(), CallRetry(self._stores, "enqueue the jobs of entities"), 0
         rows = [each.row(self._registry, now) for each in requests]
@@ -107,6 +138,8 @@ class Enqueuer(JobQueues):
         """Return whether the queue had room, retrying through outages. Raises `EnqueueFailed`."""
         failures = 0
         while True:
+            if request.delay and request.at is not None:  # The delay shrinks while the caller waits.
+                entry.row = request.row(self._registry, self._stores.clock.now())
             await (self._send([entry]) if is_alone else self._send_with_others(entry))
             result, entry.result = entry.result, None
             if result is True:
@@ -115,8 +148,6 @@ class Enqueuer(JobQueues):
                 entry.outcome.refused()
                 return False
             entry.outcome.failed(result)
-            if isinstance(result, StoreClosed):
-                raise request.failure("the app has stopped", may_be_stored=entry.outcome.may_be_stored) from result
             await trio.sleep(BACKOFF.delay(failures := failures + 1, self._stores.random))
 
     async def _send_with_others(self, entry: _Entry) -> None:
@@ -155,13 +186,15 @@ class Enqueuer(JobQueues):
 
     async def _insert(self, rows: Sequence[NewJob]) -> Collection[str]:
         refused = await self._jobs.insert(rows)
-        for row in rows:
-            if row.id not in refused:
-                counts = self._counters.of(row.queue)
-                counts.put += 1
-                counts.put_bytes += len(row.arguments)
-                self.on_stored(None if row.delay else row.queue)
+        self._report([row for row in rows if row.id not in refused] if refused else rows)
         return refused
+
+    def _report(self, stored: Iterable[NewJob]) -> None:
+        for row in stored:
+            counts = self._counters.of(row.queue)
+            counts.put += 1
+            counts.put_bytes += len(row.arguments)
+            self.on_stored(None if row.delay else row.queue)
 
 
 def _batch_length(rows: Sequence[NewJob]) -> int:

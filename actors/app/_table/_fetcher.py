@@ -172,7 +172,9 @@ class Fetcher:
             self._settle_at = min(self._settle_at, now + SETTLE_DELAY)
             self._wake_at(self._settle_at)
         self._settlements.append(settlement)
-        if claim.slots.is_schedule:  # Its limit may have kept the next tick from every process.
+        if claim.slots.has_shared_limit or claim.job.has_lock:  # The next job may be waiting only for this one.
+            self._settle_at = min(self._settle_at, self._pause_until)
+            self._wake_at(self._settle_at)
             self.hint(claim.slots.queue)
 
     def put_back(self, claim: Claim) -> None:

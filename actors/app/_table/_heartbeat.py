@@ -26,7 +26,9 @@ REPORT_DELAY: Final = 1.0
 CLEAN_UP_PAUSE: Final = 4.0
 IDLE_CLEAN_UP: Final = 60.0
 
-_DROPPED: Final = "Dropped %d of the failed jobs of %s, because it has more than its max_dead_letters. Retry or discard the others."
+_DROPPED: Final = (
+    "Dropped %d of the failed jobs of %s, because it has more than its max_dead_letters. Retry or discard the others."
+)
 
 _log = get_logger("tenure.mq")
 

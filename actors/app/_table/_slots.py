@@ -59,9 +59,9 @@ class Slots:
     def __init__(self, job: JobDefinition) -> None:
         self.queue: str = job.channel
         self.concurrency: int = job.concurrency
-        self.is_schedule: bool = job.cron is not None
+        self.has_shared_limit: bool = job.max_running is not None
         self.runs_in_thread: bool = not wraps_async(job.function)
-        self.is_limited: bool = self.runs_in_thread and not self.is_schedule
+        self.is_limited: bool = self.runs_in_thread and job.cron is None
         """Whether its attempts count toward `threads`."""
         self.start: Callable[[], None] | None = None
         """Starts a task that fills one slot until `waiting` is empty. None while the worker takes no jobs."""
@@ -81,7 +81,7 @@ class Slots:
     @property
     def ahead(self) -> int:
         """The jobs to claim beyond the free slots."""
-        if self._duration >= FAST_JOB or self.is_schedule:
+        if self._duration >= FAST_JOB or self.has_shared_limit:
             return 0
         return int(AHEAD_TIME / max(self._duration, AHEAD_TIME / MAX_AHEAD))
 

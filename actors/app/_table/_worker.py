@@ -22,6 +22,7 @@ from actors.app._attempts import (
     prepare,
     report_retry,
 )
+from actors.app._origin import Origins, OtherFunction
 from actors.app._retry import is_retry, is_snooze, retry_delay
 from actors.mq import PayloadDamaged
 from leases._jobs._values import ISOLATE_AFTER, Failure, Settlement
@@ -56,6 +57,7 @@ class JobWorker(QueueWorkerBase[Claim]):
     def __init__(self, job: JobDefinition, fetcher: Fetcher, stores: ClientContext, counters: Counters) -> None:
         super().__init__(job_handler(job, attrgetter("call")), job.concurrency, job.backoff)
         self._job = job
+        self._origins = Origins(job.name, job.origin)
         self._fetcher = fetcher
         self._stores = stores
         self._slots = fetcher.queues[job.channel]
@@ -140,10 +142,12 @@ class JobWorker(QueueWorkerBase[Claim]):
             self._finish(claim, Settlement(job.id, job.runs, "failed"))
             return True
         try:
+            if job.module != self._origins.own:
+                self._origins.check(job.module)
             claim.call = prepare(
                 self._job, job.id, job.failures, job.scheduled_at, _arguments_of, job.arguments, job.headers
             )
-        except UnknownFields as error:
+        except (UnknownFields, OtherFunction) as error:
             delay = leave_for_another(run, self._label(claim), error, self._stores.clock.now() - job.scheduled_at)
             self._slots.passed_at = trio.current_time()
             self._fetcher.settle(claim, Settlement(job.id, job.runs, "waiting", delay))

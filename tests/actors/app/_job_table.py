@@ -61,7 +61,7 @@ def stored_job(id, arguments):
 
 async def write(url):
     app, ship = shop(url, [])
-    rows = {id: stored_job(id, ship._request((Order(id, 2),), {}).row(app.registry_, 0).arguments) for id in JOBS}
+    rows = {id: stored_job(id, ship.request_(ship.prepare(Order(id, 2)).arguments_).row(app.registry_, 0).arguments) for id in JOBS}
     async with open_store(url) as store:
         jobs = await open_job_store(store, "shop")
         await jobs.declare([QueueDeclaration("ship", 500, None, True), QueueDeclaration("cron:report", 40, 1, True)])
