@@ -24,6 +24,7 @@ from leases._jobs._values import (
     WorkerDeclaration,
 )
 from tests._postgres import PostgresServer
+from tests.leases.jobs._table import restore
 
 from ._support import Order
 
@@ -61,13 +62,16 @@ def stored_job(id, arguments):
 
 async def write(url):
     app, ship = shop(url, [])
-    rows = {id: stored_job(id, ship.request_(ship.prepare(Order(id, 2)).arguments_).row(app.registry_, 0).arguments) for id in JOBS}
+    rows = {
+        id: stored_job(id, ship.request_(ship.prepare(Order(id, 2)).arguments_).row(app.registry_, 0).arguments)
+        for id in JOBS
+    }
     async with open_store(url) as store:
         jobs = await open_job_store(store, "shop")
         await jobs.declare([QueueDeclaration("ship", 500, None, True), QueueDeclaration("cron:report", 40, 1, True)])
         await jobs.configure("ship", max_failed=50, settings='{"ttl": 20}')
         await jobs.hold([rows.pop("held")], 500, "source", 5)
-        await jobs.restore([*rows.values()], 500)
+        await restore(jobs, [*rows.values()], 500)
         async with jobs.worker(WorkerDeclaration(7, "east:1", ("ship",), 4)) as worker:
             await worker.join(1, {})
             await worker.exchange(1, [], [("ship", 3)], None)

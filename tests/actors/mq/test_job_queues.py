@@ -27,6 +27,7 @@ from leases._jobs._protocol import open_job_store
 from leases._jobs._values import AttemptRecord, NewJob, State, StoredJob
 from lifecycle._util._struct import replace
 from tests._subprocess import TIMEOUT
+from tests.leases.jobs._table import restore
 
 from ._job_rows import enqueue, fail, interrupt_transfer, working, write_channel
 
@@ -118,7 +119,7 @@ async def test_an_imported_job_keeps_its_message_id_and_corrupt_arguments_are_li
     table = await open_job_store(store, "shop")
     times = {"at": 1.0, "enqueued_at": 1.0, "scheduled_at": 1.0}
     cause = {"crashes": 3, "attempts": (AttemptRecord(crashed=True),), "message_id": "0/f/1"}
-    await table.restore([StoredJob(id="a", queue="work", state=State.FAILED, arguments=b"\xc1", **times, **cause)], 9)
+    await restore(table, [StoredJob(id="a", queue="work", state=State.FAILED, arguments=b"\xc1", **times, **cause)], 9)
     (letter,) = await client.dead_letters("work")
     assert (letter.id, letter.payload, letter.fate.crashed) == ("0/f/1", None, True)
     assert letter.fate.reason == "3 deliveries have failed, and the process died during the last"
@@ -178,7 +179,7 @@ async def test_a_failed_job_is_located_among_queues_by_either_id(store, client):
     await fail(store, "b", queue="other")
     await enqueue(store, "waiting")
     await fail(store, "c", app="blog")
-    await table.restore([replace(await table.get("other", "b"), id="d", queue="third", message_id="0/f/1")], 9)
+    await restore(table, [replace(await table.get("other", "b"), id="d", queue="third", message_id="0/f/1")], 9)
     monitor = JobMonitor(client, {})
     jobs = await monitor.jobs()
     for id, names in {"a": ["work"], "b": ["other"], "0/f/1": ["third"], "waiting": [], "c": [], "\0": []}.items():

@@ -42,7 +42,7 @@ async def test_concurrent_workers_never_claim_the_same_job(table):
 async def test_max_running_holds_over_all_workers_and_a_settlement_frees_its_place_first(table):
     await table.jobs.declare([QueueDeclaration("q", 100, 3, True)])
     await table.add(*"abcde")
-    await table.jobs.restore([stored("suspect", 1.0, crashes=2)], 100)
+    await table.restore([stored("suspect", 1.0, crashes=2)])
     one, other = await table.worker(), await table.worker()
     first, _ = await one.claim(2)
     assert ids(await other.claim()) == ["c"]
@@ -52,7 +52,7 @@ async def test_max_running_holds_over_all_workers_and_a_settlement_frees_its_pla
 
 async def test_a_paused_queue_has_no_claims(table):
     await table.add("a")
-    await table.jobs.restore([stored("suspect", 1.0, crashes=2)], 100)
+    await table.restore([stored("suspect", 1.0, crashes=2)])
     await table.sql("UPDATE tenure_job_queues SET paused = true")
     assert await (await table.worker()).session.exchange(1, [], [("q", 1)], "q") == []
 
@@ -161,7 +161,7 @@ async def test_a_repeated_settlement_counts_once(table, outcome):
 async def test_a_survey_promotes_due_jobs_and_finds_the_queues_with_work(table):
     now = await table.jobs.now()
     await table.jobs.insert([new("a", "ready"), new("b", "soon", delay=HOUR), new("c", "late", delay=3 * HOUR)])
-    await table.jobs.restore([stored("d", now + HOUR, queue="crashed", crashes=2)], 100)
+    await table.restore([stored("d", now + HOUR, queue="crashed", crashes=2)])
     worker = await table.worker(("ready", "soon", "late", "crashed"))
     survey = await worker.session.survey()
     assert (survey.ready, survey.suspect) == (["ready"], [])
@@ -184,7 +184,7 @@ async def test_a_survey_promotes_a_bounded_number_and_asks_for_the_next_at_once(
 
 
 async def test_suspects_are_claimed_one_at_a_time_and_stay_suspects(table):
-    await table.jobs.restore([stored("b", 1.0, crashes=2), stored("a", 2.0, crashes=3)], 100)
+    await table.restore([stored("b", 1.0, crashes=2), stored("a", 2.0, crashes=3)])
     worker = await table.worker()
     assert await worker.claim() == []
     claimed = await worker.claim_suspect()
@@ -240,8 +240,6 @@ async def test_workers_get_a_hint_whenever_a_job_may_have_become_claimable(table
     await worker.claim()
     async with expect_hint(listener):
         await worker.session.leave({})
-    async with expect_hint(listener):
-        await table.jobs.restore([stored("restored", 1.0)], 100)
     await table.jobs.hold([stored("held", 1.0)], 100, "source", 1)
     async with expect_hint(listener):
         await table.jobs.release_held(["held"])

@@ -18,7 +18,7 @@ async def test_queues_have_exact_counts_without_held_or_succeeded_jobs(table):
     await table.add("g", "h", "i", "j", delay=HOUR)
     await table.add("other", queue="a")
     await table.add_failed("k")
-    await table.jobs.restore([stored("suspect", 1.0, crashes=2)], 100)
+    await table.restore([stored("suspect", 1.0, crashes=2)])
     await table.jobs.hold([stored("held", 1.0), stored("held failed", 1.0, State.FAILED)], 100, "source", 1)
     worker = await table.worker()
     await worker.settle((await worker.claim(4))[:1], "succeeded")
@@ -66,7 +66,7 @@ async def test_configure_changes_only_the_given_settings(table):
 
 async def test_only_a_failed_job_is_found_by_its_message_id(table):
     await table.add_failed("failed", message_id="m1")
-    await table.jobs.restore([stored("ready", 1.0, message_id="m2")], 100)
+    await table.restore([stored("ready", 1.0, message_id="m2")])
     await table.add("elsewhere", queue="r")
     assert (await table.jobs.get("q", "m1")).id == "failed"
     for queue, id in ("q", "m2"), ("q", ""), ("r", "m1"), ("r", "failed"), ("missing", "failed"):
@@ -78,7 +78,7 @@ async def test_only_a_failed_job_is_found_by_its_message_id(table):
 @pytest.mark.parametrize("state", [State.READY, State.FAILED])
 async def test_pages_continue_after_a_deleted_job_even_among_equal_times(table, state):
     rows = [("f", 3.0, 5), ("d", 1.0, 0), ("b", 2.0, 0), ("c", 2.0, 0), ("e", 2.0, 0), ("a", 0.5, -5)]
-    await table.jobs.restore([stored(id, at, state, priority=priority) for id, at, priority in rows], 100)
+    await table.restore([stored(id, at, state, priority=priority) for id, at, priority in rows])
     found = []
     while page := await table.jobs.page("q", state, 2, found[-1] if found else None):
         assert len(page) == 2

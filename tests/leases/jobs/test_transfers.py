@@ -1,4 +1,4 @@
-"""Conformance: restoring and holding jobs."""
+"""Conformance: holding and releasing jobs."""
 
 from __future__ import annotations
 
@@ -29,8 +29,8 @@ async def held(table, source=None):
 
 async def test_restored_jobs_are_exact_copies_whatever_the_capacity(table):
     jobs = await copies(table)
-    assert await table.jobs.restore(jobs[:2], 1) == 2
-    assert await table.jobs.restore([stored("failed", 9.0), *jobs], 50) == 2
+    await table.restore(jobs[:2], 1)
+    await table.restore([stored("ready", 9.0), *jobs], 50)
     assert [await table.jobs.get("q", job.id) for job in jobs] == jobs
     assert (await table.record()).capacity == 1
 
@@ -38,7 +38,7 @@ async def test_restored_jobs_are_exact_copies_whatever_the_capacity(table):
 async def test_the_state_of_a_restored_job_follows_from_its_time(table):
     later = await table.jobs.now() + HOUR
     jobs = [stored("a", 1.0, State.RUNNING), stored("b", 2.0, State.SCHEDULED), stored("c", later, State.READY)]
-    await table.jobs.restore(jobs, 100)
+    await table.restore(jobs)
     assert (await table.listed(State.READY), await table.listed(State.SCHEDULED)) == (["a", "b"], ["c"])
 
 
@@ -107,7 +107,7 @@ async def test_an_unfinished_copy_wins_over_a_failed_one_unless_it_is_dropped(ta
 
 async def test_stored_jobs_are_held_in_pages_and_can_be_released_again(table):
     jobs = [*await copies(table), stored("first", 1.0, priority=3), stored("last", 1.0)]
-    await table.jobs.restore([*jobs, stored("elsewhere", 1.0, queue="r")], 100)
+    await table.restore([*jobs, stored("elsewhere", 1.0, queue="r")])
     found = []
     while page := await table.jobs.hold_stored("q", 2, "out", 1):
         assert len(page) <= 2

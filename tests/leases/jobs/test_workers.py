@@ -51,7 +51,7 @@ async def test_a_join_does_not_take_a_later_claim_of_a_job_for_the_known_one(tab
 
 
 async def test_a_join_changes_no_job_that_the_worker_knows(table):
-    await table.jobs.restore([stored("a", 1.0, crashes=1)], 100)
+    await table.restore([stored("a", 1.0, crashes=1)])
     worker = await table.worker()
     claimed = await worker.claim()
     before = await table.jobs.get("q", "a")
@@ -128,7 +128,7 @@ async def test_a_rescue_returns_jobs_to_their_places_and_records_the_crash(table
 
 @pytest.mark.parametrize(("crashes", "delay"), [(1, 1), (2, 2), (4, 8), (2000, MAX_SUSPECT_DELAY)])
 async def test_a_job_that_keeps_crashing_is_delayed_and_isolated(table, crashes, delay):
-    await table.jobs.restore([stored("a", 1.0, crashes=crashes)], 100)
+    await table.restore([stored("a", 1.0, crashes=crashes)])
     dead, live = await table.worker(), await table.worker()
     await dead.session.exchange(1, [], [("q", 1)], "q")
     await table.rescue(live, dead)
@@ -141,7 +141,7 @@ async def test_a_job_that_keeps_crashing_is_delayed_and_isolated(table, crashes,
 
 async def test_a_paused_worker_gets_back_the_jobs_that_nobody_has_claimed(table):
     await table.add("a", "b")
-    await table.jobs.restore([stored("crashed before", await table.jobs.now() - 1, crashes=1, priority=-1)], 100)
+    await table.restore([stored("crashed before", await table.jobs.now() - 1, crashes=1, priority=-1)])
     paused, live = await table.worker(), await table.worker()
     claimed = await paused.claim()
     await table.rescue(live, paused)
