@@ -5,10 +5,13 @@ from __future__ import annotations
 from typing import Final
 
 from .._values import MAX_PAGE_BYTES, SIZE_SAMPLE
+from ._locks import KEY_VARIABLES, LOCK_KEYS, PASS_ON, delete_jobs, first_in_line
 from ._sql import (
+    BLOCKED,
     EACH_UNFINISHED_STATE,
     FAILED,
     HELD,
+    INCOMING,
     QUEUE_ORDER,
     READY,
     RUNNING,
@@ -20,10 +23,10 @@ from ._sql import (
     create_queue,
     function,
     lock,
+    next_transaction,
     procedure,
     sized,
     waiting_state,
-    with_unique_key,
 )
 
 _QUEUE: Final = "app = app_ AND name = queue_"
@@ -60,7 +63,8 @@ _FIND_FAILED: Final = f"ctid = ({_FIND.format(f'state + 0 = {FAILED}')}) AND sta
 
 # ---------------------------------------------------------------- queues
 
-# The next insert counts a queue whose capacity has changed. `names` are sorted, and `limits` has -1 for none.
+# The next insert counts a queue whose capacity has changed. `names` are sorted, and `limits` has -1 for none. It
+# returns whether it has changed a queue.
 DECLARE: Final = procedure(
     "declare",
     "names text[], capacities bigint[], limits bigint[], served bigint[]",
@@ -74,6 +78,9 @@ DECLARE: Final = procedure(
         UPDATE tenure_job_queues SET capacity = capacities[i], max_running = nullif(limits[i], -1),
             full_until = CASE WHEN capacity = capacities[i] THEN full_until ELSE 0 END
         WHERE app = app_ AND name = names[i] AND (capacity, coalesce(max_running, -1)) <> (capacities[i], limits[i]);
+        IF FOUND THEN
+            reply := int8send(1);
+        END IF;
     END LOOP;""",
 )
 
@@ -146,17 +153,23 @@ QUEUES: Final = function(
     "current tenure_job_queues; queue_ text; counts record; failed record; totals record; records json[] := '{}';",
 )
 
-# It deletes the queue with its held jobs, and returns whether it existed.
+# It deletes the held jobs and the queue, unless a live worker needs its limit. It returns whether the queue existed.
 DELETE_QUEUE: Final = procedure(
     "delete_queue",
-    "queue_ text",
-    "",
+    "queue_ text, ttl float8",
+    f"jobs tid[]; n bigint; most bigint; {KEY_VARIABLES}",
     f"""
-    DELETE FROM tenure_jobs WHERE ctid = ANY (ARRAY(SELECT ctid FROM {_HELD_JOBS} AND queue = queue_ {QUEUE_ORDER}))
-        AND state + 0 = {HELD};
-    DELETE FROM tenure_job_queues WHERE {_QUEUE};
+    {LOCK_KEYS}
+    jobs := ARRAY(SELECT ctid FROM {_HELD_JOBS} AND queue = queue_ {QUEUE_ORDER} FOR UPDATE);
+    {delete_jobs("ctid = ANY (jobs)")}
+    SELECT max_running INTO most FROM tenure_job_queues WHERE {_QUEUE} FOR UPDATE;
     reply := int8send(FOUND::integer);
-    DELETE FROM tenure_job_counts WHERE app = app_ AND queue = queue_;""",
+    IF most IS NULL OR NOT EXISTS (
+        SELECT FROM tenure_job_workers WHERE app = app_ AND beat_at > clock - ttl AND queue_ = ANY (queues))
+    THEN
+        DELETE FROM tenure_job_queues WHERE {_QUEUE};
+        DELETE FROM tenure_job_counts WHERE app = app_ AND queue = queue_;
+    END IF;""",
 )
 
 # ---------------------------------------------------------------- jobs
@@ -207,7 +220,8 @@ PAGE: Final = function(
     _PAGE_VARIABLES,
 )
 
-_RETRY: Final = f"UPDATE tenure_jobs SET state = {READY}, rank = 0, failures = 0, crashes = 0"
+_RETRY: Final = f"""UPDATE tenure_jobs SET state = CASE WHEN lock_key IS NULL THEN {READY} ELSE {INCOMING} END,
+            rank = 0, failures = 0, crashes = 0"""
 
 # One step. The first has no `started` and `room`, and counts the queue. It returns both, and the number of jobs.
 RETRY: Final = procedure(
@@ -238,30 +252,34 @@ RETRY: Final = procedure(
 )
 
 # One step. It returns `started` and the number of jobs, which is 0 only if none is left. It waits for a locked job only
-# while it holds no other, so it cannot deadlock with a worker.
-_UNFINISHED_JOBS: Final = f"""SELECT job FROM {EACH_UNFINISHED_STATE}, LATERAL (
+# while it holds no lock, so it cannot deadlock with a worker. Blocked jobs go first, so that none of them gets a key.
+_UNFINISHED_JOBS: Final = f"""SELECT job FROM generate_series({BLOCKED}, {SCHEDULED}, -1) states (one), LATERAL (
                 SELECT ctid AS job FROM {_IN_STATE} AND {_BEFORE_START.format("enqueued_at")}
                 {QUEUE_ORDER} LIMIT {{0}} FOR UPDATE {{1}}) locked LIMIT {{0}}"""
 DISCARD: Final = procedure(
     "discard",
     "queue_ text, is_failed boolean, id_ text, started float8, most bigint",
-    "jobs tid[]; n bigint;",
+    f"jobs tid[]; n bigint; {KEY_VARIABLES}",
     f"""
     IF id_ IS NOT NULL THEN
         DELETE FROM tenure_jobs WHERE {_FIND_FAILED};
-    ELSE
-        IF is_failed THEN
-            jobs := ARRAY(SELECT ctid FROM {_FAILED_JOBS} AND {_BEFORE_START.format("at")}
-                {_FAILED_ORDER} LIMIT most FOR UPDATE);
-        ELSE
-            jobs := ARRAY({_UNFINISHED_JOBS.format("most", "SKIP LOCKED")});
-            IF jobs = '{{}}' THEN
-                jobs := ARRAY({_UNFINISHED_JOBS.format("1", "")});
-            END IF;
-        END IF;
+        GET DIAGNOSTICS n = ROW_COUNT;
+    ELSIF is_failed THEN
+        jobs := ARRAY(SELECT ctid FROM {_FAILED_JOBS} AND {_BEFORE_START.format("at")}
+            {_FAILED_ORDER} LIMIT most FOR UPDATE);
         DELETE FROM tenure_jobs WHERE ctid = ANY (jobs);
+        GET DIAGNOSTICS n = ROW_COUNT;
+    ELSE
+        LOOP
+            {LOCK_KEYS}
+            jobs := ARRAY({_UNFINISHED_JOBS.format("most", "SKIP LOCKED")});
+            EXIT WHEN jobs <> '{{}}';
+            {next_transaction("COMMIT")}
+            EXIT WHEN ARRAY({_UNFINISHED_JOBS.format("1", "")}) = '{{}}';
+            {next_transaction("COMMIT")}
+        END LOOP;
+        {delete_jobs("ctid = ANY (jobs)")}
     END IF;
-    GET DIAGNOSTICS n = ROW_COUNT;
     IF n > 0 AND id_ IS NULL AND NOT is_failed THEN
         UPDATE tenure_job_queues SET full_until = 0 WHERE {_QUEUE} AND full_until > 0;
         UPDATE tenure_job_counts SET finished = finished + n WHERE app = app_ AND queue = queue_;
@@ -335,28 +353,31 @@ COPY: Final = procedure(
     ranks bigint[], failure_counts bigint[], crash_counts bigint[], secrets text[], message_ids text[], records text[],
     data bytea[], modules text[], header_texts text[], lock_keys text[], unique_keys text[], holders bigint[],
     capacity_ bigint, source_ text, token_ bigint""",
-    "queue_ text; next record; n bigint := 0;",
+    f"queue_ text; next record; n bigint := 0; has_key boolean; {KEY_VARIABLES}",
     f"""
     FOREACH queue_ IN ARRAY queues LOOP
         {create_queue("queue_", "capacity_")}
     END LOOP;
+    keys := array_remove(lock_keys, '');
+    IF keys <> '{{}}' THEN
+        {LOCK_KEYS}
+    END IF;
     FOR next IN SELECT * FROM unnest(ids, queues, states, times, enqueue_times, scheduled_times, ranks, failure_counts,
         crash_counts, secrets, message_ids, records, data, modules, header_texts, lock_keys, unique_keys, holders)
         job (id, queue, state, at, enqueued_at, scheduled_at, rank, failures, crashes, secret, message_id, attempts,
             arguments, module, headers, lock_key, unique_key, holds)
     LOOP
-        IF next.unique_key = '' OR next.state = {FAILED} OR (SELECT id <> next.id {with_unique_key("next")}) THEN
-            next.unique_key := NULL;
-        END IF;
+        has_key := next.holds = 1 AND next.lock_key <> '' AND next.state <> {FAILED}
+            AND (SELECT holds AND id <> next.id {first_in_line("next.lock_key")}) IS NOT TRUE;
         INSERT INTO tenure_jobs AS j (app, id, state, source, token, is_held_failed, {_COPIED})
         VALUES (app_, next.id,
             CASE WHEN source_ IS NOT NULL THEN {HELD} WHEN next.state = {FAILED} THEN {FAILED}
-                ELSE {waiting_state("next.at", "next.crashes")} END,
+                ELSE {waiting_state("next.at", "next.crashes", "next.lock_key <> '' AND NOT has_key")} END,
             source_, token_, CASE WHEN source_ IS NOT NULL THEN next.state = {FAILED} END,
             next.queue, next.at, next.enqueued_at, next.scheduled_at, next.rank, next.failures, next.crashes,
             next.secret, nullif(next.message_id, ''), ARRAY(SELECT json_array_elements(next.attempts::json)),
             next.arguments, nullif(next.module, ''), nullif(next.headers, ''), nullif(next.lock_key, ''),
-            next.unique_key, next.holds = 1)
+            NULL, has_key)
         ON CONFLICT (app, id) DO UPDATE
         SET (state, source, token, is_held_failed, {_COPIED}) = (excluded.state, excluded.source, excluded.token,
             excluded.is_held_failed, excluded.{_COPIED.replace(", ", ", excluded.")}),
@@ -366,28 +387,42 @@ COPY: Final = procedure(
                 ELSE ARRAY[j.queue, j.message_id, array_to_json(j.attempts)::text] END
         WHERE source_ IS NOT NULL AND ({_IS_STALE}
             OR next.state <> {FAILED} AND (j.state = {FAILED} OR j.is_held_failed));
-        n := n + FOUND::integer;
+        CONTINUE WHEN NOT FOUND;
+        n := n + 1;
+        CONTINUE WHEN next.unique_key = '' OR next.state = {FAILED};
+        BEGIN
+            UPDATE tenure_jobs SET unique_key = next.unique_key WHERE app = app_ AND id = next.id;
+        EXCEPTION WHEN unique_violation THEN
+        END;
     END LOOP;
+    {PASS_ON}
     IF n < cardinality(ids) THEN
         UPDATE tenure_job_meta SET confirmations = confirmations + 1 WHERE id > '';
     END IF;
     reply := int8send(n);""",
 )
 
-# It looks for workers after it has locked the jobs, so none can claim one in between.
+_IS_BEING_SERVED: Final = f"""ARRAY(SELECT id FROM tenure_job_workers WHERE app = app_ AND beat_at > clock - ttl)
+        && ARRAY(SELECT owner FROM tenure_jobs WHERE app = app_ AND state = {RUNNING} AND queue = queue_
+            {QUEUE_ORDER})"""
+
+# It looks for workers before it locks the jobs, so as not to wait for a running one, and again afterward, so that none
+# can claim one in between.
 HOLD_STORED: Final = procedure(
     "hold_stored",
     "queue_ text, most bigint, source_ text, token_ bigint, ttl float8",
-    f"job tid; jobs tid[]; {_PAGE_VARIABLES}",
+    f"job tid; jobs tid[]; {_PAGE_VARIABLES} {KEY_VARIABLES}",
     f"""
+    {LOCK_KEYS}
+    IF {_IS_BEING_SERVED} THEN
+        most := 0;
+    END IF;
     jobs := ARRAY(
         SELECT first.ctid FROM {EACH_UNFINISHED_STATE}, LATERAL (
-            SELECT ctid, rank, at, id FROM {_IN_STATE} {QUEUE_ORDER} LIMIT most FOR UPDATE) first
+            SELECT ctid, rank, at, id FROM {_IN_STATE} {QUEUE_ORDER} LIMIT most FOR NO KEY UPDATE) first
         ORDER BY rank, at, id
     ) || ARRAY(SELECT ctid FROM {_FAILED_JOBS} {_FAILED_ORDER} LIMIT most FOR UPDATE);
-    IF ARRAY(SELECT id FROM tenure_job_workers WHERE app = app_ AND beat_at > clock - ttl)
-        && ARRAY(SELECT owner FROM tenure_jobs WHERE app = app_ AND state = {RUNNING} AND queue = queue_ {QUEUE_ORDER})
-    THEN
+    IF {_IS_BEING_SERVED} THEN
         jobs := '{{}}';
     END IF;
     FOREACH job IN ARRAY jobs LOOP
@@ -395,8 +430,10 @@ HOLD_STORED: Final = procedure(
         SELECT * INTO STRICT j FROM tenure_jobs WHERE ctid = job;
         UPDATE tenure_jobs SET state = {HELD}, owner = NULL, source = source_, token = token_,
             is_held_failed = state = {FAILED} WHERE ctid = job;
+        keys := keys || j.lock_key;
         {_ADD_TO_PAGE}
     END LOOP;
+    {PASS_ON}
     reply := {_PAGE};""",
 )
 
@@ -420,18 +457,23 @@ RELEASE_HELD: Final = procedure(
     END LOOP;""",
 )
 
+# It returns whether a job has got a lock key.
 DROP_HELD: Final = procedure(
     "drop_held",
     "source_ text, below bigint, ids text[]",
-    "jobs tid[];",
+    f"jobs tid[]; {KEY_VARIABLES}",
     f"""
+    {LOCK_KEYS}
     jobs := ARRAY(SELECT ctid FROM {_HELD_JOBS} AND source = source_ AND token < below
         AND (ids IS NULL OR array_position(ids, id) IS NOT NULL) {QUEUE_ORDER} FOR UPDATE);
+    keys := ARRAY(SELECT lock_key FROM tenure_jobs WHERE ctid = ANY (jobs) AND holds);
     DELETE FROM tenure_jobs WHERE ctid = ANY (jobs) AND replaced_numbers IS NULL;
     UPDATE tenure_jobs SET state = {FAILED}, at = replaced_numbers[1], enqueued_at = replaced_numbers[2],
         scheduled_at = replaced_numbers[3], rank = replaced_numbers[4], failures = replaced_numbers[5],
         crashes = replaced_numbers[6], queue = replaced_texts[1], message_id = replaced_texts[2],
         attempts = ARRAY(SELECT json_array_elements(replaced_texts[3]::json)), unique_key = NULL, holds = false,
         {_NOT_HELD}
-    WHERE ctid = ANY (jobs);""",
+    WHERE ctid = ANY (jobs);
+    {PASS_ON}
+    reply := int8send((holder_ids IS NOT NULL)::integer);""",
 )

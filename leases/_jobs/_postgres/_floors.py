@@ -8,8 +8,8 @@ its queue and priority, and every scan would visit them all. A full survey count
 if they are many does the worker use floors: it divides each queue into ranges of ranks, and scans each range from a
 time. A floor follows the claims, but stays `MARGIN` behind the clock, for inserts that have not committed yet. Quick
 surveys look further back, and also to the time of any job that has become due. A hint that a job has returned to an old
-place discards the floors. Full surveys find what is left, such as the jobs of long transactions, and get 1% of the
-time.
+place discards the floors, and one that a job has got its lock key lowers those of its queue. Full surveys find what is
+left, such as the jobs of long transactions, and get 1% of the time.
 
 Rejected:
 - Floors at all times. Without a snapshot they save nothing, and would make claims inexact.
@@ -66,6 +66,11 @@ class Floors:
         for queue, floors in self._queues.items():
             copy._queues[queue] = {low: min(floor, since) for low, floor in floors.items()}
         return copy
+
+    def lower(self, queue: str, at: float) -> None:
+        """Let the next scan of a queue find a job with this time."""
+        if (floors := self._queues.get(queue)) is not None:
+            self._queues[queue] = {low: min(floor, at) for low, floor in floors.items()}
 
     def keep_ranks(self, earlier: Floors) -> None:
         """Start with the ranges of earlier floors, but not their times."""

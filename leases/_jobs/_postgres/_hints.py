@@ -18,7 +18,7 @@ from leases.postgres._listener import JOB_CHANNEL
 from ._encoding import text
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable
+    from collections.abc import Collection, Iterable, Mapping
 
     from .._values import NewJob
 
@@ -39,7 +39,7 @@ class Hints:
         self._seed = crc32(text(f"{tables_id}/{app}/"))
         self._ends: dict[bytes, float] = {}
         self.survey: bytes = b"?%x" % self._seed
-        """Asks for a survey, because a job has been scheduled or many queues have changed."""
+        """Asks for a survey, because a job is scheduled or has a lock key, a place is free, or many queues changed."""
         self.rescan: bytes = b"!%x" % self._seed
         """Asks for a survey without floors, because a job is ready at an old place. Send it every time."""
 
@@ -48,10 +48,16 @@ class Hints:
 
     def words(self, jobs: Iterable[NewJob]) -> Collection[bytes]:
         """Return what an insert must announce."""
-        queues = {None if job.delay > 0 else job.queue for job in jobs}
+        queues = {None if job.delay > 0 or job.lock_key else job.queue for job in jobs}
         if len(queues) > _MAX_WORDS:
             return [self.survey]
         return [self.survey if queue is None else self.word(queue) for queue in queues]
+
+    def old_places(self, times: Mapping[str, float]) -> list[bytes]:
+        """Return the words for jobs that have got their lock keys. Each has the second from which to scan its queue."""
+        if len(times) > _MAX_WORDS // 2:
+            return [self.rescan]
+        return [b"%s@%d" % (self.word(queue), at) for queue, at in times.items()]
 
     def take(self, words: Iterable[bytes], now: float) -> bytes:
         """Return the hint to send now, which is empty if the windows of all words are open.

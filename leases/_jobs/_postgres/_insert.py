@@ -18,6 +18,7 @@ from .._values import COUNT_EVERY, Inserted
 from ._encoding import Reader, optional_texts, text, texts
 from ._sql import (
     CLOCK,
+    INCOMING,
     READY,
     SCHEDULED,
     TICK,
@@ -50,7 +51,8 @@ def insert_sql(app: str, jobs: str, now: str, condition: str, unique_key: str = 
     """Return an INSERT of the rows of `jobs` that meet `condition`. They have the columns `_NAMES` and `place`."""
     return f"""INSERT INTO tenure_jobs (app, id, queue, state, rank, at, enqueued_at, scheduled_at, secret, arguments,
             module, headers, lock_key, unique_key)
-        SELECT {app}, id, queue, CASE WHEN delay > 0 THEN {SCHEDULED} ELSE {READY} END, rank,
+        SELECT {app}, id, queue,
+            CASE WHEN delay > 0 THEN {SCHEDULED} WHEN lock_key IS NULL THEN {READY} ELSE {INCOMING} END, rank,
             {now} + delay + (place - 1) * {TICK}, {now}, coalesce(scheduled_at, {now} + delay), secret, arguments,
             module, headers, lock_key, {unique_key}
         FROM {jobs} job ({_NAMES}, place) WHERE {condition}
@@ -146,7 +148,7 @@ COUNTING_INSERT: Final = procedure(
 # job, so a call with only duplicates unlocks them before it waits for the disk, or a stream of such calls would keep
 # the job from ever starting. Locking a row is a write, so the last commit waits for all earlier ones.
 INSERT_ALL: Final = procedure(
-    "insert_all",
+    "all_or_none",
     f"{_PARAMETERS}, capacities bigint[], unique_keys text[], count_per_job float8",
     """next record; current tenure_job_queues; room bigint; is_counted boolean; existing text; added text[] := '{}';
     duplicates bytea[] := '{}';""",

@@ -8,7 +8,8 @@ from leases.postgres._settings import SCHEMA_LOCK, lock_timeout_domain
 
 from .._values import FORMAT, State
 from . import _admin_routines, _insert, _worker_routines
-from ._sql import DOMAIN, FAILED, ROUTINES, SCHEDULED, SUCCEEDED
+from ._locks import IN_LINE
+from ._sql import DOMAIN, FAILED, INCOMING, ROUTINES, SCHEDULED, SUCCEEDED
 
 _DEFINING_MODULES: Final = _admin_routines, _insert, _worker_routines  # Importing them fills `ROUTINES`.
 
@@ -101,12 +102,11 @@ CREATE TABLE tenure_jobs (
     vacuum_truncate = off, toast.autovacuum_vacuum_scale_factor = 0.02, toast.vacuum_truncate = off);
 CREATE INDEX tenure_jobs_by_queue ON tenure_jobs (app, state, queue, rank, at, id) WHERE state < {FAILED};
 CREATE INDEX tenure_jobs_by_time ON tenure_jobs (app, state, expires_at, at)
-    WHERE state = {SCHEDULED} OR state = {State.INCOMING} OR state >= {SUCCEEDED};
+    WHERE state = {SCHEDULED} OR state = {INCOMING} OR state >= {SUCCEEDED};
 CREATE INDEX tenure_jobs_failed ON tenure_jobs (app, queue, at, id) WHERE state = {FAILED};
 CREATE INDEX tenure_jobs_by_message ON tenure_jobs (app, message_id) WHERE message_id IS NOT NULL;
 CREATE UNIQUE INDEX tenure_jobs_by_unique_key ON tenure_jobs (app, queue, unique_key) WHERE unique_key IS NOT NULL;
-CREATE INDEX tenure_jobs_by_lock_key ON tenure_jobs (app, lock_key, holds DESC, at, id)
-    WHERE lock_key IS NOT NULL AND (state < {State.HELD} OR holds);
+CREATE INDEX tenure_jobs_by_lock_key ON tenure_jobs (app, lock_key, holds DESC, at, id) WHERE {IN_LINE};
 INSERT INTO tenure_job_meta VALUES ({FORMAT}, left(encode(sha256(uuid_send(gen_random_uuid())), 'hex'), 16), 0);
 {lock_timeout_domain(DOMAIN)}
 """

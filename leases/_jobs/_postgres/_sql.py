@@ -18,6 +18,7 @@ from leases.postgres._settings import CONFIRM_COMMITS, PLANNER_CLAUSE, SET_PLANN
 from .._values import ISOLATE_AFTER, State
 
 SCHEDULED, READY, SUSPECT, RUNNING = State.SCHEDULED, State.READY, State.SUSPECT, State.RUNNING
+INCOMING, BLOCKED = State.INCOMING, State.BLOCKED
 HELD, FAILED, SUCCEEDED = State.HELD, State.FAILED, State.SUCCEEDED
 
 CLOCK: Final = "date_part('epoch', clock_timestamp())"
@@ -28,8 +29,10 @@ TICK: Final = "1e-6::float8"
 QUEUE_ORDER: Final = "ORDER BY state, queue, rank, at, id"
 TIME_ORDER: Final = "ORDER BY state, expires_at, at"
 
-EACH_UNFINISHED_STATE: Final = f"generate_series({SCHEDULED}, {State.BLOCKED}) states (one)"
+EACH_UNFINISHED_STATE: Final = f"generate_series({SCHEDULED}, {BLOCKED}) states (one)"
 """A range of states would make an index scan read the other queues too."""
+
+DUE_STATE: Final = f"CASE WHEN crashes >= {ISOLATE_AFTER} THEN {SUSPECT} ELSE {READY} END"
 
 DOMAIN: Final = "tenure_job_lock_timeout"
 ROUTINES: Final[dict[str, str]] = {}
@@ -82,9 +85,10 @@ def next_transaction(ending: str) -> str:
         PERFORM {CONFIRM_COMMITS};"""
 
 
-def waiting_state(at: str, crashes: str = "crashes") -> str:
+def waiting_state(at: str, crashes: str = "crashes", lacks_key: str = "lock_key IS NOT NULL AND NOT holds") -> str:
     """Return an expression for the state of a job that is due at `at`."""
-    return f"CASE WHEN {at} > clock THEN {SCHEDULED} WHEN {crashes} >= {ISOLATE_AFTER} THEN {SUSPECT} ELSE {READY} END"
+    return f"""CASE WHEN {at} > clock THEN {SCHEDULED} WHEN {lacks_key} THEN {INCOMING}
+        WHEN {crashes} >= {ISOLATE_AFTER} THEN {SUSPECT} ELSE {READY} END"""
 
 
 def sized(text: str) -> str:

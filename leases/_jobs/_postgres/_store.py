@@ -144,7 +144,7 @@ class PostgresJobs:
 
     async def declare(self, queues: Sequence[QueueDeclaration]) -> None:
         rows = sorted(queues, key=lambda queue: text(queue.name))
-        await self.write(
+        has_changed = await self.write(
             "declare",
             _admin_routines.DECLARE,
             texts([queue.name for queue in rows]),
@@ -152,6 +152,8 @@ class PostgresJobs:
             bigint_array([-1 if queue.max_running is None else queue.max_running for queue in rows]),
             bigint_array([queue.is_served for queue in rows]),
         )
+        if has_changed:  # A limit may be higher.
+            await self.announce([self.hints.survey])
 
     async def insert(self, jobs: Sequence[NewJob]) -> Collection[str]:
         if not jobs:
@@ -262,7 +264,7 @@ class PostgresJobs:
             started, room, count = reply.fields(_RETRY_STEP)
             total, progress = total + count, (double(started), bigint(room))
             if count:
-                await self.announce([self.hints.word(queue)])
+                await self.announce([self.hints.word(queue), self.hints.survey])
             if not (count and room):
                 return int(total)
 
@@ -273,12 +275,16 @@ class PostgresJobs:
             reply = await self.write("discard", _admin_routines.DISCARD, *arguments, kind="bulk")
             started, count = reply.fields(_DISCARD_STEP)
             total += count
+            if count and not failed:  # It may have freed lock keys.
+                await self.announce_rescan()
             if not count or id is not None:
                 return int(total)
 
     async def delete(self, queue: str) -> bool:
         await self._discard_all(queue)  # first, so that an interrupted call leaves no jobs without a queue
-        existed = (await self.write("delete", _admin_routines.DELETE_QUEUE, text(queue))).number()
+        arguments = text(queue), double(_values.WORKER_TTL)
+        existed = (await self.write("delete", _admin_routines.DELETE_QUEUE, *arguments)).number()
+        await self.announce_rescan()  # A held job may have had a lock key.
         await self._discard_all(queue)  # A busy queue is never empty. Later inserts create it again.
         return bool(existed)
 
@@ -319,4 +325,5 @@ class PostgresJobs:
 
     async def drop_held(self, source: str, below: int, ids: Collection[str] | None = None) -> None:
         arguments = text(source), bigint(below), None if ids is None else texts(ids)
-        await self.write("drop", _admin_routines.DROP_HELD, *arguments, kind="bulk")
+        if (await self.write("drop", _admin_routines.DROP_HELD, *arguments, kind="bulk")).number():
+            await self.announce_rescan()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections import Counter
 from math import inf
 from struct import Struct
 from typing import TYPE_CHECKING, Final, final
@@ -39,14 +40,19 @@ MAX_POLL: Final = 0.5
 _LOCKED_WAIT: Final = 0.005
 """Seconds until the next survey if another worker is promoting the due jobs."""
 
+_BLOCKING_PAUSE: Final = 3
+"""A survey that has only blocked jobs is followed by a pause of this many times its duration, because settlements wait
+for its lock."""
+
 _MAX_EXTRA_TIME: Final = 120.0
 """Under an open snapshot, a call without floors reads every dead index entry, and would come to time out forever. So
 each call gets twice the seconds of the last full survey or failed join beyond the timeout, up to this limit."""
 
-_SURVEY: Final = Struct("!ddqq")  # the time, the next due time, promoted jobs, dead index entries
+_SURVEY: Final = Struct("!ddqqdd?")  # the time, the next due time, promoted jobs, dead entries, the results of `ADMIT`
 _HEAD: Final = Struct("!hhd")  # state, rank, at
 _TIME: Final = Struct("!d")
-_RANGE: Final = Struct("!i?")  # jobs, whether room is left
+_RANGE: Final = Struct("!i??")  # jobs, whether room is left, whether the queue has a limit
+_HOLDER: Final = Struct("!hd")  # state, at
 _CLAIM: Final = Struct("!hddiii?ii")  # rank, at, scheduled_at, runs, failures, crashes, holds, two sizes
 
 _log = get_logger("tenure.app")
@@ -67,6 +73,9 @@ class PostgresWorker:
         self._floors: Floors | None = None
         self._discarded: Floors | None = None
         self._rescans = 0
+        self._old_places: dict[str, float] = {}  # by queue, the lowest time of a job that has got its lock key
+        self._looked = -inf
+        self._limited: dict[str, str] = {}  # the queues of the claims that count toward a limit, by id
         self._survey_time = self._join_time = 0.0
         self._on_hint: Callable[[str | None], None] | None = None
         self._second_looks: dict[str | None, float] = {}  # in the order of their times
@@ -101,9 +110,11 @@ class PostgresWorker:
             )
             _log.warning(message, self._jobs.uid, needed, allowed, MAX_CONNECTIONS + 1)
         self._discard_floors()  # A claim whose outcome is unknown may have hidden jobs, and then rolled back.
+        lost = reply.texts()
+        self._limited = {id: queue for id, queue in self._limited.items() if id in claims and id not in lost}
         if returned:
             await self._jobs.announce_rescan()
-        return reply.texts()
+        return lost
 
     async def exchange(
         self, epoch: int, settlements: Sequence[Settlement], wanted: Sequence[tuple[str, int]], suspect: str | None
@@ -113,6 +124,8 @@ class PostgresWorker:
         if has_returned := any(not (one.delay > 0 or _failure(one)) for one in waiting):
             self._discard_floors()
         floors = self._floors
+        if self._old_places:
+            self._lower_floors([queue for queue, _ in wanted])
         claims = [
             (queue, State.READY, room, WHOLE_QUEUE if floors is None else floors.ranges(queue))
             for queue, room in wanted
@@ -135,18 +148,44 @@ class PostgresWorker:
             return None
         is_cut_short = len(reply) >= _worker_routines.MAX_CLAIM_BYTES
         [now], jobs = reply.fields(_TIME), list[ClaimedJob]()
+        limited = self._limited
+        freed = [limited.pop(one.id) for one in settlements if one.id in limited] if limited else []
         for queue, state, _, ranges in claims:
-            found, has_room = _read_claims(reply, queue, len(ranges))
+            found, has_room, has_limit = _read_claims(reply, queue, len(ranges))
             jobs += [job for _, _, job in found]
+            if has_limit:
+                limited.update((job.id, queue) for _, _, job in found)
             if floors is not None and state == State.READY and (found or has_room) and not is_cut_short:
                 floors.advance(queue, None if has_room else found[-1][:2], now)
         if is_cut_short:
             self._hint(None)
         if has_returned:
             await self._jobs.announce_rescan()
-        elif waiting:
-            await self._jobs.announce([self._jobs.hints.survey])
+        elif waiting or freed or reply:
+            await self._jobs.announce(self._words(reply, jobs, freed, needs_survey=bool(waiting)))
         return jobs
+
+    def _words(
+        self, holders: Reader, claimed: list[ClaimedJob], freed: list[str], *, needs_survey: bool
+    ) -> list[bytes]:
+        """Return the hint for the lock keys and the places that an exchange has freed and has not used itself."""
+        ids, times = {job.id for job in claimed}, dict[str, float]()
+        while holders:
+            (state, at), job_id, queue = holders.fields(_HOLDER), holders.text(), holders.text()
+            if job_id not in ids:
+                times[queue] = min(at, times.get(queue, inf))
+                needs_survey |= state == State.SUSPECT
+        words = self._jobs.hints.old_places(times)
+        if needs_survey or (freed and Counter(freed) - Counter(job.queue for job in claimed)):
+            words.append(self._jobs.hints.survey)
+        return words
+
+    def _lower_floors(self, queues: Sequence[str]) -> None:
+        for queue in self._old_places.keys() & queues:
+            if self._floors is not None:
+                self._floors.lower(queue, self._old_places[queue])
+            if queue not in self._second_looks:  # Until then, the hint also stands for later jobs.
+                del self._old_places[queue]
 
     async def survey(self) -> Survey:
         began, rescans, earlier = trio.current_time(), self._rescans, self._floors
@@ -158,11 +197,12 @@ class PostgresWorker:
             arguments = [double(earlier.since), texts([queue for queue, _ in scans])]
             arguments += _range_columns([one for _, one in scans])
         try:
-            reply = await self._write("survey", _worker_routines.SURVEY, *arguments)
+            reply = await self._write("survey", _worker_routines.SURVEY, double(self._looked), *arguments)
         finally:
             if floors is None:
                 self._survey_time = trio.current_time() - began
-        now, due, promoted, dead = reply.fields(_SURVEY)
+        now, due, promoted, dead, incoming, looked, is_urgent = reply.fields(_SURVEY)
+        self._looked = looked if incoming < inf else -inf
         heads: dict[int, dict[str, tuple[int, float]]] = {State.READY: {}, State.SUSPECT: {}}
         while reply:
             state, rank, at = reply.fields(_HEAD)
@@ -173,7 +213,7 @@ class PostgresWorker:
             if earlier := earlier or self._discarded:
                 floors.keep_ranks(earlier)
         if floors is not None:
-            floors.since = min(now - _floors.LOOK_BACK, due)
+            floors.since = min(now - _floors.LOOK_BACK, due, incoming)
             for queue in self._served:
                 floors.advance(queue, ready.get(queue), now)
         if rescans == self._rescans:
@@ -183,6 +223,8 @@ class PostgresWorker:
         self._last_survey = began, now, ready
         poll = max((ended - self._found_unhinted_at) / 10, MIN_POLL, 20 * (ended - began) if floors else 0)
         until_due = due - now if due > now else 0.0 if promoted else _LOCKED_WAIT
+        if incoming < inf:
+            poll = 0.0 if is_urgent else _BLOCKING_PAUSE * (ended - began)
         return Survey([*ready], [*heads[State.SUSPECT]], min(poll, MAX_POLL, until_due))
 
     def _has_unhinted_job(self, ready: Mapping[str, tuple[int, float]]) -> bool:
@@ -222,12 +264,15 @@ class PostgresWorker:
     def _on_notification(self, payload: bytes) -> None:
         """An empty payload means that any hint may have been lost."""
         hints = self._jobs.hints
-        for word in payload.split() or [hints.rescan]:
+        for item in payload.split() or [hints.rescan]:
+            word, _, at = item.partition(b"@")
             if word == hints.rescan:
                 self._discard_floors()
                 self._hint(None)
             elif word in self._queues or word == hints.survey:
                 queue = self._queues.get(word)
+                if queue is not None and at.isdigit():
+                    self._old_places[queue] = min(float(at), self._old_places.get(queue, inf))
                 self._second_looks.pop(queue, None)
                 self._second_looks[queue] = trio.current_time() + WINDOW
                 self._has_second_look.set()
@@ -286,12 +331,12 @@ def _range_columns(ranges: Sequence[Range]) -> list[bytes]:
     ]
 
 
-def _read_claims(reply: Reader, queue: str, ranges: int) -> tuple[list[tuple[int, float, ClaimedJob]], bool]:
-    """Return the jobs of one claim in order, each with its rank and time, and whether more would have fit."""
+def _read_claims(reply: Reader, queue: str, ranges: int) -> tuple[list[tuple[int, float, ClaimedJob]], bool, bool]:
+    """Return the jobs of one claim in order, with their ranks and times, and the two flags of `_RANGE`."""
     found: list[tuple[int, float, ClaimedJob]] = []
-    has_room = False
+    has_room = has_limit = False
     for _ in range(ranges):
-        count, has_room = reply.fields(_RANGE)
+        count, has_room, has_limit = reply.fields(_RANGE)
         for _ in range(count):
             rank, at, scheduled_at, runs, failures, crashes, holds, names_size, size = reply.fields(_CLAIM)
             names = reply.take(names_size)  # Escaped text has no line break, and seldom an escape.
@@ -303,7 +348,7 @@ def _read_claims(reply: Reader, queue: str, ranges: int) -> tuple[list[tuple[int
             )
             found.append((rank, at, job))
     found.sort()
-    return found, has_room
+    return found, has_room, has_limit
 
 
 def _counts(finished: Mapping[str, int]) -> tuple[bytes, bytes]:

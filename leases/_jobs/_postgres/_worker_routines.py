@@ -8,6 +8,8 @@ Invariants:
 - Whatever changes a running job and leaves it running must hold its owner's lock. An update by `ctid` skips a row that
   another transaction is changing.
 - Rows are locked in this order: a worker, jobs, and counts by the name of their queue.
+- A job of a queue with a `max_running` becomes running only under the app's lock for limits, which is taken after that
+  for keys; see `_locks`.
 """
 
 from __future__ import annotations
@@ -15,8 +17,10 @@ from __future__ import annotations
 from typing import Final
 
 from .._values import ISOLATE_AFTER, MAX_ATTEMPT_RECORDS, MAX_SUSPECT_DELAY
+from ._locks import ADMIT, ADMIT_VARIABLES, INCOMING_JOBS, KEY_VARIABLES, LOCK_KEYS, PASS_ON
 from ._sql import (
     CLOCK,
+    DUE_STATE,
     FAILED,
     QUEUE_ORDER,
     READY,
@@ -28,6 +32,7 @@ from ._sql import (
     TICK,
     TIME_ORDER,
     lock,
+    next_transaction,
     procedure,
     sized,
     waiting_state,
@@ -43,7 +48,16 @@ _LOCK_WORKER: Final = f"""
     clock := {CLOCK};"""
 _ME: Final = "app = app_ AND id = me"
 _HAS_JOINED_HERE: Final = "(w.server_started = pg_postmaster_start_time() AND w.table_id = w.tableoid)"
-_DUE_STATE: Final = f"CASE WHEN crashes >= {ISOLATE_AFTER} THEN {SUSPECT} ELSE {READY} END"
+
+
+def _limit_room(queue: str) -> str:
+    """Return statements that lower `room` to the free places of a queue whose `max_running` is `most`.
+
+    The count is a statement of its own, so that it has a snapshot from after the lock.
+    """
+    return f"""{lock("tenure_jobs", "hashtext(app_)")}
+                SELECT least(room, most - count(*)) INTO room FROM (SELECT FROM tenure_jobs
+                    WHERE app = app_ AND state = {RUNNING} AND queue = {queue} {QUEUE_ORDER} LIMIT most) running;"""
 
 
 def _running_jobs(worker: str) -> str:
@@ -65,12 +79,13 @@ _ADD_FINISHED: Final = """FOR i IN 1 .. cardinality(finished_queues) LOOP
     END LOOP;"""
 
 # It returns the number of returned jobs, the connections that the live workers of all apps could need, those that the
-# server allows, and the ids that are not the worker's.
+# server allows, and the ids that are not the worker's. It takes back the jobs of queues with a limit last, because a
+# claim can lock one of the others and then wait for the lock for limits.
 JOIN: Final = procedure(
     "join",
     """me bigint, epoch_ bigint, name_ text, queues_ text[], threads_ bigint, ids text[], tokens bigint[],
     ttl float8, own_connections bigint""",
-    "returned bigint := 0; lost bytea;",
+    "returned bigint := 0; lost bytea; i integer; queue_ text; most bigint; room bigint;",
     f"""{_LOCK_WORKER}
     INSERT INTO tenure_job_workers AS w
     VALUES (app_, me, epoch_, clock, clock, clock, pg_postmaster_start_time(), 'tenure_job_workers'::regclass,
@@ -80,10 +95,19 @@ JOIN: Final = procedure(
         healthy_since = CASE WHEN {_HAS_JOINED_HERE} THEN w.healthy_since ELSE clock END
     WHERE w.epoch <= epoch_;
     IF FOUND THEN
-        UPDATE tenure_jobs SET state = {_DUE_STATE}, owner = NULL
+        UPDATE tenure_jobs SET state = {DUE_STATE}, owner = NULL
         WHERE {_running_jobs("me")} AND runs IS DISTINCT FROM tokens[array_position(ids, id)];
         GET DIAGNOSTICS returned = ROW_COUNT;
-        FOR i IN 1 .. cardinality(ids) LOOP
+        FOR i, queue_, most IN SELECT place, job.* FROM unnest(ids) WITH ORDINALITY claim (id, place), LATERAL (
+                SELECT queue, (SELECT max_running FROM tenure_job_queues WHERE app = app_ AND name = queue)
+                FROM tenure_jobs WHERE app = app_ AND id = claim.id LIMIT 1) job
+            ORDER BY max_running IS NOT NULL, place
+        LOOP
+            IF most IS NOT NULL THEN
+                room := 1;
+                {_limit_room("queue_")}
+                CONTINUE WHEN room < 1;
+            END IF;
             UPDATE tenure_jobs SET state = {RUNNING}, crashes = crashes - 1,
                 attempts = attempts[:cardinality(attempts) - 1]
             WHERE app = app_ AND id = ids[i] AND owner = me AND runs = tokens[i] AND state <> {RUNNING};
@@ -101,16 +125,15 @@ JOIN: Final = procedure(
 # NULL. The last arrays have an element for each range of ranks to scan. A range with a `rooms` of 0 continues the
 # claim before.
 #
-# It returns nothing to a worker that is fenced. Otherwise it returns the time, and for each range the number of its
-# jobs, whether room is left, and the jobs. Counting and claiming are separate statements, so that the count has a
-# snapshot from after the lock.
+# It returns nothing to a worker that is fenced. Otherwise it returns the time; for each range the number of its jobs,
+# whether room is left, whether its queue has a limit, and the jobs; and the jobs that have got a lock key.
 EXCHANGE: Final = procedure(
     "exchange",
     """me bigint, epoch_ bigint, ids text[], tokens bigint[],
     other_ids text[], other_tokens bigint[], other_delays float8[], other_failures text[],
     queues text[], states bigint[], rooms bigint[], lows bigint[], highs bigint[], floors float8[]""",
-    """worker json; ended record; room bigint; is_limited boolean; is_paused boolean; most bigint; n bigint;
-    jobs bytea; budget bigint;""",
+    f"""worker json; ended record; room bigint; is_paused boolean; most bigint; n bigint; jobs bytea; budget bigint;
+    freed text; {KEY_VARIABLES}""",
     f"""{_LOCK_WORKER}
     SELECT name INTO worker FROM tenure_job_workers w WHERE {_ME} AND epoch = epoch_ AND {_HAS_JOINED_HERE};
     IF NOT FOUND THEN{REFUSE_STANDBY}
@@ -118,18 +141,20 @@ EXCHANGE: Final = procedure(
         RETURN;
     END IF;
     IF ids IS NOT NULL THEN
-        UPDATE tenure_jobs SET state = {SUCCEEDED}, at = clock, owner = NULL, arguments = ''
+        WITH done AS (
+        UPDATE tenure_jobs SET state = {SUCCEEDED}, at = clock, owner = NULL, arguments = '', holds = false
         WHERE ctid = ANY (ARRAY(
             SELECT (SELECT ctid FROM tenure_jobs WHERE app = app_ AND id = claim.id AND runs = claim.runs)
             FROM unnest(ids, tokens) claim (id, runs)))
-        AND owner = me AND state + 0 = {RUNNING};
+        AND owner = me AND state + 0 = {RUNNING} RETURNING lock_key)
+        SELECT array_agg(lock_key) INTO keys FROM done WHERE lock_key IS NOT NULL;
     END IF;
     IF other_ids IS NOT NULL THEN
         FOR ended IN SELECT *, delay = 0 AND failure = '' AS is_returned, (failure = '{CRASH}')::integer AS crash
             FROM unnest(other_ids, other_tokens, other_delays, other_failures) WITH ORDINALITY
                 claim (id, runs, delay, failure, place)
         LOOP
-            UPDATE tenure_jobs SET owner = NULL,
+            UPDATE tenure_jobs SET owner = NULL, holds = holds AND ended.delay IS NOT NULL,
                 state = CASE WHEN ended.delay IS NULL THEN {FAILED}
                     ELSE {waiting_state("clock + ended.delay", "crashes + ended.crash")} END,
                 at = CASE WHEN ended.is_returned THEN at
@@ -138,7 +163,21 @@ EXCHANGE: Final = procedure(
                 attempts = CASE WHEN ended.failure = '' THEN attempts
                     WHEN ended.crash = 1 THEN {_record_attempt("'{'", "worker", "true")}
                     ELSE {_record_attempt("left(ended.failure, -1) || ', '", "worker", "false")} END
-            WHERE app = app_ AND id = ended.id AND owner = me AND runs = ended.runs AND state + 0 = {RUNNING};
+            WHERE app = app_ AND id = ended.id AND owner = me AND runs = ended.runs AND state + 0 = {RUNNING}
+            RETURNING CASE WHEN NOT holds THEN lock_key END INTO freed;
+            IF freed IS NOT NULL THEN
+                keys := keys || freed;
+            END IF;
+        END LOOP;
+    END IF;
+    IF keys IS NOT NULL THEN
+        {LOCK_KEYS}
+        clock := {CLOCK};
+        {PASS_ON}
+        FOR i IN 1 .. coalesce(cardinality(holder_ids), 0) LOOP
+            FOREACH n IN ARRAY array_positions(queues, holder_queues[i]) LOOP
+                floors[n] := least(floors[n], holder_times[i]);
+            END LOOP;
         END LOOP;
     END IF;
     reply := float8send(clock);
@@ -148,9 +187,7 @@ EXCHANGE: Final = procedure(
             WHERE app = app_ AND name = queues[i];
             room := CASE WHEN is_paused THEN 0 ELSE rooms[i] END;
             IF most IS NOT NULL THEN
-                {lock("tenure_jobs", "hashtext(app_)")}
-                SELECT least(room, most - count(*)) INTO room FROM (SELECT FROM tenure_jobs
-                    WHERE app = app_ AND state = {RUNNING} AND queue = queues[i] {QUEUE_ORDER} LIMIT most) running;
+                {_limit_room("queues[i]")}
             END IF;
         END IF;
         n := 0;
@@ -175,8 +212,13 @@ EXCHANGE: Final = procedure(
             INTO n, jobs FROM claimed;
             room := room - n;
         END IF;
-        reply := reply || (int4send(n::integer) || boolsend(room > 0)) || coalesce(jobs, '');
-    END LOOP;""",
+        reply := reply || (int4send(n::integer) || boolsend(room > 0) || boolsend(most IS NOT NULL))
+            || coalesce(jobs, '');
+    END LOOP;
+    IF holder_ids IS NOT NULL THEN
+        SELECT reply || string_agg(int2send(state) || float8send(at) || {sized("id")} || {sized("queue")}, '')
+        INTO reply FROM unnest(holder_ids, holder_queues, holder_states, holder_times) holder (id, queue, state, at);
+    END IF;""",
 )
 
 _NEXT_DUE: Final = f"FROM tenure_jobs WHERE app = app_ AND state = {SCHEDULED} AND expires_at IS NULL AND at >= since"
@@ -186,21 +228,34 @@ _HEAD: Final = f"int2send(head.state) || int2send(head.rank) || float8send(head.
 
 # A full survey has no `queues`, and finds the first job of each queue by skipping through the index. A quick one scans
 # the ranges that it is given. It returns the time, the next due time, the number of promoted jobs, the index entries
-# visited in vain, and the first jobs. A lost promotion is simply repeated, so the commit need not wait.
+# visited in vain, the results of `ADMIT`, and the first jobs. A lost promotion or admission is simply repeated, so the
+# commit need not wait.
 SURVEY: Final = procedure(
     "survey",
-    "since float8, queues text[], lows bigint[], highs bigint[], floors float8[]",
-    "due float8; promoted bigint := 0; visited bigint; head record; last text := ''; heads bytea[] := '{}';",
+    "looked float8, since float8, queues text[], lows bigint[], highs bigint[], floors float8[]",
+    f"""due float8; promoted bigint := 0; visited bigint; head record; last text := ''; heads bytea[] := '{{}}';
+    incoming float8; is_urgent boolean := false; {ADMIT_VARIABLES}""",
     f"""{REFUSE_STANDBY}
     visited := {_VISITED};
     SELECT at INTO due {_NEXT_DUE} {TIME_ORDER} LIMIT 1;
     IF due <= clock THEN
         visited := visited - ({_VISITED});
         settings := set_config('synchronous_commit', 'off', true);
-        UPDATE tenure_jobs SET state = {_DUE_STATE} WHERE ctid = ANY (ARRAY(
-            SELECT ctid {_NEXT_DUE} AND at BETWEEN due AND clock {TIME_ORDER} LIMIT 1000 FOR UPDATE SKIP LOCKED));
+        UPDATE tenure_jobs SET state = {waiting_state("at")} WHERE ctid = ANY (ARRAY(
+            SELECT ctid {_NEXT_DUE} AND at BETWEEN due AND clock {TIME_ORDER} LIMIT 1000
+            FOR NO KEY UPDATE SKIP LOCKED));
         GET DIAGNOSTICS promoted = ROW_COUNT;
         SELECT at INTO due {_NEXT_DUE} AND at >= due {TIME_ORDER} LIMIT 1;
+        visited := visited + {_VISITED};
+    END IF;
+    SELECT at INTO incoming {INCOMING_JOBS} AND at >= since {TIME_ORDER} LIMIT 1;
+    IF FOUND THEN
+        visited := visited - ({_VISITED});
+        IF promoted > 0 THEN
+            {next_transaction("COMMIT")}
+        END IF;
+        settings := set_config('synchronous_commit', 'off', true);
+        {ADMIT}
         visited := visited + {_VISITED};
     END IF;
     FOR i IN 1 .. coalesce(cardinality(queues), 0) LOOP
@@ -223,7 +278,8 @@ SURVEY: Final = procedure(
         END LOOP;
     END LOOP;
     reply := float8send(clock) || float8send(coalesce(due, 'infinity')) || int8send(promoted)
-        || int8send({_VISITED} - visited - cardinality(heads));
+        || int8send({_VISITED} - visited - cardinality(heads))
+        || float8send(coalesce(incoming, 'infinity')) || float8send(looked) || boolsend(is_urgent);
     IF cardinality(heads) > 0 THEN
         SELECT reply || string_agg(part, '') INTO reply FROM unnest(heads) part;
     END IF;""",
@@ -266,7 +322,7 @@ LEAVE: Final = procedure(
     "returned bigint;",
     f"""{_LOCK_WORKER}
     DELETE FROM tenure_job_workers WHERE {_ME};
-    UPDATE tenure_jobs SET state = {_DUE_STATE}, owner = NULL WHERE {_running_jobs("me")};
+    UPDATE tenure_jobs SET state = {DUE_STATE}, owner = NULL WHERE {_running_jobs("me")};
     GET DIAGNOSTICS returned = ROW_COUNT;
     {_ADD_FINISHED}
     reply := int8send(returned);""",

@@ -1,0 +1,86 @@
+"""The SQL of lock keys; see "Lock keys" in `leases._jobs._protocol`.
+
+Invariants:
+- A `BLOCKED` job's key has a holder. Whatever blocks a job, gives a key away, or takes a holder or a waiting job out of
+  the line holds `LOCK_KEYS`, and runs `PASS_ON` for that key before it commits.
+- With `LOCK_KEYS`, a call waits for no running job, because an exchange locks those first. Before it, a call locks no
+  job that lacks its key, because `PASS_ON` waits for those.
+
+Design: An insert takes no lock, because it can be part of a long transaction. It writes `INCOMING`, and the first
+survey after its commit admits it. A key goes to the first job in the index, so `PASS_ON` need not wait for that.
+
+Rejected:
+- A lock for each key. A survey would need a thousand, and the server has room for only a few thousand in all.
+- Looking at keys in the claim, which would read every blocked job.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from ._sql import BLOCKED, DUE_STATE, HELD, INCOMING, SCHEDULED, TIME_ORDER, lock
+
+LOCK_KEYS: Final = lock("tenure_job_workers", "hashtext(app_)")
+
+IN_LINE: Final = f"lock_key IS NOT NULL AND (state < {HELD} OR holds)"
+"""The condition of the index on keys."""
+
+
+def first_in_line(key: str) -> str:
+    """Return the clauses that find the holder of a key, or else the job with the lowest time."""
+    return f"FROM tenure_jobs WHERE app = app_ AND lock_key = {key} AND {IN_LINE} ORDER BY holds DESC, at, id LIMIT 1"
+
+
+PASS_ON: Final = f"""WITH holders AS (
+            UPDATE tenure_jobs SET holds = true, state = {DUE_STATE} WHERE ctid = ANY (ARRAY(
+                SELECT (SELECT CASE WHEN NOT holds AND (state <> {SCHEDULED} OR at <= clock) THEN ctid END
+                    {first_in_line("key")})
+                FROM unnest(keys) key))
+            RETURNING id, queue, state, at)
+        SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
+        INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;"""
+"""Gives each of `keys` that is free to its first due job. The results are NULL if there is none."""
+
+KEY_VARIABLES: Final = (
+    "keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];"
+)
+
+
+def delete_jobs(condition: str) -> str:
+    """Return statements that delete jobs, count them in `n`, and pass their keys on. They need `LOCK_KEYS`."""
+    return f"""WITH deleted AS (DELETE FROM tenure_jobs WHERE {condition} RETURNING lock_key)
+        SELECT count(*), array_agg(DISTINCT lock_key) INTO n, keys FROM deleted;
+        {PASS_ON}"""
+
+
+_STEP: Final = 1000
+_LOOK_AHEAD: Final = 50_000
+_COMMIT_TIME: Final = 0.1
+"""Seconds for which a job can still appear behind those that a survey has seen."""
+
+INCOMING_JOBS: Final = f"FROM tenure_jobs WHERE app = app_ AND state = {INCOMING} AND expires_at IS NULL"
+
+ADMIT_VARIABLES: Final = f"{KEY_VARIABLES} jobs tid[]; reached float8; seen bigint := 0;"
+
+# Reading a row costs a small fraction of blocking it. So behind many jobs with few keys, it reads on from `looked` for
+# other keys, whose jobs need not wait until all of those are blocked.
+ADMIT: Final = f"""{LOCK_KEYS}
+        SELECT array_agg(ctid), array_agg(DISTINCT lock_key), max(at) INTO jobs, keys, reached
+        FROM (SELECT ctid, lock_key, at {INCOMING_JOBS} AND at >= incoming {TIME_ORDER} LIMIT {_STEP}) oldest;
+        IF cardinality(jobs) = {_STEP} AND cardinality(keys) < {_STEP // 2} THEN
+            SELECT keys || array_agg(lock_key), coalesce(sum(n), 0), CASE WHEN count(*) = {_STEP} THEN max(first)
+                WHEN sum(n) = {_LOOK_AHEAD} THEN max(latest) ELSE clock - {_COMMIT_TIME} END
+            INTO keys, seen, looked FROM (
+                SELECT lock_key, min(at) AS first, max(at) AS latest, count(*) AS n FROM (
+                    SELECT lock_key, at {INCOMING_JOBS} AND at >= greatest(reached, looked)
+                    {TIME_ORDER} LIMIT {_LOOK_AHEAD}) ahead
+                GROUP BY lock_key ORDER BY first LIMIT {_STEP}) others;
+        END IF;
+        {PASS_ON}
+        UPDATE tenure_jobs SET state = {BLOCKED} WHERE ctid = ANY (jobs);
+        is_urgent := holder_ids IS NOT NULL OR seen = {_LOOK_AHEAD};
+        SELECT at INTO incoming {INCOMING_JOBS} AND at >= incoming {TIME_ORDER} LIMIT 1;"""
+"""Admits the oldest jobs from the time `incoming`, and sets that to the time of the next one, or NULL.
+
+`is_urgent` becomes false if the rest will probably be blocked.
+"""
