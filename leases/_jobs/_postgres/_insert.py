@@ -101,7 +101,8 @@ _RECORD_ROOM: Final = f"""current.full_until := CASE WHEN room > 0 OR current.ca
 COUNTING_INSERT: Final = procedure(
     "insert",
     f"{_PARAMETERS}, capacities bigint[]",
-    "next record; current tenure_job_queues; room bigint; is_counted boolean; has_repeat boolean := false;",
+    "next record; current tenure_job_queues; room bigint; is_counted boolean; has_repeat boolean := false; "
+    "began float8 := clock;",
     f"""
     reply := '';
     FOR next IN SELECT * FROM unnest(queues, capacities) wanted (name, capacity) LOOP
@@ -123,7 +124,7 @@ COUNTING_INSERT: Final = procedure(
                 END IF;
             END IF;
             IF room > 0 THEN
-                {insert_sql("app_", _NEXT, "clock", "true")};
+                {insert_sql("app_", _NEXT, "began", "true")};
                 room := room - FOUND::integer;
                 has_repeat := has_repeat OR NOT FOUND;
             ELSIF NOT EXISTS (SELECT FROM tenure_jobs WHERE app = app_ AND id = next.id) THEN

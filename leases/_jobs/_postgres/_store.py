@@ -160,7 +160,12 @@ class PostgresJobs:
             await trio.lowlevel.checkpoint()
             return []
         words, refused = self.hints.words(jobs), list[str]()
-        if (stored := await self._insert_plainly(jobs, words)) < len(jobs):
+        if len(jobs) > 1 and len({job.queue for job in jobs if job.lock_key}) > 1:
+            # The plain insert can skip some queues, whose jobs would then lose their places in the line for a key.
+            stored = len((await self.insert_all(jobs)).ids)
+        else:
+            stored = await self._insert_plainly(jobs, words)
+        if stored < len(jobs):
             arguments = counting_arguments(self._app, jobs)[1:]
             try:
                 reply = await self.write("enqueue", COUNTING_INSERT, *arguments, extra_time=_COUNTING_TIME)
