@@ -23,8 +23,8 @@ def insert_incoming(connection, prefix, key, count=1, age=0):
     """Insert jobs as an application's own transaction would."""
     connection.execute(
         "INSERT INTO tenure_jobs (app, id, queue, state, rank, at, enqueued_at, scheduled_at, secret, arguments, "
-        f"lock_key) SELECT 'shop', '{prefix}' || n, 'q', {State.INCOMING}, 0, now + n * 1e-6, now, now, '', '', '{key}' "
-        f"FROM generate_series(1, {count}) n, (SELECT date_part('epoch', now()) - {age}) clock (now)"
+        f"lock_key) SELECT 'shop', '{prefix}' || n, 'q', {State.INCOMING}, 0, now + n * 1e-6, now, now, '', '', "
+        f"'{key}' FROM generate_series(1, {count}) n, (SELECT date_part('epoch', now()) - {age}) clock (now)"
     )
 
 
@@ -88,7 +88,8 @@ async def test_a_job_of_a_long_transaction_holds_up_nobody_and_gets_its_key_afte
         await worker.settle(await claim(worker), "succeeded")
         assert await table.listed(State.READY) == ["b"]
         assert await claim(worker) == []
-    assert ids(claimed := await claim(worker)) == ["b"]
+    claimed = await claim(worker)
+    assert ids(claimed) == ["b"]
     await worker.settle(claimed, "succeeded")
     assert ids(await claim(worker)) == ["late1"]
 
@@ -205,7 +206,9 @@ async def test_keys_and_limits_hold_with_many_connections(table, other, fault):
 
     async def produce(jobs, name):
         for batch in range(batches):
-            rows = [new(f"{name} {batch:03} {n}", choose.choice("qr"), LARGE, lock_key=f"{name}{n % 2}") for n in range(3)]
+            rows = [
+                new(f"{name} {batch:03} {n}", choose.choice("qr"), LARGE, lock_key=f"{name}{n % 2}") for n in range(3)
+            ]
             await repeat(choose.choice([jobs.insert, jobs.insert_all]), rows)
             keys = choose.sample("uvwxyz", 3)
             await repeat(jobs.insert_all, [new(f"{name}{batch}{key}", "r", LARGE, unique_key=key) for key in keys])
@@ -244,7 +247,7 @@ async def test_keys_and_limits_hold_with_many_connections(table, other, fault):
                 while errors and nursery.child_tasks:
                     await trio.sleep(0.05)
                     other.execute(
-                        "SELECT pg_terminate_backend(pid) FROM (SELECT pid FROM pg_stat_activity WHERE state = 'active' "
-                        "AND application_name = 'victim' AND datname = current_database() LIMIT 1) victims"
+                        "SELECT pg_terminate_backend(pid) FROM (SELECT pid FROM pg_stat_activity WHERE "
+                        "state = 'active' AND application_name = 'victim' AND datname = current_database() LIMIT 1) v"
                     )
     assert sorted(started, key=key_of) == sorted(set(started), key=lambda id: (key_of(id), id))
