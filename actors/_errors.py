@@ -31,6 +31,9 @@ mailbox or stash, interrupted in its handler, or handled by a handler that propa
 MAX_CAUSES = 64
 """The maximum number of causes in a `RestartLimitExceeded`, unless `max_restarts + 1` is larger."""
 
+HOOK_PREFIX = "around_run hook "
+"""The start of the `path` of a `StartFailed` that is about an app's hook."""
+
 
 class ActorError(Exception):
     """Base class for all errors of the actor model."""
@@ -313,7 +316,10 @@ WrongSpecimen = ActorTypeMismatch  # the released name
 
 @attrs.define(eq=False)
 class StartFailed(ActorError):
-    """The actor terminated with `cause` (also `__cause__`) before it was ready. Its name can be reused."""
+    """The actor terminated with `cause` (also `__cause__`) before it was ready. Its name can be reused.
+
+    An `App.around_run` hook that cannot be entered raises it too. `path` then names the hook.
+    """
 
     path: str
     cause: BaseException
@@ -322,7 +328,8 @@ class StartFailed(ActorError):
         self.__cause__: BaseException | None = self.cause
 
     def __str__(self) -> str:
-        text, place = f"Actor {self.path} failed to start: {describe_error(self.cause)}", raised_at(self.cause)
+        kind = "The" if self.path.startswith(HOOK_PREFIX) else "Actor"
+        text, place = f"{kind} {self.path} failed to start: {describe_error(self.cause)}", raised_at(self.cause)
         return f"{text.removesuffix('.')}.{place}" if place else text
 
 

@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, TypeVar, cast, final
 
 from ._errors import ExtraMissing
-from ._telemetry._tracing import TracedMessage, Tracer
+from ._telemetry._tracing import TracedJob, TracedMessage, Tracer
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Generator
@@ -31,6 +31,9 @@ class OpenTelemetryTracer:
     Spans have the attributes `tenure.target` (a path), `tenure.message` (the class name) and, if the sender is an
     actor, `tenure.asker` (a path). An exception sets the status to *error* and `error.type` to its class. Exception
     text and message contents may be private and are not recorded.
+
+    An app's job gets the spans `send NAME` and `process NAME`, with the attributes of OpenTelemetry's conventions for
+    messaging. Each attempt has a span, which starts a trace if the enqueue was in none.
 
     `provider` defaults to the global tracer provider. Spans are exported only if the OpenTelemetry SDK is configured.
     Raises `ExtraMissing` if OpenTelemetry is not installed.
@@ -59,7 +62,9 @@ class OpenTelemetryTracer:
         """See `Tracer.telling`."""
         here = self._trace.get_current_span()
         context = here.get_span_context()
-        if not context.is_valid or (context.trace_flags.sampled and not here.is_recording()):
+        # Frameworks enqueue jobs after the response, when the request's span has ended.
+        has_ended = context.trace_flags.sampled and not here.is_recording() and type(told.message) is not TracedJob
+        if not context.is_valid or has_ended:
             # The sender is in no trace, or its span has ended. Baggage is propagated without a span.
             if not self._baggage.get_all():
                 return False
@@ -75,7 +80,7 @@ class OpenTelemetryTracer:
         kind = self._trace.SpanKind.CONSUMER if traced.is_told else self._trace.SpanKind.SERVER
         token = self._context.attach(self._extract(traced))
         try:
-            if traced.is_told and traced.traceparent is None:
+            if traced.is_told and traced.traceparent is None and type(traced.message) is not TracedJob:
                 yield None  # Only baggage was sent; a tell never starts a trace.
             else:
                 with self._span("handle", traced, kind) as span:
@@ -115,12 +120,9 @@ class OpenTelemetryTracer:
 
     @contextmanager
     def _span(self, verb: str, ask: TracedMessage, kind: SpanKind) -> Generator[Span]:
-        message = type(ask.message).__qualname__
-        attributes = {"tenure.target": ask.target, "tenure.message": message}
-        if ask.asker is not None:
-            attributes["tenure.asker"] = ask.asker
+        title, attributes = _describe_job(ask.message) if type(ask.message) is TracedJob else _describe(verb, ask)
         with self._tracer.start_as_current_span(
-            f"{verb} {message}",
+            title,
             kind=kind,
             attributes=attributes,
             record_exception=False,
@@ -133,3 +135,26 @@ class OpenTelemetryTracer:
                 span.set_attribute("error.type", name)
                 span.set_status(self._trace.StatusCode.ERROR, name)
                 raise
+
+
+def _describe(verb: str, traced: TracedMessage) -> tuple[str, dict[str, str | int]]:
+    """Return the name and the attributes of a message's span."""
+    message = type(traced.message).__qualname__
+    attributes: dict[str, str | int] = {"tenure.target": traced.target, "tenure.message": message}
+    if traced.asker is not None:
+        attributes["tenure.asker"] = traced.asker
+    return f"{verb} {message}", attributes
+
+
+def _describe_job(job: TracedJob) -> tuple[str, dict[str, str | int]]:
+    operation = "send" if job.attempt is None else "process"
+    attributes: dict[str, str | int] = {
+        "messaging.system": "tenure",
+        "messaging.destination.name": job.name,
+        "messaging.operation.name": operation,
+        "messaging.operation.type": operation,
+        "messaging.message.id": job.id,
+    }
+    if job.attempt is not None:
+        attributes["tenure.attempt"] = job.attempt
+    return f"{operation} {job.name}", attributes

@@ -39,8 +39,21 @@ class TracedMessage:
     """The W3C `baggage` header that is sent to other processes, if the tracer sets it."""
 
 
+@attrs.frozen
+class TracedJob:
+    """The `message` of a `TracedMessage` that is an app's job. `attempt` is None at its enqueue."""
+
+    name: str
+    id: str
+    attempt: int | None = None
+
+
 class Tracer(Protocol):
-    """The interface for `open_system(tracer=...)`. A tracer disables inline dispatch."""
+    """The interface for `open_system(tracer=...)` and `App(tracer=...)`. A tracer disables inline dispatch.
+
+    For a job, `telling` traces the enqueue, and `handling` wraps every attempt, in its thread or task. Only the W3C
+    headers pass between them. The `message` has the job's `name`, `id` and `attempt`, which is None at the enqueue.
+    """
 
     async def traced(self, ask: TracedMessage, answer: Awaitable[R], /) -> R:
         """Trace an ask: await `answer` and return its result. Runs in the caller's task."""

@@ -30,15 +30,17 @@ from ._definition import (
     check_name,
 )
 from ._job import Job, batch_requests
+from ._log_fields import add_log_fields
 from ._sender import store_jobs, store_jobs_blocking
 from ._settings import AppSettings, check_threads, environment_variable
+from ._tracing import Tracing
 
 if TYPE_CHECKING:
     import ssl
-    from collections.abc import AsyncGenerator, Callable, Generator, Iterable, Iterator
+    from collections.abc import AsyncGenerator, AsyncIterator, Callable, Generator, Iterable, Iterator
     from contextlib import AbstractAsyncContextManager, AbstractContextManager
 
-    from actors import Ref, System
+    from actors import Ref, System, Tracer
     from actors._supervision._handle import ActorType
     from actors.entities import Entity, EntityRef, EntitySettings
     from lifecycle import ServiceContext
@@ -52,6 +54,7 @@ P = ParamSpec("P")
 R = TypeVar("R")
 B = TypeVar("B", bound="Callable[..., object]")
 H = TypeVar("H", bound="Callable[[JobAttempt], AbstractContextManager[object] | Iterator[object]]")
+L = TypeVar("L", bound="Callable[[], AbstractAsyncContextManager[object] | AsyncIterator[object]]")
 E = TypeVar("E", bound="Callable[..., Entity[Any, Any]]")
 
 
@@ -92,6 +95,8 @@ class App:
             contexts or `insecure=True`.
         admin: The value of `admin`, for setting its access rules.
         entity_settings: The limits and timeouts of entities.
+        tracer: What traces jobs, entities and actors, or None. By default it is an `actors.tracing.OpenTelemetryTracer`
+            once the application has set OpenTelemetry's global tracer provider.
 
     Raises `InvalidSetting`.
     """
@@ -112,9 +117,11 @@ class App:
         insecure: bool = False,
         admin: aio.AdminApp | None = None,
         entity_settings: EntitySettings | None = None,
+        tracer: Tracer | Literal["auto"] | None = "auto",
     ) -> None:
         check_loop(loop)
         self.registry_: Registry = Registry(name)
+        self.registry_.hooks.loop, self.registry_.hooks.tracing = loop, Tracing(tracer)
         self.shutdown_within_: float = to_seconds(shutdown_within)
         if not is_number(self.shutdown_within_, 0):
             raise InvalidSetting(
@@ -235,6 +242,7 @@ class App:
         self.registry_.check_unused(definition.name)
         self._check_stopped(definition.name)
         self.registry_.jobs[definition.name] = definition
+        add_log_fields()
         return Job(self, definition)
 
     def entity(self, entity_type: E, /, *args: object, **kwargs: object) -> E:
@@ -282,6 +290,19 @@ class App:
         """
         self._check_stopped(name_of(hook))
         self.registry_.hooks.add_around_attempt(hook)
+        return hook
+
+    def around_run(self, hook: L, /) -> L:
+        """Register an async context manager function to wrap the running app, and return it, as a decorator does.
+
+        `hook` takes no arguments, and suits a connection pool. It runs in a task of its own on the app's `loop`. It is
+        entered before the actors and jobs start, in the order of registration, and left after they have stopped. It is
+        left normally even if the app has failed or was cancelled, and is cancelled at the shutdown deadline.
+
+        Raises `InvalidSetting` for another kind of function. If entering it fails, `open` raises `StartFailed`.
+        """
+        self._check_stopped(name_of(hook))
+        self.registry_.hooks.add_around_run(hook)
         return hook
 
     def _check_stopped(self, name: str) -> None:
@@ -399,7 +420,7 @@ class App:
         from actors.aio._system import open_application
 
         setup = self._setup(self._settings.overridden(store, jobs, address), self._admin)
-        options: Any = {"name": self.name, "shutdown_within": self.shutdown_within_}
+        options: Any = {"name": self.name, "shutdown_within": self.shutdown_within_, "tracer": self.tracer_()}
         return aio.enter(open_application(setup, options, context))
 
     @asynccontextmanager
@@ -409,8 +430,8 @@ class App:
         It is like `open`, but also stops the server if the actor system fails. Use `async with app.lifespan(api):` in a
         lifespan of your own.
         """
-        setup = self._setup(self._settings.overridden(), self.admin)
-        async with aio.lifespan(setup, name=self.name, shutdown_within=self.shutdown_within_)(server):
+        setup, tracer = self._setup(self._settings.overridden(), self.admin), self.tracer_()
+        async with aio.lifespan(setup, name=self.name, shutdown_within=self.shutdown_within_, tracer=tracer)(server):
             yield
 
     def prepare_(
@@ -449,6 +470,10 @@ class App:
             yield
         finally:
             self._running.set(tuple(each for each in self._running.get() or () if each is not running))
+
+    def tracer_(self) -> Tracer | None:
+        """Return the tracer for a system that is about to run the app."""
+        return self.registry_.hooks.tracing.tracer()
 
     def store_(self, store: str | None = None) -> str:
         """Return the store's URL: `store`, the environment's, or the constructor's. Raises `InvalidSetting`."""

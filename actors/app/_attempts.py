@@ -15,7 +15,7 @@ from lifecycle._util._logs import get_logger
 from lifecycle._util._text import MAX_DESCRIPTION, describe_error, error_text
 from transport.wire._values import UnknownFields
 
-from ._hooks import HookedCall
+from ._hooks import HOOKED, HookedCall
 from ._job import CURRENT, JobAttempt, call_as
 from ._queues import EnqueueFailed
 from ._retry import is_snooze
@@ -126,7 +126,8 @@ async def _await(job: JobDefinition, coroutine: Awaitable[Any]) -> None:
 def note_job(attempt: Attempt, described: JobAttempt) -> None:
     """Make the report of a failed attempt a log record of its job."""
     assert attempt.variables is not None
-    attempt.variables = attempt.variables.copy()
+    call = attempt.variables.get(HOOKED)
+    attempt.variables = (attempt.variables if call is None or call.variables is None else call.variables).copy()
     attempt.variables.run(CURRENT.set, described)
 
 

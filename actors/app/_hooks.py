@@ -5,6 +5,8 @@ from __future__ import annotations
 import inspect
 import sys
 from contextlib import AbstractContextManager, ExitStack, asynccontextmanager, contextmanager, suppress
+from contextvars import Context, ContextVar, copy_context
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, final
 
 import trio
@@ -15,17 +17,22 @@ from lifecycle._util._callables import call_target, layers, name_of, own_signatu
 from lifecycle._util._exceptions import is_from_signal, leaves, split_cancelled
 from lifecycle._util._logs import get_logger
 
+from ._retry import is_snooze
 from ._tracing import Tracing
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Generator
+    from collections.abc import Awaitable, Callable
     from contextlib import AbstractAsyncContextManager
 
-    from ._definition import JobDefinition
+    from ._definition import JobDefinition, Loop
     from ._job import JobAttempt
 
 AttemptHook: TypeAlias = "Callable[[JobAttempt], AbstractContextManager[object]]"
 RunHook: TypeAlias = "Callable[[], AbstractAsyncContextManager[object]]"
+Span: TypeAlias = "AbstractContextManager[object]"
+
+HOOKED: Final[ContextVar[HookedCall | None]] = ContextVar("tenure_hooked_call", default=None)
+"""It leads from the worker's context to that of an asyncio task."""
 
 _log: Final = get_logger("tenure.app")
 
@@ -37,6 +44,8 @@ class Hooks:
     def __init__(self) -> None:
         self.around_attempt: list[AttemptHook] = []
         self.around_run: list[RunHook] = []
+        self.loop: Loop = "trio"
+        """That of the `around_run` hooks."""
         self.tracing: Tracing = Tracing()
 
     def add_around_attempt(self, hook: Any) -> None:
@@ -71,9 +80,14 @@ def _check_call(kind: str, hook: Any, expected: str, *arguments: object) -> None
 
 @final
 class HookedCall:
-    """One attempt's call of `function`, inside its span and the app's `around_attempt` hooks."""
+    """One attempt's call of `function`, inside its span and the app's `around_attempt` hooks.
+
+    It is a class, because `contextmanager` would replace an exception that is frozen with an error of its own.
+    """
 
     def __init__(self, job: JobDefinition, attempt: JobAttempt, headers: str, function: Callable[[], Any]) -> None:
+        self.variables: Context | None = None
+        """The context variables after a failure, where an error tracker notes what it has already reported."""
         self._job = job
         self._attempt = attempt
         self._headers = headers
@@ -82,16 +96,19 @@ class HookedCall:
 
     def __call__(self) -> object:
         """Make the call. For an async job, return a coroutine, so that the hooks run in the task that awaits it."""
+        HOOKED.set(self)
         if self._job.is_async:
             return self._await(self._function)
         result = None
-        with self._hooks(), self._noting_interruption():
+        with ExitStack() as stack:
+            self._enter(stack)
             result = self._function()
         # The hooks cannot stay open from this thread to the task that awaits the result, so they run there again.
         return self._await(lambda: result) if inspect.isawaitable(result) else result
 
     async def _await(self, function: Callable[[], Awaitable[object] | object]) -> None:
-        with self._hooks(), self._noting_interruption():
+        with ExitStack() as stack:
+            self._enter(stack)
             try:
                 if inspect.isawaitable(result := function()):
                     await result
@@ -99,6 +116,15 @@ class HookedCall:
                 if (failure := self._failure_behind(error)) is None:
                     raise
                 raise failure  # noqa: ASYNC104, B904 (as a cause, the cancellation would be in the stored text)
+
+    def _enter(self, stack: ExitStack) -> None:
+        """Enter the span and the hooks. Whatever they do with an interruption, it propagates."""
+        hooks = self._job.hooks
+        stack.push(partial(self._end, hooks.tracing.start(self._attempt, self._headers)))
+        stack.push(self._restore_interruption)
+        for hook in hooks.around_attempt:
+            stack.enter_context(_context_manager(hook, self._attempt))
+        stack.push(self._note_interruption)
 
     def _failure_behind(self, error: BaseException) -> BaseException | None:
         """Return the error that the worker would record in place of a cancellation, so that the hooks can see it."""
@@ -128,24 +154,16 @@ class HookedCall:
             return self._job.timeout is not None and (scope := TIMEOUT.get()) is not None and scope.cancel_called
         return False
 
-    @contextmanager
-    def _noting_interruption(self) -> Generator[None, None, None]:
-        try:
-            yield
-        except BaseException as error:
-            if any(map(_is_interruption, leaves(error))):
-                self._interruption = error
-            raise
+    def _end(self, span: Span | None, _type: object, error: BaseException | None, _traceback: object) -> None:
+        if error is not None:  # Before the span ends, so that the failure is logged in its trace.
+            self.variables = copy_context()
+            self.variables.run(HOOKED.set, None)  # or it would be a reference cycle
+        if span is not None:
+            self._job.hooks.tracing.end(span, None if error is None or is_snooze(error) else error)
 
-    @contextmanager
-    def _hooks(self) -> Generator[None, None, None]:
-        """Enter the span and the hooks. Whatever they do with an interruption, it propagates."""
-        hooks = self._job.hooks
-        with hooks.tracing.attempt(self._attempt, self._headers), ExitStack() as stack:
-            stack.push(self._restore_interruption)
-            for hook in hooks.around_attempt:
-                stack.enter_context(_context_manager(hook, self._attempt))
-            yield
+    def _note_interruption(self, _type: object, error: BaseException | None, _traceback: object) -> None:
+        if error is not None and any(map(_is_interruption, leaves(error))):
+            self._interruption = error
 
     def _restore_interruption(self, _type: object, error: BaseException | None, _traceback: object) -> None:
         interruption, self._interruption = self._interruption, None

@@ -229,7 +229,8 @@ class Job(Generic[P, R_co]):
             delay = max(0.0, at - wall_time())
         return JobRequest(
             channel=job.channel,
-            id=_new_id(),
+            id=(id := _new_id()),
+            headers=job.hooks.tracing.enqueued(job.name, id),
             arguments=arguments,
             priority=priority,
             delay=delay,

@@ -29,6 +29,7 @@ from lifecycle._util._environment import id_random, simulated_environment
 from lifecycle._util._logs import get_logger
 from lifecycle._util._rate_limited_log import RateLimitedLog
 
+from ._around_run import holding
 from ._bridge import Bridge, BridgedRef
 from ._queues import JobQueues, failover_time, needs_table
 from ._scheduler import Scheduler
@@ -87,6 +88,9 @@ async def serve(
         text = "App %r has no jobs, schedules, entities or actors. Import the modules that register them."
         _log.warning(text, registry.name)
     async with AsyncExitStack() as stack:
+        # The hooks are left last, so that a slow one cannot keep the results of jobs from being written.
+        hooks = registry.hooks
+        entries = [await stack.enter_async_context(holding(system, hook, hooks.loop)) for hook in hooks.around_run]
         client = await stack.enter_async_context(open_channels(url, cluster=registry.name, system=system))
         leases = Leases(client.stores.control, client.stores.manager, client.stores.hub)
         # An app without jobs creates no tables, which its role may not be allowed to do.
@@ -97,6 +101,8 @@ async def serve(
         app = RunningApp(system, Bridge(system.name), queues, jobs)
         stack.enter_context(announce(app))
         stack.enter_context(system.showing_("jobs", JobMonitor(client, registry.jobs)))
+        for enter in entries:
+            await enter()
         cluster = None
         if settings.address:
             cluster = _cluster(registry.name, settings.address, settings, leases)

@@ -37,6 +37,7 @@ WRITTEN_CONSTRUCTORS = {
     "BudgetRefusal", "LaneRefusal", "LaneTimedOut",
     # Their `args` or attributes differ from their parameters.
     "ClaimTaken", "FrameTooLarge", "HandshakeFailed", "LaneFull", "MemoryVariableInvalid", "RestartLimitExceeded",
+    "Retry",
 }  # fmt: skip
 
 INVALID_STORED_DATA = {"InvalidState"}

@@ -5,6 +5,7 @@ In a channel, a job is a mapping of parameter names to serialized arguments, wit
 
 from __future__ import annotations
 
+import json
 from collections import defaultdict
 from math import inf
 from typing import TYPE_CHECKING, final
@@ -23,7 +24,7 @@ from actors.app._queues import (
 )
 from actors.mq import ChannelError, ChannelSettings, ClientClosed, Outgoing, PutInterrupted
 from actors.mq._channel._retry import StoreRetry
-from actors.mq._jobs._conversion import ID_HEADER, ORIGIN_HEADER, TIME_HEADER
+from actors.mq._jobs._conversion import ID_HEADER, ORIGIN_HEADER, TIME_HEADER, TRACE_HEADER
 from actors.mq._payload._codec import SECRET_HEADER
 from leases import LeasesError, StoreUnavailable
 
@@ -130,6 +131,8 @@ def _schedule(request: JobRequest, now: float) -> tuple[dict[str, str | float], 
         headers[ORIGIN_HEADER] = request.module
     if isinstance(request.secret, str):
         headers[SECRET_HEADER] = request.secret
+    if request.headers:
+        headers[TRACE_HEADER] = json.dumps(request.headers)
     return headers, request.delay_left(now)
 
 

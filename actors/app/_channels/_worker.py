@@ -20,7 +20,7 @@ from actors.app._attempts import (
 from actors.app._origin import Origins, OtherFunction
 from actors.app._retry import is_retry, is_snooze, retry_delay
 from actors.mq import ChannelNotFound, PayloadDamaged
-from actors.mq._jobs._conversion import ID_HEADER, ORIGIN_HEADER, TIME_HEADER
+from actors.mq._jobs._conversion import ID_HEADER, ORIGIN_HEADER, TIME_HEADER, TRACE_HEADER
 from actors.mq._worker import ChannelWorker
 from lifecycle._util._background import running
 from transport.wire._values import UnknownFields
@@ -89,10 +89,12 @@ class JobWorker(ChannelWorker):
                 feed.settled()
 
     async def _process(self, run: WorkerRun, message: Message, key: str) -> None:
-        at = _scheduled_time(message)
+        at, headers = _scheduled_time(message), str(message.headers.get(TRACE_HEADER, ""))
         try:
             self._origins.check(str(message.headers.get(ORIGIN_HEADER, "")))
-            self._running[message] = prepare(self._job, _id_of(message), message.failures_, at, _arguments_of, message)
+            self._running[message] = prepare(
+                self._job, _id_of(message), message.failures_, at, _arguments_of, message, headers
+            )
         except (UnknownFields, OtherFunction) as error:
             delay = leave_for_another(run, self._label(message), error, self._client.stores.clock.now() - at)
             if message.is_in_flight:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final, final
 import msgspec
 
 from actors.mq import DeadLetterInfo, PayloadDamaged
-from actors.mq._jobs._conversion import ID_HEADER, ORIGIN_HEADER, TIME_HEADER, failed_message
+from actors.mq._jobs._conversion import ID_HEADER, ORIGIN_HEADER, TIME_HEADER, TRACE_HEADER, failed_message
 from actors.mq._payload._codec import SECRET_HEADER, pack, unpack
 from actors.mq._transfer import StoredMessage
 from leases._jobs._values import ISOLATE_AFTER, MAX_KEY_BYTES, AttemptRecord, State, StoredJob
@@ -90,6 +90,7 @@ class RowBuilder:
             attempts=attempts,
             message_id=message.id,
             module=_text(headers.get(ORIGIN_HEADER)),
+            headers=_trace(headers.get(TRACE_HEADER)),
             lock_key=_text(headers.get(_LOCK_HEADER)),
             unique_key=_text(headers.get(_UNIQUE_HEADER)),
         )
@@ -110,6 +111,10 @@ def _history(cause: DeadLetterInfo) -> tuple[int, int, tuple[AttemptRecord, ...]
     error_type = cause.error.partition(":")[0]
     last = AttemptRecord(error_type=error_type, error=cause.error or cause.reason, location=cause.location)
     return cause.deliveries, 0, (last,)
+
+
+def _trace(header: object) -> str:
+    return header if isinstance(header, str) and header.isascii() and header.isprintable() else ""
 
 
 def _text(header: object) -> str:
@@ -147,6 +152,7 @@ def _parts(job: StoredJob) -> tuple[bytes, ...]:
     if job.secret:
         headers[SECRET_HEADER] = job.secret
     optional = {ORIGIN_HEADER: job.module, _LOCK_HEADER: job.lock_key, _UNIQUE_HEADER: job.unique_key}
+    optional[TRACE_HEADER] = job.headers
     headers |= {name: text for name, text in optional.items() if text}
     packed = pack(job.arguments if content is None else content, headers)  # A corrupt row fails there too.
     return packed.head, *map(bytes, packed.buffers)

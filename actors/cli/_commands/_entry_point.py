@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
     from types import ModuleType
 
-    from actors import System
+    from actors import System, Tracer
     from actors.app import App
 
 SIGNATURE_HINT = "expected an `async def` that takes a `System` or a `ServiceContext`"
@@ -65,6 +65,7 @@ class EntryPoint(NamedTuple):
     """True if the function takes a `ServiceContext`, False for a `System`."""
     within: float = 30.0
     """The default graceful shutdown timeout, in seconds."""
+    tracer: Tracer | None = None
 
 
 def load_entry_point(target: str, jobs: str | None = None, *, has_log_level: bool = False) -> EntryPoint:
@@ -77,7 +78,7 @@ def load_entry_point(target: str, jobs: str | None = None, *, has_log_level: boo
     function = _load(target, "MODULE:APP or MODULE:FUNCTION, such as shop.main:app")
     if _is_app(function):
         main = _serving(target, function, jobs, has_log_level)
-        return EntryPoint(function.name, main, False, function.shutdown_within_)
+        return EntryPoint(function.name, main, False, function.shutdown_within_, function.tracer_())
     if not wraps_async(function, guess=True) and not is_lambda(function):
         raise InvalidEntryPoint(target, f"{name} is not an App or an async function; {_hint(module_name)}")
     if [*signature_of(function).parameters] == ["scope", "receive", "send"]:

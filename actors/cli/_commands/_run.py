@@ -150,7 +150,8 @@ def _run(
         if topology.takes_context:
             await topology.function(context)
             return
-        async with open_system(context, name=topology.name, shutdown_within=config.shutdown_within) as system:
+        within = config.shutdown_within
+        async with open_system(context, name=topology.name, shutdown_within=within, tracer=topology.tracer) as system:
             if dashboard is None:
                 await topology.function(system)
             else:

@@ -33,6 +33,8 @@ STORED_SETTINGS: Final = ("ttl", "capacity_bytes", "max_deliveries", "dead_lette
 ID_HEADER: Final = "id"
 TIME_HEADER: Final = "at"
 ORIGIN_HEADER: Final = "module"
+TRACE_HEADER: Final = "trace"
+"""Its value is that of `NewJob.headers`."""
 CRON_PREFIX: Final = "cron:"
 
 _CRASHED: Final = ", and the process died during the last"

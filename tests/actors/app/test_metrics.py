@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import trio
 
-from actors.app import App
+from actors.app import App, Retry
 from actors.mq import ChannelMetrics
 from tests._prometheus import numbers_of
 
@@ -38,3 +38,21 @@ async def test_outcomes_and_backlog(simulation, store):
     assert numbers["in_hand", "work", "client"] == 2
     assert numbers["oldest_seconds", "work", "client"] == pytest.approx(20, abs=6)
     assert numbers["members", "work", "consumer", "client"] == 1
+
+
+@pytest.mark.tenure_simulation(seeds=1)
+@pytest.mark.parametrize("store", [SIMULATED, "etcd://store:2379"])
+async def test_a_retry_counts_as_a_failure_and_a_snooze_does_not(simulation, store):
+    app, requests = App("shop", store=store), [Retry(1), Retry(1, counts=False), Retry(1, counts=False)]
+
+    @app.job
+    async def work():
+        if requests:
+            raise requests.pop()
+
+    async with app.open():
+        metrics = ChannelMetrics(app.running_().queues.client)
+        await work.enqueue()
+        await trio.sleep(20)
+        numbers = numbers_of(metrics.render()[1], "tenure_channels_")
+    assert [numbers["messages_total", "work", event] for event in ("done", "failed", "dead")] == [1, 1, 0]
