@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 from collections import Counter
-from contextlib import suppress
+from contextlib import AsyncExitStack, suppress
 
 import pytest
 import trio
@@ -12,6 +12,7 @@ import trio
 from leases import OutcomeUnknown, StoreUnavailable
 from leases._jobs._postgres import _floors
 from leases._jobs._values import QueueDeclaration, Settlement, State
+from tests._postgres import sql
 
 from ._table import HOUR, ids, new, open_table
 from .test_postgres import LARGE, Gate, gate, other, table_url, until, worker
@@ -193,11 +194,10 @@ async def test_a_join_respects_a_claim_that_has_not_committed(table, other):
 
 
 @pytest.mark.system
-@pytest.mark.parametrize("fault", ["none", "terminated backends"])
-async def test_keys_and_limits_hold_with_many_connections(table, other, fault):
+@pytest.mark.parametrize("fault", ["none", "PgBouncer", "terminated backends"])
+async def test_keys_and_limits_hold_with_many_connections(postgres, postgres_url, fault):
     choose, started, running = random.Random(0), [], {}
-    producers, batches, errors = 4, 40, () if fault == "none" else (OutcomeUnknown, StoreUnavailable)
-    await table.jobs.declare([QueueDeclaration("q", LARGE, 2, True), QueueDeclaration("r", LARGE, None, True)])
+    producers, batches, errors = 4, 40, (OutcomeUnknown, StoreUnavailable) * (fault == "terminated backends")
 
     async def repeat(call, *args):
         while True:
@@ -235,8 +235,12 @@ async def test_keys_and_limits_hold_with_many_connections(table, other, fault):
     def key_of(id):
         return id[0], int(id[-1]) % 2
 
-    url = f"{table.url}&application_name=victim"
-    async with open_table(url) as victim:
+    url = f"{postgres_url}&application_name=victim"
+    async with AsyncExitStack() as stack:
+        if fault == "PgBouncer":
+            url = url.replace(postgres.endpoint, stack.enter_context(postgres.pooler(default_pool_size=4)))
+        victim = await stack.enter_async_context(open_table(url))
+        await victim.jobs.declare([QueueDeclaration("q", LARGE, 2, True), QueueDeclaration("r", LARGE, None, True)])
         clients = [await victim.other_client() for _ in range(producers)]
         workers = [await victim.worker(("q", "r"), jobs) for jobs in clients]
         with trio.fail_after(240):
@@ -246,8 +250,9 @@ async def test_keys_and_limits_hold_with_many_connections(table, other, fault):
                     nursery.start_soon(work, each)
                 while errors and nursery.child_tasks:
                     await trio.sleep(0.05)
-                    other.execute(
+                    sql(
+                        postgres_url,
                         "SELECT pg_terminate_backend(pid) FROM (SELECT pid FROM pg_stat_activity WHERE "
-                        "state = 'active' AND application_name = 'victim' AND datname = current_database() LIMIT 1) v"
+                        "state = 'active' AND application_name = 'victim' AND datname = current_database() LIMIT 1) v",
                     )
     assert sorted(started, key=key_of) == sorted(set(started), key=lambda id: (key_of(id), id))
