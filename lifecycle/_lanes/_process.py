@@ -1,18 +1,13 @@
-"""A process pool for work that must be killed on timeout, and the parent's side of each worker.
-
-The child's side is `_worker_main`, which runs as a program and therefore stays separate.
-"""
+"""A process pool for work that must be killed on timeout."""
 
 from __future__ import annotations
 
 import operator
-import os
 import pickle
 import sys
 from datetime import timedelta
 from functools import reduce
 from math import inf
-from pathlib import Path
 from types import MethodType
 from typing import TYPE_CHECKING, TypeVar, TypeVarTuple, cast, final
 
@@ -20,8 +15,6 @@ import attrs
 import trio
 
 from lifecycle._util._callables import check_synchronous, layers, name_of
-from lifecycle._util._child_process import ChildProcess
-from lifecycle._util._fork import close_in_child
 
 from ._call import Call, CallOptions, make_call
 from ._errors import AnswerTooLarge, LaneClosed, LaneFull, LaneMisused, WorkerDied, WorkFailed, WorkNotPortable
@@ -29,7 +22,7 @@ from ._isolated import LaneShutdown
 from ._policy import LanePolicy, refuse
 from ._pool import LanePool
 from ._snapshot import LaneSnapshot, snapshot
-from ._worker_main import BEGUN, HEADER
+from ._worker_process import RemoteTraceback, ReplyTooLarge, WorkerProcess, encode_call
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -40,8 +33,6 @@ T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
 
 MAX_BYTES = 64 * 1024 * 1024
-
-_PROGRAM = Path(__file__).with_name("_worker_main.py")
 
 
 @final
@@ -267,104 +258,6 @@ class ProcessLane:
             self._pool.release(call)
 
 
-class ReplyTooLarge(Exception):
-    """A reply of `size` bytes exceeds the limit."""
-
-    def __init__(self, size: int) -> None:
-        super().__init__(size)
-        self.size = size
-
-
-class RemoteTraceback(Exception):
-    """The worker's traceback, attached as the `__cause__` of the re-raised exception."""
-
-    def __str__(self) -> str:
-        return f"\n{self.args[0]}"
-
-
-@final
-class WorkerProcess:
-    """A worker process and its pipes: requests, replies, and a lifeline whose closing kills the worker."""
-
-    __slots__ = ("_lifeline", "_replies", "_requests", "began", "path_sent", "process")
-
-    def __init__(self, process: ChildProcess, requests_fd: int, replies_fd: int, lifeline_fd: int) -> None:
-        self.process = process
-        self.path_sent = False
-        """Whether `sys.path` has been sent to the worker."""
-        self.began = False
-        """Whether the worker acknowledged the latest call. If it died before that, the call did not run."""
-        self._requests = close_in_child(trio.lowlevel.FdStream(requests_fd))
-        self._replies = close_in_child(trio.lowlevel.FdStream(replies_fd))
-        self._lifeline = close_in_child(trio.lowlevel.FdStream(lifeline_fd))
-
-    @staticmethod
-    async def start() -> WorkerProcess:
-        """Start a worker. Raises `OSError`. Cancellation leaves no process behind."""
-        owned: list[int] = []
-        try:
-            for _ in range(3):
-                owned += os.pipe()
-            their_requests, requests, replies, their_replies, their_lifeline, lifeline = owned
-            theirs = (their_requests, their_replies, their_lifeline)
-            owned = [requests, replies, lifeline]  # ChildProcess.start closes the others
-            # -P keeps the script's directory out of sys.path.
-            process = await ChildProcess.start([sys.executable, "-P", str(_PROGRAM), *map(str, theirs)], theirs)
-        except BaseException:
-            for fd in owned:
-                os.close(fd)
-            raise
-        return WorkerProcess(process, requests, replies, lifeline)
-
-    @property
-    def alive(self) -> bool:
-        """Whether the process is still running."""
-        return self.process.alive
-
-    async def ask(self, request: bytes, limit: int) -> bytes:
-        """Send a request and return the reply.
-
-        Raises `ReplyTooLarge`, or `trio.BrokenResourceError` if the worker died.
-        """
-        self.began = False
-        if not self.path_sent:
-            self.path_sent = True
-            await self._send(pickle.dumps(sys.path))
-        await self._send(request)
-        await self._read(len(BEGUN))
-        self.began = True
-        (size,) = HEADER.unpack(await self._read(HEADER.size))
-        if size > limit:
-            raise ReplyTooLarge(size)
-        return await self._read(size)
-
-    async def _send(self, message: bytes) -> None:
-        await self._requests.send_all(HEADER.pack(len(message)))
-        await self._requests.send_all(message)
-
-    async def _read(self, size: int) -> bytes:
-        found = bytearray()
-        while len(found) < size:
-            part = await self._replies.receive_some(min(size - len(found), 1 << 20))
-            if not part:
-                raise trio.BrokenResourceError("the worker closed its reply pipe")
-            found += part
-        return bytes(found)
-
-    def kill(self) -> None:
-        """Send SIGKILL to the process group. Idempotent."""
-        self.process.kill()
-
-    async def kill_and_wait(self) -> int | None:
-        """Kill the process, wait for it to exit, and return its status. Shielded from cancellation."""
-        status = await self.process.kill_and_wait()
-        with trio.CancelScope(shield=True):
-            await self._requests.aclose()
-            await self._replies.aclose()
-            await self._lifeline.aclose()
-        return status
-
-
 def pack(lane: str, fn: Callable[..., object], args: tuple[object, ...], limit: int) -> bytes:
     """Serialize a call. Raises `WorkNotPortable`, or `TypeError` for an async function."""
     check_synchronous(fn, f"The function for lane {lane!r}")
@@ -384,7 +277,7 @@ def pack(lane: str, fn: Callable[..., object], args: tuple[object, ...], limit: 
     if found is not fn:
         raise WorkNotPortable(lane, f"{module}:{qualname} does not resolve to the given function")
     try:
-        request = pickle.dumps((module, qualname, pickle.dumps(args, pickle.HIGHEST_PROTOCOL)), pickle.HIGHEST_PROTOCOL)
+        request = encode_call(module, qualname, args)
     except Exception as exc:
         raise WorkNotPortable(lane, f"its arguments cannot be pickled ({type(exc).__name__})") from exc
     if len(request) > limit:

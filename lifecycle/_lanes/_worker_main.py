@@ -2,6 +2,7 @@
 
 It is run by file path and does not import the package, so it starts quickly. Messages are length-prefixed. The first
 carries `sys.path`, and each later one is a call. The worker writes `BEGUN` before a call and one reply after it.
+An empty message ends the worker.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ _forked = False
 
 
 def main(requests_fd: int, replies_fd: int, lifeline_fd: int) -> None:
-    """Serve calls until the parent closes the request pipe or exits."""
+    """Serve calls until the parent ends this worker, closes the request pipe or exits."""
     # Ignored and blocked signals survive exec, so they would be passed on to every program that a call starts.
     stop_signals = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
     for number in stop_signals:
@@ -40,8 +41,7 @@ def main(requests_fd: int, replies_fd: int, lifeline_fd: int) -> None:
     _exit_with_parent(lifeline_fd)
     os.register_at_fork(after_in_child=lambda: _close_in_child(requests_fd, replies_fd))
     sys.path[:] = pickle.loads(_receive_message(requests_fd))
-    while True:
-        request = _receive_message(requests_fd)
+    while request := _receive_message(requests_fd):
         os.write(replies_fd, BEGUN)
         answer = _run_call(request)
         if _forked:

@@ -1,0 +1,1 @@
+"""Run the attempts of jobs with `process=True` in child processes."""

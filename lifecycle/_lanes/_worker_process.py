@@ -1,0 +1,136 @@
+"""The parent's side of a worker process, for process lanes and for the child processes of an app's jobs.
+
+The child's side is `_worker_main`, which runs as a program and therefore stays separate.
+"""
+
+from __future__ import annotations
+
+import os
+import pickle
+import sys
+from pathlib import Path
+from typing import final
+
+import trio
+
+from lifecycle._util._child_process import ChildProcess
+from lifecycle._util._fork import close_in_child
+
+from ._worker_main import BEGUN, HEADER
+
+_PROGRAM = Path(__file__).with_name("_worker_main.py")
+
+
+class ReplyTooLarge(Exception):
+    """A reply of `size` bytes exceeds the limit."""
+
+    def __init__(self, size: int) -> None:
+        super().__init__(size)
+        self.size = size
+
+
+class RemoteTraceback(Exception):
+    """The worker's traceback, attached as the `__cause__` of the re-raised exception."""
+
+    location: str | None = None
+    """The result of `application_line` in the worker, if it has sent that."""
+
+    def __str__(self) -> str:
+        return f"\n{self.args[0]}"
+
+
+@final
+class WorkerProcess:
+    """A worker process and its pipes: requests, replies, and a lifeline whose closing kills the worker."""
+
+    __slots__ = ("_lifeline", "_replies", "_requests", "began", "path_sent", "process")
+
+    def __init__(self, process: ChildProcess, requests_fd: int, replies_fd: int, lifeline_fd: int) -> None:
+        self.process = process
+        self.path_sent = False
+        """Whether `sys.path` has been sent to the worker."""
+        self.began = False
+        """Whether the worker acknowledged the latest call. If it died before that, the call did not run."""
+        self._requests = close_in_child(trio.lowlevel.FdStream(requests_fd))
+        self._replies = close_in_child(trio.lowlevel.FdStream(replies_fd))
+        self._lifeline = close_in_child(trio.lowlevel.FdStream(lifeline_fd))
+
+    @staticmethod
+    async def start(*inherited: int) -> WorkerProcess:
+        """Start a worker, and close the descriptors that it inherits. Raises `OSError`.
+
+        Cancellation leaves no process behind.
+        """
+        owned = [*inherited]
+        try:
+            for _ in range(3):
+                owned += os.pipe()
+            their_requests, requests, replies, their_replies, their_lifeline, lifeline = owned[-6:]
+            theirs = (their_requests, their_replies, their_lifeline)
+            owned = [requests, replies, lifeline]  # ChildProcess.start closes the others
+            # -P keeps the script's directory out of sys.path.
+            command = [sys.executable, "-P", str(_PROGRAM), *map(str, theirs)]
+            process = await ChildProcess.start(command, (*theirs, *inherited))
+        except BaseException:
+            for fd in owned:
+                os.close(fd)
+            raise
+        return WorkerProcess(process, requests, replies, lifeline)
+
+    @property
+    def alive(self) -> bool:
+        """Whether the process is still running."""
+        return self.process.alive
+
+    async def ask(self, request: bytes, limit: int) -> bytes:
+        """Send a request and return the reply.
+
+        Raises `ReplyTooLarge`, or `trio.BrokenResourceError` if the worker died.
+        """
+        self.began = False
+        if not self.path_sent:
+            self.path_sent = True
+            await self._send(pickle.dumps(sys.path))
+        await self._send(request)
+        received = bytearray()
+        await self._read(received, len(BEGUN))
+        self.began = True
+        await self._read(received, start := len(BEGUN) + HEADER.size)
+        (size,) = HEADER.unpack_from(received, len(BEGUN))
+        if size > limit:
+            raise ReplyTooLarge(size)
+        await self._read(received, start + size)
+        return bytes(memoryview(received)[start:])
+
+    async def exit(self) -> None:
+        """Let an idle worker exit normally, and wait for that. Raises `trio.BrokenResourceError` if it died."""
+        await self._send(b"")
+        await self.process.wait()
+
+    async def _send(self, message: bytes) -> None:
+        await self._requests.send_all(HEADER.pack(len(message)) + message)
+
+    async def _read(self, received: bytearray, size: int) -> None:
+        while len(received) < size:
+            part = await self._replies.receive_some()
+            if not part:
+                raise trio.BrokenResourceError("the worker closed its reply pipe")
+            received += part
+
+    def kill(self) -> None:
+        """Send SIGKILL to the process group. Idempotent."""
+        self.process.kill()
+
+    async def kill_and_wait(self) -> int | None:
+        """Kill the process, wait for it to exit, and return its status. Shielded from cancellation."""
+        status = await self.process.kill_and_wait()
+        with trio.CancelScope(shield=True):
+            await self._requests.aclose()
+            await self._replies.aclose()
+            await self._lifeline.aclose()
+        return status
+
+
+def encode_call(module: str, qualname: str, args: tuple[object, ...]) -> bytes:
+    """Return the request for a call of a function. Raises the errors of `pickle`."""
+    return pickle.dumps((module, qualname, pickle.dumps(args, pickle.HIGHEST_PROTOCOL)), pickle.HIGHEST_PROTOCOL)
