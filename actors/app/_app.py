@@ -29,10 +29,11 @@ from ._definition import (
     check_loop,
     check_name,
 )
+from ._imports import Imports
 from ._job import Job, batch_requests
 from ._log_fields import add_log_fields
 from ._sender import store_jobs, store_jobs_blocking
-from ._settings import AppSettings, check_threads, environment_variable
+from ._settings import AppSettings, check_count, environment_variable
 from ._tracing import Tracing
 
 if TYPE_CHECKING:
@@ -87,6 +88,8 @@ class App:
         threads: The most `def` jobs that a process runs at a time, apart from schedules. By default it is 16, or the
             highest `concurrency` of such a job, and a job with nothing running may exceed that, up to twice as many.
             It needs PostgreSQL, SQLite or `embedded:`. `TENURE_THREADS` overrides it.
+        recycle_after: The attempts after which the child process of `process=True` jobs is replaced, to free leaked
+            memory. By default it is not.
         shutdown_within: The graceful shutdown timeout in seconds. `tenure run --within` overrides it.
         address: `HOST` or `HOST:PORT` at which other machines reach this process, to forward requests to entities.
             Without a port, it picks a free one. `TENURE_ADDRESS` overrides it.
@@ -109,6 +112,7 @@ class App:
         jobs: str | Iterable[str] = "all",
         loop: Literal["trio", "asyncio"] = "trio",
         threads: int | None = None,
+        recycle_after: int | None = None,
         shutdown_within: float | timedelta = 30.0,
         address: str | None = None,
         token: str | bytes | None = None,
@@ -136,8 +140,11 @@ class App:
             token=token,
             link_options={"tls_server": tls_server, "tls_client": tls_client, "insecure": insecure},
             entities=entity_settings,
-            threads=check_threads("threads", threads),
+            threads=check_count("threads", threads),
+            recycle_after=check_count("recycle_after", recycle_after),
+            imports=Imports(self),
         )
+        self._worker_store: str | None = None
         self._running: PerProcess[tuple[RunningApp, ...]] = PerProcess()
 
     def __repr__(self) -> str:
@@ -156,13 +163,13 @@ class App:
     def job(
         self, /, *, name: str | None = None, retries: int = 9, timeout: float | timedelta | None = None,
         backoff: Backoff = DEFAULT_BACKOFF, concurrency: int = DEFAULT_CONCURRENCY, capacity: int = DEFAULT_CAPACITY,
-        loop: Literal["trio", "asyncio"] | None = None, global_concurrency: int | None = None,
+        loop: Literal["trio", "asyncio"] | None = None, global_concurrency: int | None = None, process: bool = False,
     ) -> Callable[[Callable[P, R]], Job[P, R]]: ...  # fmt: skip
     def job(
         self, function: Callable[P, R] | None = None, /, *, name: str | None = None, retries: int = 9,
         timeout: float | timedelta | None = None, backoff: Backoff = DEFAULT_BACKOFF,
         concurrency: int = DEFAULT_CONCURRENCY, capacity: int = DEFAULT_CAPACITY,
-        loop: Literal["trio", "asyncio"] | None = None, global_concurrency: int | None = None,
+        loop: Literal["trio", "asyncio"] | None = None, global_concurrency: int | None = None, process: bool = False,
     ) -> Job[P, R] | Callable[[Callable[P, R]], Job[P, R]]:  # fmt: skip
         """Register a function as a background job: `@app.job` or `@app.job(retries=5)`. A `def` runs in a thread.
 
@@ -177,6 +184,8 @@ class App:
             concurrency: The most attempts that one process runs at a time.
             capacity: The most unfinished jobs. Beyond it, `enqueue` waits.
             loop: The event loop of an `async def`. Defaults to the app's.
+            process: Run a `def` in a child process that imports the app. At `timeout` it gets a `TimeoutError`, and 5 s
+                later it is killed. If the child dies, only that attempt fails.
             global_concurrency: The most attempts that all processes together run at a time. The worker that started
                 last sets it for all. It needs PostgreSQL, SQLite or `embedded:`.
 
@@ -192,13 +201,14 @@ class App:
             capacity=capacity,
             global_concurrency=global_concurrency,
             loop=loop or self._loop,
+            process=process,
         )
         return register if function is None else register(function)
 
     def cron(
         self, expression: str, /, *, zone: str | tzinfo = "UTC", catch_up: bool = True, overlap: bool = False,
         name: str | None = None, retries: int = 0, timeout: float | timedelta | None = None,
-        backoff: Backoff = DEFAULT_BACKOFF, loop: Literal["trio", "asyncio"] | None = None,
+        backoff: Backoff = DEFAULT_BACKOFF, loop: Literal["trio", "asyncio"] | None = None, process: bool = False,
     ) -> Callable[[Callable[P, R]], Job[P, R]]:  # fmt: skip
         """Register a function to run once per tick of a cron schedule, in one of the app's processes.
 
@@ -210,7 +220,7 @@ class App:
             catch_up: Whether the latest tick that was missed during downtime runs afterward.
             overlap: Whether up to eight runs may overlap. Otherwise a tick waits for its predecessor. Ticks are skipped
                 with a warning while ten are waiting and the oldest is over a minute old.
-            name, retries, timeout, backoff, loop: As for `job`, but by default a tick is not retried.
+            name, retries, timeout, backoff, loop, process: As for `job`, but by default a tick is not retried.
 
         Raises `InvalidSetting`, `InvalidSchedule` and `CronUnavailable`.
         """
@@ -230,6 +240,7 @@ class App:
             backoff=backoff,
             concurrency=DEFAULT_CONCURRENCY if overlap else 1,
             loop=loop or self._loop,
+            process=process,
             cron=cron,
             catch_up=catch_up,
         )
@@ -243,6 +254,7 @@ class App:
         self._check_stopped(definition.name)
         self.registry_.jobs[definition.name] = definition
         add_log_fields()
+        self._settings.imports.record()
         return Job(self, definition)
 
     def entity(self, entity_type: E, /, *args: object, **kwargs: object) -> E:
@@ -290,6 +302,7 @@ class App:
         """
         self._check_stopped(name_of(hook))
         self.registry_.hooks.add_around_attempt(hook)
+        self._settings.imports.record()
         return hook
 
     def around_run(self, hook: L, /) -> L:
@@ -449,6 +462,9 @@ class App:
         """Check the settings, and return a function that runs the app in a system."""
         from ._running import serve
 
+        if Imports.is_in_child:
+            advice = 'Run it under `if __name__ == "__main__":`, or in a module that registers nothing.'
+            raise InvalidSetting(f"App {self.name!r} runs when a child process imports its modules. {advice}")
         url, served = settings.url(self.name), settings.served(self.registry_)
         settings = attrs.evolve(settings, threads=settings.thread_limit())
 
@@ -477,7 +493,11 @@ class App:
 
     def store_(self, store: str | None = None) -> str:
         """Return the store's URL: `store`, the environment's, or the constructor's. Raises `InvalidSetting`."""
-        return self._settings.overridden(store).url(self.name)
+        return self._settings.overridden(store or self._worker_store).url(self.name)
+
+    def use_store_(self, url: str) -> None:
+        """Make a child process enqueue in the store of its worker."""
+        self._worker_store = url
 
     def served_(self, jobs: str | None) -> frozenset[str] | None:
         """Return the jobs that `jobs`, the environment or the constructor selects, or None for all."""

@@ -73,6 +73,7 @@ class JobDefinition:
     loop: Loop
     cron: Cron | None = None
     catch_up: bool = True
+    process: bool = False
     hooks: Hooks = attrs.field(factory=Hooks)
     """Those of its app."""
     global_concurrency: int | None = None
@@ -96,6 +97,12 @@ class JobDefinition:
         object.__setattr__(self, "arguments", ArgumentCodec(self.name, self.function))
         object.__setattr__(self, "is_async", wraps_async(self.function))
         object.__setattr__(self, "origin", origin_of(self.function, self.name))
+        self._require(type(self.process) is bool, "process", "True or False")
+        if self.process and self.is_async:
+            raise InvalidSetting(
+                f"Job {self.name} is async, but process=True needs a plain `def`. Remove the option, or make the job a "
+                "`def` that calls asyncio.run(...) or trio.run(...)."
+            )
         if self.cron is not None:
             try:
                 self.arguments.encode((), {})

@@ -56,6 +56,14 @@ class JobAttempt:
     is_last: bool = attrs.field(default=False, kw_only=True, eq=False)
     """Whether the job has no retries left, so that it fails for good if this attempt fails. Comparisons ignore it."""
 
+    is_cancelled: bool = attrs.field(default=False, init=False, eq=False, repr=False)
+    """Becomes true when a `def` job should end early: at its `timeout`, at the shutdown deadline, or when another
+    process has taken it over. A thread cannot be interrupted, so check this in long loops, and raise an exception."""
+
+    def cancel_(self) -> None:
+        """Set `is_cancelled`."""
+        object.__setattr__(self, "is_cancelled", True)
+
 
 CURRENT: Final[ContextVar[JobAttempt | None]] = ContextVar("tenure_job", default=None)
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import socket
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
+from math import inf
 from typing import TYPE_CHECKING, Any, Final, Never, cast, final
 
 import attrs
@@ -45,6 +46,7 @@ if TYPE_CHECKING:
     from actors.node import Cluster
     from leases._jobs._protocol import JobStore
 
+    from ._children._pool import ChildPool
     from ._definition import JobDefinition, Registry
     from ._import._importer import Importer
     from ._settings import AppSettings
@@ -95,6 +97,12 @@ async def serve(
         leases = Leases(client.stores.control, client.stores.manager, client.stores.hub)
         # An app without jobs creates no tables, which its role may not be allowed to do.
         jobs = await open_job_store(client.stores.control, registry.name, create=bool(registry.jobs))
+        in_children = [job for job in registry.served_jobs(served) if job.process and not _has_virtual_time()]
+        pool = None
+        if in_children:
+            from ._children._pool import ChildPool
+
+            pool = ChildPool(system, registry, settings.imports, url, settings.recycle_after)
         queues, worker_of, importer = await _start_engine(
             stack, system, client, jobs, registry, served, settings.threads
         )
@@ -125,17 +133,27 @@ async def serve(
         supervision = await system.supervise(KEEP_RESTARTING, name="app")
         stack.push_async_callback(_end, supervision.ref.kill)  # After an error, before the stores close.
         try:
+            if pool is not None:
+                await supervision.start(Child(pool, name="child processes", shutdown=system.within_))
+                await pool.check(in_children)
             for name, actor in registry.actors.items():
                 if not actor.is_singleton:
                     app.actors[name] = BridgedRef(await supervision.start(actor.child), app.bridge)
             # They stop in reverse order, so a long job does not delay a singleton's handover. Each may take the whole
             # shutdown timeout, and not only its share, before the actors that it uses stop.
-            for name, body in _background_actors(registry, served, worker_of, queues, leases, importer):
+            for name, body in _background_actors(registry, served, partial(worker_of, pool), queues, leases, importer):
                 await supervision.start(Child(body, name=name, shutdown=system.within_))
         except (ActorStopped, SystemStopped):
             if not system.stopping.is_set():  # After a signal, the jobs that have started must be able to finish.
                 raise
         yield
+
+
+def _has_virtual_time() -> bool:
+    """Return whether this is a simulation, or a test whose clock would not wait for a child process."""
+    return (
+        simulated_environment() is not None or getattr(trio.lowlevel.current_clock(), "autojump_threshold", inf) < inf
+    )
 
 
 async def _start_engine(
@@ -146,7 +164,7 @@ async def _start_engine(
     registry: Registry,
     served: frozenset[str] | None,
     threads: int | None,
-) -> tuple[JobQueues, Callable[[JobDefinition], Any], Importer | None]:
+) -> tuple[JobQueues, Callable[[ChildPool | None, JobDefinition], Any], Importer | None]:
     """Return the app's queues, a function that returns the body of a job's worker, and the importer if one runs."""
     if jobs is not None:
         from ._table._engine import Engine

@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from actors.entities import EntitySettings
 
     from ._definition import Registry
+    from ._imports import Imports
     from ._job import Job
 
 Selection: TypeAlias = "str | Iterable[str | Job[..., Any]]"
@@ -28,8 +29,8 @@ def environment_variable(name: str) -> str | None:
     return os.environ.get(name, "").strip() or None
 
 
-def check_threads(setting: str, value: Any) -> int | None:
-    """Return `value` if it is None or a valid number of threads. Raises `InvalidSetting`."""
+def check_count(setting: str, value: Any) -> int | None:
+    """Return `value` if it is None or a valid count. Raises `InvalidSetting`."""
     if value is not None and not is_integer(value, 1, 10**9):
         raise InvalidSetting(f"{setting} must be an integer from 1 to 1e9 (got {value!r})")
     limit: int | None = value
@@ -47,6 +48,8 @@ class AppSettings:
     link_options: dict[str, Any]
     entities: EntitySettings | None
     threads: int | None
+    recycle_after: int | None
+    imports: Imports
 
     def overridden(
         self, store: str | None = None, jobs: Selection | None = None, address: str | None = None
@@ -71,7 +74,7 @@ class AppSettings:
         """Return the environment's limit on `def` attempts, or else the argument. Raises `InvalidSetting`."""
         if (text := environment_variable("TENURE_THREADS")) is None:
             return self.threads
-        return check_threads("TENURE_THREADS", int(text) if text.isdecimal() and len(text) < 20 else text)
+        return check_count("TENURE_THREADS", int(text) if text.isdecimal() and len(text) < 20 else text)
 
     def served(self, registry: Registry) -> frozenset[str] | None:
         """Return the names of the jobs to serve, or None for all. Raises `InvalidSetting`."""

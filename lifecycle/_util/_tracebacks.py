@@ -56,10 +56,10 @@ def frames_of(error: BaseException) -> list[tuple[FrameType, int]]:
 
 def application_line(error: BaseException) -> str | None:
     """Return the application's line that raised `error` or else its cause, as `FILE:LINE in FUNCTION`, if known."""
+    if is_worker_traceback(error.__cause__) and isinstance(sent := getattr(error.__cause__, "location", None), str):
+        return sent
     cause = leaves(error)[0].__cause__
     if cause is not None and is_worker_traceback(cause):
-        if isinstance(location := getattr(cause, "location", None), str):
-            return location
         for file, line, function in reversed(_FORMATTED_FRAME.findall(error_text(cause)[:MAX_TEXT])):
             if "-packages" not in file and not file.startswith(_LIBRARY_PATHS):
                 return printable(f"{file}:{line} in {function}")

@@ -11,14 +11,13 @@ from actors.app._attempts import (
     FINAL,
     cut_short,
     describe,
-    job_handler,
     leave_for_another,
     note_job,
-    prepare,
     report_retry,
 )
 from actors.app._origin import Origins, OtherFunction
 from actors.app._retry import is_retry, is_snooze, retry_delay
+from actors.app._runner import runner
 from actors.mq import ChannelNotFound, PayloadDamaged
 from actors.mq._jobs._conversion import ID_HEADER, ORIGIN_HEADER, TIME_HEADER, TRACE_HEADER
 from actors.mq._worker import ChannelWorker
@@ -31,6 +30,7 @@ if TYPE_CHECKING:
     from actors._workers._base import WorkerRun
     from actors._workers._process import Attempt
     from actors.app._attempts import Call
+    from actors.app._children._pool import ChildPool
     from actors.app._definition import JobDefinition
     from actors.mq import ChannelClient, Message
     from actors.mq._channel._retry import StoreRetry
@@ -45,14 +45,14 @@ class JobWorker(ChannelWorker):
 
     _logs_standby: ClassVar[bool] = False  # All processes but one stand by for a schedule.
 
-    def __init__(self, client: ChannelClient, job: JobDefinition) -> None:
+    def __init__(self, client: ChannelClient, pool: ChildPool | None, job: JobDefinition) -> None:
         options = channel_options(client, job.channel, job.capacity)
         options["max_deliveries"] = job.retries + 1
         super().__init__(client, job.channel, job.function, concurrency=job.concurrency, backoff=job.backoff, **options)
         self._job = job
         self._origins = Origins(job.name, job.origin)
         self._running: dict[Message, Call] = {}
-        self._handler = job_handler(job, self._running.__getitem__)
+        self._prepare, self._handler = runner(job, self._running.__getitem__, pool)
         self._has_started = trio.Event()
 
     def _label(self, job: Message) -> str:
@@ -92,7 +92,7 @@ class JobWorker(ChannelWorker):
         at, headers = _scheduled_time(message), str(message.headers.get(TRACE_HEADER, ""))
         try:
             self._origins.check(str(message.headers.get(ORIGIN_HEADER, "")))
-            self._running[message] = prepare(
+            self._running[message] = self._prepare(
                 self._job, _id_of(message), message.failures_, at, _arguments_of, message, headers
             )
         except (UnknownFields, OtherFunction) as error:

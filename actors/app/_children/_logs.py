@@ -52,7 +52,10 @@ class _PipeHandler(logging.Handler):
         try:
             line = json.dumps([handled, fields], default=_shown)
         except (TypeError, ValueError):  # An `extra` has a cycle, or keys that JSON lacks.
-            plain = {key: each if isinstance(each, int | float | str | None) else _shown(each) for key, each in fields.items()}
+            plain = {
+                key: each if isinstance(each, int | float | str | None) else _shown(each)
+                for key, each in fields.items()
+            }
             line = json.dumps([handled, plain], skipkeys=True)
         left = memoryview(f"\n{line}\n".encode())  # The first newline ends a record that a timeout has cut short.
         while left:

@@ -36,6 +36,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 
     from actors import Supervision, System
+    from actors.app._children._pool import ChildPool
     from actors.app._definition import JobDefinition, Registry
     from actors.mq import ChannelClient
     from leases._jobs._protocol import JobStore
@@ -66,10 +67,10 @@ class Engine:
         self._registry = registry
         self._workers: list[JobWorker] = []
 
-    def worker(self, job: JobDefinition) -> JobWorker:
+    def worker(self, pool: ChildPool | None, job: JobDefinition) -> JobWorker:
         """Return the actor body for one of the served jobs."""
         assert self.fetcher is not None
-        self._workers.append(JobWorker(job, self.fetcher, self._stores, self._counters))
+        self._workers.append(JobWorker(job, self.fetcher, self._stores, self._counters, pool))
         return self._workers[-1]
 
     @asynccontextmanager

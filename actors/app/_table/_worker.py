@@ -16,14 +16,13 @@ from actors.app._attempts import (
     FINAL,
     cut_short,
     describe,
-    job_handler,
     leave_for_another,
     note_job,
-    prepare,
     report_retry,
 )
 from actors.app._origin import Origins, OtherFunction
 from actors.app._retry import is_retry, is_snooze, retry_delay
+from actors.app._runner import runner
 from actors.mq import PayloadDamaged
 from leases._jobs._values import ISOLATE_AFTER, Failure, Settlement
 from lifecycle._util._logs import get_logger
@@ -34,6 +33,7 @@ from transport.wire._values import UnknownFields
 from ._slots import Claim
 
 if TYPE_CHECKING:
+    from actors.app._children._pool import ChildPool
     from actors.app._definition import JobDefinition
     from actors.mq._channel._client_context import ClientContext
 
@@ -54,13 +54,18 @@ _log = get_logger("tenure.mq")
 class JobWorker(QueueWorkerBase[Claim]):
     """An actor body that serves one job of one running app. It has tasks only while it has jobs."""
 
-    def __init__(self, job: JobDefinition, fetcher: Fetcher, stores: ClientContext, counters: Counters) -> None:
-        super().__init__(job_handler(job, attrgetter("call")), job.concurrency, job.backoff)
+    def __init__(
+        self, job: JobDefinition, fetcher: Fetcher, stores: ClientContext, counters: Counters, pool: ChildPool | None
+    ) -> None:
+        self._prepare, handler = runner(job, attrgetter("call"), pool)
+        super().__init__(handler, job.concurrency, job.backoff)
         self._job = job
         self._origins = Origins(job.name, job.origin)
         self._fetcher = fetcher
         self._stores = stores
         self._slots = fetcher.queues[job.channel]
+        if job.process and pool is not None:
+            self._slots.runs_in_thread = False
         self._counters = counters
         self._counts = counters.of(job.channel)
         self._run: WorkerRun | None = None
@@ -144,7 +149,7 @@ class JobWorker(QueueWorkerBase[Claim]):
         try:
             if job.module != self._origins.own:
                 self._origins.check(job.module)
-            claim.call = prepare(
+            claim.call = self._prepare(
                 self._job, job.id, job.failures, job.scheduled_at, _arguments_of, job.arguments, job.headers
             )
         except (UnknownFields, OtherFunction) as error:

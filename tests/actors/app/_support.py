@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import subprocess
 from dataclasses import dataclass
+from pathlib import Path
 
 import trio
 
@@ -47,3 +49,15 @@ async def start(simulation, name, app, body=None, **options):
 async def failed_jobs(url, job, app="shop"):
     async with open_kv_client(url, cluster=app) as kv:
         return await kv.dead_letters(job)
+
+
+def notes(folder="."):
+    """Return the words of each line that a job of `process_jobs` has written."""
+    file = Path(folder, "notes")
+    return [line.split() for line in file.read_text().splitlines()] if file.exists() else []
+
+
+def is_alive(pid):
+    """Return whether a process exists and is not a zombie."""
+    state = subprocess.run(["ps", "-o", "stat=", "-p", str(pid)], capture_output=True, text=True, check=False).stdout
+    return state.strip()[:1] not in ("", "Z")

@@ -11,25 +11,28 @@ from __future__ import annotations
 
 import inspect
 import sys
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import TYPE_CHECKING, Any, ClassVar, Final, final
 from weakref import WeakValueDictionary
 
 from lifecycle._util._tracebacks import module_of
 
 if TYPE_CHECKING:
-    from actors.app._app import App
+    from ._app import App
 
 MAIN: Final = "__main__"
 MAIN_ALIAS: Final = "__mp_main__"
 """The `__name__` of the main script in a child, as in `multiprocessing`."""
 
 APPS: Final[WeakValueDictionary[tuple[str, str], App]] = WeakValueDictionary()
-"""The apps of this process by `Origin.key`."""
+"""The apps of this process by `Imports.key`."""
 
 
 @final
-class Origin:
+class Imports:
     """Where an app was created, and where its jobs and hooks were registered."""
+
+    is_in_child: ClassVar[bool] = False
+    """Whether this process is a child that is importing an app."""
 
     def __init__(self, app: App) -> None:
         self.modules: dict[str, None] = {}
@@ -58,7 +61,7 @@ class Origin:
         self.modules.update(dict.fromkeys(reversed(names)))
         return innermost
 
-    def imports(self) -> list[str]:
+    def for_child(self) -> list[str]:
         """Return the modules for a child to import, in order."""
         names = [*self.modules]
         app, main = APPS.get(self.key), vars(sys.modules[MAIN])
