@@ -1,7 +1,8 @@
 """An `App` on several simulated hosts, under random work, deploys and faults.
 
 A seed determines the job types, the jobs and a profile of faults (`_plan`). `_run` records what happens, and `_rules`
-checks it. The fewer kinds of faults a profile has, the more exact its rules are.
+checks it, with `_options` for keys, limits and batches. The fewer kinds of faults a profile has, the more exact its
+rules are.
 
     python -m tests.actors.app.model --count 500     Many seeds, as in `make soak`.
     python -m tests.actors.app.model --first 17      Replay one.

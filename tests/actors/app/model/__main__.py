@@ -20,6 +20,6 @@ for seed in range(options.first, options.first + options.count):
         run_simulation(check_app, seeds=[seed], check_replay=False)
     except SimulationFailed as failure:
         failed.append(seed)
-        print(failure, *getattr(failure, "__notes__", ()), sep="\n", flush=True)
+        print(failure, *getattr(failure, "__notes__", ()), failure.__cause__, sep="\n", flush=True)
 print(f"{options.count} seeds in {time.process_time() - began:.0f} s of CPU; failed: {failed or 'none'}")
 sys.exit(bool(failed))

@@ -9,6 +9,7 @@ import attrs
 
 DURATION = 60.0
 """Seconds of enqueues, deploys and faults."""
+SNOOZE = 2.0
 
 
 @attrs.frozen
@@ -30,6 +31,7 @@ PROFILES = (
     Profile("poison", has_poison=True),
     Profile("kills", deaths=_DEATHS),
     Profile("deploys"),
+    Profile("silence", has_deploys=False, others=("partition", "pause")),
 )
 
 
@@ -38,6 +40,8 @@ class JobType:
     name: str
     retries: int
     is_def: bool
+    limit: int | None = None
+    """Its `global_concurrency`."""
 
 
 @attrs.define(eq=False)
@@ -52,6 +56,8 @@ class Process:
     stopping: float = inf
     has_exited: bool = False
     has_died: bool = False
+    contacts: list[float] = attrs.field(factory=list, repr=False)
+    """When the store answered its probes, which run only if it can be paused or cut off."""
 
 
 @attrs.define(eq=False)
@@ -59,6 +65,7 @@ class Attempt:
     job: Job = attrs.field(repr=False)
     process: Process
     number: int
+    job_id: str
     start: float
     end: float = inf
     outcome: str = "interrupted"
@@ -70,12 +77,18 @@ class Job:
     type: JobType
     at: float
     action: str
-    """What follows `seconds` of work: "return", "raise", "exit", "give up", or "kill" for a poison job."""
+    """What follows `seconds` of work: "return", "raise", "exit", "give up", "snooze", or "kill" for a poison job."""
     seconds: float
     failures: float
     """The attempts that take the action. Later ones return."""
     priority: int
     delay: float
+    uses_at: bool = False
+    """Whether the delay is given as `at`."""
+    lock: str = ""
+    unique: str = ""
+    batch: int | None = None
+    """The number of the first job in its call of `enqueue_many`."""
 
     enqueued: float = inf
     accepted: float = inf
@@ -87,7 +100,8 @@ class Job:
 
     def __str__(self):
         attempts = [f"{a.number} in {a.process.name} {a.start:.2f}-{a.end:.2f} {a.outcome}" for a in self.attempts]
-        return f"job {self.number} ({self.action}, {self.type}, due at {self.due:.2f}, attempts {attempts})"
+        keys = f"lock={self.lock!r}, unique={self.unique!r}"
+        return f"job {self.number} ({self.action}, {self.type}, {keys}, due at {self.due:.2f}, attempts {attempts})"
 
     @property
     def due(self):
@@ -125,9 +139,25 @@ def draw_plan(seed):
         )
         for number, at in enumerate(times)
     ]
+    if random.random() < 0.7:
+        types = _draw_options(random, types, jobs)
     for job in jobs:
         job.seconds = min(job.seconds, 20 if job.action == "return" else 1)
     if profile.has_poison:
         poison = random.choice(jobs)
         poison.type, poison.action, poison.failures = types[0], "kill", inf
     return Plan(profile, url, hosts, types, jobs)
+
+
+def _draw_options(random, types, jobs):
+    """Give keys to some jobs, and join some in batches. Return the types, some with a global limit."""
+    limited = {each: attrs.evolve(each, limit=random.choice([None, None, 1, 3])) for each in types}
+    for job in jobs:
+        job.type, job.uses_at = limited[job.type], random.random() < 0.5
+        job.lock, job.unique = random.choice(["", "", "a", "b"]), random.choice(["", "", "", "a", "a", "b"])
+        if random.random() < 0.1:
+            job.action, job.failures = "snooze", random.choice([1, 3])
+    for first in random.sample(range(0, len(jobs), 5), 4):
+        for job in jobs[first : first + random.randint(1, 5)]:
+            job.batch, job.at = first, jobs[first].at
+    return list(limited.values())

@@ -5,19 +5,20 @@ from __future__ import annotations
 import sys
 import time
 from collections import deque
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from datetime import UTC, datetime
 from random import Random
 
 import msgspec
 import trio
 
 from actors import Backoff, DoNotRetry
-from actors.app import App, EnqueueFailed, current_job
+from actors.app import App, EnqueueFailed, Retry, current_job
 from actors.mq import open_channels
-from leases import LeasesError
+from leases import LeasesError, open_store
 from lifecycle import RuntimeConfig, open_runtime
 
-from ._plan import DURATION, Attempt, Process, draw_plan
+from ._plan import DURATION, SNOOZE, Attempt, Process, draw_plan
 from ._rules import TICK, violations
 
 AUDIT_INTERVAL = 10.0
@@ -95,6 +96,8 @@ class _Run:
         functions = {each: self._register(app, each, process, host) for each in self.plan.types}
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._show_life, process)
+            if self.plan.profile.others:
+                nursery.start_soon(self._probe, process)
             async with open_runtime(RuntimeConfig(name="shop")) as context, app.open(context):
                 process.ready = time.monotonic()
                 await self._take_orders(app, functions)
@@ -107,24 +110,49 @@ class _Run:
             await trio.sleep(TICK)
             process.seen = time.monotonic()
 
+    async def _probe(self, process):
+        process.contacts.append(time.monotonic())
+        while True:
+            with suppress(LeasesError):
+                async with open_store(self.plan.url) as store:
+                    while True:
+                        await store.get("probe")
+                        process.contacts.append(time.monotonic())
+                        await trio.sleep(1)
+            await trio.sleep(1)
+
     async def _take_orders(self, app, functions):
         async with trio.open_nursery() as nursery:
             while not app.system.stopping.is_set():
                 while self._unsent and self._unsent[0].at <= time.monotonic():
-                    job = self._unsent.popleft()
-                    nursery.start_soon(self._enqueue, functions[job.type], job)
+                    jobs = [self._unsent.popleft()]
+                    while self._unsent and self._unsent[0].batch == jobs[0].number:
+                        jobs.append(self._unsent.popleft())
+                    nursery.start_soon(self._enqueue, app, functions, jobs)
                 if self._wants_audit and not nursery.child_tasks:
                     self._wants_audit = False
                     await self._audit()
                 await trio.sleep(self._random.uniform(0, 2))
 
-    async def _enqueue(self, function, job):
-        job.enqueued = time.monotonic()
+    async def _enqueue(self, app, functions, jobs):
+        def with_options(job):
+            job.enqueued = time.monotonic()
+            at = datetime.fromtimestamp(time.time() + (job.delay or -60), UTC)  # A past time means now.
+            due = {"at": at} if job.uses_at else {"delay": job.delay}
+            keys = {"lock": job.lock or None, "unique": job.unique or None}
+            return functions[job.type].options(priority=job.priority, **due, **keys)
+
         try:
-            job.id = await function.options(priority=job.priority, delay=job.delay).enqueue(job.number)
-            job.accepted = time.monotonic()
+            if jobs[0].batch is None:
+                ids = [await with_options(jobs[0]).enqueue(jobs[0].number)]
+            else:
+                ids = await app.enqueue_many([with_options(job).prepare(job.number) for job in jobs])
         except EnqueueFailed as error:
-            job.is_rejected = not error.may_be_stored
+            for job in jobs:
+                job.is_rejected = not error.may_be_stored
+        else:
+            for job, id in zip(jobs, ids, strict=True):
+                job.id, job.accepted = id, time.monotonic()
 
     async def _audit(self):
         """Count the unfinished jobs. If there are none, also read the failed ones."""
@@ -151,16 +179,19 @@ class _Run:
                 _finish(action)
 
         options = {"retries": job_type.retries, "concurrency": process.concurrency[job_type.name]}
-        register = app.job(name=job_type.name, backoff=Backoff(0.5, max=2), **options)
+        register = app.job(
+            name=job_type.name, backoff=Backoff(0.5, max=2), global_concurrency=job_type.limit, **options
+        )
         return register(run_in_thread if job_type.is_def else run)
 
     @contextmanager
     def _attempt(self, number, process):
         job = self.plan.jobs[number]
-        attempt = Attempt(job, process, current_job().attempt, time.monotonic())
+        attempt = Attempt(job, process, current_job().attempt, current_job().id, time.monotonic())
         job.attempts.append(attempt)
         try:
-            yield job, job.action if attempt.number <= job.failures else "return"
+            count = len(job.attempts) if job.action == "snooze" else attempt.number
+            yield job, job.action if count <= job.failures else "return"
             attempt.outcome = "ok"
         except BaseException as error:
             attempt.outcome = type(error).__name__
@@ -174,5 +205,7 @@ def _finish(action):
         raise ValueError("planned")
     if action == "give up":
         raise DoNotRetry("planned")
+    if action == "snooze":
+        raise Retry(after=SNOOZE, counts=False)
     if action == "exit":
         sys.exit(2)
