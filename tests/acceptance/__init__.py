@@ -4,10 +4,10 @@ The application has workers on two channels and a tube, and two entity types. It
 only public names and patches nothing. Each message says what its handler does. Settings have their defaults, except
 where a scenario changes one. Every call, handler execution, warning, exit and fault goes into a history.
 
-Its second form is an `App` (`_app_service`) with an `async def` job, a `def` job, a job with a small capacity, a cron
-schedule and the same entities, whose turns can enqueue jobs. The same driver and checkers apply, with stricter rules:
-no cron tick may be lost or repeated, an outage of the database repeats no job, jobs start by priority over all
-processes, and failed jobs stay.
+Its second form is an `App` (`_app_service`) with an `async def` job, a `def` job, a job with a small capacity,
+one with a global limit, a cron schedule and the same entities, whose turns can enqueue jobs. The same driver and
+checkers apply, with stricter rules: no cron tick may be lost or repeated, an outage of the database repeats no job,
+jobs start by priority over all processes, and failed jobs stay.
 
 Checkers (`_checkers`; `_excuses` says what a fault excuses):
 
@@ -16,6 +16,8 @@ Checkers (`_checkers`; `_excuses` says what a fault excuses):
     attempts      No message starts more often than its limit, counting process deaths.
     isolation     A healthy message never fails or becomes a dead letter.
     delay         Ready work starts within 2 s of a free slot, or the failover time; overtaking and drift are bounded.
+                  A free lock key and a free place under `global_concurrency` are taken as promptly.
+    options       `lock=`, `unique=`, `global_concurrency=`, `at=`, `enqueue_many` and `Retry(counts=False)` hold.
     availability  Calls fail and processes exit only during a fault that affects them.
     diagnosis     Stalls log a warning, dead letters name their error, and no error is logged without a failure.
     cost          An idle process uses under 5% of a core, and none has over five connections to PostgreSQL.

@@ -7,7 +7,7 @@ from functools import partial
 import trio
 
 from tests.acceptance._driver import ACCOUNTS
-from tests.acceptance._events import ASYNC_JOB, CONCURRENCY, DEF_JOB, SMALL_CAPACITY, SMALL_JOB
+from tests.acceptance._events import ASYNC_JOB, CONCURRENCY, DEF_JOB, LIMITED_JOB, SMALL_CAPACITY, SMALL_JOB
 from tests.acceptance._scenario import scenarios_of
 
 SCENARIOS = []
@@ -15,6 +15,7 @@ scenario = scenarios_of("app", SCENARIOS)
 
 WEB = ("host", "web")
 WORKER = (*WEB, "worker")
+KEYS = ("user:1", "user:2", "user:3")
 OUTAGE = 25
 """Seconds. It is longer than the time after which a silent worker counts as dead."""
 
@@ -38,6 +39,31 @@ def _ordinary_work(driver):
 def ordinary_app_work(driver):
     """Return a short piece of work."""
     return driver.random.choice(_ordinary_work(driver))
+
+
+def _work_with_options(driver):
+    """Return one of each kind of short job with options. There are few keys, so that the jobs compete for them."""
+    lock, unique = driver.random.choice(KEYS), driver.random.choice(KEYS)
+    return [
+        driver.job(ASYNC_JOB, "await", 0.3, lock=lock, priority=1),
+        driver.job(DEF_JOB, "block", 0.3, lock=lock),
+        driver.job(LIMITED_JOB, "await", 0.3, lock=lock),
+        driver.job(ASYNC_JOB, "raise", times=1, lock=lock),
+        driver.job(DEF_JOB, "snooze", times=2, lock=lock),
+        driver.job(ASYNC_JOB, lock=lock, after=1.0),
+        driver.job(ASYNC_JOB, "await", 0.3, lock=lock, unique=unique),
+        driver.job(ASYNC_JOB, "await", 0.3, unique=unique),
+        driver.job(ASYNC_JOB, unique=unique, after=3.0),
+        driver.job(LIMITED_JOB, "await", 2),
+        driver.job(LIMITED_JOB, "await", 2, unique=unique),
+        driver.job(DEF_JOB, batch=4, lock=lock),
+        driver.job(ASYNC_JOB, batch=4),
+    ]
+
+
+def work_with_options(driver):
+    """Return a short job with options."""
+    return driver.random.choice(_work_with_options(driver))
 
 
 def _traffic(driver):
@@ -84,6 +110,57 @@ async def app_read_only_database(driver):
 @scenario("sqlite", processes=2)
 async def app_locked_file(driver):
     await _outlive(driver, "failed commits", "sqlite")
+
+
+async def _compete(driver):
+    """Call each kind of job with options from all processes at once."""
+    calls = {name: _work_with_options(driver) for name in driver.running("worker")}
+    async with trio.open_nursery() as nursery:
+        for name, works in calls.items():
+            nursery.start_soon(partial(driver.call, *works, via=name))
+
+
+async def _hold_keys_and_places(driver, seconds):
+    """Start jobs that hold a lock key and places under the limit, and let others wait. Return the key's process."""
+    holder, *_ = await driver.call(driver.job(ASYNC_JOB, "await", seconds, lock="held"))
+    await driver.call(*(driver.job(LIMITED_JOB, "await", seconds) for _ in range(4)))
+    await driver.started(holder)
+    await driver.call(driver.job(DEF_JOB, lock="held", batch=3), driver.job(DEF_JOB, unique="held", after=seconds + 8))
+    return driver.history.executions_of[holder.id][0].process.name
+
+
+async def _survive(driver, fault):
+    """Run jobs with options before, during and after `fault`, which takes the name of a process that holds a key."""
+    driver.configure(is_app=True)
+    for _ in range(2):
+        await driver.start(*WORKER)
+    await driver.call(driver.job(ASYNC_JOB, "snooze", times=12))  # more often than it has retries
+    await _compete(driver)
+    await driver.settle()
+    async with driver.traffic(partial(work_with_options, driver), rate=1):
+        await fault(await _hold_keys_and_places(driver, 6))
+        await driver.call(driver.job(DEF_JOB, unique="held"))
+        await _compete(driver)
+
+
+@scenario("sqlite", "postgresql", processes=3)
+async def app_options_with_a_kill(driver):
+    """The victim holds a lock key, and is in the middle of `enqueue_many`."""
+
+    async def kill(victim):
+        await driver.start(*WORKER)
+        batches = driver.submit(*(driver.job(ASYNC_JOB, batch=10) for _ in range(8)), via=victim)
+        while batches[-1].id not in driver.history.calls_of:  # noqa: ASYNC110 (other processes write the history)
+            await trio.sleep(0.002)
+        await trio.sleep(driver.random.uniform(0, 0.01))
+        await driver.kill(victim)
+
+    await _survive(driver, kill)
+
+
+@scenario("postgresql", processes=2)
+async def app_options_with_a_database_crash(driver):
+    await _survive(driver, lambda _: driver.inject("crash", 3, store="postgresql"))
 
 
 @scenario("sqlite", "postgresql", processes=2)

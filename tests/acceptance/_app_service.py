@@ -1,8 +1,10 @@
-"""The application in the form of an `App`, with default settings: three jobs, a cron schedule and the same entities."""
+"""The application in the form of an `App`, with default settings: four jobs, a cron schedule and the same entities."""
 
 from __future__ import annotations
 
 import re
+import time
+from datetime import UTC, datetime
 from functools import partial
 
 import msgspec
@@ -12,9 +14,12 @@ from actors.mq import open_kv_client
 from tests.acceptance._entity_service import Account, EntityService
 from tests.acceptance._events import (
     ASYNC_JOB,
+    CONCURRENCY,
     CRON_JOB,
     CRON_PERIOD,
     DEF_JOB,
+    GLOBAL_CONCURRENCY,
+    LIMITED_JOB,
     SMALL_CAPACITY,
     SMALL_JOB,
     DeadLetter,
@@ -35,7 +40,7 @@ class AppService(EntityService):
         self._context, self._addresses = context, application.runtime.addresses
         handlers, host = application.handlers, self._addresses.host
         config = application.config
-        served = [each for each in (ASYNC_JOB, DEF_JOB, SMALL_JOB) if each not in config.unserved]
+        served = [each for each in (ASYNC_JOB, DEF_JOB, SMALL_JOB, LIMITED_JOB) if each not in config.unserved]
         app = self._entities = App(
             NAME,
             self._addresses.entities,
@@ -58,11 +63,17 @@ class AppService(EntityService):
         async def handle_small_job(job: Job) -> None:
             await handlers.run(job.checked_work())
 
+        @app.job(
+            name=LIMITED_JOB, concurrency=CONCURRENCY[LIMITED_JOB], global_concurrency=GLOBAL_CONCURRENCY[LIMITED_JOB]
+        )
+        async def handle_limited_job(job: Job) -> None:
+            await handlers.run(job.checked_work())
+
         @app.cron(f"*/{CRON_PERIOD} * * * * *", name=CRON_JOB)
         async def handle_tick() -> None:
             await handlers.run(Work(f"{CRON_JOB}-{current_job().scheduled_at.timestamp():.0f}", "job", CRON_JOB))
 
-        self._jobs = {ASYNC_JOB: handle_job, DEF_JOB: handle_job_sync, SMALL_JOB: handle_small_job}
+        self._jobs = {each.name: each for each in (handle_job, handle_job_sync, handle_small_job, handle_limited_job)}
         self._known_failures = set()
         app.entity(Account, handlers, lambda entity, work: entity.enqueue(self._jobs[work.target], Job.of(work)))
         app.entity(self._types["Timer"], handlers)
@@ -74,7 +85,14 @@ class AppService(EntityService):
     async def call(self, work):
         if work.role == "host":
             return await super().call(work)
-        return await self._jobs[work.target].options(priority=work.priority).enqueue(Job.of(work))
+        if work.batch:
+            return await self._entities.enqueue_many([self._job(each).prepare(Job.of(each)) for each in work.members])
+        return await self._job(work).enqueue(Job.of(work))
+
+    def _job(self, work):
+        at = datetime.fromtimestamp(time.time() + work.after, UTC) if work.after else None
+        keys = {"lock": work.lock or None, "unique": work.unique or None}
+        return self._jobs[work.target].options(priority=work.priority, at=at, **keys)
 
     def is_rejection(self, error):
         return not error.may_be_stored if isinstance(error, EnqueueFailed) else super().is_rejection(error)

@@ -106,15 +106,18 @@ class Application:
 
     async def _attempt(self, work):
         service = next(each for each in self._services if work.role in each.roles)
-        number = next(self.runtime.numbers)
-        self.runtime.record(Invoked, number, work)
+        members = {next(self.runtime.numbers): each for each in work.members}
+        for number, member in members.items():
+            self.runtime.record(Invoked, number, member)
         try:
-            result = Returned(number, "ok", await service.call(work), process=self.runtime.name)
+            reply = await service.call(work)
+            outcome, replies, text = "ok", reply if work.batch else [reply], ""
         except Exception as error:
             outcome = "fail" if service.is_rejection(error) else "unknown"
-            result = Returned(number, outcome, None, f"{type(error).__name__}: {error}", process=self.runtime.name)
-        self.runtime.write(result)
-        return result.outcome
+            replies, text = [None] * len(members), f"{type(error).__name__}: {error}"
+        for number, reply in zip(members, replies, strict=True):
+            self.runtime.record(Returned, number, outcome, reply, text)
+        return outcome
 
     async def _audit(self, command):
         found = {}

@@ -18,6 +18,7 @@ from tests.acceptance._excuses import (
     Excuses,
     blocks_loop,
 )
+from tests.acceptance._job_options import options
 from tests.acceptance._safety import safety
 
 ISOLATED_ATTEMPT = 3
@@ -39,7 +40,7 @@ def once(history):
             work = each.work
             if each.outcome == "ok" and (following is None or _is_later_tick(history, each, following)):
                 continue
-            if each.outcome == "ok" and excuses.was_enqueued_again(work):
+            if each.outcome == "Retry" or (each.outcome == "ok" and excuses.was_enqueued_again(work)):
                 continue
             if not (_has_failed(each) or excuses.is_interrupted(each) or excuses.is_taken_over(each)):
                 what = "ran again after it succeeded" if each.outcome == "ok" else f"was aborted ({each.outcome})"
@@ -76,7 +77,7 @@ def attempts(history):
         if work.action in ("kill", "block"):
             limit = max(limit, ISOLATED_ATTEMPT)
         if work.is_stored and not work.every and len(executions) > limit:
-            count = sum(not excuses.is_interrupted(each) for each in executions)
+            count = sum(each.outcome != "Retry" and not excuses.is_interrupted(each) for each in executions)
             if count > limit:
                 yield f"{work.id} started {count} times with a limit of {limit}"
 
@@ -197,7 +198,7 @@ def cost(history):
             yield f"{each.process} holds {each.value:g} connections to PostgreSQL"
 
 
-CHECKERS = (safety, once, attempts, isolation, delay, availability, diagnosis, cost)
+CHECKERS = (safety, once, attempts, isolation, delay, options, availability, diagnosis, cost)
 
 
 @attrs.frozen

@@ -7,7 +7,7 @@ from collections import defaultdict
 from itertools import groupby, pairwise
 from math import ceil, floor, inf
 
-from tests.acceptance._events import APP_JOBS, CONCURRENCY, SMALL_JOB
+from tests.acceptance._events import APP_JOBS, CONCURRENCY, GLOBAL_CONCURRENCY, SMALL_JOB
 from tests.acceptance._excuses import COMMIT_WITHIN, RECOVERY, START_WITHIN, Excuses
 
 STEP = 0.1
@@ -40,7 +40,8 @@ def _waits(history, excuses):
         if call.outcome == "ok" and is_bounded and work.target != SMALL_JOB:
             yield work, call.process, call.start, call.end, "its reply"
     for work, call in history.accepted_jobs():
-        yield from _first_starts(history, excuses, work, call.end)
+        ready = max(call.end + work.after, _key_is_free(history, work))
+        yield from _first_starts(history, excuses, work, ready)
     for call in history.accepted("transfer"):
         credit = call.work.derive("credit", "Account", call.work.to)
         if history.executions_of.get(credit.id):  # `safety` reports a lost one.
@@ -57,6 +58,14 @@ def _waits(history, excuses):
             if work.every and earlier.outcome == "ok" and not excuses.is_interrupted(earlier):
                 tick = due + work.every * (floor((earlier.end - due + STEP) / work.every) + 1)
                 yield work, None, tick, later.start, "its next tick"
+
+
+def _key_is_free(history, work):
+    """Return when the last attempt with the lock key of `work` ended, before its own first one."""
+    if not (work.lock and (own := history.executions_of.get(work.id))):
+        return -inf
+    ends = (each.end for each in history.executions if each.work.lock == work.lock and each.start < own[0].start)
+    return max(ends, default=-inf)
 
 
 def _first_starts(history, excuses, work, ready):
@@ -77,7 +86,7 @@ class _Slots:
         self._starts, self._ends = defaultdict(list), defaultdict(list)
         for each in history.executions:
             work = each.work
-            groups = [(work.target, work.key)] if work.role == "host" else []
+            groups = [(work.target, work.key)] if work.role == "host" or work.target in GLOBAL_CONCURRENCY else []
             for group in groups + ([(each.process, work.target)] if work.is_stored else []):
                 self._starts[group].append(each.start)
                 self._ends[group].append(each.end)
@@ -91,7 +100,8 @@ class _Slots:
             time = step * STEP
             if any(each.start <= time <= each.until for each in holds):
                 return False
-            if work.role == "host" and self._running((work.target, work.key), time):
+            limit = 1 if work.role == "host" else inf if caller else GLOBAL_CONCURRENCY.get(work.target, inf)
+            if self._running((work.target, work.key), time) >= limit:
                 return False
             return caller is not None or any(self._has_slot(each, work, time) for each in processes)
 
@@ -153,6 +163,8 @@ def _priorities(history, excuses):
         if history.executions_of.get(each.work.id)
     ]
     for call, start in jobs:
+        if call.work.lock or call.work.after:
+            continue
         work, margin = call.work, COMMIT_WITHIN + history.slack(call.end, start)
         if start - call.end < 2 * margin or any(call.end <= h.catches and h.start < start for h in excuses.holds(work)):
             continue

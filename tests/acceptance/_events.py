@@ -10,11 +10,15 @@ import msgspec
 
 CHANNELS = ("images", "reports")
 TUBE = "mails"
-APP_JOBS = ASYNC_JOB, DEF_JOB, SMALL_JOB, CRON_JOB = "receipts", "exports", "archives", "heartbeat"
+APP_JOBS = ("receipts", "exports", "archives", "renders", "heartbeat")
 """The jobs of the `App`, which are rows of the job table."""
+ASYNC_JOB, DEF_JOB, SMALL_JOB, LIMITED_JOB, CRON_JOB = APP_JOBS
 SMALL_CAPACITY = 3
+GLOBAL_CONCURRENCY = {LIMITED_JOB: 3}
+SNOOZE = 0.1
+"""The `after` of the action "snooze", which raises `Retry(counts=False)`."""
 CRON_PERIOD = 3
-CONCURRENCY = {"images": 4, "reports": 1, TUBE: 2, ASYNC_JOB: 8, DEF_JOB: 8, SMALL_JOB: 8}
+CONCURRENCY = {"images": 4, "reports": 1, TUBE: 2, ASYNC_JOB: 8, DEF_JOB: 8, SMALL_JOB: 8, LIMITED_JOB: 2}
 PLANNED_FAILURE = "PlannedFailure"
 TICKS = 3
 """A repeating reminder cancels itself at this tick."""
@@ -31,7 +35,7 @@ class Work:
     """The name of a channel, the tube, a job of the `App` or an entity type."""
     key: str = ""
     action: str = "return"
-    """One of "return", "await", "block", "raise", "give up", "exit", "kill" and "hang"."""
+    """One of "return", "await", "block", "raise", "give up", "snooze", "exit", "kill" and "hang"."""
     seconds: float = 0.0
     """How long the handler blocks, or awaits before any other action."""
     cleanup: float = 0.0
@@ -42,7 +46,7 @@ class Work:
     """The recipient of a transfer, or the channel for a follow-up job."""
     after: float = 0.0
     every: float = 0.0
-    """The delay and the period of a reminder."""
+    """The delay and the period of a reminder. For a job of the `App`, `after` gives its `at`."""
     size: int = 0
     """The bytes of padding in a job."""
     percent: int = 100
@@ -55,6 +59,16 @@ class Work:
     enqueues: str = ""
     """The job of the `App` that a transfer enqueues in its turn."""
     priority: int = 0
+    lock: str = ""
+    unique: str = ""
+    batch: int = 0
+    """If not 0, the caller passes this many jobs to `enqueue_many`."""
+
+    @property
+    def members(self):
+        """This work, and the rest of its batch. Those have its lock key, are of both kinds and just return."""
+        fields = {"lock": self.lock, "batch": self.batch}
+        return [self, *(Work(f"{self.id}+{n}", "job", APP_JOBS[n % 2], **fields) for n in range(1, self.batch))]
 
     @property
     def role(self):
@@ -140,10 +154,12 @@ class Returned(Event):
 
 
 class Started(Event):
-    """A handler began. `work` is what it received."""
+    """A handler began. `work` is what it received, and the rest is the `current_job()` of an `App`."""
 
     number: int
     work: Work
+    job_id: str = ""
+    attempt: int = 0
 
 
 class Ended(Event):

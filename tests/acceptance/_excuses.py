@@ -10,7 +10,7 @@ from math import inf
 
 import attrs
 
-from tests.acceptance._events import APP_JOBS, CHANNELS, DEF_JOB, TUBE, Fault, Stall
+from tests.acceptance._events import APP_JOBS, CHANNELS, DEF_JOB, GLOBAL_CONCURRENCY, TUBE, Fault, Stall
 
 START_WITHIN = 2.0
 """Seconds in which ready work starts if a healthy process has a free slot."""
@@ -101,6 +101,26 @@ class Excuses:
                 settled = max(settled, recovered + COMMIT_WITHIN)  # The result waits for the end of the fault.
         return None
 
+    def dead_from(self, execution):
+        """Return the first time at which the process of a running job of the `App` could be taken for dead."""
+        process, times = execution.process, [execution.process.terminated + WORK_DEADLINE - COMMIT_WITHIN]
+        for fault in self.faults:
+            recovered = fault.end + (RECOVERY if fault.store else 0)
+            slack = self._history.slack(fault.start, recovered)
+            if fault.process in ("", process.name) and execution.start <= recovered + slack + COMMIT_WITHIN:
+                if fault.kind in ("kill", *DATA_LOSS):
+                    times.append(fault.start)
+                elif fault.process and fault.kind != "slow replies" and recovered + slack - fault.start > APP_SILENCE:
+                    times.append(fault.start + APP_SILENCE - slack)
+        return min(times)
+
+    def is_disturbed(self, start, end):
+        """Return whether a fault or a shutdown may have kept a claimed job from starting, or lost a result."""
+        periods = [(each.start, each.end + RECOVERY) for each in self.faults + self.blocks]
+        periods += [(each.terminated, each.exited) for each in self._history.processes.values()]
+        slack = COMMIT_WITHIN + self._history.slack(start, end + COMMIT_WITHIN)
+        return any(since <= end + slack and start <= until + slack for since, until in periods)
+
     def is_interrupted(self, execution):
         """Return whether something other than its handler may have kept an execution from taking effect."""
         history, work, process, end = self._history, execution.work, execution.process, execution.end
@@ -172,6 +192,8 @@ class Excuses:
             return Hold(fault.start, until, until)
         if work.target in APP_JOBS:  # Only the jobs that it had claimed wait for it.
             until = min(recovered, self._rescue(fault, process))
+            if work.lock or work.target in GLOBAL_CONCURRENCY:  # So do those that need their keys or places.
+                return Hold(fault.start, until, until)
             claims_until = fault.end if fault.kind in ("slow replies", "lost reply") else fault.start
             return Hold(fault.start, claims_until + COMMIT_WITHIN, until)
         if fault.store == "redis" or fault.kind == "slow replies":  # The consumer keeps its lease.

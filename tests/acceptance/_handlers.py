@@ -10,8 +10,9 @@ from math import inf
 
 import trio
 
+import actors
 from actors import DoNotRetry
-from tests.acceptance._events import Ended, Started
+from tests.acceptance._events import APP_JOBS, SNOOZE, Ended, Started
 
 
 class PlannedFailure(Exception):
@@ -49,6 +50,8 @@ class Handlers:
             raise PlannedFailure(work.id)
         elif action == "give up":
             raise DoNotRetry(work.id)
+        elif action == "snooze":
+            raise actors.app.Retry(after=SNOOZE, counts=False)
         elif action == "exit":
             sys.exit(2)
 
@@ -56,7 +59,8 @@ class Handlers:
     def _execution(self, work):
         runtime, number = self._runtime, next(self._runtime.numbers)
         self._starts[work.id] += 1
-        runtime.record(Started, number, work)
+        job = actors.app.current_job() if work.target in APP_JOBS else None  # Only an `App` imports that package.
+        runtime.record(Started, number, work, *((job.id, job.attempt) if job else ()))
         try:
             yield "return" if runtime.config.is_fixed or 0 < work.times < self._starts[work.id] else work.action
         except BaseException as error:

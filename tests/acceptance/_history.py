@@ -56,6 +56,8 @@ class Execution:
     process: Process
     work: Work
     start: float
+    job_id: str = ""
+    attempt: int = 0
     ended: float = inf
     outcome: str = "interrupted"
 
@@ -105,7 +107,8 @@ class History:
                 call = self._open.pop((process, event.number))
                 call.end, call.outcome, call.reply, call.error = event.time, event.outcome, event.reply, event.error
             case Started():
-                execution = self._open[process, event.number] = Execution(process, event.work, event.time)
+                execution = Execution(process, event.work, event.time, event.job_id, event.attempt)
+                self._open[process, event.number] = execution
                 self.executions.append(execution)
                 self.executions_of[event.work.id].append(execution)
             case Ended():
@@ -125,9 +128,13 @@ class History:
         return [each for each in self.executions if each.work.target == CRON_JOB]
 
     def accepted_jobs(self):
-        """Return the work and the call of each accepted job, including those that a turn enqueued."""
+        """Return the work and the call of each accepted job, including those that a turn enqueued.
+
+        A call with a unique key may have stored nothing, so it counts only once it has started.
+        """
         in_turns = [(each.work.enqueued, each) for each in self.accepted("transfer") if each.work.enqueues]
-        return [(each.work, each) for each in self.accepted("job")] + in_turns
+        calls = (each for each in self.accepted("job") if not each.work.unique or self.executions_of.get(each.work.id))
+        return [(each.work, each) for each in calls] + in_turns
 
     def has_succeeded(self, work):
         return any(each.outcome == "ok" for each in self.executions_of.get(work.id, ()))

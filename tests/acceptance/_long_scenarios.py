@@ -6,9 +6,9 @@ from functools import partial
 
 import trio
 
-from tests.acceptance._app_scenarios import WORKER, ordinary_app_work
+from tests.acceptance._app_scenarios import KEYS, WORKER, ordinary_app_work, work_with_options
 from tests.acceptance._driver import ACCOUNTS
-from tests.acceptance._events import ASYNC_JOB, DEF_JOB, TUBE
+from tests.acceptance._events import ASYNC_JOB, DEF_JOB, LIMITED_JOB, TUBE
 from tests.acceptance._scenario import Scenario, servers_for
 
 ROLES = {"workers": ("worker",), "entities": ("host",), "both": ("worker", "host"), "app": WORKER}
@@ -128,9 +128,17 @@ def _long_app_job(driver):
     return driver.job(queue, action, driver.random.uniform(2, 12), priority=driver.random.randrange(2))
 
 
+def _long_holder(driver):
+    """Return a job that probably holds a lock key or a place under the limit when a fault begins."""
+    queue, action = driver.random.choice([(ASYNC_JOB, "await"), (DEF_JOB, "block"), (LIMITED_JOB, "await")])
+    lock = "" if queue == LIMITED_JOB else driver.random.choice(KEYS)
+    return driver.job(queue, action, driver.random.uniform(2, 6), lock=lock)
+
+
 def _kinds_of_work(driver, part, is_mixture):
     if part == "app":
-        return [partial(ordinary_app_work, driver)] * 3 + [partial(_long_app_job, driver)]
+        kinds = [ordinary_app_work] * 6 + [work_with_options] * 4 + [_long_app_job] * 2 + [_long_holder]
+        return [partial(each, driver) for each in kinds]
     roles = ROLES[part]
     kinds = [driver.ordinary_job if role == "worker" else driver.ordinary_message for role in roles] * 60
     kinds += [partial(_nested_request, driver)] * 10 * ("host" in roles)

@@ -13,6 +13,7 @@ from tests.acceptance._events import (
     CRON_JOB,
     CRON_PERIOD,
     DEF_JOB,
+    LIMITED_JOB,
     Audited,
     Config,
     DeadLetter,
@@ -62,14 +63,14 @@ class Story:
         self.add(start, process, Invoked, number, work)
         self.add(end or start + 0.01, process, Returned, number, outcome, reply, "" if outcome == "ok" else "Error")
 
-    def run(self, work, start, end=None, outcome="ok", process="a"):
+    def run(self, work, start, end=None, outcome="ok", process="a", attempt=1):
         number = next(self.numbers)
-        self.add(start, process, Started, number, work)
+        self.add(start, process, Started, number, work, work.id, attempt)
         if outcome:
             self.add(end or start + 0.005, process, Ended, number, outcome)
 
     def job(self, work, put, start, *args, **options):
-        self.call(work, put)
+        self.call(work, put, reply=work.id)
         self.run(work, start, *args, **options)
 
     def remind(self, work, *ticks):
@@ -571,6 +572,146 @@ def test_a_job_may_run_once_for_each_enqueue(story, runs):
     if runs == 3:
         story.run(JOB, 3)
     story.passes() if runs == 2 else story.violates("once", "ran again")
+
+
+# ---------------------------------------------------------------- options
+
+FIRST = Work("first", "job", ASYNC_JOB, lock="key")
+SECOND = Work("second", "job", DEF_JOB, lock="key")
+UNIQUE = Work("unique", "job", ASYNC_JOB, unique="key")
+
+
+@pytest.fixture
+def app():
+    return Story("postgresql", is_app=True)
+
+
+@pytest.mark.parametrize(("key", "start", "is_wrong"), [("key", 2.5, True), ("key", 3.1, False), ("other", 2.5, False)])
+def test_attempts_with_one_lock_key_never_overlap(app, key, start, is_wrong):
+    app.job(FIRST, 1, 1.1, 3)
+    app.job(like(SECOND, lock=key), 2, start, process="b")
+    app.violates("options", "second started beside first") if is_wrong else app.passes()
+
+
+@pytest.mark.parametrize(
+    ("process", "kind", "seconds", "start", "is_excused"),
+    [
+        ("a", "pause", 20, 29, True),
+        ("a", "partition", 20, 29, True),
+        ("a", "pause", 20, 20, False),
+        ("a", "pause", 10, 29, False),
+        ("b", "pause", 10, 29, False),
+        ("", "restart", 20, 35, False),
+    ],
+)
+def test_only_a_worker_that_is_taken_for_dead_may_overlap_its_successor(app, process, kind, seconds, start, is_excused):
+    app.job(FIRST, 9, 9.1, 50)
+    app.add(10 + seconds, process, Fault, kind, 10, "" if kind == "pause" else "postgresql")
+    app.job(SECOND, 9.5, start, process="b")
+    app.passes() if is_excused else app.violates("options", "second started beside first")
+
+
+@pytest.mark.parametrize(("after", "put", "is_wrong"), [(0, 1.1, True), (0, 1.005, False), (0.3, 1.1, False)])
+def test_jobs_get_a_lock_key_in_the_order_in_which_they_became_due(app, after, put, is_wrong):
+    app.job(like(FIRST, after=after), 1, 1.5)
+    app.job(like(SECOND, priority=1), put, 1.2)
+    app.violates("options", "second got the lock key before first") if is_wrong else app.passes()
+
+
+@pytest.mark.parametrize("starts", [(1.1, 1.2), (1.2, 1.1)])
+def test_a_batch_gets_a_lock_key_in_its_order(app, starts):
+    for work, start in zip(like(FIRST, batch=2).members, starts, strict=True):
+        app.job(work, 1, start)
+    app.passes() if starts[0] < starts[1] else app.violates("options", "first+1 got the lock key before first")
+
+
+@pytest.mark.parametrize("start", [2, 3.1])
+def test_a_retry_keeps_its_lock_key(app, start):
+    failing = like(FIRST, action="raise")
+    app.job(failing, 1, 1.1, outcome="PlannedFailure")
+    app.run(failing, 3, attempt=2)
+    app.job(SECOND, 1.5, start)
+    app.passes() if start > 3 else app.violates("options", "between two attempts of first")
+
+
+@pytest.mark.parametrize("start", [11, 13])
+def test_a_free_lock_key_is_passed_on_promptly(app, start):
+    app.job(FIRST, 1, 1.1, 10)
+    app.job(SECOND, 2, start)
+    app.passes() if start == 11 else app.violates("delay", "second waited")
+
+
+@pytest.mark.parametrize(
+    ("starts", "violation"),
+    [
+        ((1.1, 1.1, 1.1, 9.1), None),
+        ((1.1, 1.1, 1.1, 5), ("options", "the limit of renders")),
+        ((1.1, 1.1, 9.1, 9.1), ("delay", "waited")),
+    ],
+)
+def test_a_global_limit_is_reached_but_not_exceeded(app, starts, violation):
+    for number, start in enumerate(starts):
+        app.job(Work(f"job-{number}", "job", LIMITED_JOB), 1, start, start + 7.9, process="ab"[number % 2])
+    app.violates(*violation) if violation else app.passes()
+
+
+@pytest.mark.parametrize("put", [1.2, 1.6])
+def test_a_running_job_does_not_stand_for_a_later_unique_call(app, put):
+    app.job(UNIQUE, 1, 1.5, 3)
+    app.call(like(UNIQUE, id="again"), put, reply="unique", process="b")
+    app.passes() if put < 1.5 else app.violates("options", "started after again was enqueued")
+
+
+def test_a_unique_call_names_a_job_that_runs(app):
+    app.call(UNIQUE, 1, reply="unique")
+    app.violates("options", "no attempt of unique")
+
+
+@pytest.mark.parametrize(("target", "has_crash"), [(ASYNC_JOB, False), (ASYNC_JOB, True), (DEF_JOB, False)])
+def test_only_one_job_of_a_name_waits_with_a_unique_key(app, target, has_crash):
+    app.job(like(UNIQUE, after=30), 1, 31.1)
+    if has_crash:
+        app.add(4, "", Fault, "crash", 2, "postgresql")
+    app.job(like(UNIQUE, id="again", target=target, after=30), 5, 35.1, process="b")
+    app.violates("options", "both waited") if target == ASYNC_JOB else app.passes()
+
+
+def test_a_call_that_returns_the_id_of_another_job_stores_nothing(app):
+    app.job(UNIQUE, 1, 1.5)
+    app.call(like(UNIQUE, id="again"), 1.2, reply="unique")
+    app.run(like(UNIQUE, id="again"), 1.6)
+    app.violates("options", "its enqueue returned unique")
+
+
+@pytest.mark.parametrize("stored", range(4))
+def test_a_batch_is_stored_whole_or_not_at_all_when_its_producer_is_killed(app, stored):
+    members = like(APP_JOB, batch=3).members
+    for work in members:
+        app.add(1, "a", Invoked, next(app.numbers), work)
+    app.kill(1.01, "a")
+    for work in members[:stored]:
+        app.run(work, 1.1, process="b")
+    app.passes() if stored in (0, 3) else app.violates("options", "only part of the batch job")
+
+
+@pytest.mark.parametrize(
+    ("start", "violation"), [(10.9, ("options", "before it was due")), (11.1, None), (14, ("delay", "waited"))]
+)
+def test_a_job_starts_at_its_time(app, start, violation):
+    app.job(like(APP_JOB, after=10), 1, start)
+    app.violates(*violation) if violation else app.passes()
+
+
+@pytest.mark.parametrize(
+    ("step", "attempt", "text"), [(0.2, 1, ""), (0.2, 2, "used an attempt"), (0.01, 1, "before the `after`")]
+)
+def test_a_retry_that_does_not_count_uses_no_attempt(app, step, attempt, text):
+    work = like(APP_JOB, action="snooze")
+    app.call(work, 1)
+    for number in range(12):
+        app.run(work, 1.1 + number * step, outcome="Retry")
+    app.run(work, 1.1 + 12 * step, attempt=attempt)
+    app.violates("options", text) if text else app.passes()
 
 
 # ---------------------------------------------------------------- expected failures

@@ -30,6 +30,8 @@ SLOWER = [
     "killed_app-postgresql",
     "app_deploy-postgresql",
     "app_database_restart-postgresql",
+    "app_options_with_a_kill-postgresql",
+    "app_options_with_a_database_crash-postgresql",
     "urgent_jobs-postgresql",
     "blocked_job_types-postgresql",
 ]
