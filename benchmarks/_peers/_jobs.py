@@ -3,7 +3,7 @@
 A script is started as `SCRIPT ROLE URL`, and has `TENURE_BENCH_TYPES` job types. It answers each input line with one
 line of JSON.
 
-    producer    `ready`; `enqueue JOBS TASKS PAUSE [delayed|unserved]` enqueues one job at a time from each task
+    producer    `ready`; `enqueue JOBS TASKS PAUSE [OBSTACLE]` enqueues one job at a time from each task
     sync        the same, with the library's blocking call
     worker      `install` creates the schema; `start`; `wait JOBS` waits until this many have run in total;
                 `count JOBS` reports the runs, the unfinished jobs, and the median latency of the last JOBS
@@ -24,14 +24,15 @@ from typing import NamedTuple
 
 TYPES = [f"noop_{number}" for number in range(int(os.environ.get("TENURE_BENCH_TYPES", "1")))]
 
-_STAMP_LENGTH = 24
+STAMP_LENGTH = 24
 _PADDING = os.urandom(500).hex()
 
 
 class Order(NamedTuple):
     """`tasks` concurrent producers each enqueue `each` jobs, about `pause` seconds apart.
 
-    Only Tenure's script has an `obstacle`, which makes them jobs that do not run: "delayed" or "unserved".
+    Only Tenure's script has an `obstacle`, which makes them jobs that do not run: "delayed", "unserved",
+    "holder" (unserved, with a lock key) or "locked" (waiting for that key).
     """
 
     each: int
@@ -49,7 +50,7 @@ class Order(NamedTuple):
 
 def argument() -> str:
     """Return 1 KiB of text that starts with the current time."""
-    return f"{time.monotonic():{_STAMP_LENGTH}.6f}{_PADDING}"
+    return f"{time.monotonic():{STAMP_LENGTH}.6f}{_PADDING}"
 
 
 class Tally:
@@ -61,7 +62,7 @@ class Tally:
         self._reached = threading.Event()
 
     def record(self, text: str | bytes) -> None:
-        self.latencies.append(time.monotonic() - float(text[:_STAMP_LENGTH]))
+        self.latencies.append(time.monotonic() - float(text[:STAMP_LENGTH]))
         if len(self.latencies) >= self._goal > 0:
             self._reached.set()
 

@@ -1,6 +1,7 @@
 """A no-op job in Tenure, through `App` with default settings; see `_jobs.py`.
 
-It uses only public names, so that it also runs on an earlier release.
+It uses only public names, so that it also runs on an earlier release. `TENURE_BENCH_KIND` makes it a "def" job,
+a "process" job, or one with a key from `KEYS`.
 """
 
 from __future__ import annotations
@@ -8,15 +9,34 @@ from __future__ import annotations
 import io
 import json
 import os
-from collections.abc import Iterator
+import tempfile
+import threading
+import time
+from collections.abc import Callable, Iterator
 from contextlib import redirect_stdout
+from functools import cache
 from importlib.metadata import version
+from itertools import count, cycle, repeat
+from typing import IO, Any
 
 import trio
-from _jobs import TYPES, Order, Tally, argument, main, produce_in_threads
+from _jobs import STAMP_LENGTH, TYPES, Order, Tally, argument, main, produce_in_threads
 
 from actors import cli
 from actors.app import App
+
+KIND = os.environ.get("TENURE_BENCH_KIND", "")
+KEYS: dict[str, Iterator[dict[str, Any]]] = {
+    "unique": ({"unique": f"user:{number}"} for number in count()),
+    "lock": cycle({"lock": f"account:{number}"} for number in range(100)),
+    "one_lock": repeat({"lock": "account"}),
+}
+OBSTACLES: dict[str, dict[str, Any]] = {
+    "delayed": {"delay": 86_400},
+    "unserved": {},
+    "holder": {"lock": "held"},
+    "locked": {"lock": "held"},
+}
 
 app = App("bench")
 tallies: list[Tally] = []
@@ -26,17 +46,38 @@ async def noop(text: str) -> None:
     tallies[0].record(text)
 
 
-jobs = {name: app.job(name=name)(noop) for name in TYPES}
+def noop_sync(text: str) -> None:
+    """Note the start in a file, because a child process cannot reach the tally."""
+    os.write(_starts(), f"{text[:STAMP_LENGTH]}\n".encode())
+
+
+@cache
+def _starts() -> int:
+    return os.open(os.environ["TENURE_BENCH_STARTS"], os.O_WRONLY | os.O_APPEND)
+
+
+def _tally_starts(starts: IO[str], tally: Tally) -> None:
+    while True:
+        time.sleep(0.05)
+        for line in starts.readlines():
+            tally.record(line)
+
+
+function: Callable[[str], Any] = noop_sync if KIND in ("def", "process") else noop
+settings: dict[str, Any] = {"process": True} if KIND == "process" else {}
+jobs = {name: app.job(name=name, **settings)(function) for name in TYPES}
 
 
 async def produce(url: str, orders: Iterator[Order]) -> None:
-    obstacles = {"delayed": jobs[TYPES[0]].options(delay=86_400), "unserved": app.job(name="unserved")(noop)}
+    unserved, keys = app.job(name="unserved")(noop), KEYS.get(KIND)
 
     async def enqueue(order: Order) -> None:
         for pause, name in order.jobs():
             if pause:
                 await trio.sleep(pause)
-            await (obstacles[order.obstacle] if order.obstacle else jobs[name]).enqueue(argument())
+            job = unserved if order.obstacle in ("unserved", "holder") else jobs[name]
+            options = OBSTACLES[order.obstacle] if order.obstacle else keys and next(keys)
+            await (job.options(**options) if options else job).enqueue(argument())
 
     async with app.open(store=url, jobs="none"):
         while order := await trio.to_thread.run_sync(next, orders, None):
@@ -52,8 +93,12 @@ def produce_sync(url: str, orders: Iterator[Order]) -> None:
 
 async def work(url: str, tally: Tally) -> None:
     tallies.append(tally)
-    async with app.open(store=url):
-        await trio.sleep_forever()
+    with tempfile.TemporaryFile("r") as starts:
+        if function is noop_sync:
+            os.environ["TENURE_BENCH_STARTS"] = f"/proc/{os.getpid()}/fd/{starts.fileno()}"
+            threading.Thread(target=_tally_starts, args=(starts, tally), daemon=True).start()
+        async with app.open(store=url):
+            await trio.sleep_forever()
 
 
 async def install(url: str) -> None:

@@ -38,8 +38,16 @@ STORES: Final = ("sqlite", "postgres")
 OBSTACLES: Final = {
     "delayed": "behind 100,000 delayed jobs",
     "unserved": "behind 100,000 jobs that no process serves",
+    "locked": "behind 100,000 jobs that wait for one lock key",
     "snapshot": "after 100,000 jobs under an open snapshot",
 }
+KINDS: Final = {
+    "process": ("with process=True / of a plain def job", "def", 2),
+    "unique": ("with unique= / of a plain job", "plain", 2),
+    "lock": ("with lock= and 100 keys / of a plain job", "plain", 2),
+    "one_lock": ("with lock= and one key / of a plain job", "plain", None),
+}
+"""The description, the kind that it is compared with, and the target."""
 RUN_ONCE: Final = ("idle_300", "million")
 
 
@@ -86,6 +94,13 @@ FIGURES: Final = (
         for store in STORES
     ),
     WorstCost("backlog_10x_cost", "the higher of the two", "backlog_100k", "backlog_10k", 1.2, "cost"),
+    *(
+        Figure(
+            f"{store}_{kind}_cost", f"CPU time {text}", f"{store}.kind_{kind}", f"{store}.kind_{plain}", most, "cost"
+        )
+        for store in STORES
+        for kind, (text, plain, most) in KINDS.items()
+    ),
     *(figure for store in STORES for figure in _at_scale(store)),
 )
 

@@ -20,7 +20,7 @@ from benchmarks._environments import SCRIPTS, Peer, ensure_environment
 from benchmarks.channels._servers import running
 from benchmarks.jobs import _scale
 from benchmarks.jobs._deployment import Library, Store
-from benchmarks.jobs._workloads import Backlog, Stream
+from benchmarks.jobs._workloads import Backlog, Stream, of_kind
 from tests._postgres import PostgresServer, sql
 
 PEERS: Final = {
@@ -58,7 +58,11 @@ WORKLOADS: Final = {
     "backlog_100k": Workload(Backlog(16), 100_000, "tenfold"),
     **{
         f"behind_{obstacle}": Workload(partial(_scale.behind, obstacle), 100_000, "behind")
-        for obstacle in ("nothing", "delayed", "unserved", "snapshot")
+        for obstacle in ("nothing", "delayed", "unserved", "locked", "snapshot")
+    },
+    **{
+        f"kind_{kind}": Workload(partial(of_kind, kind), 1500, "kind")
+        for kind in ("plain", "unique", "lock", "one_lock", "def", "process")
     },
     "start_3": Workload(partial(_scale.start, 3), 3, "start"),
     "start_300": Workload(partial(_scale.start, 300), 3, "start"),

@@ -25,12 +25,15 @@ _SIZE: Final = (
 
 
 def behind(obstacle: str, library: Library, count: int) -> Sample:
-    """Measure one producer's jobs behind `count` others: "delayed", "unserved", or finished under a "snapshot".
+    """Measure one producer's jobs behind `count` others that are "delayed", "unserved" or "locked".
 
-    With "nothing", there are none. The extra `paced_us` is the CPU time per job at 50 jobs per second.
+    With "snapshot", they have finished under one, and with "nothing", there are none.
+    The extra `paced_us` is the CPU time per job at 50 jobs per second.
     """
     with deploy(library) as deployment, ExitStack() as stack:
         deployment.start(20)
+        if obstacle == "locked":
+            deployment.enqueue(1, obstacle="holder")
         if obstacle == "snapshot":
             dump = stack.enter_context(psycopg.connect(deployment.store.url))
             dump.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+from pathlib import Path
+
 import attrs
 
-from benchmarks._common._harness import Sample
+from benchmarks._common._harness import CaseFailed, Sample
 from benchmarks.jobs._deployment import ACK_TIME, Library, deploy
 
 
@@ -25,6 +28,33 @@ class Stream:
             sample = deployment.measure(jobs, self.tasks, self.pause)
             latency = deployment.check(sample.n)
         return attrs.evolve(sample, extra={"latency_ms": latency * 1e3} if self.pause else {})
+
+
+def of_kind(kind: str, library: Library, jobs: int) -> Sample:
+    """Measure one producer's jobs of a `TENURE_BENCH_KIND`. The worker's children count once they have started."""
+    with deploy(attrs.evolve(library, variables={**library.variables, "TENURE_BENCH_KIND": kind})) as deployment:
+        deployment.start(64, 16)
+        worker, producer = deployment.watch.others
+        for _ in range(5):
+            family = _family(worker)
+            deployment.watch.others = [*family, producer]
+            sample = deployment.measure(jobs)
+            if _family(worker) == family:
+                deployment.check()
+                return sample
+    raise CaseFailed("the worker started or ended a child process during each measurement")
+
+
+def _family(pid: int) -> set[int]:
+    """Return a process and its descendants."""
+    parents: dict[int, int] = {}
+    for entry in Path("/proc").glob("[0-9]*"):
+        with suppress(OSError):  # It has exited.
+            parents[int(entry.name)] = int((entry / "stat").read_bytes().rpartition(b")")[2].split()[1])
+    family = {pid}
+    while children := {child for child, parent in parents.items() if parent in family} - family:
+        family |= children
+    return family
 
 
 @attrs.frozen

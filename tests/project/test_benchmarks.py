@@ -615,7 +615,7 @@ def test_the_command_for_jobs_measures_scale_and_a_baseline(tmp_path: Path) -> N
     for key in "sqlite_million_megabytes", "sqlite_idle_300", "sqlite_sync_vs_baseline":
         assert found[key] > 0
     if "postgres" not in found["environment"]["left_out"]:
-        for key in "delayed", "unserved_paced", "snapshot", "start_300":
+        for key in "delayed", "unserved_paced", "locked", "snapshot", "start_300", "process", "unique", "lock":
             assert found[f"postgres_{key}_cost"] > 0
         assert 1 <= found["postgres_million_connections"] <= 5
 
