@@ -38,7 +38,7 @@ from ._tracing import Tracing
 
 if TYPE_CHECKING:
     import ssl
-    from collections.abc import AsyncGenerator, AsyncIterator, Callable, Generator, Iterable, Iterator
+    from collections.abc import AsyncGenerator, AsyncIterator, Callable, Generator, Iterable, Iterator, Sequence
     from contextlib import AbstractAsyncContextManager, AbstractContextManager
 
     from actors import Ref, System, Tracer
@@ -47,6 +47,7 @@ if TYPE_CHECKING:
     from lifecycle import ServiceContext
 
     from ._job import JobAttempt, JobCall
+    from ._queues import JobRequest
     from ._running import RunningApp
     from ._settings import Selection
 
@@ -145,6 +146,8 @@ class App:
             imports=Imports(self),
         )
         self._worker_store: str | None = None
+        self.store_in_worker_: Callable[[Sequence[JobRequest], bool], list[str]] | None = None
+        """How a child process enqueues if its worker's store is `embedded:`."""
         self._running: PerProcess[tuple[RunningApp, ...]] = PerProcess()
 
     def __repr__(self) -> str:

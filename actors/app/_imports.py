@@ -39,6 +39,7 @@ class Imports:
         self.script: tuple[str, str | None] | None = None
         """The path and package of the main script, if it takes part and importing it does not run the program."""
         self.key: tuple[str, str] = self.record(), app.name
+        self.app: App = app
         APPS[self.key] = app
 
     def record(self) -> str:
@@ -64,8 +65,8 @@ class Imports:
     def for_child(self) -> list[str]:
         """Return the modules for a child to import, in order."""
         names = [*self.modules]
-        app, main = APPS.get(self.key), vars(sys.modules[MAIN])
-        if self.script is not None and MAIN not in names and any(each is app for each in [*main.values()]):
+        main = vars(sys.modules[MAIN])
+        if self.script is not None and MAIN not in names and any(each is self.app for each in [*main.values()]):
             names.insert(0, MAIN)  # It has called a factory.
         return names
 

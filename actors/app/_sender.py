@@ -64,6 +64,8 @@ async def _enqueue(queues: JobQueues, requests: Sequence[JobRequest], is_batch: 
 
 
 def _store_without_app(app: App, requests: Sequence[JobRequest], is_batch: bool) -> list[str]:
+    if app.store_in_worker_ is not None:
+        return app.store_in_worker_(requests, is_batch)
     store, registry, first = app.store_(), app.registry_, requests[0]
     if normalize_url(store).rstrip("/") == "embedded:" or simulated_environment() is not None:
         raise RuntimeError(

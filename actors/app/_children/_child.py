@@ -21,8 +21,10 @@ from actors.app._attempts import prepare
 from actors.app._imports import APPS, MAIN, MAIN_ALIAS, Imports
 from actors.app._job import CURRENT
 from lifecycle._util._callables import name_of
+from lifecycle._util._parse import normalize_url
 from transport.wire._values import UnknownFields
 
+from ._enqueue import WorkerQueues
 from ._errors import ErrorReport, report_error
 from ._logs import send_records
 
@@ -79,9 +81,10 @@ class _State:
     was_told_to_stop = False
 
 
-def load(setup: Setup, log_fd: int) -> Contents | ErrorReport:
+def load(setup: Setup, log_fd: int, enqueue_fd: int) -> Contents | ErrorReport:
     """Import the app, and return what it has or why that failed."""
     os.set_inheritable(log_fd, False)
+    os.set_inheritable(enqueue_fd, False)
     _handle_signals()
     os.register_at_fork(after_in_child=_restore_signals)
     with suppress(AttributeError, OSError, RuntimeError, ValueError):  # There may be no standard error.
@@ -105,6 +108,8 @@ def load(setup: Setup, log_fd: int) -> Contents | ErrorReport:
     if (app := APPS.get(setup.key)) is None:
         return Contents([], [])
     app.use_store_(setup.store)
+    if normalize_url(setup.store).rstrip("/") == "embedded:":
+        app.store_in_worker_ = WorkerQueues(enqueue_fd)
     _State.jobs = app.registry_.jobs
     return Contents.of(app.registry_)
 

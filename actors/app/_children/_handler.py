@@ -34,6 +34,9 @@ J = TypeVar("J")
 KILL_AFTER: Final = 5.0
 """Seconds from the `TimeoutError` to SIGKILL."""
 
+RELOAD_AFTER: Final = 30.0
+"""Seconds after which a child whose code cannot take a job is replaced, because the code may have changed again."""
+
 STOP_DELAY: Final = 10.0
 """Seconds by which the shutdown may follow the signal that its children got too, as a web server closes first."""
 
@@ -104,8 +107,9 @@ class ChildHandler(JobHandler[J]):
         except BaseException:
             await child.worker.kill_and_wait()  # noqa: ASYNC102 (shielded)
             raise
+        is_outdated = outcome is not None and outcome.lacks and trio.current_time() > child.started_at + RELOAD_AFTER
         # An exception from a signal handler can leave any state behind, and programs that are still running.
-        (pool.retire if timer.has_expired else pool.release)(child)
+        (pool.retire if timer.has_expired or is_outdated else pool.release)(child)
         if outcome is None:
             _record(attempt, None)
         elif outcome.error is None:

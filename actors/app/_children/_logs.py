@@ -33,11 +33,11 @@ def send_records(fd: int, worker_levels: dict[str, int]) -> None:
     for name, level in ({"root": logging.NOTSET} | worker_levels).items():
         logging.getLogger(name).setLevel(level)
     if not logging.root.handlers:
-        logging.root.addHandler(_PipeHandler(fd))
+        logging.root.addHandler(_ToWorker(fd))
 
 
 @final
-class _PipeHandler(logging.Handler):
+class _ToWorker(logging.Handler):
     def __init__(self, fd: int) -> None:
         super().__init__()
         self._fd = fd
@@ -74,7 +74,7 @@ def _loggers(name: str) -> Iterator[logging.Logger]:
 
 
 async def receive_records(stream: trio.abc.ReceiveStream) -> None:
-    """In the worker, handle a child's records until the pipe is closed."""
+    """In the worker, handle a child's records until the socket is closed."""
     pending = bytearray()
     async for data in stream:
         pending += data

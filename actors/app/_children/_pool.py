@@ -15,9 +15,10 @@ from __future__ import annotations
 
 import os
 import pickle
+import socket
 import sys
 from collections import deque
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from math import inf
 from typing import TYPE_CHECKING, Any, Final, Never, final
 
@@ -28,12 +29,12 @@ from actors._errors import InvalidSetting
 from leases.sqlite._url import SqliteUrl
 from lifecycle._lanes._worker_process import RemoteTraceback, ReplyTooLarge, WorkerProcess, encode_call
 from lifecycle._util._background import running
-from lifecycle._util._fork import close_in_child
 from lifecycle._util._parse import normalize_url
 from lifecycle._util._text import describe_error
 
 from . import _child
 from ._child import Contents, Setup
+from ._enqueue import serve_enqueues
 from ._errors import ErrorReport, copy_error, describe_exit
 from ._logs import levels, receive_records
 
@@ -51,7 +52,7 @@ START_AGAIN_AFTER: Final = 5.0
 IDLE_TIMEOUT: Final = 90.0
 EXIT_TIMEOUT: Final = 5.0
 LOG_TIMEOUT: Final = 1.0
-"""A program that has left the child's process group can keep the pipe of the log open."""
+"""A program that has left the child's process group can keep the socket of the log open."""
 
 MAX_STARTING: Final = max(2, min(8, os.cpu_count() or 1))
 MAX_REPLY_BYTES: Final = 16_000_000
@@ -68,6 +69,7 @@ class ChildProcess:
     def __init__(self, worker: WorkerProcess) -> None:
         self.worker: WorkerProcess = worker
         self.contents: Contents = Contents([], [])
+        self.started_at: float = trio.current_time()
         self.attempts: int = 0
         self.is_busy: bool = True
         self.in_service: trio.CancelScope = trio.CancelScope()
@@ -97,6 +99,7 @@ class ChildPool:
         self, system: System, registry: Registry, imports: Imports, store: str, recycle_after: int | None
     ) -> None:
         self.system: System = system
+        self._app = imports.app
         self._registry = registry
         self._recycle_after = recycle_after or inf
         if normalize_url(store).startswith("sqlite:"):  # A job may change its working directory.
@@ -235,12 +238,17 @@ class ChildPool:
 
     async def _own_child(self, start: trio.CancelScope) -> None:
         try:
-            ours, theirs = os.pipe()
-            async with close_in_child(trio.lowlevel.FdStream(ours)) as log:
-                child = ChildProcess(await WorkerProcess.start(theirs))
+            with ExitStack() as sockets:
+                log, their_log = map(sockets.enter_context, socket.socketpair())
+                enqueues, their_enqueues = map(sockets.enter_context, socket.socketpair())
+                for each in (their_log, their_enqueues):
+                    each.settimeout(None)  # The application may have set a default.
+                theirs = their_log.detach(), their_enqueues.detach()
+                child = ChildProcess(await WorkerProcess.start(*theirs))
                 async with trio.open_nursery() as nursery:
                     reading = trio.CancelScope(shield=True)
                     nursery.start_soon(_read_log, log, reading)
+                    nursery.start_soon(serve_enqueues, self._app, enqueues)
                     nursery.start_soon(self._watch, child)
                     try:
                         if await self._load(child, theirs, start):
@@ -249,17 +257,18 @@ class ChildPool:
                     finally:
                         await self._end(child)  # noqa: ASYNC102 (shielded)
                         reading.deadline = trio.current_time() + LOG_TIMEOUT
+                    nursery.cancel_scope.cancel()
         except OSError as error:
             advice = "Check the limits on processes, memory and files."
             self._end_start(start, f"a child process cannot be started ({error.strerror}). {advice}", error)
         finally:
             self._start_scopes.discard(start)
 
-    async def _load(self, child: ChildProcess, log_fd: int, start: trio.CancelScope) -> bool:
+    async def _load(self, child: ChildProcess, fds: tuple[int, int], start: trio.CancelScope) -> bool:
         problem, cause = f"took over {START_TIMEOUT:g} s", None
         with start:
             try:
-                result = await child.call(_child.load, self._setup._replace(log_levels=levels()), log_fd)
+                result = await child.call(_child.load, self._setup._replace(log_levels=levels()), *fds)
             except trio.BrokenResourceError as error:
                 problem, cause = describe_exit(await child.worker.kill_and_wait()), error.__cause__  # noqa: ASYNC120
             else:
@@ -292,6 +301,6 @@ class ChildPool:
             child.ended.set()
 
 
-async def _read_log(log: trio.abc.ReceiveStream, scope: trio.CancelScope) -> None:
-    with scope:
-        await receive_records(log)
+async def _read_log(log: socket.socket, scope: trio.CancelScope) -> None:
+    with scope, trio.socket.from_stdlib_socket(log) as own, suppress(trio.BrokenResourceError):
+        await receive_records(trio.SocketStream(own))

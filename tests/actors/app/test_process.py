@@ -13,6 +13,7 @@ import trio
 from actors import InvalidSetting
 from actors.app import App
 from actors.app._children import _handler, _pool
+from actors.mq import open_kv_client
 from tests._subprocess import TIMEOUT
 from tests.leases._etcd import EtcdServer
 
@@ -44,6 +45,22 @@ async def failures(job, count=1, url=URL):
     return [each.fate for each in found]
 
 
+async def test_a_child_enqueues_in_the_memory_of_its_worker():
+    async with app.open(store="embedded:"):
+        await jobs.chain.enqueue()
+        await until(notes)
+    assert notes()[0][1:] == ["True", "chained"]
+
+
+@pytest.mark.system
+async def test_a_child_is_killed_when_its_worker_loses_the_job():
+    async with app.open(store=URL), open_kv_client(URL, cluster="shop") as kv:
+        await jobs.wait.enqueue("gil")
+        await until(notes)
+        await kv.purge("wait")
+        await until(lambda: not any(map(is_alive, notes()[0])))
+
+
 async def test_a_child_runs_the_hooks_is_reused_and_enqueues_in_the_workers_store(store, monkeypatch):
     monkeypatch.setenv("TENURE_STORE", "sqlite:other.db")
     async with app.open(store=store):
@@ -57,6 +74,7 @@ async def test_a_child_runs_the_hooks_is_reused_and_enqueues_in_the_workers_stor
     assert not is_alive(pid)
 
 
+@pytest.mark.system
 @pytest.mark.parametrize(
     ("how", "attempts", "text"),
     [
@@ -82,6 +100,7 @@ async def test_a_failure_in_a_child_is_one_failed_attempt_that_says_what_happene
         assert f'File "{jobs.__file__}"' in caplog.text
 
 
+@pytest.mark.system
 async def test_retry_keeps_its_meaning(store):
     async with app.open(store=store):
         await jobs.retry.enqueue()
@@ -103,6 +122,7 @@ async def test_a_timeout_ends_the_child_and_its_programs(how, text, monkeypatch)
     assert failed.error.endswith(text)
 
 
+@pytest.mark.system
 async def test_the_timeout_excludes_the_import_and_a_job_that_catches_it_has_succeeded():
     await trio.Path("slow import").touch()
     async with app.open(store=URL):
@@ -114,6 +134,7 @@ async def test_the_timeout_excludes_the_import_and_a_job_that_catches_it_has_suc
     assert await failed_jobs(URL, "overrun") == ()
 
 
+@pytest.mark.system
 async def test_a_child_that_died_while_idle_costs_no_attempt():
     async with app.open(store=URL):
         await jobs.identify.enqueue()
@@ -126,6 +147,7 @@ async def test_a_child_that_died_while_idle_costs_no_attempt():
         await until(lambda: len(notes()) == 2)
 
 
+@pytest.mark.system
 async def test_an_idle_child_ends(monkeypatch):
     monkeypatch.setattr(_pool, "IDLE_TIMEOUT", 0.2)
     async with app.open(store=URL):
@@ -134,6 +156,7 @@ async def test_an_idle_child_ends(monkeypatch):
         await until(lambda: not is_alive(notes()[0][0]))
 
 
+@pytest.mark.system
 async def test_attempts_in_children_count_toward_threads(monkeypatch):
     monkeypatch.setenv("TENURE_THREADS", "2")
     async with app.open(store=URL):
@@ -146,6 +169,7 @@ async def test_attempts_in_children_count_toward_threads(monkeypatch):
         await until(lambda: len(notes()) == 6)
 
 
+@pytest.mark.system
 async def test_a_cancelled_app_kills_its_children_and_uses_no_attempt(store):
     with trio.CancelScope() as scope:
         async with app.open(store=store):
@@ -159,6 +183,7 @@ async def test_a_cancelled_app_kills_its_children_and_uses_no_attempt(store):
         await until(lambda: ["done", "1"] in notes())
 
 
+@pytest.mark.system
 async def test_recycled_children_exit_normally_and_lose_no_output(caplog, capfd):
     caplog.set_level(logging.INFO, "shop")
     async with jobs.recycling.open(store=URL):
@@ -180,6 +205,7 @@ async def test_a_job_that_a_child_cannot_import_fails_the_start():
             pass
 
 
+@pytest.mark.system
 async def test_a_hook_that_a_child_would_skip_fails_the_start(monkeypatch):
     monkeypatch.setattr(app.registry_.hooks, "around_attempt", [])
 

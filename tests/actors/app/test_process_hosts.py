@@ -1,0 +1,247 @@
+"""Jobs with `process=True` under the programs that run an app, and their signals and deploys."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import signal
+import time
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from tests._ports import free_port
+from tests._subprocess import ROOT, TIMEOUT, Child, environment
+
+from ._support import is_alive, notes
+
+pytestmark = pytest.mark.system
+
+JOBS = """
+from actors.app import App
+
+app = App("shop", "sqlite:app.db")
+
+def note(*words):
+    with open("notes", "a") as file:
+        print(*words, file=file)
+"""
+WORK = """
+import logging, os
+
+@app.job(process=True, retries=0)
+def work() -> None:
+    logging.getLogger("shop").warning("working")
+    note(os.environ.get("HOOKED"), os.getppid())
+"""
+HOOK = """
+import os
+
+@app.around_attempt
+def hook(job):
+    os.environ["HOOKED"] = "hooked"
+    yield
+"""
+RUN = """
+import trio
+
+async def main():
+    async with app.open():
+        await work.enqueue()
+        while not os.path.exists("notes"):
+            await trio.sleep(0.05)
+"""
+GUARDED = RUN + 'if __name__ == "__main__":\n    trio.run(main)\n'
+IMPORTS = "import os\nfrom shop.jobs import app\nfrom shop.tasks import work\nimport shop.hooks\n"
+DJANGO = """
+import django
+from django.conf import settings
+
+settings.configure(INSTALLED_APPS=["django.contrib.contenttypes"])
+django.setup()
+from django.contrib.contenttypes.models import ContentType
+"""
+FILES = {
+    "shop/__init__.py": "",
+    "shop/jobs.py": JOBS,
+    "shop/tasks.py": "from .jobs import app, note\n" + WORK,
+    "shop/hooks.py": "from .jobs import app\n" + HOOK,
+    "shop/web.py": IMPORTS + "from fastapi import FastAPI\napi = FastAPI(lifespan=app.lifespan)\n",
+    "shop/site.py": DJANGO + IMPORTS,
+    "shop/__main__.py": "from .jobs import app, note\n" + WORK + HOOK + GUARDED,
+    "script.py": JOBS + WORK + HOOK + GUARDED,
+    "factory.py": "def build():\n"
+    + "".join(f"    {line}\n" for line in (JOBS + WORK + HOOK).splitlines())
+    + "    return app, work\n",
+    "built.py": "import os, factory\napp, work = factory.build()\n" + GUARDED,
+    "unguarded.py": IMPORTS + RUN + "trio.run(main)\n",
+    "invalid.py": JOBS + WORK + RUN + "trio.run(main)\n",
+}
+
+
+@pytest.fixture(autouse=True)
+def _folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("shop").mkdir()
+    for name, text in FILES.items():
+        Path(name).write_text(text)
+    shutil.copy(Path(__file__).with_name("process_jobs.py"), "jobs.py")
+
+
+def python(*arguments, **variables):
+    env = environment() | {"PYTHONPATH": str(ROOT), "PYTHONDONTWRITEBYTECODE": "1", "TENURE_STORE": "sqlite:app.db"}
+    return Child("-W", "default", *arguments, cwd=Path.cwd(), env=env | variables, start_new_session=True)
+
+
+@contextmanager
+def worker(target="jobs:app", **variables):
+    with python("-m", "actors.cli", "run", target, **variables) as process:
+        yield process
+
+
+def enqueue(module, call):
+    with python("-c", f"import {module}; {module}.{call}") as process:
+        assert process.finish()[0] == 0
+
+
+def wait_for(condition):
+    deadline = time.monotonic() + TIMEOUT
+    while not condition():
+        assert time.monotonic() < deadline
+        time.sleep(0.05)
+
+
+@pytest.mark.parametrize("command", ["script.py", "-m script", "-m shop", "built.py", "unguarded.py"])
+def test_a_child_finds_the_app_of_a_script(command):
+    with python(*command.split()) as script:
+        status, _, errors = script.finish()
+    assert (status, errors) == (0, "working\n")
+    assert notes() == [["hooked", str(script.process.pid)]]
+
+
+def test_a_script_that_a_child_cannot_import_fails_with_advice():
+    with python("invalid.py") as script:
+        status, _, errors = script.finish()
+    assert status == 1
+    assert 'must run the app under `if __name__ == "__main__":`' in errors
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "actors.cli run shop.site:app",
+        "uvicorn shop.web:api --host 127.0.0.1 --port PORT",
+        "uvicorn shop.web:api --host 127.0.0.1 --port PORT --workers 2",
+        "gunicorn shop.web:api -k uvicorn_worker.UvicornWorker -b 127.0.0.1:PORT --preload",
+    ],
+)
+def test_a_child_finds_the_jobs_and_hooks_of_other_modules_under_a_server(command):
+    enqueue("shop.tasks", "work.enqueue_sync()")
+    with python("-m", *command.replace("PORT", str(free_port())).split(), HOME=str(Path.cwd())) as server:
+        try:
+            wait_for(notes)
+        finally:
+            server.signal(signal.SIGTERM)
+        assert server.finish()[2].count("working") == 1
+    assert notes()[0][0] == "hooked"
+
+
+def test_children_and_their_programs_end_with_a_killed_worker():
+    enqueue("jobs", "wait.enqueue_sync('gil')")
+    with worker() as process:
+        wait_for(notes)
+        process.signal(signal.SIGKILL)
+        wait_for(lambda: not any(map(is_alive, notes()[0])))
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+def test_a_signal_to_every_process_lets_the_job_finish(number):
+    enqueue("jobs", "wait.enqueue_sync()")
+    with worker() as process:
+        wait_for(notes)
+        os.killpg(process.process.pid, number)
+        os.killpg(int(notes()[0][0]), number)
+        time.sleep(0.5)
+        Path("go").touch()
+        process.finish()
+    assert notes()[1:] == [["done", "1"]]
+
+
+@pytest.mark.parametrize("how", ["program", "gil"])
+def test_a_job_that_the_shutdown_cuts_short_uses_no_attempt(how):
+    """Either the signal ends the program that it waits for, or it outlasts the deadline."""
+    enqueue("jobs", f"wait.enqueue_sync({how!r})")
+    with worker(WITHIN="2") as process:
+        wait_for(notes)
+        os.killpg(int(notes()[0][0]), signal.SIGTERM)
+        process.signal(signal.SIGTERM)
+        process.finish()
+    assert not is_alive(notes()[0][0])
+    with worker():
+        wait_for(lambda: len(notes()) > 1)  # It has no retries.
+
+
+@pytest.mark.parametrize(
+    ("code", "warning"),
+    [("raise ImportError('half a deploy')", "raised ImportError: half a deploy"), ("", "code on disk lacks that job")],
+)
+def test_code_that_a_deploy_has_replaced_uses_no_attempt(code, warning):
+    Path("shop/jobs.py").write_text(JOBS.replace('.db")', '.db", recycle_after=1)'))
+    with worker("shop.tasks:app") as process:
+        enqueue("shop.tasks", "work.enqueue_sync()")
+        wait_for(notes)
+        Path("shop/tasks.py").write_text(f"from .jobs import app\n{code}")
+        Path("shop/old.py").write_text(FILES["shop/tasks.py"])
+        for _ in range(2):  # The spare may still have the old code.
+            enqueue("shop.old", "work.enqueue_sync()")
+        wait_for(lambda: warning in "".join(process.errors))
+        process.signal(signal.SIGTERM)
+        process.finish()
+    Path("shop/tasks.py").write_text(FILES["shop/tasks.py"])
+    with worker("shop.tasks:app"):
+        wait_for(lambda: len(notes()) == 3)
+
+
+TELEMETRY = """
+import sentry_sdk, sentry_sdk.transport
+from opentelemetry import trace
+from opentelemetry.sdk.trace import TracerProvider, export
+
+class Exporter(export.SpanExporter):
+    def export(self, spans):
+        for span in spans:
+            note("span", span.kind.name, span.context.trace_id)
+
+class Transport(sentry_sdk.transport.Transport):
+    buffered = []
+
+    def capture_envelope(self, envelope):
+        self.buffered += filter(None, [envelope.get_event()])
+
+    def flush(self, *args, **kwargs):
+        while self.buffered:
+            note("event", self.buffered.pop()["message"])
+
+provider = TracerProvider()
+provider.add_span_processor(export.BatchSpanProcessor(Exporter(), schedule_delay_millis=600_000))
+trace.set_tracer_provider(provider)
+sentry_sdk.init(transport=Transport, auto_enabling_integrations=False)
+
+@app.job(process=True)
+def work() -> None:
+    sentry_sdk.capture_message("hello")
+    note("ran")
+"""
+
+
+def test_buffered_spans_and_sentry_events_are_sent_when_the_worker_stops():
+    Path("traced.py").write_text(JOBS + TELEMETRY)
+    enqueue("traced", "work.enqueue_sync()")
+    with worker("traced:app") as process:
+        wait_for(lambda: ["ran"] in notes())
+        process.signal(signal.SIGTERM)
+        process.finish()
+    traces = {each[1]: each[2] for each in notes() if each[0] == "span"}
+    assert traces["CONSUMER"] == traces["PRODUCER"]
+    assert ["event", "hello"] in notes()
