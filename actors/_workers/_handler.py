@@ -51,6 +51,8 @@ class JobHandler(Generic[J]):
         self, function: Callable[[Any], object], timeout: float | None, decode: Callable[[J], object] | None = None
     ) -> None:
         self.name: str = name_of(function, qualified=True)
+        self.on_overdue: Callable[[Any], None] = lambda _: None
+        """Receives the function's argument when its thread runs past the timeout."""
         self._function = function
         self._timeout = timeout
         self._decode = decode
@@ -143,6 +145,9 @@ class JobHandler(Generic[J]):
         async def watch() -> None:
             await _hold_virtual_clock()
             await trio.sleep_until(deadline)
+            if not attempt.is_overdue:
+                attempt.is_overdue = True
+                self.on_overdue(argument)
             advice = "A thread cannot be cancelled, so it keeps its slot, and its job is not retried while it runs."
             warn("timeout", f"is still running after timeout={self._timeout:g} s. {advice}")
 

@@ -37,6 +37,8 @@ class Attempt:
     """The class of the handler's argument, if the worker has decoded it."""
     began: float = 0.0
     thread: int = 0
+    is_overdue: bool = False
+    """Whether its thread has run past the timeout."""
 
 
 class ProcessJobs:

@@ -89,6 +89,12 @@ def describe(job: JobDefinition, id: str, failures: int, scheduled_at: float) ->
     return JobAttempt(id, job.name, failures + 1, at, is_last=failures >= job.retries)
 
 
+def flag_cancelled(call: Call) -> None:
+    """Tell the function that a call from `prepare` is running that it should end."""
+    if isinstance(call, partial):
+        call.args[0].cancel_()
+
+
 def _raise(error: Exception) -> None:
     raise error
 
@@ -108,6 +114,7 @@ def job_handler(job: JobDefinition, call_of: Callable[[J], Call]) -> JobHandler[
 
     handler = JobHandler[J](call_async if job.is_async else call, job.timeout)
     handler.name = job.name
+    handler.on_overdue = lambda stored: flag_cancelled(call_of(stored))
     handler.never_rerun_on_loop()
     return handler
 
@@ -155,6 +162,11 @@ def cut_short(run: WorkerRun, error: BaseException | None) -> str | None:
         return None
     cause = describe_error(error, MAX_DESCRIPTION)
     return f"was cut short by the shutdown, so the job returns to its queue. Cause: {cause}"
+
+
+def still_running(job: JobDefinition) -> TimeoutError:
+    """Return the error of an attempt whose overdue thread was abandoned."""
+    return TimeoutError(f"{job.name} had exceeded timeout={job.timeout:g} s, and was still running at shutdown")
 
 
 def leave_for_another(run: WorkerRun, label: str, error: UnknownFields | OtherFunction, age: float) -> float:

@@ -11,9 +11,11 @@ from actors.app._attempts import (
     FINAL,
     cut_short,
     describe,
+    flag_cancelled,
     leave_for_another,
     note_job,
     report_retry,
+    still_running,
 )
 from actors.app._origin import Origins, OtherFunction
 from actors.app._retry import is_retry, is_snooze, retry_delay
@@ -105,6 +107,16 @@ class JobWorker(ChannelWorker):
             await super()._process(run, message, key)
         finally:
             del self._running[message]
+
+    async def _handle(self, run: WorkerRun, job: Message, attempt: Attempt) -> None:
+        try:
+            await super()._handle(run, job, attempt)
+        finally:
+            if attempt.state == "running":
+                flag_cancelled(self._running[job])
+                if attempt.is_overdue and job.is_in_flight:  # Otherwise it would come first after every restart.
+                    delay = self._backoff.delay(job.deliveries, run.context.system.random)
+                    await job.nack(delay, error=still_running(self._job))  # noqa: ASYNC102 (not a checkpoint)
 
     async def _settle(self, run: WorkerRun, message: Message, attempt: Attempt) -> None:
         if (error := attempt.error) is not None:

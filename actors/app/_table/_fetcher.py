@@ -19,6 +19,7 @@ import trio
 
 from actors._core._inbox import Inbox
 from actors._workers._process import process_jobs
+from actors.app._attempts import flag_cancelled
 from leases import LeasesError
 from leases._jobs._values import Settlement
 from lifecycle._util._background import running
@@ -147,6 +148,18 @@ class Fetcher:
         self._threads.used -= slots.is_limited
         if self._ready or self._suspect:
             self._wake_at(self._pause_until)
+
+    def set_aside(self, claim: Claim) -> None:
+        """Let an overdue thread keep only the slot of its own queue, until `take_back`."""
+        flag_cancelled(claim.call)
+        self._threads.used -= claim.slots.is_limited
+        self._end_isolation(claim)
+        self.wake()
+
+    def take_back(self, claim: Claim) -> None:
+        """Count the task of an overdue thread again, which is about to call `release_slot`."""
+        self._threads.used += claim.slots.is_limited
+        self.return_waiting(claim.slots)
 
     def may_start(self, now: float) -> bool:
         """Return whether a claimed job may start without waiting for `next_exchange`."""
@@ -312,6 +325,7 @@ class Fetcher:
                 text = "Job %s %s was taken over by another process, or deleted, while it was running here."
                 self._stores.warnings.warning("job lost", text, claim.job.queue, claim.job.id)
                 if claim.slots.runs_in_thread:  # A thread cannot be cancelled, so it keeps its slot.
+                    flag_cancelled(claim.call)
                     self._process.remember((self._stores.cluster, claim.job.id), attempt)
                 else:
                     claim.scope.cancel()
@@ -321,11 +335,14 @@ class Fetcher:
     def _forget(self, id: str) -> Claim:
         claim = self._claims.pop(id)
         self._counters.of(claim.job.queue).claims -= 1
+        self._end_isolation(claim)
+        return claim
+
+    def _end_isolation(self, claim: Claim) -> None:
         if claim is self._isolated:
             self._isolated = None
             self._process.release_isolation()
             self.hint(None)
-        return claim
 
     async def _exchange(self, granted: dict[Slots, int], suspect: Slots | None) -> None:
         settlements, self._settlements, self._settle_at = self._settlements, [], inf

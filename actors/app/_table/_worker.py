@@ -16,9 +16,11 @@ from actors.app._attempts import (
     FINAL,
     cut_short,
     describe,
+    flag_cancelled,
     leave_for_another,
     note_job,
     report_retry,
+    still_running,
 )
 from actors.app._origin import Origins, OtherFunction
 from actors.app._retry import is_retry, is_snooze, retry_delay
@@ -42,6 +44,12 @@ if TYPE_CHECKING:
 
 YIELD_AFTER: Final = 0.005
 """Seconds for which a task may run one job after another without a checkpoint."""
+
+EXIT_TIME: Final = 1.0
+"""Seconds after the shutdown deadline for which a job keeps its lock key unused, because its thread may still run."""
+
+BEHIND_OTHERS: Final = 0.001
+"""A delay that puts a job behind those that are waiting."""
 
 MAX_TRACEBACK: Final = 8000
 """Characters that are stored for each failed attempt."""
@@ -69,6 +77,7 @@ class JobWorker(QueueWorkerBase[Claim]):
         self._counters = counters
         self._counts = counters.of(job.channel)
         self._run: WorkerRun | None = None
+        self._handler.on_overdue = fetcher.set_aside
 
     async def __call__(self, inbox: Inbox[Never], /) -> None:
         """Handle jobs until the actor is asked to stop, then wait for the running attempts."""
@@ -130,13 +139,36 @@ class JobWorker(QueueWorkerBase[Claim]):
                     await self._handle(run, claim, attempt)
                     self._slots.measured(trio.current_time() - now)
         finally:
+            if attempt.is_overdue and attempt is claim.attempt:
+                fetcher.take_back(claim)
             if attempt.state == "done":
                 self._settle(run, claim, attempt)
             elif not is_settled:
                 if attempt.state == "running":  # in an abandoned thread
                     run.process.remember(key, attempt)
-                fetcher.put_back(claim)
+                if attempt is claim.attempt and fetcher.owns(claim):
+                    self._interrupt(run, claim, attempt)
+                else:
+                    fetcher.put_back(claim)
             claim.scope = None
+
+    def _interrupt(self, run: WorkerRun, claim: Claim, attempt: Attempt) -> None:
+        """Return a job whose attempt was cut off, so that one that hangs does not come first after every restart."""
+        job, system, delay = claim.job, run.context.system, 0.0
+        if is_running := attempt.state == "running":
+            flag_cancelled(claim.call)
+            if job.has_lock and system.stopping.is_set():
+                delay = max(0.0, system.deadline.end - trio.current_time()) + EXIT_TIME
+        if not (is_running and attempt.is_overdue):
+            if job.runs - job.failures - job.crashes > 1 and self._job.cron is None:
+                delay = max(delay, BEHIND_OTHERS)
+            self._fetcher.settle(claim, Settlement(job.id, job.runs, "waiting", delay))
+        elif job.crashes < ISOLATE_AFTER:
+            self._fetcher.settle(claim, Settlement(job.id, job.runs, "crashed", delay))
+        else:
+            text = "Job %s %s is now a failed job, because %d attempts never ended, and the last exceeded its timeout."
+            _log.error(text, self._job.name, job.id, job.crashes + 1)
+            self._finish(claim, Settlement(job.id, job.runs, "failed", failure=_failure(still_running(self._job))))
 
     def _decline(self, run: WorkerRun, claim: Claim) -> bool:
         """Settle a job that must not run here and return True, or else prepare its call."""

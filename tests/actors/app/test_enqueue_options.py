@@ -1,0 +1,231 @@
+"""`at=`, `unique=`, `lock=`, `global_concurrency=` and `enqueue_many`."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta, timezone
+from enum import Enum
+from uuid import UUID
+
+import pytest
+import trio
+
+from actors import Backoff, InvalidSetting, Request, handles
+from actors.app import App, EnqueueFailed, current_job
+from actors.entities import Entity
+
+from ._support import SIMULATED, start, until
+
+ETCD = "etcd://store:2379"
+simulated = pytest.mark.tenure_simulation(seeds=1, time_limit=86_400)
+
+
+def recording(store, **options):
+    app, runs = App("shop", store=store), []
+
+    @app.job(**options)
+    async def work(label: str, seconds: float = 0.0):
+        runs.append(f"{label} began")
+        await trio.sleep(seconds)
+        runs.append(f"{label} ended")
+
+    return app, work, runs
+
+
+@pytest.mark.parametrize(
+    ("options", "advice"),
+    [
+        ({"at": datetime(2030, 1, 1)}, "time zone"),
+        ({"at": 60}, "pass delay="),
+        ({"at": datetime(9999, 1, 1, tzinfo=UTC)}, "100 years"),
+        ({"at": datetime(2030, 1, 1, tzinfo=UTC), "delay": 0}, "not both"),
+        ({"delay": datetime(2030, 1, 1, tzinfo=UTC)}, "pass at="),
+        ({"unique": True}, "unique must be"),
+        ({"unique": ""}, "unique must be"),
+        ({"lock": ("account", 3)}, "lock must be"),
+    ],
+)
+def test_invalid_options(options, advice):
+    with pytest.raises(InvalidSetting, match=advice):
+        recording("embedded:")[1].options(**options)
+
+
+@pytest.mark.parametrize("limit", [0, 1.5, True, "2"])
+def test_invalid_global_concurrency(limit):
+    with pytest.raises(InvalidSetting, match="global_concurrency of job work must be an integer"):
+        recording("embedded:", global_concurrency=limit)
+
+
+@simulated
+@pytest.mark.parametrize("store", [SIMULATED, ETCD])
+async def test_a_job_starts_at_its_time_and_a_past_time_means_now(simulation, store):
+    app, starts = App("shop", store=store), {}
+
+    @app.job
+    async def work(label: str):
+        starts[label] = datetime.now(UTC), current_job().scheduled_at
+
+    async with app.open():
+        now = datetime.now(timezone(timedelta(hours=-7)))
+        later = work.options(delay=5).options(at=now + timedelta(hours=1))
+        await trio.sleep(600)
+        await later.enqueue("later")
+        await later.options(delay=0).enqueue("replaced")
+        await work.options(at=now - timedelta(days=9)).enqueue("past")
+        await until(lambda: len(starts) == 3, 4000)
+    for label, seconds in ("later", 3600), ("replaced", 600), ("past", 600):
+        assert all(0 <= (time - now).total_seconds() - seconds + 0.001 < 2 for time in starts[label])
+
+
+async def test_a_unique_key_lasts_until_the_job_starts(url):
+    app, work, runs = recording(url)
+    other, unique = app.job(name="other")(lambda: None), work.options(unique="user:7")
+    first = unique.enqueue_sync("first", 1e6)
+    assert unique.options(priority=5).enqueue_sync("second") == await unique.enqueue("third") == first
+    assert other.options(unique="user:7").enqueue_sync() != first
+    with trio.CancelScope() as scope:
+        async with app.open():
+            await until(lambda: runs)
+            assert await unique.enqueue("fourth") != first
+            await until(lambda: len(runs) == 3)
+            scope.cancel()
+            await trio.sleep_forever()
+    assert runs == ["first began", "fourth began", "fourth ended"]
+
+
+def test_keys_are_compared_as_text(url):
+    class Plan(str, Enum):  # noqa: UP042
+        PRO = "pro"
+
+    work, uuid, long = recording(url)[1], UUID(int=7), "é" * 5000
+    same = [
+        (7, "7"),
+        (uuid, str(uuid)),
+        (Plan.PRO, "pro"),
+        *((key, key) for key in (long, long + "x", "\ud800", "\0'")),
+    ]
+    ids = [{work.options(unique=key).enqueue_sync("") for key in pair} for pair in same]
+    assert [*map(len, ids), len(set.union(*ids))] == [1] * len(same) + [len(same)]
+
+
+@simulated
+async def test_jobs_with_one_lock_run_in_order_across_jobs_processes_and_retries(simulation):
+    app, work, runs = recording(SIMULATED, concurrency=1)
+
+    @app.job(backoff=Backoff(30))
+    async def flaky():
+        runs.append(f"flaky {current_job().attempt}")
+        assert current_job().attempt == 2
+
+    for name in ("east", "west"):
+        await start(simulation, name, app)
+    async with app.open(jobs="none"):
+        await work.options(lock="a").enqueue("first", 10)
+        await flaky.options(lock="a").enqueue()
+        await work.options(lock="a", priority=9).enqueue("last")
+        await trio.sleep(1)
+        await work.options(lock="b").enqueue("other")
+    await until(lambda: "last ended" in runs, 100)
+    assert runs == [
+        "first began", "other began", "other ended", "first ended", "flaky 1", "flaky 2", "last began", "last ended",
+    ]  # fmt: skip
+
+
+@simulated
+async def test_global_concurrency_holds_across_processes_and_is_used(simulation):
+    app, work, runs = recording(SIMULATED, global_concurrency=3, concurrency=2)
+    for name in ("east", "west", "north"):
+        await start(simulation, name, app)
+    async with app.open(jobs="none"):
+        await app.enqueue_many([work.prepare("", 10)] * 12)
+    await until(lambda: len(runs) == 24, 42)
+    assert max(runs[:end].count(" began") - runs[:end].count(" ended") for end in range(24)) == 3
+
+
+@dataclass
+class Pay(Request[str]):
+    option: str
+
+
+@simulated
+async def test_an_entity_can_use_locks_but_not_unique_keys_or_batches(simulation):
+    app, work, runs = recording(SIMULATED)
+
+    @app.entity
+    class Account(Entity[Pay, int]):
+        @handles(Pay)
+        async def pay(self, msg: Pay) -> str:
+            try:
+                if msg.option == "batch":
+                    await app.enqueue_many([work.prepare("batch")])
+                for label in "ab":
+                    self.enqueue(work.options(**{msg.option: self.key}), label, 1)
+            except (InvalidSetting, RuntimeError) as error:
+                return str(error)
+            return ""
+
+    async with app.open():
+        assert "cannot enqueue work with unique=" in await app.ref(Account, "3").ask(Pay("unique"))
+        assert "not part of an entity's turn" in await app.ref(Account, "3").ask(Pay("batch"))
+        await app.ref(Account, "3").ask(Pay("lock"))
+        await until(lambda: len(runs) == 4)
+    assert runs == ["a began", "a ended", "b began", "b ended"]
+
+
+@pytest.mark.parametrize("is_running", [False, True])
+async def test_enqueue_many_returns_the_ids_in_order(url, is_running):
+    app, ran = App("shop", store=url), {}
+    mail, text = (app.job(name=name)(lambda to: ran.update({current_job().id: to})) for name in ("mail", "text"))
+    once = text.options(unique="u").prepare(["once"])
+    calls = [mail.prepare(0), once, *[mail.prepare(1)] * 2, once]
+    ids = [] if is_running else app.enqueue_many_sync(iter(calls))
+    async with app.open():
+        ids = ids or await app.enqueue_many(calls)
+        assert await app.enqueue_many([]) == []
+        await until(lambda: len(ran) == 4)
+    assert [ran[id] for id in ids] == [0, ["once"], 1, 1, ["once"]]
+
+
+@simulated
+async def test_a_batch_that_does_not_fit_stores_nothing(simulation):
+    app, work, runs = recording(SIMULATED, capacity=3)
+    other = app.job(name="other")(lambda: runs.append("other"))
+    async with app.open(jobs="none"):
+        await work.enqueue("alone")
+        with pytest.raises(EnqueueFailed, match="Cannot enqueue other: the queue of work was full") as failure:
+            await app.enqueue_many([other.prepare(), *[work.prepare("batch")] * 3])
+        assert not failure.value.may_be_stored
+        with pytest.raises(ValueError, match="4 calls of work at once, because its capacity is 3"):
+            await app.enqueue_many([other.prepare(), *[work.prepare("batch")] * 4])
+    async with app.open():
+        await trio.sleep(60)
+    assert runs == ["alone began", "alone ended"]
+
+
+def test_invalid_batches():
+    (app, work, _), other = recording("embedded:"), recording("embedded:")[1]
+    for calls, error, text in [
+        (work.prepare("a"), TypeError, "takes a list of calls"),
+        ([work], TypeError, "takes calls from job.prepare"),
+        ([other.prepare("a")], InvalidSetting, "through another App"),
+        ([work.prepare("a")] * 10_001, ValueError, "at most 10,000 calls"),
+        ([work.prepare("a" * 10**7)] * 4, ValueError, "32 MB"),
+    ]:
+        with pytest.raises(error, match=text):
+            app.enqueue_many_sync(calls)
+    with pytest.raises(TypeError, match="invalid argument 'label'"):
+        work.prepare(7)
+
+
+@simulated
+async def test_etcd_refuses_each_feature_by_name(simulation):
+    app, work, _ = recording(ETCD)
+    async with app.open():
+        for option in ("unique", "lock"):
+            with pytest.raises(InvalidSetting, match=f"{option}= of job work needs the job table"):
+                await work.options(**{option: "key"}).enqueue("")
+        with pytest.raises(InvalidSetting, match=r"enqueue_many\(\) needs the job table"):
+            await app.enqueue_many([work.prepare("")])
+    with pytest.raises(InvalidSetting, match="global_concurrency= of job work needs the job table"):
+        async with recording(ETCD, global_concurrency=1)[0].open():
+            pass
