@@ -83,7 +83,9 @@ class JobHandler(Generic[J]):
                 raise
             raise interruption.exceptions[0] from None  # noqa: ASYNC104
         finally:
-            if call.longest_step >= BLOCKING_LIMIT:
+            if call.longest_step >= BLOCKING_LIMIT and attempt.thread:
+                warn("blocked", f"waited {call.longest_step:.1f} s for the GIL, which a thread of this process held.")
+            elif call.longest_step >= BLOCKING_LIMIT:
                 advice = "Make it a plain `def`, which runs in a thread, or use trio.to_thread.run_sync."
                 warn("blocked", f"blocked the event loop for {call.longest_step:.1f} s. {advice}")
 
@@ -98,7 +100,7 @@ class JobHandler(Generic[J]):
             result = await self._call_in_thread(attempt, argument, deadline, warn)
         if inspect.isawaitable(result):
             self._is_async = self._is_async is not False
-            attempt.state = "running"
+            attempt.state, attempt.thread = "running", 0
             try:
                 if deadline == inf:
                     await result
@@ -170,7 +172,7 @@ class JobHandler(Generic[J]):
         if self._is_async is not False and _needs_event_loop(attempt.error):
             # Earlier releases called every handler on the event loop, which a function may use before it returns its
             # coroutine.
-            attempt.error = attempt.variables = None
+            attempt.error, attempt.variables, attempt.thread = None, None, 0
             warn("thread", "used Trio from its thread, so it is called again on the event loop. Make it `async def`.")
             return self._function(argument)
         return result

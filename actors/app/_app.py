@@ -182,7 +182,8 @@ class App:
         Args:
             name: The name of its queue. Defaults to the function's; keep the old one here when renaming that.
             retries: Further attempts after the first has raised. Then, or after `DoNotRetry`, it is kept as failed.
-            timeout: Seconds after which an async attempt is cancelled and fails. A thread only logs a warning.
+            timeout: Seconds after which an async attempt is cancelled and fails. A thread cannot be, so it logs a
+                warning and sets `JobAttempt.is_cancelled`. For a hard limit, add `process`.
             backoff: The delay before each retry. By default it doubles from 1 s to 300 s.
             concurrency: The most attempts that one process runs at a time.
             capacity: The most unfinished jobs. Beyond it, `enqueue` waits.

@@ -7,7 +7,7 @@ from functools import partial
 from inspect import isawaitable
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
 
-from actors import ActorStopped, SystemStopped, aio
+from actors import ActorStopped, SystemStopped
 from actors._workers._handler import JobHandler
 from lifecycle import leaves
 from lifecycle._util._exceptions import clear_locals
@@ -102,26 +102,34 @@ def _raise(error: Exception) -> None:
 def job_handler(job: JobDefinition, call_of: Callable[[J], Call]) -> JobHandler[J]:
     """Return the handler that makes the calls from `prepare`."""
 
+    handler_type, await_elsewhere = JobHandler[J], None
+    if job.loop == "asyncio":
+        from ._asyncio_jobs import AsyncioHandler, await_on_asyncio
+
+        handler_type, await_elsewhere = AsyncioHandler[J], await_on_asyncio
+
     def call(stored: J) -> object:
         if isinstance(prepared := call_of(stored), Exception):
             raise prepared
         result = prepared()
-        return _await(job, result) if isawaitable(result) else result
+        return _await(job, result, await_elsewhere) if isawaitable(result) else result
 
     async def call_async(stored: J) -> None:
         if isawaitable(result := call(stored)):
             await result
 
-    handler = JobHandler[J](call_async if job.is_async else call, job.timeout)
+    handler = handler_type(call_async if job.is_async else call, job.timeout)
     handler.name = job.name
     handler.on_overdue = lambda stored: flag_cancelled(call_of(stored))
     handler.never_rerun_on_loop()
     return handler
 
 
-async def _await(job: JobDefinition, coroutine: Awaitable[Any]) -> None:
+async def _await(
+    job: JobDefinition, coroutine: Awaitable[Any], elsewhere: Callable[[str, Awaitable[Any]], Awaitable[None]] | None
+) -> None:
     try:
-        await (aio.call_asyncio(coroutine) if job.loop == "asyncio" else coroutine)
+        await (coroutine if elsewhere is None else elsewhere(job.name, coroutine))
     except Exception as error:
         signs, advice = _WRONG_LOOP[job.loop]
         texts = [error_text(one) for one in leaves(error) if type(one) in (RuntimeError, TypeError)]

@@ -131,13 +131,15 @@ class HookedCall:
         if self._job.loop == "asyncio":
             import asyncio
 
+            from ._asyncio_jobs import not_cancelled_error
+
             if not isinstance(error, asyncio.CancelledError):
                 return None
             failure: BaseException
             if self._has_timed_out():
                 failure = timeout_error(self._job.name, self._job.timeout)
             elif (task := asyncio.current_task()) is not None and not task.cancelling():
-                failure = RuntimeError(f"Job {self._job.name} raised CancelledError, although it was not cancelled")
+                failure = not_cancelled_error(self._job.name)
             else:
                 return None
         else:

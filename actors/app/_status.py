@@ -157,6 +157,11 @@ class JobMonitor:
         """Return whether there is a failed job with this id, or any."""
         return bool(await (self.failed(job, limit=1) if id is None else self._letter_ids(job, id)))
 
+    def why_not_retried(self, job: JobStatus) -> str:
+        """Return the reason that failed jobs remain after `retry`."""
+        is_channel = job.snapshot is not None and job.snapshot.id < QUEUE_ID_BASE
+        return "its queue is full" + (", or a record is corrupt" if is_channel else "")
+
     async def _letter_ids(self, job: JobStatus, id: str | None) -> Sequence[str | None]:
         """Return the ids of a job's dead letters. None stands for all."""
         return [None] if id is None else await letters_of_job(self._client.stores, job.channel, id)

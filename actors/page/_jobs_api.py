@@ -91,8 +91,9 @@ class JobsApi:
             _log.warning("%s: %s of %s of %s requested through the dashboard", monitor.name, action, which, target.job)
             count = await (monitor.retry if action == "retry" else monitor.discard)(job, target.id)
             if not count and target.id is not None:
-                other = ", or its queue is full or its record is corrupt" if action == "retry" else ""
-                return text_answer(404, f"Cannot {action} {which}: it is not among the failed jobs{other}.")
+                remains = action == "retry" and await monitor.has_failed(job, target.id)
+                reason = monitor.why_not_retried(job) if remains else "it is not among the failed jobs"
+                return text_answer(404, f"Cannot {action} {which}: {reason}.")
             return json_answer({"count": count}, presenter)
 
         failure = f"The {action} may be incomplete, and is safe to repeat"

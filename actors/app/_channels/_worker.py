@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Any, ClassVar, Final, cast, final
 
 import trio
@@ -17,6 +18,7 @@ from actors.app._attempts import (
     report_retry,
     still_running,
 )
+from actors.app._job import call_as
 from actors.app._origin import Origins, OtherFunction
 from actors.app._retry import is_retry, is_snooze, retry_delay
 from actors.app._runner import runner
@@ -59,6 +61,10 @@ class JobWorker(ChannelWorker):
 
     def _label(self, job: Message) -> str:
         return f"job {self._job.name} {_id_of(job)}"
+
+    def _warn(self, run: WorkerRun, job: Message, cause: str, text: str) -> None:
+        described = describe(self._job, _id_of(job), job.failures_, _scheduled_time(job))
+        call_as(described, partial(super()._warn, run, job, cause, text))  # for the fields of the log record
 
     def _describe_attempt(self, message: Message, outcome: str) -> str:
         outcome = FINAL if message.is_dead_letter_ else outcome

@@ -137,9 +137,9 @@ class Engine:
             return
         for worker in self._workers:
             worker.stop()
-        with scope_until(system.deadline, lambda: system.deadline.work - STOP_MARGIN):
-            while fetcher.has_claims:  # noqa: ASYNC110
-                await trio.sleep(SHUTDOWN_POLL_INTERVAL)
+        # A system within another runtime gets its own, earlier deadline only after it has begun to stop.
+        while fetcher.has_claims and trio.current_time() < system.deadline.work - STOP_MARGIN:  # noqa: ASYNC110
+            await trio.sleep(SHUTDOWN_POLL_INTERVAL)
 
     async def _stop(self, supervision: Supervision) -> None:
         system, fetcher, began = self._system, self.fetcher, trio.current_time()

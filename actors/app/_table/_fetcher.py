@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final, Never, final
 import trio
 
 from actors._core._inbox import Inbox
-from actors._workers._process import process_jobs
+from actors._workers._process import Attempt, process_jobs
 from actors.app._attempts import flag_cancelled
 from leases import LeasesError
 from leases._jobs._values import Settlement
@@ -308,6 +308,9 @@ class Fetcher:
         self._epoch += 1
         lost = await self._session.join(self._epoch, {id: claim.job.runs for id, claim in self._claims.items()})
         self._must_join = False
+        for each in self._settlements:
+            if each.outcome == "succeeded" and each.id in lost:  # If it comes back, it need not run again.
+                self._process.remember((self._stores.cluster, each.id), Attempt("done"))
         self._settlements = [each for each in self._settlements if each.id not in lost]
         self._drop(lost)
         self._settle_at = -inf if self._claims else inf

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final, Never, final
 
@@ -22,6 +23,7 @@ from actors.app._attempts import (
     report_retry,
     still_running,
 )
+from actors.app._job import call_as
 from actors.app._origin import Origins, OtherFunction
 from actors.app._retry import is_retry, is_snooze, retry_delay
 from actors.app._runner import runner
@@ -103,6 +105,10 @@ class JobWorker(QueueWorkerBase[Claim]):
 
     def _label(self, job: Claim) -> str:
         return f"job {self._job.name} {job.job.id}"
+
+    def _warn(self, run: WorkerRun, job: Claim, cause: str, text: str) -> None:
+        described = describe(self._job, job.job.id, job.job.failures, job.job.scheduled_at)
+        call_as(described, partial(super()._warn, run, job, cause, text))  # for the fields of the log record
 
     async def _serve(self, run: WorkerRun) -> None:
         """Fill one slot until no claimed job is waiting."""
@@ -196,6 +202,8 @@ class JobWorker(QueueWorkerBase[Claim]):
     def _settle(self, run: WorkerRun, claim: Claim, attempt: Attempt) -> None:
         job, error = claim.job, attempt.error
         if error is None:
+            if not self._fetcher.owns(claim):
+                run.process.remember((self._stores.cluster, job.id), attempt)
             self._finish(claim, Settlement(job.id, job.runs, "succeeded"))
             return
         if (text := cut_short(run, error)) is not None:

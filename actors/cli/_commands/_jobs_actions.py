@@ -128,7 +128,7 @@ class JobsCommand:
             total += count
             is_short = count < job.failed if id is None else not count
             if self.retry is not None and is_short and await monitor.has_failed(job, id):
-                problems.append(f"failed jobs of {job.name} remain: its queue is full, or their records are corrupt")
+                problems.append(f"failed jobs of {job.name} remain: {monitor.why_not_retried(job)}")
         if id is not None and not total and not problems:
             names = [] if self.name else get_close_matches(id, [job.name for job in jobs], 1)
             advice = f"list them with: {self._command('--failed')}"

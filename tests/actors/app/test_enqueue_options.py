@@ -115,7 +115,8 @@ async def test_jobs_with_one_lock_run_in_order_across_jobs_processes_and_retries
     @app.job(backoff=Backoff(30))
     async def flaky():
         runs.append(f"flaky {current_job().attempt}")
-        assert current_job().attempt == 2
+        if current_job().attempt == 1:
+            raise ConnectionError
 
     for name in ("east", "west"):
         await start(simulation, name, app)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections import Counter
 
 import pytest
@@ -124,6 +125,28 @@ async def test_a_late_result_does_not_settle_the_attempt_of_another_process(simu
     await trio.sleep(100)
     assert attempts == [0, 1]
     assert await failed_jobs(SIMULATED, "work") == ()
+
+
+@pytest.mark.parametrize("ends", ["before", "after"])
+async def test_a_job_that_has_succeeded_too_late_does_not_run_again_in_that_process(simulation, ends):
+    app, runs = App("shop", store=SIMULATED), []
+
+    @app.job
+    def work():
+        runs.append("start")
+        time.sleep(1000 if len(runs) > 1 else 10 if ends == "before" else 60)
+
+    await start(simulation, "east", app, work.enqueue)
+    await until(lambda: runs)
+    simulation.partition(["east"], ["store"])
+    west = await start(simulation, "west", app)
+    await until(lambda: len(runs) == 2, within=30)
+    simulation.heal()
+    await trio.sleep(60)
+    west.crash()
+    await trio.sleep(100)
+    (queue,) = await channels(SIMULATED, cluster="shop")
+    assert (len(runs), queue.messages) == (2, 0)
 
 
 async def test_no_job_starts_while_a_result_cannot_be_written(simulation):

@@ -10,6 +10,8 @@ import shutil
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
+import trio
+
 from actors import DoNotRetry, handles
 from actors.app import App, current_job
 from actors.entities import Entity
@@ -44,6 +46,35 @@ def shop(url, runs, capacity):
             self.enqueue(ship.options(delay=5, priority=3), Order("outbox"))
 
     return app, ship, Cart
+
+
+def locking_shop(url, runs, capacity):
+    """The app of `tests/formats/app-2`. A job that waits fills the queue, and the outbox has two with a lock key."""
+    app = App("shop", store=url)
+
+    @app.job(capacity=capacity)
+    async def ship(order: Order):
+        runs.append(f"{order.item} began")
+        await trio.sleep(0.2 if order.item == "first" else 0)
+        runs.append(f"{order.item} ended")
+
+    @app.entity
+    class Cart(Entity[Checkout, int]):
+        @handles(Checkout)
+        def checkout(self, msg):
+            for item in ("first", "second"):
+                self.enqueue(ship.options(lock="cart:7"), Order(item))
+
+    return app, ship, Cart
+
+
+async def test_version_2_of_an_outbox_job_keeps_its_lock_key(tmp_path):
+    url, runs = f"sqlite:{shutil.copy(ROOT / 'tests/formats/app-2/shop.db', tmp_path)}", []
+    async with locking_shop(url, runs, 10)[0].open():
+        await until(lambda: len(runs) == 6)
+    assert [each for each in runs if "waiting" not in each] == [
+        "first began", "first ended", "second began", "second ended",
+    ]  # fmt: skip
 
 
 async def test_version_1_opens_whole(tmp_path):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import importlib
+import logging
 import sys
 
 import pytest
@@ -10,7 +11,10 @@ import trio
 
 from ._support import SIMULATED
 
-pytestmark = pytest.mark.tenure_simulation(seeds=1, time_limit=86_400)
+pytestmark = [
+    pytest.mark.tenure_simulation(seeds=1, time_limit=86_400),
+    pytest.mark.filterwarnings("ignore:Simulation escape.*store_app"),  # Modules are real files.
+]
 
 BASE = "from actors.app import App\napp, runs = App('shop'), []\n"
 JOB = "from {}.base import app, runs\n@app.job\nasync def delete(pk: int):\n    runs.append((__name__[-6:], pk))\n"
@@ -37,6 +41,14 @@ def load(tmp_path, monkeypatch):
 
     yield load
     forget()
+
+
+@pytest.fixture(autouse=True)
+def _capture_logs(caplog):
+    """A simulation keeps Tenure's records from the root logger."""
+    logging.getLogger("tenure").addHandler(caplog.handler)
+    yield
+    logging.getLogger("tenure").removeHandler(caplog.handler)
 
 
 async def enqueue(module, store):

@@ -31,8 +31,7 @@ def hanging(store, starts, **options):
 async def run_for(simulation, app, seconds, name):
     host = await start(simulation, name, app)
     await trio.sleep(seconds)
-    host.terminate()
-    await host.wait()
+    await host.stop()
 
 
 async def test_overdue_threads_hold_up_no_other_job_and_their_results_count(simulation):
@@ -63,7 +62,7 @@ async def test_overdue_threads_hold_up_no_other_job_and_their_results_count(simu
         await app.enqueue_many([other.prepare()] * 3)
         await until(lambda: len(runs) == 6)
         assert runs[:3] == ["start", "start", "end"]
-    assert await failed_jobs(SIMULATED, "slow") == []
+    assert await failed_jobs(SIMULATED, "slow") == ()
 
 
 @STORES
@@ -95,7 +94,7 @@ async def test_overdue_threads_do_not_block_their_queue_after_a_restart(simulati
     await run_for(simulation, app, 30, "first")
     assert starts == ["silent", "silent"]
     await run_for(simulation, app, 30, "second")
-    assert starts[2] == "healthy"
+    assert "healthy" in starts[2:4]
 
 
 async def test_the_third_shutdown_fails_a_job_whose_thread_is_overdue(simulation):
@@ -109,6 +108,17 @@ async def test_the_third_shutdown_fails_a_job_whose_thread_is_overdue(simulation
     assert [job.fate.error for job in await failed_jobs(SIMULATED, "call")] == [error] * 2
 
 
+async def test_a_thread_keeps_its_lock_key_until_its_process_has_exited(simulation):
+    app, call = hanging(SIMULATED, starts := [])
+    east = await start(simulation, "east", app, lambda: call.options(lock="a").enqueue("silent"))
+    await until(lambda: starts)
+    await start(simulation, "west", app)
+    await east.stop()
+    await trio.sleep(0.8)
+    assert starts == ["silent"]
+    await until(lambda: len(starts) == 2, 10)
+
+
 async def test_a_job_that_shutdowns_keep_cutting_off_goes_behind_the_others_and_never_fails(simulation):
     app, call = hanging(SIMULATED, starts := [], retries=0)
     async with app.open(jobs="none"):
@@ -116,4 +126,4 @@ async def test_a_job_that_shutdowns_keep_cutting_off_goes_behind_the_others_and_
     for number in range(5):
         await run_for(simulation, app, 30, f"host{number}")
     assert starts == ["silent"] * 4 + ["healthy"] + ["silent"] * 6
-    assert await failed_jobs(SIMULATED, "call") == []
+    assert await failed_jobs(SIMULATED, "call") == ()
