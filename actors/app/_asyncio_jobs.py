@@ -7,9 +7,11 @@ for the loop to respond, which a cancellation would need anyway. By then the blo
 from __future__ import annotations
 
 import asyncio
+import threading
 import time
 from contextvars import ContextVar
 from functools import partial
+from inspect import iscoroutine
 from typing import TYPE_CHECKING, Any, Final, TypeVar, cast, final
 
 import trio
@@ -17,8 +19,6 @@ import trio
 from actors import aio
 from actors._workers._handler import BLOCKING_LIMIT, MAX_EXTENSION, MIN_EXTENSION, TIMEOUT, JobHandler, timeout_error
 from actors._workers._process import process_jobs
-from actors.aio._guest import host_loop
-from actors.aio._to_trio import discard
 from lifecycle._util._background import running
 from lifecycle._util._exceptions import is_from_signal
 
@@ -71,13 +71,19 @@ def _report_block(attempt: Attempt, warn: Callable[[str, str], None], seconds: f
 
 async def await_on_asyncio(job: str, coroutine: Awaitable[Any]) -> None:
     """Await the coroutine of an attempt that an `AsyncioHandler` has started."""
-    on_blocked = _ON_BLOCKED.get()
-    if host_loop() is None:
-        on_blocked = partial(trio.lowlevel.current_trio_token().run_sync_soon, on_blocked)
+    report, token, thread = _ON_BLOCKED.get(), trio.lowlevel.current_trio_token(), threading.get_ident()
+
+    def on_blocked(seconds: float) -> None:
+        if threading.get_ident() == thread:  # Trio was blocked too, and checks its deadlines next.
+            report(seconds)
+        else:
+            token.run_sync_soon(report, seconds)
+
     try:
         await aio.call_asyncio(_run(job, coroutine, on_blocked))
     finally:
-        discard(coroutine)
+        if iscoroutine(coroutine):  # It may never have started.
+            coroutine.close()
 
 
 async def _run(job: str, coroutine: Awaitable[Any], on_blocked: Callable[[float], None]) -> None:
@@ -85,7 +91,7 @@ async def _run(job: str, coroutine: Awaitable[Any], on_blocked: Callable[[float]
         await _TimedSteps(coroutine, on_blocked)
     except asyncio.CancelledError as error:
         if (task := asyncio.current_task()) is not None and not task.cancelling():
-            raise not_cancelled_error(job) from error
+            raise not_cancelled_error(job) from error  # noqa: ASYNC104
         raise
     except KeyboardInterrupt as error:
         if is_from_signal(error):
@@ -117,8 +123,8 @@ class _TimedSteps:
     def send(self, value: object) -> object:
         return self._step(self._steps.send, value)
 
-    def throw(self, *error: Any) -> object:
-        return self._step(self._steps.throw, error[1] if len(error) > 1 and error[1] is not None else error[0])
+    def throw(self, error: BaseException, *_: object) -> object:
+        return self._step(self._steps.throw, error)
 
     def close(self) -> None:
         self._steps.close()

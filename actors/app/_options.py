@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import datetime, timedelta
 from hashlib import sha256
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 from uuid import UUID
 
 from actors._errors import InvalidSetting
@@ -25,9 +25,7 @@ class EnqueueOptions(NamedTuple):
     unique: str = ""
     lock: str = ""
 
-    def changed(
-        self, delay: float | timedelta | None, priority: int | None, at: object, unique: object, lock: object
-    ) -> EnqueueOptions:
+    def changed(self, delay: Any, priority: int | None, at: object, unique: object, lock: object) -> EnqueueOptions:
         """Return a copy with the values that are not None. Raises `InvalidSetting`."""
         seconds, time = self.delay, self.at
         if delay is not None and at is not None:
