@@ -67,13 +67,13 @@ async def test_a_job_starts_at_its_time_and_a_past_time_means_now(simulation, st
 
     async with app.open():
         now = datetime.now(timezone(timedelta(hours=-7)))
-        later = work.options(delay=5).options(at=now + timedelta(hours=1))
-        await trio.sleep(600)
+        later = work.options(delay=5).options(at=now + timedelta(minutes=2))
+        await trio.sleep(30)
         await later.enqueue("later")
         await later.options(delay=0).enqueue("replaced")
         await work.options(at=now - timedelta(days=9)).enqueue("past")
-        await until(lambda: len(starts) == 3, 4000)
-    for label, seconds in ("later", 3600), ("replaced", 600), ("past", 600):
+        await trio.sleep(100)
+    for label, seconds in ("later", 120), ("replaced", 30), ("past", 30):
         assert all(0 <= (time - now).total_seconds() - seconds + 0.001 < 2 for time in starts[label])
 
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 import logging
 import os
 import signal
-from contextlib import contextmanager
+import sqlite3
+from contextlib import closing, contextmanager
 
 import pytest
 import trio
@@ -58,6 +59,8 @@ async def test_a_child_is_killed_when_its_worker_loses_the_job():
         await jobs.wait.enqueue("gil")
         await until(notes)
         await kv.purge("wait")
+        with closing(sqlite3.connect("app.db", timeout=TIMEOUT)) as file, file:
+            file.execute("DELETE FROM tenure_job_workers")  # as a process does that takes it for dead
         await until(lambda: not any(map(is_alive, notes()[0])))
 
 

@@ -192,7 +192,7 @@ def test_code_that_a_deploy_has_replaced_uses_no_attempt(code, warning):
         enqueue("shop.tasks", "work.enqueue_sync()")
         wait_for(notes)
         Path("shop/tasks.py").write_text(f"from .jobs import app\n{code}")
-        Path("shop/old.py").write_text(FILES["shop/tasks.py"])
+        Path("shop/old.py").write_text(JOBS + WORK)
         for _ in range(2):  # The spare may still have the old code.
             enqueue("shop.old", "work.enqueue_sync()")
         wait_for(lambda: warning in "".join(process.errors))
@@ -237,7 +237,7 @@ def work() -> None:
 
 def test_buffered_spans_and_sentry_events_are_sent_when_the_worker_stops():
     Path("traced.py").write_text(JOBS + TELEMETRY)
-    enqueue("traced", "work.enqueue_sync()")
+    enqueue("traced", "provider.get_tracer('web').start_as_current_span('GET')(traced.work.enqueue_sync)()")
     with worker("traced:app") as process:
         wait_for(lambda: ["ran"] in notes())
         process.signal(signal.SIGTERM)

@@ -126,14 +126,13 @@ async def test_a_group_waits_for_its_longest_delay_and_counts_if_a_member_does(s
 async def test_a_tick_can_snooze_although_it_has_no_retries(simulation, store):
     app, attempts = App("shop", store), []
 
-    @app.cron("0 * * * *")
+    @app.cron("2 * * * *")
     async def report():
         attempts.append(current_job())
         raise Retry(after=30, counts=len(attempts) == 3)
 
     async with app.open():
-        await until(lambda: attempts, within=4000)
-        await trio.sleep(200)
+        await trio.sleep(330)
     assert attempts == [attempts[0]] * 3
     assert attempts[0].is_last
     assert len(await failed_jobs(store, "cron:report")) == 1
