@@ -226,7 +226,7 @@ class Transport(sentry_sdk.transport.Transport):
 provider = TracerProvider()
 provider.add_span_processor(export.BatchSpanProcessor(Exporter(), schedule_delay_millis=600_000))
 trace.set_tracer_provider(provider)
-sentry_sdk.init(transport=Transport, auto_enabling_integrations=False)
+sentry_sdk.init(transport=Transport(), auto_enabling_integrations=False)
 
 @app.job(process=True)
 def work() -> None:
