@@ -188,7 +188,7 @@ def leave_for_another(run: WorkerRun, label: str, error: UnknownFields | OtherFu
     else:
         text = (
             "Leaving %s for a process that imports %r, which has its own job of this name, instead of running the "
-            "one in %r. Pass another name= for one of them. If the function has moved, delete the old one and restart."
+            "one in %r. Pass another name= for one of them. If the function has moved, restart with the new code."
         )
         run.warnings.warning("other function", text, label, error.origin, error.own)
     return min(MAX_PASS_DELAY, max(MIN_PASS_DELAY, age / 10))

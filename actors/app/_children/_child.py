@@ -1,4 +1,4 @@
-"""The functions that a worker calls in its child process: `load`, then `attempt` any number of times, then `finish`."""
+"""The functions that a worker calls in its child process: `load`, then `attempt` or `show_death`, then `finish`."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path
 from types import ModuleType
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Never, cast
 
 from actors._workers._handler import timeout_error
 from actors.app._attempts import prepare
@@ -191,6 +191,18 @@ def attempt(
     finally:
         _flush()
     return None
+
+
+def show_death(name: str, error: Exception, id: str, failures: int, at: float, headers: str) -> None:
+    """Raise `error` inside the hooks and the span of an attempt whose own process has died."""
+
+    def fail(_: None) -> Never:
+        raise error
+
+    with suppress(Exception):
+        if callable(call := prepare(_State.jobs[name], id, failures, at, fail, None, headers)):
+            call()
+    _flush()
 
 
 def _flush() -> None:

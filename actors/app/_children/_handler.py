@@ -34,6 +34,9 @@ J = TypeVar("J")
 KILL_AFTER: Final = 5.0
 """Seconds from the `TimeoutError` to SIGKILL."""
 
+REPORT_TIMEOUT: Final = 30.0
+"""Seconds for another child to start and to show a death to the hooks."""
+
 RELOAD_AFTER: Final = 30.0
 """Seconds after which a child whose code cannot take a job is replaced, because the code may have changed again."""
 
@@ -75,6 +78,7 @@ class ChildHandler(JobHandler[J]):
         self.name = job.name
         self._call_of = call_of
         self._pool = pool
+        self._hooks = job.hooks
 
     async def run(self, attempt: Attempt, job: J, warn: Callable[[str, str], None]) -> None:
         """Record the result in `attempt`. After a cancellation, the child is dead."""
@@ -102,7 +106,9 @@ class ChildHandler(JobHandler[J]):
             if child.was_killed_by_pool and not timer.has_killed and error.__cause__ is None:
                 raise _Interrupted("its child process was stopped.") from None
             if child.worker.began or timer.has_killed:
-                _record(attempt, self._death(timer, status, error.__cause__))
+                _record(attempt, death := self._death(timer, status, error.__cause__))
+                if self._hooks.around_attempt or self._hooks.tracing.tracer() is not None:
+                    await self._show_to_hooks(death, call)  # noqa: ASYNC120 (the error is recorded)
             return
         except BaseException:
             await child.worker.kill_and_wait()  # noqa: ASYNC102 (shielded)
@@ -127,6 +133,17 @@ class ChildHandler(JobHandler[J]):
                 await child.ended.wait()
             finally:
                 await child.worker.kill_and_wait()  # noqa: ASYNC102 (shielded)
+
+    async def _show_to_hooks(self, death: Exception, call: ChildCall) -> None:
+        """Let the hooks and the tracer report a death. They run in a child, because they may have caused it."""
+        with trio.move_on_after(REPORT_TIMEOUT), suppress(NoChild, trio.BrokenResourceError):
+            child = await self._pool.acquire()
+            try:
+                await child.call(_child.show_death, self.name, death, *call[:3], call.headers)
+            except BaseException:
+                await child.worker.kill_and_wait()  # noqa: ASYNC102 (shielded)
+                raise
+            self._pool.release(child)
 
     def _death(self, timer: _Timer, status: int | None, cause: BaseException | None) -> Exception:
         error: Exception

@@ -196,7 +196,8 @@ class JobWorker(QueueWorkerBase[Claim]):
             self._fetcher.settle(claim, Settlement(job.id, job.runs, "waiting", delay))
             return True
         if job.crashes >= ISOLATE_AFTER:
-            self._stores.warnings.warning(f"isolated {job.id}", RUNS_ISOLATED, self._label(claim))
+            text = f"{RUNS_ISOLATED} A process that was blocked, cut off or stopped with a hung thread counts as one."
+            self._stores.warnings.warning(f"isolated {job.id}", text, self._label(claim))
         return False
 
     def _settle(self, run: WorkerRun, claim: Claim, attempt: Attempt) -> None:

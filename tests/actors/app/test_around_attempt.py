@@ -176,6 +176,8 @@ async def test_a_hook_cannot_turn_the_cancellation_of_a_shutdown_into_a_result(s
             await until(lambda: attempts)
             scope.cancel()
             await trio.sleep_forever()
+    async with open_kv_client(store, cluster="shop") as kv:
+        assert (await kv.channel("work")).messages == 1
     async with app.open():
         await until(lambda: len(attempts) == 2)
     assert attempts == [1, 1]

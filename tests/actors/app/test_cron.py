@@ -328,13 +328,18 @@ async def test_a_clock_that_was_far_ahead_does_not_stop_the_schedule(simulation)
     assert len(schedule.ticks) == len(set(schedule.ticks))
 
 
-async def test_runs_do_not_overlap_after_their_queue_was_deleted(simulation):
+@pytest.mark.parametrize("is_cut_off", [False, True])
+async def test_runs_do_not_overlap_after_their_queue_was_deleted(simulation, is_cut_off):
     schedule = Schedule("* * * * *", lambda tick: 150 if tick == 60 else 1)
     for name in ("east", "west"):
         await start(simulation, name, schedule.app)
     await trio.sleep(10)
+    if is_cut_off:  # The store keeps the limit only for the workers that it has heard from.
+        simulation.partition(["east", "west"], ["store"])
+        await trio.sleep(25)
     async with open_channels(SIMULATED, cluster="shop") as client:
         await client.delete("cron:report")
+    simulation.heal()
     await trio.sleep_until(250)
     assert schedule.ticks == [60, 120, 180, 240]
     assert all(earlier[1] <= later[0] for earlier, later in pairwise(sorted(schedule.spans)))

@@ -233,6 +233,27 @@ def work() -> None:
     sentry_sdk.capture_message("hello")
     note("ran")
 """
+REPORTING = """
+import os
+from sentry_sdk.integrations.logging import LoggingIntegration
+
+class Unbuffered(sentry_sdk.transport.Transport):
+    def capture_envelope(self, envelope):
+        if event := envelope.get_event():
+            note("event", event["exception"]["values"][-1]["type"])
+
+def init(**options):
+    logs = LoggingIntegration(event_level=40)
+    sentry_sdk.init(transport=Unbuffered(), auto_enabling_integrations=False, integrations=[logs], **options)
+
+RECIPE
+
+@app.job(process=True, retries=0, concurrency=1)
+def fail(how: str) -> None:
+    if how == "exit":
+        os._exit(3)
+    raise Retry if how == "retry" else KeyError
+"""
 
 
 def test_buffered_spans_and_sentry_events_are_sent_when_the_worker_stops():
@@ -245,3 +266,16 @@ def test_buffered_spans_and_sentry_events_are_sent_when_the_worker_stops():
     traces = {each[1]: each[2] for each in notes() if each[0] == "span"}
     assert traces["CONSUMER"] == traces["PRODUCER"]
     assert ["event", "hello"] in notes()
+
+
+def test_the_hook_of_the_manual_reports_each_failure_once_and_a_death_has_a_span():
+    page = (ROOT / "docs/howto/job-hooks.md").read_text()
+    recipe = page.rpartition("```python\n")[2].partition("```")[0].replace("sentry_sdk.init(", "init(")
+    Path("reported.py").write_text(JOBS + TELEMETRY + REPORTING.replace("RECIPE", recipe))
+    enqueue("reported", "app.enqueue_many_sync(map(reported.fail.prepare, ['exit', 'raise', 'retry']))")
+    with worker("reported:app") as process:
+        wait_for(lambda: "".join(process.errors).count("kept as a failed job") == 3)
+        process.signal(signal.SIGTERM)
+        process.finish()
+    assert sorted(each[1] for each in notes() if each[0] == "event") == ["ChildProcessError", "KeyError", "Retry"]
+    assert [each[1] for each in notes() if each[0] == "span"] == ["CONSUMER"] * 3

@@ -13,7 +13,7 @@ import trio
 from actors import Backoff, DoNotRetry, InvalidSetting
 from actors.app import App, JobAttempt, Retry, current_job
 
-from ._support import SIMULATED, failed_jobs, until
+from ._support import SIMULATED, failed_jobs
 
 pytestmark = pytest.mark.tenure_simulation(seeds=1, time_limit=86_400)
 

@@ -34,6 +34,19 @@ async def claim(worker, queue="q"):
     return await worker.claim(queue=queue)
 
 
+async def test_no_job_is_held_if_a_claim_commits_during_the_call(table, other):
+    await table.add("a", "b")
+    worker, operator, held = await table.worker(), await table.other_client(), []
+
+    async def hold():
+        held.append(await operator.hold_stored("q", 9, "out", 1))
+
+    async with gate(other) as calls:
+        await calls.start(lambda: worker.claim(1))
+        await calls.start(hold)
+    assert held == [[]]
+
+
 # ---------------------------------------------------------------- lock keys
 
 
