@@ -92,6 +92,27 @@ ROWS: Final[dict[str, tuple[Panel, ...]]] = {
             ("sum by (actor) (tenure_actors_waiting_asks{@})", "{{actor}} asking"),
         ),
     ),
+    "Jobs": (
+        panel(
+            "Unfinished and failed jobs", "short", "Jobs in the store, by state.",
+            (
+                'sum by (state) (max by (app, name, state) (tenure_jobs_stored{state!~"succeeded|cancelled",@}))',
+                "{{state}}",
+            ),
+        ),
+        panel(
+            "Longest wait", "s", "Time for which the oldest waiting job has been due.",
+            ("max by (name) (tenure_jobs_wait_seconds{@})", "{{name}}"),
+        ),
+        panel(
+            "Job duration (p99)", "s", "Duration of the attempts in the processes that are scraped.",
+            (
+                "histogram_quantile(0.99, sum by (name, le)"
+                " (rate(tenure_jobs_duration_seconds_bucket{@}[$__rate_interval])))",
+                "{{name}}",
+            ),
+        ),
+    ),
     "Entities": (
         panel(
             "Turns", "ops", "Turns, by entity type and outcome.",

@@ -7,6 +7,7 @@ import sys
 from typing import Final
 
 from actors._telemetry._metrics import METRICS as ACTORS
+from actors.app._metrics import METRICS as JOBS
 from actors.entities._metrics import METRICS as ENTITIES
 from actors.mq._stats._metrics import METRICS as CHANNELS
 from actors.node._metrics import METRICS as NODES
@@ -25,6 +26,7 @@ END: Final = "<!-- End of the tables. -->\n"
 METRICS_BY_COLLECTOR: Final[dict[str, tuple[Metric, ...]]] = {
     "RuntimeMetrics": tuple(RUNTIME.values()),
     "ActorMetrics": ACTORS,
+    "App": JOBS,
     "EntityMetrics": ENTITIES,
     "ChannelMetrics": CHANNELS,
     "TubeMetrics": TUBES,

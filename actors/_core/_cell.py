@@ -37,7 +37,7 @@ import weakref
 from itertools import chain
 from math import inf
 from threading import get_ident
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Protocol
 
 import trio
 from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
@@ -54,7 +54,7 @@ from ._ref import Ref
 
 if TYPE_CHECKING:
     import contextvars
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Mapping
 
     from actors._errors import Progress
     from actors._mailbox._queue import MessageEnvelope
@@ -81,12 +81,26 @@ UNAVAILABLE_LOAD = 1_000_000
 """The load penalty for an actor that is not running, so that routers choose it last."""
 
 
+class Activity(Protocol):
+    """Work that an actor has been doing since the Trio time `began`, other than handling a message."""
+
+    began: float
+
+    def label(self) -> str:
+        """Return its name, without application data."""
+        ...
+
+    def stack(self) -> tuple[str, ...]:
+        """Return its stack, innermost frame last."""
+        ...
+
+
 class Cell(TaskRecord):
     """The internal representation of an actor. Applications use `Ref` and `ActorContext` instead."""
 
     __slots__ = (
-        "__weakref__", "_context", "_ref", "_waiters", "abandoned", "accepts", "async_handlers", "awaited", "behaviors",
-        "body", "children", "current", "deferred", "ending", "exit", "failures", "generation", "handled",
+        "__weakref__", "_context", "_ref", "_waiters", "abandoned", "accepts", "activities", "async_handlers", "awaited",
+        "behaviors", "body", "children", "current", "deferred", "ending", "exit", "failures", "generation", "handled",
         "inline_error", "inline_expires_at", "instance", "links", "mailbox", "namespace", "outer_nurseries", "recovery",
         "resources", "scope", "signal", "since", "state", "stop_origin", "supervision", "supervisor", "sync_handlers",
         "system", "target", "vars", "waits",
@@ -133,6 +147,8 @@ class Cell(TaskRecord):
         # The message being processed.
         self.current: MessageEnvelope | None = None
         self.since: float = 0.0
+        self.activities: Mapping[object, Activity] | None = None
+        """The work that bypasses the mailbox, oldest first."""
         self.handled: int = 0
         self.abandoned: int = 0
         self.inline_error: Exception | None = None
@@ -262,6 +278,8 @@ class Cell(TaskRecord):
     @property
     def age(self) -> float:
         """Seconds spent on the current message. Synchronous handlers are not timed: no task can observe them."""
+        if self.activities:
+            return max(0.0, trio.current_time() - next(iter(self.activities.values())).began)
         message, _, _ = self.current or NO_ITEM
         if self.current is None or type(message) in self.sync_handlers:
             return 0.0

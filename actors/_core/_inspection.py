@@ -81,6 +81,13 @@ def dump_actor(cell: Cell, level: int, path: str, *, stack: bool = True) -> Acto
     message, _, _ = item or NO_ITEM
     busy = cell.mailbox.waiter is None and cell.task is not None
     crash = None if cell.recovery is None else cell.recovery.crash
+    label = None if item is None else type(message).__qualname__
+    frames: tuple[str, ...] = ()
+    if activities := [*(cell.activities or {}).values()]:
+        label = activities[0].label() + (f" and {len(activities) - 1} more" if activities[1:] else "")
+        busy, frames = True, activities[0].stack() if stack else ()
+    elif stack and busy and not cell.awaits_decision:
+        frames = _stack(cell)
     return ActorDump(
         path=path,
         level=level,
@@ -91,10 +98,10 @@ def dump_actor(cell: Cell, level: int, path: str, *, stack: bool = True) -> Acto
         capacity=cell.mailbox.spec.limit,
         handled=cell.handled,
         abandoned=cell.abandoned,
-        message=None if item is None else type(message).__qualname__,
+        message=label,
         age=cell.age,
         error=None if crash is None else crash.problem,
-        stack=_stack(cell) if stack and busy and not cell.awaits_decision else (),
+        stack=frames,
     )
 
 

@@ -32,7 +32,7 @@ class ActorDump:
     handled: int
     abandoned: int
     message: str | None
-    """The class name of the message being processed, if any."""
+    """The class name of the message being processed, if any. A worker names its oldest running job."""
     age: float
     """Seconds spent on the current message."""
     error: str | None

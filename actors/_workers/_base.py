@@ -14,13 +14,16 @@ from actors._supervision._backoff import Backoff
 from lifecycle._util._exceptions import clear_locals
 from lifecycle._util._rate_limited_log import RateLimitedLog
 
+from ._activity import RunningJob
 from ._process import process_jobs
 
 if TYPE_CHECKING:
     from collections.abc import Generator
 
+    from actors._core._cell import Activity
     from actors._core._context import ActorContext
     from actors._core._inbox import Inbox
+    from lifecycle._metrics._histogram import Durations
 
     from ._handler import JobHandler
     from ._process import Attempt, ProcessJobs
@@ -39,6 +42,9 @@ class WorkerRun:
         self.is_stopping: bool = False
         self.process: ProcessJobs = process_jobs()
         self.warnings: RateLimitedLog = RateLimitedLog("tenure.actors", actor=context.path)
+        self.jobs: dict[object, Activity] = {}
+        """The running jobs, by attempt."""
+        context.cell_.activities = self.jobs
         self._waits: set[trio.CancelScope] = set()
 
     @contextmanager
@@ -70,6 +76,7 @@ class QueueWorkerBase(ABC, Generic[J]):
         self._handler: JobHandler[J] = handler
         self._concurrency: int = concurrency
         self._backoff: Backoff = backoff
+        self.durations_: Durations | None = None
 
     async def __call__(self, inbox: Inbox[Never], /) -> None:
         """Handle jobs until the actor is asked to stop, then wait for the running handlers."""
@@ -92,9 +99,13 @@ class QueueWorkerBase(ABC, Generic[J]):
     async def _handle(self, run: WorkerRun, job: J, attempt: Attempt) -> None:
         """Run the handler, which records its result in `attempt`. Raises only on cancellation and Ctrl-C."""
         attempt.began = trio.current_time()
+        run.jobs[attempt] = RunningJob(self._label, job, attempt)
         try:
             await self._handler.run(attempt, job, partial(self._warn, run, job))
         finally:
+            del run.jobs[attempt]
+            if self.durations_ is not None:
+                self.durations_.add(trio.current_time() - attempt.began)
             run.context.cell_.handled += 1  # jobs bypass the mailbox, but count as this actor's traffic
             if attempt.state == "running":
                 self._report_abandoned(run, job, attempt)

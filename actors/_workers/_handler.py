@@ -63,6 +63,10 @@ class JobHandler(Generic[J]):
         """Let a `def` function that uses Trio from its thread fail, instead of calling it again on the event loop."""
         self._is_async = bool(self._is_async)
 
+    def interrupt(self, attempt: Attempt) -> bool:
+        """End an attempt early in the handler's own way, and return False if it has none."""
+        return False
+
     async def run(self, attempt: Attempt, job: J, warn: Callable[[str, str], None]) -> None:
         """Call the function and record the result in `attempt`. `warn` takes a cause and the rest of a sentence.
 
@@ -100,7 +104,7 @@ class JobHandler(Generic[J]):
             result = await self._call_in_thread(attempt, argument, deadline, warn)
         if inspect.isawaitable(result):
             self._is_async = self._is_async is not False
-            attempt.state, attempt.thread = "running", 0
+            attempt.state, attempt.thread, attempt.is_on_loop = "running", 0, True
             try:
                 if deadline == inf:
                     await result

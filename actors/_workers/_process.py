@@ -39,7 +39,13 @@ class Attempt:
     thread: int = 0
     """The identifier of the thread that runs it, or 0 once it uses the event loop."""
     is_overdue: bool = False
-    """Whether its thread has run past the timeout."""
+    """Whether its thread has run past the timeout or was cancelled."""
+    is_on_loop: bool = False
+    """Whether its task awaits the handler, so that a cancellation reaches that."""
+    result: bytes = b""
+    """What the handler has returned, if its job keeps that."""
+    stack: Callable[[], tuple[str, ...]] | None = None
+    """Returns the handler's stack, if that is neither in its task nor in its thread."""
 
 
 class ProcessJobs:

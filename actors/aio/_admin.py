@@ -33,8 +33,8 @@ if TYPE_CHECKING:
     from transport import HttpPage, HttpSocket
 
 
-_DATA_ROUTES: Final = ("/tree.json", "/actor.json", "/live.json", "/jobs/failed.json", "/jobs/retry", "/jobs/discard")
-"""The routes that consult `authorize`. Probes and metrics must work while the application's login does not."""
+_DATA_ROUTES: Final = ("/tree.json", "/actor.json", "/live.json", "/jobs/")
+"""Prefixes of the routes that consult `authorize`. Probes and metrics must work while the login does not."""
 
 _log = get_logger("tenure.page")
 
@@ -55,17 +55,17 @@ class AdminApp:
     Mount it with `app.mount("/admin", admin)` and call `start` during the lifespan. Without a running system, every
     request gets status 503. The `Host` and `Origin` checks are those of `actors.page.LivePage`.
 
-    Entity keys, job arguments, error texts, stacks and lease labels read `[redacted]` unless the request carries the
-    admin token or `authorize` accepts it. Actor, class and job names, counters, probes and metrics are open to every
-    client.
+    Entity keys, the arguments, keys and results of jobs, error texts, stacks and lease labels read `[redacted]` unless
+    the request carries the admin token or `authorize` accepts it. Actor, class, job and worker names, job ids,
+    counters, probes and metrics are open to every client.
 
     Args:
         admin_token_file: A file with the bearer token that reveals everything and permits the POST routes.
         authorize: A `def` or `async def` function that receives the ASGI scope of a request for dashboard data, and
-            returns True to reveal everything and to permit retrying and discarding failed jobs. It never permits the
-            other POST routes. It runs on the server's event loop, after the application's middleware, about once a
-            second per viewer, and must not block. An exception is logged and counts as False. For local development,
-            pass `lambda scope: True`.
+            returns True to reveal everything and to permit the actions on jobs. It never permits the other POST
+            routes. It runs on the server's event loop, after the application's middleware, about once a second per
+            viewer, and must not block. An exception is logged and counts as False. For local development, pass
+            `lambda scope: True`.
         hosts: Allowed `Host` header names, in addition to `localhost` and IP addresses.
         viewers: Maximum concurrent viewers, counted separately for authorized and other clients.
 
@@ -141,7 +141,7 @@ class AdminApp:
         if request.path == "/" and (location := index_location(scope)) is not None:
             await respond(scope, send, HttpResponse(307, "text/plain; charset=utf-8", b"", (("Location", location),)))
             return
-        if surface.has_token_(request) or (request.path in _DATA_ROUTES and await self._accepts(scope)):
+        if surface.has_token_(request) or (request.path.startswith(_DATA_ROUTES) and await self._accepts(scope)):
             request = _AuthorizedRequest(*attrs.astuple(request, recurse=False))
         if trio.lowlevel.in_trio_task():
             await _serve(surface, request, scope, receive, send)

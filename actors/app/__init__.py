@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from ._app import App as App
+    from ._info import AttemptInfo as AttemptInfo, JobFailed as JobFailed, JobInfo as JobInfo, JobState as JobState
     from ._job import Job as Job, JobAttempt as JobAttempt, JobCall as JobCall, current_job as current_job
     from ._queues import EnqueueFailed as EnqueueFailed
     from ._retry import Retry as Retry

@@ -167,17 +167,19 @@ class App:
         self, /, *, name: str | None = None, retries: int = 9, timeout: float | timedelta | None = None,
         backoff: Backoff = DEFAULT_BACKOFF, concurrency: int = DEFAULT_CONCURRENCY, capacity: int = DEFAULT_CAPACITY,
         loop: Literal["trio", "asyncio"] | None = None, global_concurrency: int | None = None, process: bool = False,
+        keep_result: float | timedelta | None = None,
     ) -> Callable[[Callable[P, R]], Job[P, R]]: ...  # fmt: skip
     def job(
         self, function: Callable[P, R] | None = None, /, *, name: str | None = None, retries: int = 9,
         timeout: float | timedelta | None = None, backoff: Backoff = DEFAULT_BACKOFF,
         concurrency: int = DEFAULT_CONCURRENCY, capacity: int = DEFAULT_CAPACITY,
         loop: Literal["trio", "asyncio"] | None = None, global_concurrency: int | None = None, process: bool = False,
+        keep_result: float | timedelta | None = None,
     ) -> Job[P, R] | Callable[[Callable[P, R]], Job[P, R]]:  # fmt: skip
         """Register a function as a background job: `@app.job` or `@app.job(retries=5)`. A `def` runs in a thread.
 
-        A parameter without an annotation takes JSON data; see `transport.wire.Messages` for types. The return value is
-        discarded. A deploy can change every option but `name`.
+        A parameter without an annotation takes JSON data; see `transport.wire.Messages` for types. A deploy can change
+        every option but `name`.
 
         Args:
             name: The name of its queue. Defaults to the function's; keep the old one here when renaming that.
@@ -192,6 +194,9 @@ class App:
                 later it is killed. If the child dies, only that attempt fails.
             global_concurrency: The most attempts that all processes together run at a time. The worker that started
                 last sets it for all. It needs PostgreSQL, SQLite or `embedded:`.
+            keep_result: Seconds for which a job that has succeeded keeps its return value, for `Job.result`, and its
+                arguments. A value that does not match the return annotation, or has over 1 MB, fails the job without
+                a retry. It needs one of those stores too. By default the value is discarded.
 
         Raises `InvalidSetting` for an invalid option or parameter, or a name that is in use.
         """
@@ -204,6 +209,7 @@ class App:
             concurrency=concurrency,
             capacity=capacity,
             global_concurrency=global_concurrency,
+            keep_result=keep_result,
             loop=loop or self._loop,
             process=process,
         )

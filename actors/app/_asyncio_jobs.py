@@ -29,7 +29,8 @@ if TYPE_CHECKING:
 
 J = TypeVar("J")
 
-_ON_BLOCKED: Final[ContextVar[Callable[[float], None]]] = ContextVar("tenure_on_blocked")
+_ATTEMPT: Final[ContextVar[tuple[Attempt, Callable[[str, str], None]]]] = ContextVar("tenure_asyncio_attempt")
+"""The attempt, and the function that logs its warnings."""
 
 
 @final
@@ -37,7 +38,7 @@ class AsyncioHandler(JobHandler[J]):
     """Calls a function that awaits `await_on_asyncio`."""
 
     async def _call(self, attempt: Attempt, job: J, warn: Callable[[str, str], None]) -> None:
-        _ON_BLOCKED.set(partial(_report_block, attempt, warn))
+        _ATTEMPT.set((attempt, warn))
         await super()._call(attempt, job, warn)
 
     async def _await_until(self, deadline: float, attempt: Attempt, result: Awaitable[object]) -> None:
@@ -71,7 +72,8 @@ def _report_block(attempt: Attempt, warn: Callable[[str, str], None], seconds: f
 
 async def await_on_asyncio(job: str, coroutine: Awaitable[Any]) -> None:
     """Await the coroutine of an attempt that an `AsyncioHandler` has started."""
-    report, token, thread = _ON_BLOCKED.get(), trio.lowlevel.current_trio_token(), threading.get_ident()
+    (attempt, warn), token, thread = _ATTEMPT.get(), trio.lowlevel.current_trio_token(), threading.get_ident()
+    report, attempt.stack = partial(_report_block, attempt, warn), partial(_stack_of, coroutine)
 
     def on_blocked(seconds: float) -> None:
         if threading.get_ident() == thread:  # Trio was blocked too, and checks its deadlines next.
@@ -82,8 +84,17 @@ async def await_on_asyncio(job: str, coroutine: Awaitable[Any]) -> None:
     try:
         await aio.call_asyncio(_run(job, coroutine, on_blocked))
     finally:
+        attempt.stack = None
         if iscoroutine(coroutine):  # It may never have started.
             coroutine.close()
+
+
+def _stack_of(coroutine: object) -> tuple[str, ...]:
+    lines: list[str] = []
+    while (frame := getattr(coroutine, "cr_frame", None)) is not None:
+        lines.append(f"{frame.f_code.co_filename}:{frame.f_lineno} in {frame.f_code.co_qualname}")
+        coroutine = getattr(coroutine, "cr_await", None)
+    return tuple(lines)
 
 
 async def _run(job: str, coroutine: Awaitable[Any], on_blocked: Callable[[float], None]) -> None:

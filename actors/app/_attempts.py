@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
 from functools import partial
 from inspect import isawaitable
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
@@ -16,6 +15,7 @@ from lifecycle._util._text import MAX_DESCRIPTION, describe_error, error_text
 from transport.wire._values import UnknownFields
 
 from ._hooks import HOOKED, HookedCall
+from ._info import utc_time
 from ._job import CURRENT, JobAttempt, call_as
 from ._queues import EnqueueFailed
 from ._retry import is_snooze
@@ -59,17 +59,19 @@ _WRONG_LOOP: Final = {
 
 def prepare(
     job: JobDefinition, id: str, failures: int, scheduled_at: float, read: Callable[[J], Mapping[str, bytes]],
-    stored: J, headers: str = "",
+    stored: J, headers: str = "", keep: Callable[[bytes], None] | None = None,
 ) -> Call:  # fmt: skip
     """Return the call of an attempt, with its hooks and span. `headers` are those that were stored with the job.
 
-    Raises `UnknownFields` if this version of the function cannot take it.
+    `keep` receives the result of a job that keeps it. Raises `UnknownFields` if this version cannot take the job.
     """
     is_hooked = job.hooks.around_attempt or job.hooks.tracing.tracer() is not None
     function: Callable[[], object]
     try:
         args, kwargs = job.arguments.decode(read(stored))
         function = partial(job.function, *args, **kwargs)
+        if job.result is not None and keep is not None:
+            function = partial(job.result.call, function, keep)
     except UnknownFields:
         raise
     except Exception as error:
@@ -82,11 +84,7 @@ def prepare(
 
 def describe(job: JobDefinition, id: str, failures: int, scheduled_at: float) -> JobAttempt:
     """Return what `current_job` returns during an attempt."""
-    try:
-        at = datetime.fromtimestamp(scheduled_at, UTC)
-    except (ValueError, OverflowError, OSError):  # Only another program can have stored such a time.
-        at = datetime.fromtimestamp(0, UTC)
-    return JobAttempt(id, job.name, failures + 1, at, is_last=failures >= job.retries)
+    return JobAttempt(id, job.name, failures + 1, utc_time(scheduled_at), is_last=failures >= job.retries)
 
 
 def flag_cancelled(call: Call) -> None:
@@ -175,6 +173,13 @@ def cut_short(run: WorkerRun, error: BaseException | None) -> str | None:
 def still_running(job: JobDefinition) -> TimeoutError:
     """Return the error of an attempt whose overdue thread was abandoned."""
     return TimeoutError(f"{job.name} had exceeded timeout={job.timeout:g} s, and was still running at shutdown")
+
+
+def other_code_note(error: UnknownFields | OtherFunction) -> str:
+    """Return what operators see while a job waits for other code."""
+    if isinstance(error, UnknownFields):
+        return f"The last worker lacks {', '.join(map(repr, error.paths))}."
+    return f"It is for the function in {error.origin!r}, and the last worker has the one in {error.own!r}."
 
 
 def leave_for_another(run: WorkerRun, label: str, error: UnknownFields | OtherFunction, age: float) -> float:

@@ -23,7 +23,9 @@ from lifecycle._util._validation import is_integer, is_number
 from transport.wire._values import UnknownFields, ValueCodec, shown_value
 
 from ._hooks import Hooks
+from ._options import MAX_DELAY
 from ._origin import origin_of
+from ._results import ResultCodec
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -77,7 +79,9 @@ class JobDefinition:
     hooks: Hooks = attrs.field(factory=Hooks)
     """Those of its app."""
     global_concurrency: int | None = None
+    keep_result: float | None = attrs.field(default=None, converter=to_optional_seconds)
     origin: str = attrs.field(init=False)
+    result: ResultCodec | None = attrs.field(init=False)
     arguments: ArgumentCodec = attrs.field(init=False)
     is_async: bool = attrs.field(init=False)
 
@@ -97,6 +101,7 @@ class JobDefinition:
         object.__setattr__(self, "arguments", ArgumentCodec(self.name, self.function))
         object.__setattr__(self, "is_async", wraps_async(self.function))
         object.__setattr__(self, "origin", origin_of(self.function, self.name))
+        object.__setattr__(self, "result", None if self.keep_result is None else self._result_codec())
         self._require(type(self.process) is bool, "process", "True or False")
         if self.process and self.is_async:
             raise InvalidSetting(
@@ -109,6 +114,20 @@ class JobDefinition:
             except TypeError:
                 advice = "Give each parameter a default; current_job().scheduled_at is the time of the tick."
                 raise InvalidSetting(f"Schedule {self.name} is called without arguments. {advice}") from None
+
+    def _result_codec(self) -> ResultCodec:
+        is_valid = is_number(self.keep_result, 0, MAX_DELAY) and self.keep_result != 0
+        self._require(is_valid, "keep_result", "a positive timedelta or number of seconds, up to 100 years")
+        annotation = _signature(self.function).return_annotation
+        if annotation is inspect.Signature.empty:
+            raise InvalidSetting(f"Job {self.name} has keep_result, so it needs a return annotation, as in `-> str`")
+        return ResultCodec(self.name, _evaluate(annotation, self.function, f"Invalid result of job {self.name}"))
+
+    @property
+    def returns_none(self) -> bool:
+        """Whether its function is annotated with `-> None`."""
+        annotation = _signature(self.function).return_annotation
+        return annotation is None or annotation is type(None) or (isinstance(annotation, str) and annotation == "None")
 
     def _require(self, is_valid: bool, setting: str, expected: str) -> None:
         if not is_valid:
@@ -183,6 +202,19 @@ def _signature(function: Callable[..., object]) -> inspect.Signature:
     return own_signature(function, follow_wrapped=True)
 
 
+def _evaluate(annotation: object, function: Callable[..., object], prefix: str) -> Any:
+    """Return the type that an annotation of `function` names. Raises `InvalidSetting`, whose text `prefix` begins."""
+    scope: dict[str, Any] = next(
+        filter(None, (getattr(one, "__globals__", None) for one in layers(function)[::-1])), {}
+    )
+    holder = type("Holder", (), {"__annotations__": {"value": annotation}})
+    try:
+        return typing.get_type_hints(holder, scope, scope, include_extras=True)["value"]
+    except Exception as error:
+        advice = "Define or import the type at module level before the job, and not only under TYPE_CHECKING."
+        raise InvalidSetting(f"{prefix}: its annotation cannot be evaluated ({error}). {advice}") from None
+
+
 @final
 class ArgumentCodec:
     """The codec of one function's arguments. The constructor raises `InvalidSetting`."""
@@ -190,8 +222,7 @@ class ArgumentCodec:
     def __init__(self, name: str, function: Callable[..., object]) -> None:
         self._name = name
         self._signature = _signature(function)
-        scope = next((vars_ for one in layers(function)[::-1] if (vars_ := getattr(one, "__globals__", None))), None)
-        self._codecs = {each.name: self._codec(each, scope or {}) for each in self._signature.parameters.values()}
+        self._codecs = {each.name: self._codec(each, function) for each in self._signature.parameters.values()}
         self.secret: str = ",".join(name for name, codec in self._codecs.items() if codec.has_secrets)
         """The parameters whose types contain a secret, with commas."""
         self._parameters = tuple(self._signature.parameters.values())
@@ -201,15 +232,9 @@ class ArgumentCodec:
         """These take None whatever their annotation is, as in `user_id: int = None`."""
         self._is_plain = all(each.kind in (each.POSITIONAL_OR_KEYWORD, each.KEYWORD_ONLY) for each in self._parameters)
 
-    def _codec(self, parameter: inspect.Parameter, scope: dict[str, Any]) -> ValueCodec:
+    def _codec(self, parameter: inspect.Parameter, function: Callable[..., object]) -> ValueCodec:
         prefix = f"Invalid parameter {parameter.name!r} of job {self._name}"
-        annotation = Any if parameter.annotation is parameter.empty else parameter.annotation
-        holder = type("Holder", (), {"__annotations__": {"value": annotation}})
-        try:
-            kind: Any = typing.get_type_hints(holder, scope, scope, include_extras=True)["value"]
-        except Exception as error:
-            advice = "Define or import the type at module level before the job, and not only under TYPE_CHECKING."
-            raise InvalidSetting(f"{prefix}: its annotation cannot be evaluated ({error}). {advice}") from None
+        kind = _evaluate(Any if parameter.annotation is parameter.empty else parameter.annotation, function, prefix)
         if parameter.kind is parameter.VAR_POSITIONAL:
             kind = tuple[kind, ...]
         elif parameter.kind is parameter.VAR_KEYWORD:
@@ -235,6 +260,10 @@ class ArgumentCodec:
     def show(self, name: str, data: bytes) -> object:
         """Return a stored argument as plain data, with its secrets masked. Raises `ValueError`."""
         return self._codecs[name].show(data) if name in self._codecs else shown_value(data)
+
+    def decode_one(self, name: str, data: bytes) -> object:
+        """Return a stored argument. Raises `KeyError` for an unknown parameter, and `ValueError`."""
+        return None if name in self._optional and data == _NIL else self._codecs[name].decode(data)
 
     def _bind(self, args: tuple[object, ...], kwargs: Mapping[str, object]) -> Mapping[str, object]:
         if self._is_plain:  # `Signature.bind` would be a tenth of the cost of an enqueue.

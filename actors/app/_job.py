@@ -7,7 +7,7 @@ from contextvars import ContextVar
 from datetime import UTC, datetime, timedelta
 from functools import partial, update_wrapper
 from inspect import iscoroutine
-from typing import TYPE_CHECKING, Any, Final, Generic, ParamSpec, TypeVar, final
+from typing import TYPE_CHECKING, Any, Final, Generic, ParamSpec, TypeVar, final, overload
 
 import attrs
 import msgspec
@@ -16,19 +16,23 @@ from actors._core._current import current_cell
 from actors._errors import InvalidSetting
 from lifecycle._util._environment import id_random, wall_time
 
+from . import _commands
 from ._options import EnqueueOptions
 from ._queues import FORMAT_WITH_LOCK, JobRequest
 from ._sender import store_jobs, store_jobs_blocking
 
 if TYPE_CHECKING:
+    import builtins
     from collections.abc import Awaitable, Callable
     from uuid import UUID
 
     from ._app import App
     from ._definition import JobDefinition
+    from ._info import JobInfo, JobState
 
 
 P = ParamSpec("P")
+T = TypeVar("T")
 R_co = TypeVar("R_co", covariant=True)
 
 MAX_CALLS: Final = 10_000
@@ -57,8 +61,9 @@ class JobAttempt:
     """Whether the job has no retries left, so that it fails for good if this attempt fails. Comparisons ignore it."""
 
     is_cancelled: bool = attrs.field(default=False, init=False, eq=False, repr=False)
-    """Becomes true when a `def` job should end early: at its `timeout`, at the shutdown deadline, or when another
-    process has taken it over. A thread cannot be interrupted, so check this in long loops, and raise an exception."""
+    """Becomes true when a `def` job should end early: at its `timeout`, after `Job.cancel`, at the shutdown deadline,
+    or when another process has taken it over. A thread cannot be interrupted, so check this in long loops, and raise
+    an exception."""
 
     def cancel_(self) -> None:
         """Set `is_cancelled`."""
@@ -115,6 +120,10 @@ class Job(Generic[P, R_co]):
     """A function that `App.job` or `App.cron` has registered.
 
     Calling it runs the function here and now, with no retries or timeout. `enqueue` stores the call for a worker.
+
+    `get`, `result`, `list`, `cancel`, `retry`, `pause` and `resume` can be awaited on Trio or asyncio. Each has a
+    blocking twin, which can be called wherever `enqueue_sync` can. None needs a running app. They raise the errors of
+    the store, such as `leases.StoreUnavailable`, and `InvalidSetting` on etcd. All are safe to cancel and to repeat.
 
     Example::
 
@@ -207,6 +216,101 @@ class Job(Generic[P, R_co]):
         """
         request = self._direct_request(args, kwargs, "enqueue_sync")
         return store_jobs_blocking(self._app, [request], f"{self.name}.enqueue")[0]
+
+    # ---------------------------------------------------------------- stored calls
+
+    async def get(self, id: str) -> JobInfo | None:
+        """Return the call with this id, or None if it is unknown or has expired.
+
+        One that has succeeded stays for `keep_result`, or else for up to an hour. A cancelled one stays for a week.
+        """
+        return await _commands.run(self._app, f"{self.name}.get", partial(_commands.get, self._definition, id))
+
+    def get_sync(self, id: str) -> JobInfo | None:
+        """Like `get`, but block."""
+        return _commands.run_sync(self._app, f"{self.name}.get", partial(_commands.get, self._definition, id))
+
+    @overload
+    async def result(self: Job[..., Awaitable[T]], id: str, timeout: float | timedelta | None = 30.0) -> T: ...  # noqa: ASYNC109
+    @overload
+    async def result(self, id: str, timeout: float | timedelta | None = 30.0) -> R_co: ...  # noqa: ASYNC109
+    async def result(self, id: str, timeout: float | timedelta | None = 30.0) -> Any:  # noqa: ASYNC109
+        """Wait until a call has succeeded, also through retries and outages, and return its value.
+
+        `timeout` is in seconds, or None for no limit. Neither it nor a cancellation affects the job.
+
+        Raises:
+            JobFailed: It has failed for good, or was cancelled.
+            LookupError: The id is unknown or has expired.
+            trio.TooSlowError: The timeout has passed.
+            InvalidSetting: The job has neither `keep_result` nor the annotation `-> None`.
+        """
+        return await _commands.result(self._app, self._definition, id, timeout)
+
+    @overload
+    def result_sync(self: Job[..., Awaitable[T]], id: str, timeout: float | timedelta | None = 30.0) -> T: ...
+    @overload
+    def result_sync(self, id: str, timeout: float | timedelta | None = 30.0) -> R_co: ...
+    def result_sync(self, id: str, timeout: float | timedelta | None = 30.0) -> Any:
+        """Like `result`, but block."""
+        return _commands.result_sync(self._app, self._definition, id, timeout)
+
+    async def list(
+        self, state: JobState | None = None, limit: int = 100, after: JobInfo | None = None
+    ) -> builtins.list[JobInfo]:
+        """Return up to `limit` (at most 10,000) calls in one state or in all, newest first.
+
+        The order is that of the time at which each finished, or else became due, or else was enqueued. For the next
+        page, pass the last item as `after`. A call that changes its state meanwhile can be missed.
+        """
+        command = partial(_commands.newest, self._definition, state, limit, after)
+        return await _commands.run(self._app, f"{self.name}.list", command)
+
+    def list_sync(
+        self, state: JobState | None = None, limit: int = 100, after: JobInfo | None = None
+    ) -> builtins.list[JobInfo]:
+        """Like `list`, but block."""
+        command = partial(_commands.newest, self._definition, state, limit, after)
+        return _commands.run_sync(self._app, f"{self.name}.list", command)
+
+    async def cancel(self, id: str) -> bool:
+        """Cancel a call, and return whether it was unfinished. It is never retried.
+
+        One that is not running ends at once. A running one learns of it within about a second, in any process: an
+        async job is cancelled, a child process gets a `TimeoutError`, and a thread sees `JobAttempt.is_cancelled`. If
+        it returns all the same, it has succeeded.
+        """
+        return await _commands.run(self._app, f"{self.name}.cancel", partial(_commands.cancel, self._definition, id))
+
+    def cancel_sync(self, id: str) -> bool:
+        """Like `cancel`, but block."""
+        return _commands.run_sync(self._app, f"{self.name}.cancel", partial(_commands.cancel, self._definition, id))
+
+    async def retry(self, id: str) -> bool:
+        """Return a failed call to its queue, with all its attempts and priority 0. Return whether there was one."""
+        return await _commands.run(self._app, f"{self.name}.retry", partial(_commands.retry, self._definition, id))
+
+    def retry_sync(self, id: str) -> bool:
+        """Like `retry`, but block."""
+        return _commands.run_sync(self._app, f"{self.name}.retry", partial(_commands.retry, self._definition, id))
+
+    async def pause(self) -> None:
+        """Start no more calls in any process until `resume`, also after restarts. Running ones and `enqueue` go on."""
+        await _commands.run(self._app, f"{self.name}.pause", partial(_commands.set_paused, self._definition, True))
+
+    def pause_sync(self) -> None:
+        """Like `pause`, but block."""
+        _commands.run_sync(self._app, f"{self.name}.pause", partial(_commands.set_paused, self._definition, True))
+
+    async def resume(self) -> None:
+        """Undo `pause`."""
+        await _commands.run(self._app, f"{self.name}.resume", partial(_commands.set_paused, self._definition, False))
+
+    def resume_sync(self) -> None:
+        """Like `resume`, but block."""
+        _commands.run_sync(self._app, f"{self.name}.resume", partial(_commands.set_paused, self._definition, False))
+
+    # ---------------------------------------------------------------- for the rest of Tenure
 
     @property
     def outbox_(self) -> str:

@@ -25,6 +25,7 @@ from actors._supervision._policy import one_for_one
 from actors.mq import open_channels
 from leases import Leases, LeasesError
 from leases._jobs._protocol import open_job_store
+from lifecycle._metrics._discovery import observed
 from lifecycle._util._address import split_host_port
 from lifecycle._util._environment import id_random, simulated_environment
 from lifecycle._util._logs import get_logger
@@ -108,7 +109,15 @@ async def serve(
         )
         app = RunningApp(system, Bridge(system.name), queues, jobs)
         stack.enter_context(announce(app))
-        stack.enter_context(system.showing_("jobs", JobMonitor(client, registry.jobs)))
+        monitor = JobMonitor(client, registry.jobs)
+        stack.enter_context(system.showing_("jobs", monitor))
+        stack.enter_context(observed("jobs", monitor))
+
+        def worker(job: JobDefinition) -> Any:
+            body = worker_of(pool, job)
+            body.durations_ = monitor.durations[job.name]
+            return body
+
         for enter in entries:
             await enter()
         cluster = None
@@ -141,7 +150,7 @@ async def serve(
                     app.actors[name] = BridgedRef(await supervision.start(actor.child), app.bridge)
             # They stop in reverse order, so a long job does not delay a singleton's handover. Each may take the whole
             # shutdown timeout, and not only its share, before the actors that it uses stop.
-            for name, body in _background_actors(registry, served, partial(worker_of, pool), queues, leases, importer):
+            for name, body in _background_actors(registry, served, worker, queues, leases, importer):
                 await supervision.start(Child(body, name=name, shutdown=system.within_))
         except (ActorStopped, SystemStopped):
             if not system.stopping.is_set():  # After a signal, the jobs that have started must be able to finish.
@@ -177,6 +186,8 @@ async def _start_engine(
     for job in registry.jobs.values():
         if job.global_concurrency is not None:
             raise needs_table(f"global_concurrency= of job {job.name}", ", or serve that job in only one process")
+        if job.keep_result is not None:
+            raise needs_table(f"keep_result= of job {job.name}", ", or keep the result in an entity")
     from ._channels._queues import ChannelQueues
     from ._channels._worker import JobWorker
 

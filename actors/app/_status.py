@@ -5,28 +5,37 @@ The dashboard and `tenure jobs` are both built on this. It needs no running app.
 
 from __future__ import annotations
 
+from collections import defaultdict, deque
 from contextlib import suppress
 from math import inf
-from typing import TYPE_CHECKING, final
+from typing import TYPE_CHECKING, Final, final
 
 import attrs
 
 from actors.mq import ChannelNotFound, NoMessage
-from actors.mq._jobs._admin import letters_of_job
-from actors.mq._jobs._conversion import ID_HEADER, QUEUE_ID_BASE
+from actors.mq._jobs._admin import letters_of_job, purge, redrive
+from actors.mq._jobs._conversion import ID_HEADER, QUEUE_ID_BASE, failed_message
 from actors.mq._payload._codec import SECRET_HEADER
-from transport.wire._values import MASK, shown_value
+from leases._jobs._control import JOB_STATES, START
+from leases._jobs._protocol import ignore_step, open_job_store
+from leases._jobs._values import StoredJob
+from lifecycle._metrics._histogram import Durations
 
 from ._definition import CRON_PREFIX
-from ._ticks import read_records, zone_name
+from ._info import shown_argument
+from ._ticks import MAX_LATENESS, first_open_tick, read_records, zone_name
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from actors.mq import ChannelClient, ChannelSnapshot, FailedMessage
+    from leases._jobs._control import JobControl, JobState, QueueOverview
+    from leases._jobs._protocol import OnStep
 
     from ._definition import ArgumentCodec, JobDefinition
     from ._ticks import TickRecord
+
+_PAGE: Final = 200
 
 
 @attrs.frozen(kw_only=True)
@@ -51,13 +60,31 @@ class JobStatus:
     backlog: int = 0
     """The unfinished jobs that are not running, including delayed ones and those that wait for a retry."""
     age: float | None = None
-    """Seconds since the oldest unfinished job was enqueued. In the job table, one that is not due does not count."""
+    """The most seconds for which a job that is waiting or running has been due."""
     running: int = 0
     failed: int = 0
     workers: int = 0
     """The processes that serve it."""
     schedule: ScheduleStatus | None = None
+    tick_overdue: float | None = None
+    """For a schedule, the seconds since a tick that no process has enqueued, or 0."""
+    states: dict[JobState, int] = attrs.field(factory=lambda: dict.fromkeys(JOB_STATES, 0))
+    """The stored jobs by state. On etcd, the whole backlog is waiting."""
+    wait: float | None = None
+    """The most seconds for which a waiting job has been due."""
+    is_paused: bool = False
+    queue: QueueOverview | None = attrs.field(default=None, repr=False)
     snapshot: ChannelSnapshot | None = attrs.field(default=None, repr=False)
+
+    @property
+    def has_rows(self) -> bool:
+        """Whether it has a queue in the job table, whose jobs can be listed."""
+        return self.queue is not None
+
+    @property
+    def has_missed_tick(self) -> bool:
+        """Whether it is a schedule that no process has advanced for longer than a failover takes."""
+        return (self.tick_overdue or 0.0) > MAX_LATENESS
 
     @property
     def is_unserved(self) -> bool:
@@ -77,6 +104,9 @@ class FailedJob:
     """The application's line that raised the error, as `FILE:LINE in FUNCTION`, or empty if unknown."""
     attempts: int
     enqueued_at: float | None
+    failed_at: float | None = None
+    traceback: str = ""
+    """The last two are known only in the job table."""
     letter: FailedMessage = attrs.field(repr=False)
 
 
@@ -91,7 +121,35 @@ class JobMonitor:
         self.name = client.stores.cluster
         self._client = client
         self._definitions = definitions
+        self._created_at = client.stores.clock.now()
+        self._control: JobControl | None = None
+        self.can_have_table: bool = hasattr(client.stores.control, "open_jobs_")
+        self.durations: dict[str, Durations] = defaultdict(Durations)
+        """Those of this process's attempts, by job name."""
+        self.has_jobs = bool(definitions)
         self.has_schedules = any(job.cron is not None for job in definitions.values())
+
+    async def control(self, *, create: bool = False) -> JobControl | None:
+        """Return the calls of the job table, or None if the store has none."""
+        if self._control is None:  # An app can create the tables at any time.
+            table = await open_job_store(self._client.stores.control, self.name, create=create)
+            self._control = None if table is None else table.control
+        return self._control
+
+    def definition(self, channel: str) -> JobDefinition | None:
+        """Return the job of a queue, if this version of the app has it."""
+        job = self._definitions.get(channel.removeprefix(CRON_PREFIX))
+        return job if job is not None and job.channel == channel else None
+
+    def name_of(self, channel: str) -> str:
+        """Return the name under which a queue is shown. Only a defined schedule drops its prefix."""
+        return channel if (job := self.definition(channel)) is None else job.name
+
+    async def named(self, name: str) -> JobStatus | None:
+        """Return a job by its name or channel. If this version defines it, this reads nothing and has no counts."""
+        if (job := self._definitions.get(name)) is not None:
+            return JobStatus(name=name, channel=job.channel, is_defined=True)
+        return next((each for each in await self.jobs() if name in (each.name, each.channel)), None)
 
     async def jobs(self) -> list[JobStatus]:
         """Return the app's jobs, and other queues of it that are in use, by name.
@@ -105,15 +163,26 @@ class JobMonitor:
         records = await read_records(
             stores.control, self.name, [job.name for job in definitions if job.cron is not None]
         )
+        control = await self.control()
+        queues = {} if control is None else {each.name: each for each in await control.overview(None, with_counts=True)}
         for job in definitions:
-            schedule = self._schedule(job, records.get(job.name))
-            status = JobStatus(name=job.name, channel=job.channel, is_defined=True, schedule=schedule)
-            found.append(_with_counts(status, snapshots.pop(job.channel, None), job.concurrency))
+            record = records.get(job.name)
+            status = JobStatus(
+                name=job.name,
+                channel=job.channel,
+                is_defined=True,
+                schedule=self._schedule(job, record),
+                tick_overdue=self._tick_overdue(job, record),
+            )
+            found.append(
+                _with_counts(status, snapshots.pop(job.channel, None), queues.get(job.channel), job.concurrency)
+            )
         for channel, snapshot in snapshots.items():
             if snapshot.messages or snapshot.dead_letters.messages or snapshot.consumers:
                 name = channel.removeprefix(CRON_PREFIX)
                 name = channel if name in self._definitions or name in snapshots else name
-                found.append(_with_counts(JobStatus(name=name, channel=channel, is_defined=False), snapshot))
+                status = JobStatus(name=name, channel=channel, is_defined=False)
+                found.append(_with_counts(status, snapshot, queues.get(channel)))
         return sorted(found, key=lambda each: each.name)
 
     async def failed(self, job: JobStatus, *, limit: int = 100, after: FailedJob | None = None) -> list[FailedJob]:
@@ -122,26 +191,43 @@ class JobMonitor:
             letters = await self._client.dead_letters(job.channel, limit=limit, after=after.letter if after else None)
         except ChannelNotFound:
             return []
-        definition = self._definitions.get(job.name) if job.is_defined else None
-        return [_failed_job(letter, None if definition is None else definition.arguments) for letter in letters]
+        return [self._failed_job(job, letter) for letter in letters]
 
-    async def retry(self, job: JobStatus, id: str | None = None) -> int:
+    async def newest_failed(self, job: JobStatus, limit: int, id: str | None = None) -> list[FailedJob]:
+        """Return the last failed jobs, or those with this id, newest first. It reads all of a real channel's."""
+        if id is None and (control := await self.control()) is not None:
+            rows = await control.newest(job.channel, "failed", limit, START)
+            if len(rows) == limit:
+                return [self._failed_job(job, failed_message(each.job)) for each in rows]
+        found, last = deque[FailedJob](maxlen=limit), None
+        while page := await self.failed(job, limit=_PAGE, after=last):
+            found.extendleft(each for each in page if id in (None, each.id))
+            last = page[-1]
+        return [*found]
+
+    async def retry(self, job: JobStatus, id: str | None = None, on_step: OnStep = ignore_step) -> int:
         """Enqueue one failed job again, or all that fit, and return their number. It is 0 for an unknown `id`.
 
         Raises `ConsumerPresent` while another process reads the dead letters of a real channel of this name.
         """
-        count = 0
+        count, stores = 0, self._client.stores
         for letter in await self._letter_ids(job, id):
             with suppress(ChannelNotFound, NoMessage):
-                count += await self._client.redrive(job.channel, id=letter)
+                if (queue := await stores.directory.queue(job.channel)) is None:
+                    count += await self._client.redrive(job.channel, id=letter)
+                else:
+                    count += await redrive(stores, queue, letter, on_step)
         return count
 
-    async def discard(self, job: JobStatus, id: str | None = None) -> int:
+    async def discard(self, job: JobStatus, id: str | None = None, on_step: OnStep = ignore_step) -> int:
         """Delete one failed job or all, and return their number. Otherwise like `retry`."""
-        count = 0
+        count, stores = 0, self._client.stores
         for letter in await self._letter_ids(job, id):
             with suppress(ChannelNotFound, NoMessage):
-                count += await self._client.purge(job.channel, dead_letters=True, id=letter)
+                if (queue := await stores.directory.queue(job.channel)) is None:
+                    count += await self._client.purge(job.channel, dead_letters=True, id=letter)
+                else:
+                    count += await purge(stores, queue, dead_letters=True, letter_id=letter, on_step=on_step)
         return count
 
     async def candidates(self, jobs: Sequence[JobStatus], id: str | None) -> list[JobStatus]:
@@ -166,6 +252,16 @@ class JobMonitor:
         """Return the ids of a job's dead letters. None stands for all."""
         return [None] if id is None else await letters_of_job(self._client.stores, job.channel, id)
 
+    def _failed_job(self, job: JobStatus, letter: FailedMessage) -> FailedJob:
+        definition = self.definition(job.channel)
+        return _failed_job(letter, None if definition is None else definition.arguments)
+
+    def _tick_overdue(self, job: JobDefinition, record: TickRecord | None) -> float | None:
+        if job.cron is None:
+            return None
+        now = self._client.stores.clock.now()
+        return max(0.0, now - first_open_tick(job.cron, record, self._created_at, now))
+
     def _schedule(self, job: JobDefinition, record: TickRecord | None) -> ScheduleStatus | None:
         if job.cron is None:
             return None
@@ -177,14 +273,16 @@ class JobMonitor:
         )
 
 
-def _with_counts(status: JobStatus, snapshot: ChannelSnapshot | None, concurrency: float = inf) -> JobStatus:
+def _with_counts(
+    status: JobStatus, snapshot: ChannelSnapshot | None, queue: QueueOverview | None, concurrency: float = inf
+) -> JobStatus:
     if snapshot is None:
         return status
     # A worker whose slots are all busy also holds the next jobs.
     rows = snapshot.in_hand - sum(sub.in_hand for sub in snapshot.subs)
     running = sum(min(sub.in_hand, concurrency) for sub in snapshot.subs)
     running = int(min(running + min(rows, concurrency * max(1, len(snapshot.consumers))), snapshot.messages))
-    return attrs.evolve(
+    status = attrs.evolve(
         status,
         backlog=snapshot.messages - running,
         age=snapshot.oldest,
@@ -193,26 +291,37 @@ def _with_counts(status: JobStatus, snapshot: ChannelSnapshot | None, concurrenc
         workers=len(snapshot.consumers),
         snapshot=snapshot,
     )
+    if queue is None:
+        states = status.states | {"waiting": status.backlog, "running": running, "failed": status.failed}
+        return attrs.evolve(status, states=states, wait=status.age if status.backlog else None)
+    # The two were read at different times, so a difference can be negative.
+    retrying = min(queue.retrying, snapshot.messages)
+    scheduled = max(0, queue.scheduled - queue.overdue - retrying)
+    running = queue.running + int(sum(min(sub.in_hand, concurrency) for sub in snapshot.subs))
+    counts = max(0, snapshot.messages - scheduled - retrying - running), scheduled, retrying, running
+    # The jobs of a dead worker wait too, and so do the messages of a real channel.
+    waits = [queue.wait, *(sub.oldest for sub in snapshot.subs), None if status.workers else status.age]
+    return attrs.evolve(
+        status,
+        states=dict(zip(JOB_STATES, (*counts, queue.succeeded, status.failed, queue.cancelled), strict=True)),
+        wait=max((max(0.0, each) for each in waits if each is not None), default=None),
+        is_paused=queue.is_paused,
+        queue=queue,
+    )
 
 
 def _failed_job(letter: FailedMessage, codec: ArgumentCodec | None) -> FailedJob:
     info, payload, secret = letter.fate, letter.payload, str(letter.headers.get(SECRET_HEADER, ""))
     fields: dict[str, object] = payload if isinstance(payload, dict) else {}  # pyright: ignore[reportUnknownVariableType]
+    row = letter.position_ if isinstance(letter.position_, StoredJob) else None
     return FailedJob(
         id=str(letter.headers.get(ID_HEADER, letter.id)),
-        arguments={name: _shown(name, value, secret, codec) for name, value in fields.items()},
+        arguments={name: shown_argument(name, value, secret, codec) for name, value in fields.items()},
         error=letter.problem or ("" if info is None else info.error or info.reason),
         location="" if info is None else info.location,
         attempts=0 if info is None else info.deliveries,
         enqueued_at=letter.put_at,
+        failed_at=None if row is None else row.at,
+        traceback=row.attempts[-1].traceback if row is not None and row.attempts else "",
         letter=letter,
     )
-
-
-def _shown(name: str, value: object, secret: str, codec: ArgumentCodec | None) -> object:
-    """Mask the secrets that the job's writer or this version declares, or the whole value if their place is unknown."""
-    was_secret, is_secret = name in secret.split(","), codec is not None and name in codec.secret.split(",")
-    if isinstance(value, bytes) and (is_secret or not was_secret):
-        with suppress(ValueError):
-            return shown_value(value) if codec is None else codec.show(name, value)
-    return MASK if was_secret or is_secret else value

@@ -103,6 +103,19 @@ def is_displaced(cron: Cron, record: TickRecord | None) -> bool:
     return record is not None and _identity(record.schedule) != _identity(_schedule(cron))
 
 
+def first_open_tick(cron: Cron, record: TickRecord | None, started: float, now: float) -> float:
+    """Return the next tick that a process has to enqueue, as one that has `started` at that time sees it.
+
+    It is infinite while another expression applies, which may be that of a newer version.
+    """
+    if record is None:
+        return cron.after(started)
+    if is_displaced(cron, record):
+        return inf
+    recorded = max((end for start, end in record.spans if start <= now), default=now)
+    return cron.after(max(recorded, record.applies_since or -inf))
+
+
 def _schedule(cron: Cron) -> str:
     return f"{cron.expression} {zone_name(cron.zone)}"
 

@@ -24,12 +24,16 @@ _log = get_logger("tenure.page")
 
 @final
 class CachedRead(Generic[T]):
-    """The last result of `read`, shared by all viewers. Reads are at least `interval` seconds apart."""
+    """The last result of `read`, shared by all viewers.
 
-    def __init__(self, read: Callable[[], Awaitable[T]], initial: T, interval: float) -> None:
+    Reads are at least `interval` seconds apart, and up to `READ_TIMEOUT` so that they take only a `share` of the time.
+    """
+
+    def __init__(self, read: Callable[[], Awaitable[T]], initial: T, interval: float, share: float = 1.0) -> None:
         self._read = read
         self._value = initial
         self._interval = interval
+        self._share = share
         self._error: str | None = None
         self._stale_at = inf
         self._wanted = trio.Event()
@@ -49,7 +53,7 @@ class CachedRead(Generic[T]):
         while True:
             await self._wanted.wait()
             self._wanted = trio.Event()
-            self._stale_at = trio.current_time() + STALE_AFTER
+            self._stale_at = (began := trio.current_time()) + STALE_AFTER
             try:
                 with trio.move_on_after(READ_TIMEOUT) as scope:
                     self._value = await self._read()
@@ -58,4 +62,5 @@ class CachedRead(Generic[T]):
                 _log.debug("Cannot refresh a dashboard tab", exc_info=exc)
                 self._error = error_text(exc) or type(exc).__name__
             self._stale_at = inf
-            await trio.sleep(self._interval)
+            pause = 0.0 if self._error else (trio.current_time() - began) * (1 / self._share - 1)
+            await trio.sleep(max(self._interval, min(pause, READ_TIMEOUT)))

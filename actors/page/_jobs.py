@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Final, final
 import attrs
 import trio
 
+from leases._jobs._control import JOB_STATES
 from lifecycle._util._wall_clock import WallClock
 
 from ._cached_read import CachedRead
@@ -21,7 +22,10 @@ if TYPE_CHECKING:
 POLL_INTERVAL: Final = 2.0
 """Seconds between polls. Each poll counts the rows of the job table, or on etcd makes about ten calls per job."""
 
-MAX_RATE_INTERVAL: Final = 60.0
+POLL_SHARE: Final = 0.02
+"""Slow polls are further apart, so that they take this fraction of the time."""
+
+MAX_RATE_INTERVAL: Final = 90.0
 """Polls that are more seconds apart than this give no rate, because it would not be current."""
 
 _SCHEDULE_COLUMNS: Final[tuple[tuple[str, ColumnFormat], ...]] = (
@@ -29,8 +33,8 @@ _SCHEDULE_COLUMNS: Final[tuple[tuple[str, ColumnFormat], ...]] = (
 )  # fmt: skip
 
 _JOB_COLUMNS: Final[tuple[tuple[str, ColumnFormat], ...]] = (
-    ("Job", "text"), ("State", "state"), ("Backlog", "count"), ("Oldest", "time"), ("Running", "count"),
-    ("Finished/s", "rate"), ("Failed", "count"), ("Processes", "count"),
+    ("Job", "text"), ("State", "state"), ("Longest wait", "time"), *((state.title(), "count") for state in JOB_STATES),
+    ("Finished/s", "rate"), ("Duration", "time"), ("Processes", "count"),
 )  # fmt: skip
 
 
@@ -51,7 +55,7 @@ class JobsPanel:
     def __init__(self, system: System) -> None:
         self._system = system
         self._last: _Poll | None = None
-        self.polls = CachedRead(self._poll, self._last, POLL_INTERVAL)
+        self.polls = CachedRead(self._poll, self._last, POLL_INTERVAL, POLL_SHARE)
 
     @property
     def monitor(self) -> JobMonitor | None:
@@ -60,10 +64,9 @@ class JobsPanel:
 
     async def find(self, name: str) -> JobStatus | None:
         """Return the job that viewers know as `name`. Its counts may be old. Raises store errors."""
-        jobs = [] if self._last is None else self._last.jobs
-        if all(public(job.name) != name for job in jobs) and (monitor := self.monitor) is not None:
-            jobs = await monitor.jobs()
-        return next((job for job in jobs if public(job.name) == name), None)
+        jobs, monitor = [] if self._last is None else self._last.jobs, self.monitor
+        found = next((job for job in jobs if public(job.name) == name), None)
+        return found if found is not None or monitor is None else await monitor.named(name)
 
     def job_tables(self) -> list[Table]:
         """Return the table of jobs, with columns for schedules if there are any."""
@@ -73,8 +76,8 @@ class JobsPanel:
         columns = (*_JOB_COLUMNS, *(_SCHEDULE_COLUMNS if any(job.schedule for job in poll.jobs) else ()))
         rows: list[tuple[object, ...]] = [
             (
-                job.name, _state(job), job.backlog, job.age, job.running, (poll.rates or {}).get(job.channel),
-                job.failed, job.workers, *_schedule_cells(job),
+                job.name, _state(job), job.wait, *job.states.values(), (poll.rates or {}).get(job.channel),
+                None if job.queue is None else job.queue.mean_duration, job.workers, *_schedule_cells(job),
             )[: len(columns)]
             for job in poll.jobs
         ]  # fmt: skip
@@ -87,20 +90,33 @@ class JobsPanel:
         poll = self.polls.get()
         jobs = [] if poll is None else [job for job in poll.jobs if job.schedule]
         rows: list[tuple[object, ...]] = [(job.name, *_schedule_cells(job), job.running, job.failed) for job in jobs]
-        columns = (_JOB_COLUMNS[0], *_SCHEDULE_COLUMNS, _JOB_COLUMNS[4], _JOB_COLUMNS[6])
+        columns: tuple[tuple[str, ColumnFormat], ...]
+        columns = (_JOB_COLUMNS[0], *_SCHEDULE_COLUMNS, ("Running", "count"), ("Failed", "count"))
         return mark_stale([table("Cron jobs", "schedules, over all processes", columns, rows)], self.polls.problem)
 
     def summary(self) -> dict[str, Any]:
-        """Return what the tab shows beside its table: warnings, the jobs with failures, and one sample to plot."""
-        poll = self.polls.get()
+        """Return what the tab shows beside its table: warnings, the workers, and one sample to plot."""
+        poll, monitor = self.polls.get(), self.monitor
         jobs = [] if poll is None else poll.jobs
-        totals = [sum(column) for column in zip(*((job.backlog, job.running, job.failed) for job in jobs), strict=True)]
-        rate = None if poll is None or poll.rates is None else sum(poll.rates.values())
+        queues = [job.queue for job in jobs if job.queue is not None]
+        workers: dict[tuple[str, float], list[str]] = {}
+        for job in jobs:
+            for worker in () if job.queue is None else job.queue.workers:
+                workers.setdefault((worker.name, worker.joined_at), []).append(public(job.name))
+        sample = poll and [
+            poll.wall_time,
+            None if poll.rates is None else sum(poll.rates.values()),
+            sum(queue.recent_failures for queue in queues),
+            max((job.wait or 0.0 for job in jobs), default=0.0),
+            sum(job.states["waiting"] for job in jobs),
+        ]
         return {
             "problem": self.polls.problem,
-            "sample": None if poll is None else [poll.wall_time, rate, *(totals or (0, 0, 0))],
+            "sample": sample,
+            "has_table": monitor is not None and monitor.can_have_table,
             "unserved": [public(job.name) for job in jobs if job.is_unserved][:MAX_ROWS],
-            "failed": [(public(job.name), job.failed) for job in jobs if job.failed][:MAX_ROWS],
+            "missed": [public(job.name) for job in jobs if job.has_missed_tick][:MAX_ROWS],
+            "workers": [(public(name), since, names[:MAX_ROWS]) for (name, since), names in workers.items()][:MAX_ROWS],
         }
 
     async def _poll(self) -> _Poll | None:
@@ -122,11 +138,13 @@ def _finished(job: JobStatus) -> int:
 
 
 def _state(job: JobStatus) -> str:
+    if job.is_paused:
+        return "paused"
     if job.is_unserved:
         return "not served"
     if not job.is_defined:
         return "not in this version"
-    return "running" if job.running else "waiting" if job.backlog else "idle"
+    return next((state for state in ("retrying", "running", "waiting") if job.states[state]), "idle")
 
 
 def _schedule_cells(job: JobStatus) -> tuple[object, ...]:

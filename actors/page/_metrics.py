@@ -2,21 +2,26 @@
 
 from __future__ import annotations
 
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from typing import TYPE_CHECKING, Any
 from weakref import WeakSet
 
+import attrs
 import trio
 
 from actors import ActorMetrics
-from lifecycle import DiagnosticsSources, RuntimeMetrics, diagnose, metrics_page
+from lifecycle import DiagnosticsSources, GroupClosed, GroupPoisoned, RuntimeMetrics, diagnose
+from lifecycle._metrics._collector import MetricsHandler
 from lifecycle._metrics._discovery import observer_variable
 from lifecycle._metrics._merged import MergedMetrics
 
 if TYPE_CHECKING:
-    from collections.abc import Generator
+    from collections.abc import Generator, Iterable
+
+    from prometheus_client.metrics_core import Metric
 
     from actors import System
+    from actors.app._metrics import JobMetrics
     from lifecycle import DiagnosticsSnapshot, MetadataWriter, Schedule, ScheduleSnapshot, ServiceLifecycle
     from lifecycle._metrics._discovery import ComponentKind
     from transport import HttpPage
@@ -33,7 +38,18 @@ def start_metrics(system: System, service: ServiceLifecycle | None) -> HttpPage:
     components = _Components(system, service)
     observer_variable().set(components.observe)
     system.service.group.spawn_cancellable(components.run, name="metrics")
-    return metrics_page(RuntimeMetrics(components.diagnostics), ActorMetrics(system), components.merged)
+    collectors = RuntimeMetrics(components.diagnostics), ActorMetrics(system), components.merged, components
+    return _MetricsPage(collectors, components)
+
+
+@attrs.frozen(eq=False)
+class _MetricsPage(MetricsHandler):
+    components: _Components
+
+    async def render_async_(self) -> tuple[int, str, bytes]:
+        for app in [*self.components.apps]:
+            await app.refresh()
+        return await super().render_async_()
 
 
 class _Components:
@@ -41,6 +57,7 @@ class _Components:
 
     def __init__(self, system: System, service: ServiceLifecycle | None) -> None:
         self.merged = MergedMetrics()
+        self.apps: list[JobMetrics] = []
         self._context = system.service
         self._service = service
         # These stay listed while their actor restarts. Otherwise their counters would be added again on return.
@@ -69,6 +86,13 @@ class _Components:
                     from actors.entities import EntityMetrics
 
                     stack.enter_context(self.merged.including(EntityMetrics(component)))
+                case "jobs":
+                    from actors.app._metrics import JobMetrics
+
+                    self.apps.append(app := JobMetrics(component))
+                    stack.callback(self.apps.remove, app)
+                    with suppress(GroupClosed, GroupPoisoned):  # The app starts during a shutdown.
+                        stack.callback(self._context.group.spawn_cancellable(app.run, name="job metrics").cancel)
                 case "node":
                     from actors.node import NodeMetrics
 
@@ -76,6 +100,10 @@ class _Components:
                 case "tubes":  # the server runs its own collector, which has to poll
                     stack.enter_context(self.merged.including(component))
             yield
+
+    def collect(self) -> Iterable[Metric]:
+        """Return the metrics of jobs, whose histograms cannot be merged."""
+        return [family for app in self.apps for family in app.collect()]
 
     def snapshot(self) -> tuple[ScheduleSnapshot, ...]:
         """Return the state of each schedule, as `DiagnosticsSources.schedules` requires."""

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 
 MAX_LISTED: Final = 200
 """Maximum children, watchers and queued messages listed per actor."""
+MAX_JOBS: Final = 32
 
 
 class Row(Struct, frozen=True):
@@ -50,10 +51,20 @@ class BudgetUsage(Struct, frozen=True):
     most_bytes: int | None
 
 
+class RunningJob(Struct, frozen=True):
+    """A job that a worker has been running for `age` seconds."""
+
+    label: str
+    age: float
+    stack: tuple[str, ...]
+
+
 class Detail(Row, frozen=True, kw_only=True):
     """An actor as `/actor.json` and the detail pane show it."""
 
     stack: tuple[str, ...]
+    jobs: tuple[RunningJob, ...]
+    """The oldest that a worker is running."""
     parent: str | None
     children: tuple[str, ...]
     child_count: int
@@ -99,6 +110,10 @@ def detail_of(cell: Cell, path_of: Callable[[Cell], str]) -> Detail:
     return Detail(
         *_row_fields(state),
         stack=state.stack,
+        jobs=tuple(
+            RunningJob(public(each.label()), round(trio.current_time() - each.began, 3), each.stack())
+            for each in islice((cell.activities or {}).values(), MAX_JOBS)
+        ),
         parent=None if parent is None else path_of(parent),
         children=_paths(children, path_of),
         child_count=len(children),

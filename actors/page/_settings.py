@@ -18,14 +18,14 @@ class PageSettings:
     host: str = "127.0.0.1"
     """The listening IP address, or `localhost`. Anyone who can connect sees entity keys, errors and stacks.
 
-    Unless it is a loopback address, the arguments and errors in the list of failed jobs need the admin token.
+    Unless it is a loopback address, the arguments, keys, results and errors of jobs need the admin token.
     """
 
     port: int = 0
     """The TCP port. 0 picks a free port; use `GetAddress` to find it."""
 
     admin_token_file: str | os.PathLike[str] | None = None
-    """A file with the bearer token to stop and restart actors, and to retry and discard jobs. None disables these."""
+    """A file with the bearer token to stop and restart actors, and to control jobs. None disables these."""
 
     hosts: Collection[str] = ()
     """Allowed `Host` header names, in addition to `localhost` and IP addresses."""

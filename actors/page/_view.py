@@ -128,6 +128,7 @@ class ViewerState:
             "left": round(system.deadline.end - trio.current_time(), 1) if system.stopping.is_set() else None,
             "orders": self._admin_enabled,
             "tabs": [(public(name), public(title)) for name, title in tabs],
+            "home": public("jobs") if (app := self._panels.jobs.monitor) is not None and app.has_jobs else None,
             "actors": len(sample.tree),
             "crashes": system.crashes,
             "dead": system.dead_letters.count,
@@ -195,7 +196,7 @@ class EmptyView:
         await trio.lowlevel.checkpoint()
         head = {
             "system": REDACTED, "node": None, "uptime": 0.0, "left": None, "orders": False,
-            "tabs": [("actors", "Actors")], "actors": 0, "crashes": 0, "dead": 0,
+            "tabs": [("actors", "Actors")], "home": None, "actors": 0, "crashes": 0, "dead": 0,
         }  # fmt: skip
         return {"head": head, "points": [], "begins": True, "total": 0, "first": 0, "lines": []}
 

@@ -1,4 +1,4 @@
-"""Insert jobs with plain blocking calls, from any thread or greenlet, without an event loop or a thread of their own.
+"""Use the job table with plain blocking calls, from any thread or greenlet, without an event loop or another thread.
 
 Invariants:
 - A caller waits only in calls that gevent patches, and looks them up when it waits, so it may patch at any time.
@@ -21,6 +21,7 @@ from lifecycle._util._parse import is_postgres_url, normalize_url
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Sequence
 
+    from ._control import JobControl
     from ._values import Inserted, NewJob
 
 MAX_STORES: Final = 16
@@ -31,6 +32,11 @@ class BlockingStore(Protocol):
     """The job table of one app. It connects on demand, and creates missing tables."""
 
     uid: str
+
+    @property
+    def control(self) -> JobControl:
+        """The calls for single jobs, each of which takes at most the URL's timeout. Pass them to `run_blocking`."""
+        ...
 
     def insert(self, job: NewJob, deadline: float) -> bool:
         """Like `JobStore.insert`, but return False if the queue is full. `deadline` is by `time.monotonic`.

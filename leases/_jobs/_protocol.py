@@ -17,7 +17,7 @@ even if the worker that freed it claims no more. A queue at its limit causes no 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Protocol, TypeAlias
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping, Sequence
@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 
     from leases._store._protocol import CoordinationStore
 
+    from ._control import JobControl
     from ._values import (
         Beat,
         ClaimedJob,
@@ -41,6 +42,13 @@ if TYPE_CHECKING:
         WorkerDeclaration,
     )
 
+OnStep: TypeAlias = "Callable[[int], None]"
+"""Receives the number of jobs that a step has changed, after its commit."""
+
+
+def ignore_step(_: int) -> None:
+    """The `OnStep` of a caller that shows no progress."""
+
 
 async def open_job_store(store: CoordinationStore, app: str, *, create: bool = True) -> JobStore | None:
     """Return an app's jobs in the database of `store`. The result holds nothing, and works while `store` is open.
@@ -54,6 +62,11 @@ async def open_job_store(store: CoordinationStore, app: str, *, create: bool = T
 
 class JobStore(Protocol):
     """The job table of one app."""
+
+    @property
+    def control(self) -> JobControl:
+        """The calls that inspect and control single jobs."""
+        ...
 
     # ---------------------------------------------------------------- producers and workers
 
@@ -84,7 +97,7 @@ class JobStore(Protocol):
         ...
 
     async def clean_up(self) -> Cleanup:
-        """Delete a bounded number of the succeeded jobs that are too old, and of the oldest beyond `max_failed`."""
+        """Delete a bounded number of the finished jobs that are too old, and of the oldest beyond `max_failed`."""
         ...
 
     # ---------------------------------------------------------------- operators
@@ -122,7 +135,7 @@ class JobStore(Protocol):
         """
         ...
 
-    async def retry(self, queue: str, id: str | None = None) -> int:
+    async def retry(self, queue: str, id: str | None = None, on_step: OnStep = ignore_step) -> int:
         """Make one failed job ready, as `get` finds it, or in steps all that fit the capacity. Return their number.
 
         Each gets priority 0 and no failures or crashes, and keeps its `attempts`. A job that fails during the call is
@@ -130,7 +143,7 @@ class JobStore(Protocol):
         """
         ...
 
-    async def discard(self, queue: str, *, failed: bool, id: str | None = None) -> int:
+    async def discard(self, queue: str, *, failed: bool, id: str | None = None, on_step: OnStep = ignore_step) -> int:
         """Delete one failed job, or in steps all that are failed or all that are unfinished. Return their number."""
         ...
 
@@ -227,6 +240,10 @@ class WorkerSession(Protocol):
 
         It writes nothing if no job is due. A store that can see the death of a worker rescues its jobs here.
         """
+        ...
+
+    async def cancelled(self, ids: Sequence[str]) -> Collection[str]:
+        """Return those of the worker's jobs that were cancelled. A store that never polls gives a hint for each."""
         ...
 
     async def listen(self, on_hint: Callable[[str | None], None]) -> None:

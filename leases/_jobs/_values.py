@@ -28,6 +28,9 @@ MIN_KEEP_FINISHED: Final = 60.0
 """A succeeded job stays for `KEEP_FINISHED`, so that a repeated insert finds it. Beyond `MAX_FINISHED` of one app, the
 oldest go earlier, but not before `MIN_KEEP_FINISHED`."""
 
+KEEP_CANCELLED: Final = 7 * 86400.0
+"""Seconds until a cancelled job expires. An expired job is deleted after `MIN_KEEP_FINISHED`."""
+
 COUNT_EVERY: Final = 100
 """An insert counts its queue with the probability `COUNT_EVERY / capacity` per job, so a small capacity is exact."""
 
@@ -59,9 +62,9 @@ class State(IntEnum):
     FAILED = 7
     """Failed for good at `at`."""
     SUCCEEDED = 8
-    """Succeeded at `at`. Its arguments are gone."""
+    """Succeeded at `at`. Its arguments are gone, unless it keeps its result."""
     CANCELLED = 9
-    """Reserved for a job that was cancelled at `at`."""
+    """Cancelled at `at`."""
 
 
 UNFINISHED: Final = (State.SCHEDULED, State.READY, State.SUSPECT, State.RUNNING, State.INCOMING, State.BLOCKED)
@@ -153,6 +156,10 @@ class Settlement(NamedTuple):
     delay: float = 0.0
     failure: Failure | None = None
     """If present, it is counted in `failures` and recorded in `attempts`."""
+    result: bytes = b""
+    """The result of a success that has `keep`. For a job that is "waiting", the reason that the worker declined it."""
+    keep: float | None = None
+    """For a success, the seconds until the job expires. Until then it keeps its arguments and `result`."""
 
 
 class Survey(NamedTuple):
@@ -236,7 +243,7 @@ class QueueRecord(Struct, frozen=True, kw_only=True):
     size: int
     """The bytes of the unfinished jobs' arguments. Beyond `SIZE_SAMPLE` jobs of one state, it is an estimate."""
     oldest: float | None
-    """Seconds since the enqueue of the oldest job that is running or due. Of each priority, only the first is read."""
+    """The most seconds for which a job that is waiting or running has been due."""
     oldest_failed: float | None
     """Seconds since the oldest failed job failed."""
     finished: int
@@ -254,7 +261,7 @@ class StoredJob(Struct, frozen=True, kw_only=True):
     state: State
     at: float
     arguments: bytes
-    """As in `NewJob`, or empty once it has succeeded."""
+    """As in `NewJob`, or empty once it has succeeded without a result."""
     enqueued_at: float
     scheduled_at: float
     priority: int = 0

@@ -10,7 +10,7 @@ import trio
 
 from lifecycle._util._environment import PerProcess, simulated_environment
 
-ComponentKind: TypeAlias = Literal["channels", "entities", "leases", "metadata", "node", "schedule", "tubes"]
+ComponentKind: TypeAlias = Literal["channels", "entities", "jobs", "leases", "metadata", "node", "schedule", "tubes"]
 
 Observer: TypeAlias = Callable[[ComponentKind, Any], AbstractContextManager[None]]
 

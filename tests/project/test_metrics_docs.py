@@ -66,7 +66,7 @@ def test_dashboard_has_the_fields_required_by_grafana() -> None:
     numbers = [panel["id"] for panel in board["panels"]]
     assert len(set(numbers)) == len(numbers)
     rows = [panel["title"] for panel in board["panels"] if panel["type"] == "row"]
-    assert rows == ["Runtime", "Actors", "Entities", "Channels", "Tubes", "Leases", "Links"]
+    assert rows == ["Runtime", "Actors", "Jobs", "Entities", "Channels", "Tubes", "Leases", "Links"]
     taken: set[tuple[int, int]] = set()
     for panel in board["panels"]:
         at = panel["gridPos"]

@@ -9,7 +9,7 @@ from typing import assert_type
 from fastapi import FastAPI
 
 from actors import Actor, Request, handles
-from actors.app import App, current_job
+from actors.app import App, JobInfo, current_job
 from actors.entities import Entity
 
 app = App("shop", store="sqlite:shop.db")
@@ -38,6 +38,11 @@ async def send_receipt(order: Order, *, copies: int = 1) -> None:
 @app.job
 def resize(width: int) -> bytes:
     return bytes(width)
+
+
+@app.job(keep_result=60)
+async def export(month: str) -> str:
+    return month
 
 
 @app.cron("0 3 * * *", zone="Europe/Berlin")
@@ -72,6 +77,11 @@ async def main() -> None:
         assert_type(resize(100), bytes)
         assert_type(await app.ref(Cart, "alice").ask(Clear()), int)
         assert_type(await app.ref(PriceCache).ask(Price()), float)
+        assert_type(await export.result("id"), str)
+        assert_type(export.result_sync("id", timeout=None), str)
+        assert_type(await resize.result("id"), bytes)
+        assert_type(await export.list("failed"), list[JobInfo])
+        assert_type(export.get_sync("id"), JobInfo | None)
         await send_receipt(Order("tea"))
         await nightly_report.enqueue()
 
@@ -79,6 +89,7 @@ async def main() -> None:
         await send_receipt.enqueue()  # BAD: a missing argument
         await send_receipt.enqueue(Order("tea"), delay=5)  # BAD: an option is not an argument
         await send_receipt.options(delay=5).enqueue(Order("tea"), 2)  # BAD: keyword-only
+        await export.list("done")  # BAD: no such state
         resize.enqueue_sync("wide")  # BAD: another type
         await app.ref(Cart, "alice").ask(Price())  # BAD: another actor's message
         await app.ref(PriceCache).ask(Clear())  # BAD: another actor's message

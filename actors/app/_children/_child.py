@@ -9,6 +9,7 @@ import os
 import signal
 import sys
 import threading
+import time
 from contextlib import suppress
 from importlib import import_module
 from importlib.util import find_spec
@@ -37,6 +38,8 @@ TIMEOUT_SIGNAL: Final[int] = getattr(signal, "SIGRTMAX", signal.SIGUSR2 + 5) - 5
 THREAD_TIMEOUT: Final = 1.0
 """Seconds for which the threads that jobs have left running may delay the exit handlers."""
 
+_TIMER_LEAD: Final = 2.0
+
 _STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM)
 
 
@@ -64,18 +67,20 @@ class Contents(NamedTuple):
 
 
 class Outcome(NamedTuple):
-    """The end of an attempt that has not succeeded."""
+    """The end of an attempt. It has succeeded unless it has one of the first two."""
 
     error: ErrorReport | None = None
     lacks: str = ""
     """What the child's code lacks, if the job could not start for that reason."""
     was_told_to_stop: bool = False
+    result: bytes = b""
 
 
 class _State:
     jobs: dict[str, JobDefinition] = {}  # noqa: RUF012
     running: JobDefinition | None = None
     timeout: float | None = None
+    began = 0.0
     has_timed_out = False
     """It stays True, because the worker gives such a child no further attempt."""
     was_told_to_stop = False
@@ -157,23 +162,27 @@ def _on_timeout(*_: object) -> None:
         _State.running = None
         if (described := CURRENT.get()) is not None:
             described.cancel_()
+        # The worker's timer starts a little earlier, and sends the same signal for a cancellation.
+        if _State.timeout is None or time.monotonic() < _State.began + _State.timeout - _TIMER_LEAD:
+            raise TimeoutError(f"{job.name} was cancelled")
         raise timeout_error(job.name, _State.timeout)
 
 
 def attempt(
     name: str, timeout: float | None, id: str, failures: int, at: float, arguments: dict[str, bytes], headers: str
 ) -> Outcome | None:
-    """Run an attempt, and return None if it has succeeded."""
+    """Run an attempt, and return None if it has succeeded without a result to keep."""
     if (job := _State.jobs.get(name)) is None:
         return Outcome(lacks="that job")
     pid, _State.timeout, _State.was_told_to_stop = os.getpid(), timeout, False
+    _State.began, kept = time.monotonic(), list[bytes]()
     try:
         try:
             _State.running = job
             if _State.has_timed_out:
                 _on_timeout()
             try:
-                call = prepare(job, id, failures, at, dict[str, bytes], arguments, headers)
+                call = prepare(job, id, failures, at, dict[str, bytes], arguments, headers, kept.append)
             except UnknownFields as error:
                 return Outcome(lacks=", ".join(map(repr, error.paths)))
             if isinstance(call, Exception):
@@ -190,7 +199,7 @@ def attempt(
         return Outcome(report_error(error), was_told_to_stop=_State.was_told_to_stop)  # noqa: ASYNC104
     finally:
         _flush()
-    return None
+    return Outcome(result=kept[0]) if kept else None
 
 
 def show_death(name: str, error: Exception, id: str, failures: int, at: float, headers: str) -> None:

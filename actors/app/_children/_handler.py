@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from contextlib import nullcontext, suppress
+from contextlib import suppress
 from math import inf
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar, cast, final
 
@@ -56,7 +56,7 @@ class ChildCall(NamedTuple):
 
 def prepare_for_child(
     _job: JobDefinition, id: str, failures: int, scheduled_at: float, read: Callable[[J], Mapping[str, bytes]],
-    stored: J, headers: str = "",
+    stored: J, headers: str = "", _keep: object = None,
 ) -> Call:  # fmt: skip
     """Take the place of `prepare` for a `ChildHandler`. It runs none of the application's code."""
     try:
@@ -79,6 +79,12 @@ class ChildHandler(JobHandler[J]):
         self._call_of = call_of
         self._pool = pool
         self._hooks = job.hooks
+        self._timers: dict[Attempt, _Timer] = {}
+
+    def interrupt(self, attempt: Attempt) -> bool:
+        if (timer := self._timers.get(attempt)) is not None:
+            timer.expire()
+        return timer is not None
 
     async def run(self, attempt: Attempt, job: J, warn: Callable[[str, str], None]) -> None:
         """Record the result in `attempt`. After a cancellation, the child is dead."""
@@ -99,6 +105,8 @@ class ChildHandler(JobHandler[J]):
         pool, timer = self._pool, _Timer(child, self._timeout)
         pool.count_attempt(child)
         outcome: _child.Outcome | None
+        self._timers[attempt] = timer
+        attempt.stack = lambda: (f"in child process {child.worker.process.pid}",)
         try:
             outcome = await timer.call(self.name, self._timeout, *call)
         except trio.BrokenResourceError as error:
@@ -113,10 +121,13 @@ class ChildHandler(JobHandler[J]):
         except BaseException:
             await child.worker.kill_and_wait()  # noqa: ASYNC102 (shielded)
             raise
+        finally:
+            del self._timers[attempt]
         is_outdated = outcome is not None and outcome.lacks and trio.current_time() > child.started_at + RELOAD_AFTER
         # An exception from a signal handler can leave any state behind, and programs that are still running.
         (pool.retire if timer.has_expired or is_outdated else pool.release)(child)
-        if outcome is None:
+        if outcome is None or outcome.result:
+            attempt.result = b"" if outcome is None else outcome.result
             _record(attempt, None)
         elif outcome.error is None:
             text = f"could not run, because the code on disk lacks {outcome.lacks}. It waits for a process that has it."
@@ -148,7 +159,7 @@ class ChildHandler(JobHandler[J]):
     def _death(self, timer: _Timer, status: int | None, cause: BaseException | None) -> Exception:
         error: Exception
         if timer.has_killed:
-            text = timeout_error(self.name, self._timeout)
+            text = f"{self.name} was cancelled" if timer.is_early else timeout_error(self.name, self._timeout)
             error = TimeoutError(f"{text}, and its process was killed {KILL_AFTER:g} s later")
         else:
             event = describe_exit(status) if cause is None else "could not report its result"
@@ -162,18 +173,24 @@ class _Timer:
     """The time limit of one attempt."""
 
     def __init__(self, child: ChildProcess, timeout: float | None) -> None:
-        self.has_expired = self.has_killed = False
+        self.has_expired = self.has_killed = self.is_early = False
         self._child = child
-        self._timeout = inf if timeout is None else timeout
+        self._limit = trio.CancelScope(relative_deadline=inf if timeout is None else timeout)
+
+    def expire(self) -> None:
+        """End the attempt now, as the time limit would."""
+        self.is_early = self.is_early or not self.has_expired
+        self._limit.cancel()
 
     async def call(self, *args: object) -> _child.Outcome | None:
         """Run the attempt. Raises `trio.BrokenResourceError` if the child is lost."""
-        async with nullcontext() if self._timeout == inf else running(self._enforce):
+        async with running(self._enforce):
             return cast("_child.Outcome | None", await self._child.call(_child.attempt, *args))
 
     async def _enforce(self) -> None:
         worker = self._child.worker
-        await trio.sleep(self._timeout)
+        with self._limit:
+            await trio.sleep_forever()
         self.has_expired = True
         if worker.alive:
             with suppress(ProcessLookupError, PermissionError):

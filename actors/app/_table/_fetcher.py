@@ -12,6 +12,7 @@ Invariants:
 
 from __future__ import annotations
 
+from contextlib import suppress
 from math import inf
 from typing import TYPE_CHECKING, Final, Never, final
 
@@ -50,6 +51,8 @@ RETURN_AFTER: Final = 0.1
 PAUSE_PER_JOB: Final = 0.002
 MAX_PAUSE: Final = 0.02
 """After an exchange that has emptied its queues, the next waits, so that a stream of jobs is claimed in batches."""
+CANCEL_POLL: Final = 1.0
+"""A process that has jobs asks this often whether they have been cancelled."""
 PASS_LAG: Final = 0.25
 PASS_LAG_FOR: Final = 60.0
 """A process that has had to leave a job to other code lets the others claim first for a while."""
@@ -228,7 +231,7 @@ class Fetcher:
         await self._session.listen(self.hint)
 
     async def _survey(self) -> None:
-        retry = CallRetry(self._stores, "look for jobs")
+        retry, checked_at = CallRetry(self._stores, "look for jobs"), -inf
         while True:
             self._survey_wanted = trio.Event()
             try:
@@ -243,10 +246,19 @@ class Fetcher:
             if self._suspect:
                 self.wake()
             now = trio.current_time()
-            with trio.move_on_after(survey.wait):
+            if self._claims and now + survey.wait > checked_at + CANCEL_POLL:  # The next survey would be too late.
+                checked_at = now
+                await self._check_cancellations()
+            with trio.move_on_at(now + survey.wait):
                 await self._survey_wanted.wait()
                 # While jobs are waiting, surveys find little that the exchanges do not.
                 await trio.sleep_until(max(self._pause_until, now + (MAX_PAUSE if self._ready else PAUSE_PER_JOB)))
+
+    async def _check_cancellations(self) -> None:
+        with suppress(LeasesError):  # The next survey reports an outage.
+            for id in await self._session.cancelled([*self._claims]):
+                if (claim := self._claims.get(id)) is not None and claim.cancellation is None:
+                    claim.slots.cancel(claim)
 
     async def _run(self, retry: CallRetry) -> None:
         while not self._is_closing:
@@ -310,7 +322,7 @@ class Fetcher:
         self._must_join = False
         for each in self._settlements:
             if each.outcome == "succeeded" and each.id in lost:  # If it comes back, it need not run again.
-                self._process.remember((self._stores.cluster, each.id), Attempt("done"))
+                self._process.remember((self._stores.cluster, each.id), Attempt("done", result=each.result))
         self._settlements = [each for each in self._settlements if each.id not in lost]
         self._drop(lost)
         self._settle_at = -inf if self._claims else inf

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from actors._workers._process import Attempt
     from actors.app._attempts import Call
     from actors.app._definition import JobDefinition
-    from leases._jobs._values import ClaimedJob
+    from leases._jobs._values import ClaimedJob, Failure
 
 DEFAULT_THREADS: Final = 16
 
@@ -40,7 +40,7 @@ MAX_AHEAD: Final = 256
 class Claim:
     """A job that this process has claimed."""
 
-    __slots__ = ("attempt", "call", "job", "scope", "slots")
+    __slots__ = ("attempt", "call", "cancellation", "job", "scope", "slots")
 
     call: Call
 
@@ -50,6 +50,8 @@ class Claim:
         self.attempt: Attempt | None = None
         self.scope: trio.CancelScope | None = None
         """The scope of the task that has taken it."""
+        self.cancellation: Failure | None = None
+        """Once the job has been cancelled, the record of an attempt that ends without an error of its own."""
 
 
 @final
@@ -65,6 +67,8 @@ class Slots:
         """Whether its attempts count toward `threads`."""
         self.start: Callable[[], None] | None = None
         """Starts a task that fills one slot until `waiting` is empty. None while the worker takes no jobs."""
+        self.cancel: Callable[[Claim], None] = lambda _: None
+        """Ends a claim whose job has been cancelled."""
         self.is_suspended: bool = False
         self.used: int = 0
         self.waiting: deque[Claim] = deque()

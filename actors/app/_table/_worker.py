@@ -20,6 +20,7 @@ from actors.app._attempts import (
     flag_cancelled,
     leave_for_another,
     note_job,
+    other_code_note,
     report_retry,
     still_running,
 )
@@ -29,6 +30,7 @@ from actors.app._retry import is_retry, is_snooze, retry_delay
 from actors.app._runner import runner
 from actors.mq import PayloadDamaged
 from leases._jobs._values import ISOLATE_AFTER, Failure, Settlement
+from lifecycle._util._exceptions import clear_locals
 from lifecycle._util._logs import get_logger
 from lifecycle._util._text import MAX_DESCRIPTION, describe_error, printable, printable_lines
 from lifecycle._util._tracebacks import application_line, with_traceback_text
@@ -80,6 +82,7 @@ class JobWorker(QueueWorkerBase[Claim]):
         self._counts = counters.of(job.channel)
         self._run: WorkerRun | None = None
         self._handler.on_overdue = fetcher.set_aside
+        self._slots.cancel = self._cancel
 
     async def __call__(self, inbox: Inbox[Never], /) -> None:
         """Handle jobs until the actor is asked to stop, then wait for the running attempts."""
@@ -106,7 +109,32 @@ class JobWorker(QueueWorkerBase[Claim]):
     def _label(self, job: Claim) -> str:
         return f"job {self._job.name} {job.job.id}"
 
+    def _cancel(self, claim: Claim) -> None:
+        """Interrupt a job as its timeout would. The store turns any settlement but a success into a cancellation."""
+        attempt, fetcher = claim.attempt, self._fetcher
+        running = None if self._run is None else self._run.jobs.get(attempt)
+        stack = "" if running is None else "".join(f"\n  {line}" for line in running.stack())
+        traceback = stack and printable_lines(
+            f"Stack when it was cancelled (most recent call last):{stack}", MAX_TRACEBACK
+        )
+        claim.cancellation = Failure(error="The attempt was cancelled", traceback=traceback)
+        if claim.scope is None:
+            if claim in self._slots.waiting:
+                self._slots.waiting.remove(claim)
+                fetcher.put_back(claim)
+        elif attempt is None:
+            claim.scope.cancel()
+        elif attempt.state != "done" and not self._handler.interrupt(attempt):
+            flag_cancelled(claim.call)
+            if attempt.is_on_loop or not self._slots.runs_in_thread:
+                claim.scope.cancel()
+            elif not attempt.is_overdue:
+                attempt.is_overdue = True
+                fetcher.set_aside(claim)
+
     def _warn(self, run: WorkerRun, job: Claim, cause: str, text: str) -> None:
+        if cause == "interrupted" and job.cancellation is not None:
+            return
         described = describe(self._job, job.job.id, job.job.failures, job.job.scheduled_at)
         call_as(described, partial(super()._warn, run, job, cause, text))  # for the fields of the log record
 
@@ -137,8 +165,8 @@ class JobWorker(QueueWorkerBase[Claim]):
             if run.process.attempts and (earlier := await run.process.earlier_result(key)) is not None:
                 attempt = earlier
                 run.process.attempts.pop(key, None)
-            elif fetcher.owns(claim) and not fetcher.stopping.is_set():
-                is_settled = self._decline(run, claim)
+            elif fetcher.owns(claim) and not fetcher.stopping.is_set() and claim.cancellation is None:
+                is_settled = self._decline(run, claim, attempt)
                 if not is_settled:
                     claim.attempt = attempt
                     self._counts.got += 1
@@ -165,7 +193,9 @@ class JobWorker(QueueWorkerBase[Claim]):
             flag_cancelled(claim.call)
             if job.has_lock and system.stopping.is_set():
                 delay = max(0.0, system.deadline.end - trio.current_time()) + EXIT_TIME
-        if not (is_running and attempt.is_overdue):
+        if claim.cancellation is not None:
+            self._end_cancelled(claim, claim.cancellation)
+        elif not (is_running and attempt.is_overdue):
             if job.runs - job.failures - job.crashes > 1 and self._job.cron is None:
                 delay = max(delay, BEHIND_OTHERS)
             self._fetcher.settle(claim, Settlement(job.id, job.runs, "waiting", delay))
@@ -176,7 +206,7 @@ class JobWorker(QueueWorkerBase[Claim]):
             _log.error(text, self._job.name, job.id, job.crashes + 1)
             self._finish(claim, Settlement(job.id, job.runs, "failed", failure=_failure(still_running(self._job))))
 
-    def _decline(self, run: WorkerRun, claim: Claim) -> bool:
+    def _decline(self, run: WorkerRun, claim: Claim, attempt: Attempt) -> bool:
         """Settle a job that must not run here and return True, or else prepare its call."""
         job = claim.job
         if job.crashes > ISOLATE_AFTER and job.crashes + job.failures > self._job.retries:
@@ -187,13 +217,15 @@ class JobWorker(QueueWorkerBase[Claim]):
         try:
             if job.module != self._origins.own:
                 self._origins.check(job.module)
+            keep = None if self._job.result is None else partial(setattr, attempt, "result")
             claim.call = self._prepare(
-                self._job, job.id, job.failures, job.scheduled_at, _arguments_of, job.arguments, job.headers
+                self._job, job.id, job.failures, job.scheduled_at, _arguments_of, job.arguments, job.headers, keep
             )
         except (UnknownFields, OtherFunction) as error:
             delay = leave_for_another(run, self._label(claim), error, self._stores.clock.now() - job.scheduled_at)
             self._slots.passed_at = trio.current_time()
-            self._fetcher.settle(claim, Settlement(job.id, job.runs, "waiting", delay))
+            note = printable(other_code_note(error)).encode()
+            self._fetcher.settle(claim, Settlement(job.id, job.runs, "waiting", delay, result=note))
             return True
         if job.crashes >= ISOLATE_AFTER:
             text = f"{RUNS_ISOLATED} A process that was blocked, cut off or stopped with a hung thread counts as one."
@@ -205,7 +237,12 @@ class JobWorker(QueueWorkerBase[Claim]):
         if error is None:
             if not self._fetcher.owns(claim):
                 run.process.remember((self._stores.cluster, job.id), attempt)
-            self._finish(claim, Settlement(job.id, job.runs, "succeeded"))
+            keep = self._job.keep_result
+            self._finish(claim, Settlement(job.id, job.runs, "succeeded", 0.0, None, attempt.result, keep))
+            return
+        if claim.cancellation is not None:
+            self._end_cancelled(claim, _failure(error))
+            clear_locals(error)
             return
         if (text := cut_short(run, error)) is not None:
             self._warn(run, claim, "interrupted", text)
@@ -230,6 +267,12 @@ class JobWorker(QueueWorkerBase[Claim]):
             report_retry(attempt, self._label(claim), text)
         else:
             self._report_failure(run, claim, attempt, text)
+
+    def _end_cancelled(self, claim: Claim, failure: Failure) -> None:
+        job = claim.job
+        described = describe(self._job, job.id, job.failures, job.scheduled_at)
+        call_as(described, partial(_log.info, "Job %s %s was cancelled.", self._job.name, job.id))
+        self._fetcher.settle(claim, Settlement(job.id, job.runs, "failed", failure=failure))
 
     def _finish(self, claim: Claim, settlement: Settlement) -> None:
         if self._fetcher.owns(claim):

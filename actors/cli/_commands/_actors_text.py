@@ -57,10 +57,24 @@ def details(actor: ActorDetails) -> Iterator[str]:
         yield f"processing for {duration(actor.age)}: {printable(actor.message)}"
     if actor.error is not None:
         yield f"last error: {printable(actor.error)}"
-    for name, lines in (("stack", actor.stack), ("children", actor.children), ("watched by", actor.watchers)):
+    for name, lines in (*_stacks(actor), ("children", actor.children), ("watched by", actor.watchers)):
         if lines:
             yield f"\n{name}:"
             yield from (f"  {printable(line.rstrip())}" for line in lines)
+
+
+def _stacks(actor: ActorDetails) -> list[tuple[str, Sequence[str]]]:
+    jobs: list[tuple[str, Sequence[str]]]
+    jobs = [(f"{printable(job.label)}, running for {duration(job.age)}", job.stack or ["-"]) for job in actor.jobs]
+    return jobs or [("stack", actor.stack)]
+
+
+def stack_lines(actors: Sequence[ActorDetails]) -> Iterator[str]:
+    """Yield the lines of `--stacks`."""
+    for actor in actors:
+        for name, lines in _stacks(actor) if actor.message else ():
+            what = name if actor.jobs else f"{printable(actor.message or '')}, processing for {duration(actor.age)}"
+            yield from ("", f"{printable(actor.path)}: {what}", *(f"  {printable(line.rstrip())}" for line in lines))
 
 
 def table(rows: Sequence[ActorRow], *, as_tree: bool, rates: Mapping[str, float] | None = None) -> Table:
@@ -74,7 +88,8 @@ def table(rows: Sequence[ActorRow], *, as_tree: bool, rates: Mapping[str, float]
         if rates is not None:
             numbers.append(Text(f"{rates[row.path]:,.0f}" if row.path in rates else "-"))
         numbers += [Text(str(row.restarts), "yellow" if row.restarts else ""), Text(duration(row.age))]
-        what = Text(printable(row.error), "red") if row.error else Text(printable(row.message or "-"))
+        parts = [Text(printable(text), style) for text, style in ((row.message, ""), (row.error, "red")) if text]
+        what = Text("; last error: ").join(parts) or Text("-")
         cells.append([Text(name), Text(printable(row.state), "green" if row.message else ""), *numbers, what])
     return _fit(headers, cells, console().width)
 

@@ -6,8 +6,9 @@ It runs `http.client` in a worker thread: a few requests per second do not justi
 from __future__ import annotations
 
 import re
-from contextlib import closing
+from contextlib import closing, suppress
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
+from operator import attrgetter
 from typing import TYPE_CHECKING, Final, TypeVar
 from urllib.parse import urlencode, urlsplit
 
@@ -27,6 +28,9 @@ FORMAT: Final = 1
 
 TIMEOUT: Final = 5.0
 """Timeout in seconds for a complete request."""
+
+MAX_STACKS: Final = 20
+"""The most actors whose stacks `busy` fetches."""
 
 MAX_RESPONSE_BYTES: Final = 16 * 2**20
 
@@ -78,6 +82,14 @@ class ActorTree(msgspec.Struct, frozen=True):
     actors: tuple[ActorRow, ...]
 
 
+class RunningJob(msgspec.Struct, frozen=True):
+    """A job that a worker has been running for `age` seconds."""
+
+    label: str
+    age: float
+    stack: tuple[str, ...]
+
+
 class ActorDetails(ActorRow, frozen=True, kw_only=True):
     """An `/actor.json` response."""
 
@@ -86,6 +98,7 @@ class ActorDetails(ActorRow, frozen=True, kw_only=True):
     """One line per stack frame, innermost last."""
     children: tuple[str, ...] = ()
     watchers: tuple[str, ...] = ()
+    jobs: tuple[RunningJob, ...] = ()
 
 
 class _FormatHeader(msgspec.Struct):
@@ -136,6 +149,14 @@ class DashboardClient:
     async def actor(self, path: str) -> ActorDetails:
         """Fetch one actor's details. Raises the same errors as `tree`."""
         return await self._get("/actor.json", {"path": path}, ActorDetails)
+
+    async def busy(self, tree: ActorTree) -> list[ActorDetails]:
+        """Fetch the details of the actors that have been busy longest with a job or message. Raises like `tree`."""
+        found: list[ActorDetails] = []
+        for row in sorted(filter(attrgetter("message"), tree.actors), key=lambda row: -(row.age or 0))[:MAX_STACKS]:
+            with suppress(InvalidDashboardRequest):  # It has stopped.
+                found.append(await self.actor(row.path))
+        return found
 
     async def _get(self, path: str, query: Mapping[str, str], kind: type[T]) -> T:
         try:

@@ -9,8 +9,9 @@ from actors.cli._parser import Parser, integer
 from lifecycle._util._parse import normalize_url
 
 DESCRIPTION = """\
-Shows each job's backlog, running and failed counts and serving processes, and each schedule's last and next run. It
-imports the app and reads its store, but runs no job. It changes nothing without --retry or --discard."""
+Shows each job's counts by state and its serving processes, and each schedule's last and next run. It imports the app
+and reads its store, but runs no job. A STATE is waiting (due), scheduled, retrying, running, succeeded, failed,
+cancelled or all."""
 
 EPILOG = """\
 Exit status: 0 success; 1 store error, or failed jobs left after --retry or --discard; 2 invalid arguments or no such
@@ -26,10 +27,15 @@ def parser() -> Parser:
     add("target", metavar="MODULE:APP", help="An App, in this directory or installed.")
     add("name", nargs="?", metavar="JOB", help="Name of one job or schedule (default: all).")
     add("--store", metavar=STORE, help=f"{STORE_HELP} Overrides TENURE_STORE and the app's own.")
-    action("--failed", action="store_true", help="List the failed jobs with their id, arguments and error.")
+    action("--list", dest="state", metavar="STATE", help="List jobs, newest first, and why they wait.")
+    action("--show", metavar="ID", help="Show one job with its arguments, attempts and tracebacks.")
+    action("--failed", action="store_true", help="List the failed jobs, oldest first, with their errors.")
     action("--retry", metavar="ID|all", help="Enqueue one failed job again, or all.")
     action("--discard", metavar="ID|all", help="Delete one failed job, or all.")
-    add("--limit", type=integer(1, 10**9), metavar="N", help="List at most N failed jobs (default: 100).")
+    action("--cancel", metavar="ID|STATE", help="Cancel one unfinished job, or all in a state.")
+    for option, text in ("--pause", "Start no more calls of JOB, or of any job."), ("--resume", "Undo --pause."):
+        action(option, nargs="?", const=True, metavar="JOB", help=text)
+    add("--limit", type=integer(1, 10**9), metavar="N", help="List at most N jobs (default: 100).")
     add("--json", dest="as_json", action="store_true", help="Print JSON.")
     return parser
 
@@ -37,8 +43,13 @@ def parser() -> Parser:
 def run(arguments: list[str]) -> int:
     """Run `tenure jobs` and return its exit status."""
     options = parser().parse(arguments)
-    if options.limit is not None and not options.failed:
-        parser().error("--limit needs --failed")
+    if options.limit is not None and not options.failed and options.state is None:
+        parser().error("--limit needs --list or --failed")
+    if isinstance(name := options.resume if options.pause is None else options.pause, str):
+        if options.name not in (None, name):
+            parser().error(f"name one job (got {options.name!r} and {name!r})")
+        options.name = name
+    options.pause, options.resume = options.pause is not None, options.resume is not None
     if options.store == "":  # An unset shell variable must not direct --discard at the app's own store.
         parser().error("--store is empty")
 

@@ -36,6 +36,7 @@ def parser() -> Parser:
     add("--every", type=duration(0.1, 3600), default=1.0, metavar="SECONDS", help="Refresh interval (default: 1).")
     add("--under", default="", metavar="PATH", help="Show only this actor and its descendants.")
     add("--filter", default="", metavar="TEXT", help="Show only actors whose path or class contains TEXT.")
+    add("--stacks", action="store_true", help="Also show the stack of each running job and message.")
     add("--admin-token-file", type=Path, metavar="FILE", help="Token that reveals what a mounted dashboard redacts.")
     add("--json", dest="as_json", action="store_true", help="Print JSON.")
     return parser
@@ -47,7 +48,15 @@ def run(arguments: list[str]) -> int:
 
 
 def _execute(
-    *, url: str, sort: Sort, every: float, under: str, filter: str, admin_token_file: Path | None, as_json: bool
+    *,
+    url: str,
+    sort: Sort,
+    every: float,
+    under: str,
+    filter: str,
+    stacks: bool,
+    admin_token_file: Path | None,
+    as_json: bool,
 ) -> int:
     import trio
 
@@ -55,7 +64,7 @@ def _execute(
     from ._top_watch import TopView, print_once, watch
 
     async def main() -> None:
-        view = TopView(DashboardClient(url, admin_token_file), sort, under=under, filter=filter)
+        view = TopView(DashboardClient(url, admin_token_file), sort, under=under, filter=filter, has_stacks=stacks)
         if sys.stdout.isatty() and not as_json:
             await watch(view, every)
         else:

@@ -16,7 +16,7 @@ from rich.console import Group
 from rich.live import Live
 from rich.text import Text
 
-from ._actors_text import console, headline, show, table
+from ._actors_text import console, headline, show, stack_lines, table
 from ._dashboard_client import REDACTED_NOTE, DashboardError, InvalidDashboardRequest
 
 if TYPE_CHECKING:
@@ -42,14 +42,18 @@ MIN_RATE_INTERVAL: Final = 0.1
 
 KEYS: Final = {"p": "path", "w": "waiting", "h": "handled", "s": "rate", "r": "restarts", "i": "in-hand"}
 
-HELP: Final = "sort by: p path  w waiting  h handled  s rate  r restarts  i busy    q quits"
+HELP: Final = "sort by: p path  w waiting  h handled  s rate  r restarts  i busy   t stacks  q quits"
 
 
 class TopView:
     """The table of `tenure top`."""
 
-    def __init__(self, client: DashboardClient, sort: str, *, under: str, filter: str) -> None:
+    def __init__(
+        self, client: DashboardClient, sort: str, *, under: str, filter: str, has_stacks: bool = False
+    ) -> None:
         self.sort = sort
+        self.has_stacks = has_stacks
+        self.stacks: list[str] = []
         self.tree: ActorTree | None = None
         self._client = client
         self._under = under
@@ -61,6 +65,7 @@ class TopView:
     async def poll(self) -> None:
         """Poll the dashboard. Raises the errors of `DashboardClient.tree`, keeping the previous data."""
         tree = await self._client.tree(sort=API_SORT_KEYS[self.sort], under=self._under, filter=self._filter)
+        self.stacks = [*stack_lines(await self._client.busy(tree))] if self.has_stacks else []
         self.tree = tree
         now = trio.current_time()
         passed = now - self._sampled_at
@@ -112,6 +117,8 @@ async def print_once(view: TopView, every: float, as_json: bool) -> None:
     await view.poll()
     print(view.headline)
     show(view.table())
+    for line in view.stacks:
+        print(line)
 
 
 async def watch(view: TopView, every: float) -> None:
@@ -122,11 +129,12 @@ async def watch(view: TopView, every: float) -> None:
         problem = ""
         while True:
             notes = [Text(REDACTED_NOTE, "yellow")] if view.redacted else []
-            lines = max(1, target.height - 4 - len(notes))
+            stacks = [Text(line) for line in view.stacks[: target.height * 2 // 3]]
+            lines = max(1, target.height - 4 - len(notes) - len(stacks))
             head = Text(problem, "red") if problem else Text(view.headline, "bold")
-            for line in (head, *notes):  # a wrapped line would push the key help off the screen
+            for line in (head, *notes, *stacks):  # a wrapped line would push the key help off the screen
                 line.truncate(target.width, overflow="ellipsis")
-            live.update(Group(head, *notes, view.table(lines), Text(HELP, "dim")), refresh=True)
+            live.update(Group(head, *notes, view.table(lines), *stacks, Text(HELP, "dim")), refresh=True)
             with trio.move_on_after(every):
                 if await _handle_key(view, keys):
                     return
@@ -145,7 +153,7 @@ def _screen(target: Console) -> Live:
 
 
 async def _handle_key(view: TopView, keys: int | None) -> bool:
-    """Wait for a bound key. Return True for quit, or False after changing the sort order."""
+    """Wait for a bound key. Return True for quit, or False after changing the view."""
     if keys is None:
         await trio.sleep_forever()
     while True:
@@ -153,6 +161,9 @@ async def _handle_key(view: TopView, keys: int | None) -> bool:
         for key in os.read(keys, 64).decode(errors="replace") or "q":
             if key in ("q", "Q"):
                 return True
+            if key == "t":
+                view.has_stacks = not view.has_stacks
+                return False
             if key in KEYS:
                 view.sort = KEYS[key]
                 return False

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 DESCRIPTION = """\
-Sends one read-only request to the program's dashboard."""
+Reads the program's dashboard. A worker shows its oldest running job; name it as ACTOR to see all with their stacks."""
 
 EPILOG = """\
 Exit status: 0 success; 1 cannot read the dashboard; 2 invalid arguments; 130 interrupted."""
@@ -29,6 +29,7 @@ def parser() -> Parser:
     add("--under", default="", metavar="PATH", help="Show only this actor and its descendants.")
     add("--filter", default="", metavar="TEXT", help="Show only actors whose path or class contains TEXT.")
     add("--limit", type=number(1, 100_000), default=1000, metavar="N", help="Maximum actors to show (default: 1000).")
+    add("--stacks", action="store_true", help="Also show the stack of each running job and message.")
     add("--admin-token-file", type=Path, metavar="FILE", help="Token that reveals what a mounted dashboard redacts.")
     add("--json", dest="as_json", action="store_true", help="Print JSON.")
     return parser
@@ -40,12 +41,20 @@ def run(arguments: list[str]) -> int:
 
 
 def _execute(
-    *, url: str, actor: str | None, under: str, filter: str, limit: float, admin_token_file: Path | None, as_json: bool
+    *,
+    url: str,
+    actor: str | None,
+    under: str,
+    filter: str,
+    limit: float,
+    stacks: bool,
+    admin_token_file: Path | None,
+    as_json: bool,
 ) -> int:
     import msgspec
     import trio
 
-    from ._actors_text import details, headline, show, table
+    from ._actors_text import details, headline, show, stack_lines, table
     from ._dashboard_client import REDACTED_NOTE, ActorDetails, DashboardClient, DashboardError, InvalidDashboardRequest
 
     async def poll() -> ActorTree | ActorDetails:
@@ -56,6 +65,7 @@ def _execute(
     try:
         client = DashboardClient(url, admin_token_file)
         found = trio.run(poll)
+        busy = [] if isinstance(found, ActorDetails) or as_json or not stacks else trio.run(client.busy, found)
     except DashboardError as error:
         return fail("tree", str(error), 2 if isinstance(error, InvalidDashboardRequest) else 1)
     if client.redacted:
@@ -68,4 +78,6 @@ def _execute(
         print(headline(found))
         if found.actors:
             show(table(found.actors, as_tree=True))
+        for line in stack_lines(busy):
+            print(line)
     return 0

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from math import inf
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from actors.mq._channel._keys import bitmap_name
@@ -102,6 +103,17 @@ class ProducerProgress:
             return [number for number in numbers if not (bitmaps.get(number // BLOCK, 0) >> (number % BLOCK)) & 1]
         return numbers
 
+    def first_due(
+        self, first: int, count: int, at: float, traits: dict[int, DeliveryOptions] | None, now: float
+    ) -> float:
+        """Return since when an unfinished message of a batch that was put `at` has been due, or infinity."""
+        retries = self.offsets.due
+        if traits is None and not retries:
+            return at
+        delays = {first + index: each.due for index, each in (traits or {}).items()}
+        times = (max(delays.get(one, 0.0), retries.get(one, 0.0)) for one in self.unfinished(first, count))
+        return min((max(at, due) for due in times if due <= now), default=inf)
+
     def finish(self, item: UnackedMessage, max_done: float) -> Sequence[int]:
         """Record a finished message in the offsets. Return the blocks whose bitmaps have changed."""
         offsets, number = self.offsets, item.number
@@ -165,6 +177,7 @@ class StoredBatch(Struct, eq=False):
     dead_letter: DeadLetterInfo | None
     bundle: str = ""  # the payload to delete with it
     is_gone: bool = False  # deleted by another client
+    traits: dict[int, DeliveryOptions] | None = None
 
 
 class UnackedMessage(Struct, eq=False):
@@ -308,7 +321,16 @@ class BatchIndex:
         bodies = batch.bodies
         numbers = progress.unfinished(first, len(bodies))
         entry = self.entries.get(key) or StoredBatch(
-            key, progress, first, len(bodies), len(numbers), batch.at, batch.dead_letter, batch.bundle
+            key,
+            progress,
+            first,
+            len(bodies),
+            len(numbers),
+            batch.at,
+            batch.dead_letter,
+            batch.bundle,
+            False,
+            batch.traits,
         )
         if page is not None and (batch.traits is not None or page.priority or page.due):
             wanted = (page.priority, page.due > 0)

@@ -206,6 +206,8 @@ class QueueCopy:
         await self._table.delete(self._name)  # An earlier run may have left other settings.
         await self._table.declare([QueueDeclaration(self._name, record.capacity, record.max_running, is_served=False)])
         await self._table.configure(self._name, max_failed=record.max_failed, settings=record.settings or None)
+        if any(each.is_paused for each in await self.source.table.control.overview(self._name, with_counts=False)):
+            await self._table.control.set_paused(self._name, record.capacity, is_paused=True)
         current = self._part(next(numbers))
 
         async def hold(page: list[StoredJob]) -> None:

@@ -15,6 +15,7 @@ from actors.mq._channel._keys import DEAD, ChannelKeys
 from actors.mq._channel._settings import FIXED_SETTINGS, ChannelSettings, stated
 from actors.mq._errors import ChannelDiffers, ChannelNotFound, NoMessage
 from actors.mq._stats._failed_messages import list_dead_letters
+from leases._jobs._protocol import ignore_step
 from leases._jobs._values import State, StoredJob
 
 from ._conversion import (
@@ -24,7 +25,6 @@ from ._conversion import (
     failed_message,
     queue_settings,
     stored_settings,
-    unfinished,
 )
 from ._transfers import imported_rows, sources
 
@@ -33,6 +33,7 @@ if TYPE_CHECKING:
 
     from actors.mq._channel._client_context import ClientContext
     from actors.mq._stats._failed_messages import FailedMessage
+    from leases._jobs._protocol import OnStep
 
     from ._directory import Queue
 
@@ -104,7 +105,9 @@ async def delete(stores: ClientContext, queue: Queue) -> None:
     await queue.table.delete(queue.name)
 
 
-async def purge(stores: ClientContext, queue: Queue, *, dead_letters: bool, letter_id: str | None) -> int:
+async def purge(
+    stores: ClientContext, queue: Queue, *, dead_letters: bool, letter_id: str | None, on_step: OnStep = ignore_step
+) -> int:
     """Delete the unfinished jobs, the failed ones or one failed job, and return their number."""
     if letter_id is not None and (job := await queue.failed_job(letter_id)) is not None:
         if await queue.table.discard(queue.name, failed=True, id=job.id):
@@ -116,24 +119,23 @@ async def purge(stores: ClientContext, queue: Queue, *, dead_letters: bool, lett
             count = await _admin.purge(stores, queue.channel, dead_letters=dead_letters, letter_id=letter_id)
     if letter_id is None:
         await _finish_import(stores, queue)
-        return count + await queue.table.discard(queue.name, failed=dead_letters)
+        return count + await queue.table.discard(queue.name, failed=dead_letters, on_step=on_step)
     if not count:
         raise NoMessage(queue.name, letter_id)
     return count
 
 
-async def redrive(stores: ClientContext, queue: Queue, letter_id: str | None) -> int:
+async def redrive(stores: ClientContext, queue: Queue, letter_id: str | None, on_step: OnStep = ignore_step) -> int:
     """Retry one failed job or all that fit, and return their number."""
     if letter_id is not None and (job := await queue.failed_job(letter_id)) is not None:
-        record = await queue.record()
-        return await queue.table.retry(queue.name, job.id) if unfinished(record) < record.capacity else 0
+        return await queue.table.retry(queue.name, job.id) if await queue.table.control.has_room(queue.name) else 0
     count = None
     if queue.channel is not None and await _has_letters(stores, queue.channel):
         with suppress(ChannelNotFound):
             count = await _admin.redrive(stores, queue.channel, letter_id)
     if letter_id is None:
         await _finish_import(stores, queue)
-        return (count or 0) + await queue.table.retry(queue.name)
+        return (count or 0) + await queue.table.retry(queue.name, on_step=on_step)
     if count is None:
         raise NoMessage(queue.name, letter_id)
     return count

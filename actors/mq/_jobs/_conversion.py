@@ -108,7 +108,7 @@ def queue_snapshot(queue: QueueRecord, channel: ChannelSnapshot | None) -> Chann
 
 def failed_message(job: StoredJob) -> FailedMessage:
     """Return a failed job as a dead letter. One that was a dead letter before keeps that id."""
-    id_, position = job.message_id or job.id, replace(job, arguments=b"", attempts=())
+    id_, position = job.message_id or job.id, replace(job, arguments=b"", attempts=job.attempts[-1:])
     headers: dict[str, Scalar] = {ID_HEADER: job.id, TIME_HEADER: job.scheduled_at}
     if job.secret:
         headers[SECRET_HEADER] = job.secret

@@ -5,6 +5,7 @@ A sub-channel's backlog is measured from each producer's first and last batch, s
 
 from __future__ import annotations
 
+from math import inf
 from typing import TYPE_CHECKING, Final
 
 import attrs
@@ -12,9 +13,11 @@ import attrs
 from actors.mq._channel._keys import BITMAP_SEPARATOR, DEAD, ChannelKeys, name_key, producer_of
 from actors.mq._channel._records import AckBitmap, Batch, MemberRecord, Meta, Offsets, SubChannelRecord, Total, size_of
 from actors.mq._channel._settings import ChannelSettings, settings_of
+from actors.mq._consumer._progress import ProducerProgress
 from actors.mq._errors import ChannelNotFound, SettingRefused
 from leases import Compacted, LeaseNotFound
 
+from ._local import age_of
 from ._revision_reader import LAST, RevisionReader
 from ._snapshots import ChannelSnapshot, DeadLettersSnapshot, MemberSnapshot, OffsetSnapshot, SubChannelSnapshot
 
@@ -24,6 +27,9 @@ if TYPE_CHECKING:
     from leases import CoordinationStore, KeyValue, PayloadStore, PayloadUsage
 
 _MAX_ATTEMPTS: Final = 3  # a compaction during a read restarts it
+
+_DELAYED_PAGE: Final = 16
+_MAX_DELAYED_PAGES: Final = 8
 
 MAX_NUMBER: Final = 2**60 - 1
 """The highest batch number that the search considers."""
@@ -181,7 +187,12 @@ async def _subs(
     offsets, found = await _offsets(reader, f"{keys.root}/offsets/"), list[SubChannelSnapshot]()
     for name, is_open in sorted(roster.subs.items(), key=lambda sub: (len(sub[0]), sub[0])):
         log, owner = await read_log(reader, keys.log(name)), roster.owners.get(name)
-        rows = _by_producer(_rows(log, offsets.get(name, {})))
+        progress = offsets.get(name, {})
+        rows = _by_producer(_rows(log, {producer: each.offsets for producer, each in progress.items()}))
+        due = [
+            await _first_due(reader, keys.log(name), logged, progress.get(producer) or ProducerProgress(producer), now)
+            for producer, logged in log.items()
+        ]
         sub = SubChannelSnapshot(
             name=name,
             is_open=is_open,
@@ -189,23 +200,52 @@ async def _subs(
             messages=sum(row.put - row.done for row in rows),
             size=sum(row.size for row in rows),
             in_hand=0 if owner is None or name not in room.freed else room.freed[name].in_flight,
-            oldest=_oldest(log, now),
+            oldest=age_of(min(due, default=inf), now),
             offsets=rows,
         )
         found.append(sub)
     return tuple(found)
 
 
-async def _offsets(reader: RevisionReader, prefix: str) -> dict[str, dict[str, Offsets]]:
-    """Return the offsets by sub-channel and producer."""
-    found: dict[str, dict[str, Offsets]] = {}
+async def _offsets(reader: RevisionReader, prefix: str) -> dict[str, dict[str, ProducerProgress]]:
+    """Return the stored progress by sub-channel and producer."""
+    found: dict[str, dict[str, ProducerProgress]] = {}
     for item in await reader.items(prefix):
-        sub, _, producer = item.key.removeprefix(prefix).partition("/")
-        if BITMAP_SEPARATOR in producer:
-            reader.read(AckBitmap, item)  # only to report a corrupt one
+        sub, _, name = item.key.removeprefix(prefix).partition("/")
+        producer, is_bitmap, block = name.partition(BITMAP_SEPARATOR)
+        if is_bitmap:
+            bitmap, progress = reader.read(AckBitmap, item), found.get(sub, {}).get(producer)
+            if bitmap is not None and progress is not None and block.isdecimal():
+                progress.bitmaps[int(block)] = int.from_bytes(bitmap.bits, "little")
         elif (offsets := reader.read(Offsets, item)) is not None:
-            found.setdefault(sub, {})[producer] = offsets
+            found.setdefault(sub, {})[producer] = ProducerProgress(producer, offsets)
     return found
+
+
+async def _first_due(
+    reader: RevisionReader, prefix: str, logged: LogRange, progress: ProducerProgress, now: float
+) -> float:
+    """Return when a producer's first message became due. Behind many delayed batches, it reads only the last one."""
+    if not logged.has_delays and not progress.offsets.due:
+        return logged.at
+    own, due, after = f"{prefix}{progress.producer}/0", inf, ""
+
+    def add(item: KeyValue) -> float:
+        """Return the time of the batch's put."""
+        nonlocal due
+        if (first := _number(reader, item)) is None or (batch := reader.read(Batch, item)) is None:
+            return -inf
+        due = min(due, progress.first_due(first, len(batch.bodies), batch.at, batch.traits, now))
+        return batch.at
+
+    for _ in range(_MAX_DELAYED_PAGES):
+        page = await reader.page(own, limit=_DELAYED_PAGE, after=after)
+        if max(map(add, page.items), default=inf) >= due or not page.more:
+            return due
+        after = page.items[-1].key
+    if (last := await reader.get(logged.last_key)) is not None:
+        add(last)
+    return due
 
 
 def _rows(log: Mapping[str, LogRange], offsets: Mapping[str, Offsets]) -> Iterable[OffsetSnapshot]:
@@ -267,6 +307,9 @@ class LogRange:
     at: float
     put: int
     size: int
+    has_delays: bool = False
+    """Whether the oldest has a delayed message."""
+    last_key: str = ""
 
 
 async def read_log(reader: RevisionReader, prefix: str) -> dict[str, LogRange]:
@@ -297,7 +340,8 @@ def _range_of(reader: RevisionReader, first: KeyValue, last: KeyValue) -> LogRan
     if low is None or high is None or head is None or tail is None:
         return None
     size = tail.before + sum(map(size_of, tail.bodies))
-    return LogRange(low, head.before, head.at, high + len(tail.bodies), size)
+    has_delays = any(each.due for each in (head.traits or {}).values())
+    return LogRange(low, head.before, head.at, high + len(tail.bodies), size, has_delays, last.key)
 
 
 async def _last(reader: RevisionReader, own: str, known: KeyValue) -> KeyValue | None:

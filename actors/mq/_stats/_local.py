@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from math import inf
 from typing import TYPE_CHECKING
 
 import attrs
@@ -36,7 +37,7 @@ class ProducerSnapshot:
 class FeedSnapshot:
     """A consumer's backlog in one sub-channel: `messages` of `size` bytes, of which `in_hand` are in flight.
 
-    `oldest` is the age of the oldest in seconds, or None.
+    `oldest` is the most seconds for which one has been due, or None if none is.
     """
 
     sub: str
@@ -117,9 +118,15 @@ def consumer_snapshot(
 def _feed_snapshot(feed: SubChannelReader, now: float) -> FeedSnapshot:
     backlog = feed.backlog
     messages, size = backlog.left.count, backlog.left.size
+    entries = (each for each in backlog.batches.entries.values() if each.left)
     times = [
-        *(entry.at for entry in backlog.batches.entries.values() if entry.left),
-        *(page.at for page in backlog.pager.pages),
+        *(each.progress.first_due(each.first, each.count, each.at, each.traits, now) for each in entries),
+        *(max(page.at, page.due) for page in backlog.pager.pages if page.due <= now),
     ]
-    oldest = max(0.0, now - min(times)) if times else None
+    oldest = age_of(min(times, default=inf), now)
     return FeedSnapshot(feed.sub, messages, size, len(backlog.in_flight), oldest)
+
+
+def age_of(due: float, now: float) -> float | None:
+    """Return the seconds since a message became due, or None for infinity. Its producer's clock may be ahead."""
+    return None if due == inf else max(0.0, now - due)

@@ -30,7 +30,7 @@ METRICS: Final = (
     Metric("tenure_channels_waiting", "gauge", "Messages queued in this client's producers.", _CHANNEL),
     Metric("tenure_channels_backlog", "gauge", "Unacknowledged messages.", _VIEW),
     Metric("tenure_channels_backlog_bytes", "gauge", "Bytes of unacknowledged messages.", _VIEW),
-    Metric("tenure_channels_oldest_seconds", "gauge", "Age of the oldest unacknowledged message.", _VIEW),
+    Metric("tenure_channels_oldest_seconds", "gauge", "Time since the oldest message became due.", _VIEW),
     Metric("tenure_channels_in_hand", "gauge", "Messages in flight.", _VIEW),
     Metric("tenure_channels_members", "gauge", "Producers and consumers.", _ROLE),
     Metric("tenure_channels_dead_letters", "gauge", "Dead letters in the store.", _CHANNEL),

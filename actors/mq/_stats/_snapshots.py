@@ -39,7 +39,7 @@ class SubChannelSnapshot:
     """A sub-channel with `messages` unacknowledged messages of `size` bytes.
 
     `owner` is its consumer's member id, or None. `in_hand` messages were in flight at the owner's last commit, up to
-    ten seconds ago. `oldest` is the age of the oldest in seconds. Producers write to it only while it `is_open`.
+    ten seconds ago. `oldest` is as in `ChannelSnapshot`. Producers write to it only while it `is_open`.
     """
 
     name: str
@@ -77,9 +77,10 @@ class DamagedRecord:
 class ChannelSnapshot:
     """A channel at one store `revision`.
 
-    `messages` of `size` bytes are unacknowledged, and `in_hand` of them are in flight. `oldest` is the age of the
-    oldest and `age` that of the channel, in seconds, or None if unknown. `settings` is None if the channel's record is
-    missing or corrupt (see `damaged`). `payloads` is the payload store's usage, if it was requested.
+    `messages` of `size` bytes are unacknowledged, and `in_hand` of them are in flight. `oldest` is the most seconds
+    for which one has been due, or None if none is. It can miss one behind over 128 of its producer's batches that are
+    not due. `age` is that of the channel, or None if unknown. `settings` is None if the channel's record is missing or
+    corrupt (see `damaged`). `payloads` is the payload store's usage, if it was requested.
 
     `finished` counts the messages that have left the channel: acknowledged, expired, purged or now dead letters. With
     `scope="sub-channel"`, it also counts moves between sub-channels.

@@ -1,6 +1,7 @@
 // The dialogs for signing in and for confirming admin actions.
 
 import { byId, el, setText } from "./dom.js";
+import * as format from "./format.js";
 import { token } from "./token.js";
 
 const TEXTS = {
@@ -8,18 +9,25 @@ const TEXTS = {
   restart: ["Restart", "The actor restarts after its current message. Its mailbox is preserved."],
   retry: ["Retry", "A retried job returns to its queue with the same id and arguments, and gets all its attempts again."],
   discard: ["Discard", "A discarded job is deleted with its arguments and error. This cannot be undone."],
+  cancel: ["Cancel", "A cancelled job does not run again, and a running one is interrupted. This cannot be undone."],
+  pause: ["Pause", "No process starts one of its jobs until it is resumed. Running jobs finish, and enqueueing continues."],
+  resume: ["Resume", "Its waiting jobs start again."],
 };
 
 const INVALID_TOKEN = "Invalid admin token.";
 
-async function send(url, body) {
+/** Returns an error text, or null after it has passed the response to `accept`. */
+async function send(url, body, accept = () => {}) {
   const answer = await fetch(url, {
     method: "POST",
     headers: { "Content-Type": "application/json", ...token.headers() },
     body: JSON.stringify(body),
     redirect: "manual", // a redirect to a login page would look like success
   });
-  if (answer.ok) return null;
+  if (answer.ok) {
+    accept(await answer.json());
+    return null;
+  }
   if (answer.status === 401 && token.value) return INVALID_TOKEN;
   if (answer.headers.get("Content-Type")?.startsWith("text/plain")) return (await answer.text()).trim();
   return [0, 401, 403].includes(answer.status) ? "Not authorized. Reload the dashboard and log in again." : `The server returned HTTP ${answer.status}.`;
@@ -38,12 +46,38 @@ export function confirmAction(name, path) {
   ask(title, what, el("button", { type: "button", class: name }, verb), () => send(`actor/${name}`, { path }));
 }
 
-/** Like `confirmAction`, for one failed job or, if `id` is null, all of `job`. Calls `done` after each attempt. */
-export function confirmJobAction(name, job, id, isAuthorized, done) {
+/** Like `confirmAction`, for the job `id`, or for all in `state` of each of `queues`. Calls `done` after each attempt. */
+export function confirmJobAction(name, { job, id, state, queues }, isAuthorized, done) {
   const [verb, what] = TEXTS[name];
-  const title = id == null ? `${verb} all failed jobs of ${job}?` : `${verb} ${job} ${id}?`;
-  const go = el("button", { type: "button", class: name === "retry" ? "restart" : "stop" }, verb);
-  ask([title], what, go, () => send(`jobs/${name}`, { job, id }).finally(done), isAuthorized);
+  const total = id ? 1 : queues.reduce((sum, { count }) => sum + count, 0);
+  const title = id ? `${verb} ${job} ${id}?` : `${verb} all ${state} jobs${job ? ` of ${job}` : ""}${total ? ` (${format.count(total)})` : ""}?`;
+  const go = el("button", { type: "button", class: name === "retry" ? "restart" : "stop" }, `${verb} ${id ? "job" : "jobs"}`);
+  const submit = (report) => (id ? send(`jobs/${name}`, { job, id }) : sendForAll(name, state, queues, total, report));
+  ask([title], what, go, (report) => submit(report).finally(done), isAuthorized);
+}
+
+/** Sends an action in parts, until it is complete or its dialog is closed. */
+async function sendForAll(name, state, queues, total, report) {
+  let changed = 0;
+  for (const { job, count } of queues) {
+    let [after, left] = ["", count];
+    while (after != null && byId("order").open) {
+      const problem = await send(`jobs/${name}`, { job, id: null, state, after }, (part) => {
+        [changed, left] = [changed + part.count, left - part.count];
+        after = name === "retry" && left <= 0 ? null : part.after; // jobs that have failed again are not retried forever
+      });
+      if (problem) return problem;
+      report(`${format.count(changed)} of ${format.count(Math.max(changed, total))} done`);
+    }
+  }
+  return null;
+}
+
+/** Like `confirmAction`, to pause or resume all jobs of one name. */
+export function confirmPause(name, job, isAuthorized, done) {
+  const [verb, what] = TEXTS[name];
+  const go = el("button", { type: "button", class: "restart" }, verb);
+  ask([`${verb} ${job}?`], what, go, () => send(`jobs/${name}`, { job }).finally(done), isAuthorized);
 }
 
 /** Asks for the token, which the next requests then carry. `url` is a route that is redacted without it. */
@@ -53,11 +87,12 @@ export function signIn(url = "tree.json?limit=1") {
   ask(["Sign in"], what, el("button", { type: "button" }, "Sign in"), () => checkToken(url));
 }
 
-/** Shows a dialog whose button `go` calls `submit`, which returns an error text or null. A login needs no token. */
+/** Shows a dialog whose button `go` calls `submit(report)`, which returns an error text or null. A login needs no token. */
 function ask(title, what, go, submit, isLoggedIn = false) {
   const needsToken = () => !isLoggedIn && !token.value;
   const dialog = byId("order");
   const problem = el("p", { class: "error", role: "alert" });
+  const progress = el("p", { role: "status" });
   const secret = el("input", { type: "password", id: "token", autocomplete: "off", spellcheck: false, value: "" });
   const field = el("p", { hidden: !needsToken() }, el("label", { for: "token" }, "Admin token"), secret);
   const run = async () => {
@@ -69,7 +104,7 @@ function ask(title, what, go, submit, isLoggedIn = false) {
     go.disabled = true;
     try {
       // A header cannot carry other characters, and no valid token has them.
-      setText(problem, /^[!-~]{0,4096}$/.test(token.value) ? ((await submit()) ?? "") : INVALID_TOKEN);
+      setText(problem, /^[!-~]{0,4096}$/.test(token.value) ? ((await submit((text) => setText(progress, text))) ?? "") : INVALID_TOKEN);
     } catch {
       setText(problem, "The server is unreachable.");
     }
@@ -85,8 +120,9 @@ function ask(title, what, go, submit, isLoggedIn = false) {
     el("h2", { id: "order-title" }, ...title),
     el("p", {}, what),
     field,
+    progress,
     problem,
-    el("p", { class: "buttons" }, el("button", { type: "button", class: "quiet", onclick: () => dialog.close() }, "Cancel"), go),
+    el("p", { class: "buttons" }, el("button", { type: "button", class: "quiet", onclick: () => dialog.close() }, "Close"), go),
   );
   dialog.showModal();
   (needsToken() ? secret : go).focus();

@@ -90,6 +90,7 @@ export class Detail {
   #keepSections(names) {
     const roots = names.map((name) => this.sections.get(name).root);
     const old = [...this.rest.children];
+    for (const name of this.sections.keys()) if (!names.includes(name)) this.sections.delete(name);
     if (roots.length !== old.length || roots.some((root, position) => root !== old[position])) this.rest.replaceChildren(...roots);
   }
 
@@ -124,13 +125,17 @@ export class Detail {
       names.push(title);
       this.#section(title, data, () => [el("h3", {}, title), ...make()]);
     };
-    if (actor.message) {
+    for (const { label, age, stack } of actor.jobs) {
+      add(label, stack, () => [el("p", {}), el("ol", { class: "stack" }, ...stack.map(frame))]);
+      setText(this.sections.get(label).root.children[1], `Running for ${format.time(Math.floor(age))}`);
+    }
+    if (actor.message && !actor.jobs.length) {
       add("Current message", [actor.message, actor.sender], () => [
         el("p", {}, el("b", {}, actor.message), this.since, ...(actor.sender ? [", from ", this.#link(actor.sender)] : [])),
       ]);
       setText(this.since, actor.age >= 0.001 ? ` for ${format.time(actor.age)}` : "");
     }
-    if (actor.stack.length) add("Stack", actor.stack, () => [el("ol", { class: "stack" }, ...actor.stack.map(frame))]);
+    if (actor.stack.length && !actor.jobs.length) add("Stack", actor.stack, () => [el("ol", { class: "stack" }, ...actor.stack.map(frame))]);
     if (actor.error) {
       add("Last error", actor.error, () => [el("p", { class: "error" }, actor.error), this.ago]);
       setText(this.ago, `${format.time(actor.error_age)} ago`);

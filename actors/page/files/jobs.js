@@ -1,41 +1,62 @@
-// The Jobs tab, apart from its table: plots, warnings, and the failed jobs with their actions.
+// The Jobs tab. Its view is in the URL fragment: `#jobs` is the overview, `#jobs?state=failed&job=NAME` a list, and
+// `#jobs?id=ID` one job.
 
-import { confirmJobAction, signIn } from "./admin.js";
+import { confirmJobAction, confirmPause, signIn } from "./admin.js";
 import { byId, el, setText } from "./dom.js";
 import * as format from "./format.js";
+import { link, query, Resource, STATES } from "./job-requests.js";
+import * as views from "./job-views.js";
+import { Panels } from "./panels.js";
 import { Plot } from "./plot.js";
-import { isMounted, token } from "./token.js";
+import { isMounted } from "./token.js";
 
-const REFRESH_MS = 5000; // the list can change while its length does not
+const MAX_RUNNING = 200;
 
-const listUrl = (job) => `jobs/failed.json?job=${encodeURIComponent(job)}`;
+const PLOTS = [
+  ["Finished per second", format.rate, 10],
+  ["Failed in the last minute", format.count, 10],
+  ["Longest wait", format.time, 10],
+  ["Waiting", format.count, 10],
+];
 
 export class Jobs {
-  #plots = ["Finished per second", "Backlog", "Running", "Failed"].map(
-    (title, number) => new Plot({
-      title, value: (sample) => sample[number + 1], show: number ? format.count : format.rate, minScale: 10,
-      maxGap: 60, note: "Over all processes, since this tab was opened",
-    }),
-  );
-  #plottedAt = 0;
-  #counts = new Map(); // failed jobs by name
-  #job = null;
+  #plots = PLOTS.map(([title, show, minScale], number) => new Plot({
+    title, value: (sample) => sample[number + 1], show, minScale, maxGap: 90, note: "Over all processes, since this page was loaded",
+  }));
+  #table = new Panels(byId("queues"), (cell, title, row) => this.#fillCell(cell, title, row));
+  #resource = new Resource((result) => this.#showResponse(result));
+  #route = {};
+  #queues = []; // the rows of the table, by column title
+  #summary = { workers: [], has_table: true };
+  #response = {};
   #access = {};
+  #plottedAt = 0;
   #rendered = {};
-  #loaded = { key: "", at: 0 };
-  #isLoading = false;
 
   constructor() {
     byId("job-plots").append(...this.#plots.map((plot) => plot.root));
-    byId("retry-all").addEventListener("click", () => this.#act("retry", null));
-    byId("discard-all").addEventListener("click", () => this.#act("discard", null));
-    byId("jobs-sign-in").addEventListener("click", () => signIn(listUrl(this.#job)));
+    byId("jobs-sign-in").addEventListener("click", () => signIn("jobs/list.json?state=failed&limit=1"));
+    byId("job-name").addEventListener("change", (event) => go({ state: this.#route.state ?? "all", job: event.target.value }));
+    byId("job-search").addEventListener("keydown", (event) => event.key === "Enter" && this.#search(event.target.value));
+  }
+
+  /** Shows the view that a query string names. */
+  open(search) {
+    const route = Object.fromEntries(new URLSearchParams(search));
+    if (route.job && !route.id) route.state ??= "all";
+    this.#route = route;
+    this.#response = {};
+    document.body.dataset.jobs = route.id ? "job" : route.state ? "list" : "overview";
+    byId("jobs").scrollTop = 0;
+    this.#update();
   }
 
   /** `hasToken` says whether the server has an admin token, and `redacted` whether it has refused this viewer. */
-  show({ problem, sample, unserved, failed }, hasToken, redacted) {
+  show(summary, tables, hasToken, redacted) {
+    const { problem, sample, unserved, missed } = summary;
     const isAuthorized = isMounted && !redacted;
     this.#access = { hasToken, isAuthorized, canAct: hasToken || isAuthorized };
+    this.#summary = summary;
     if (sample && sample[0] > this.#plottedAt) {
       this.#plottedAt = sample[0];
       for (const plot of this.#plots) if (plot.value(sample) != null) plot.add([sample]);
@@ -43,82 +64,153 @@ export class Jobs {
     document.body.toggleAttribute("data-stale", problem != null);
     const since = sample ? ` Showing the data of ${format.date(sample[0])}.` : "";
     setText(byId("stale"), problem == null ? "" : `Cannot read the store (${problem}).${since}`);
-    setText(byId("unserved"), unserved.length ? `No process serves the backlog of ${unserved.join(", ")}. Start one, and check its TENURE_JOBS or jobs= setting.` : "");
-
-    this.#counts = new Map(failed);
-    byId("failed").hidden = !sample;
-    byId("no-failed").hidden = failed.length > 0;
-    byId("some-failed").hidden = !failed.length;
-    byId("retry-all").disabled = byId("discard-all").disabled = !this.#access.canAct;
+    setText(byId("unserved"), [
+      unserved.length && `No process serves the backlog of ${unserved.join(", ")}. Start one, and check its TENURE_JOBS or jobs= setting.`,
+      missed.length && `No process has enqueued the last tick of ${missed.join(", ")}.`,
+    ].filter(Boolean).join(" "));
     byId("enable-actions").hidden = this.#access.canAct || isMounted;
     byId("enable-mounted-actions").hidden = this.#access.canAct || !isMounted;
-    this.#select(this.#counts.has(this.#job) ? this.#job : (failed[0]?.[0] ?? null));
+    const [{ columns = [], rows = [] } = {}] = tables;
+    this.#queues = rows.map((row) => Object.fromEntries(columns.map(({ title }, position) => [title, row[position]])));
+    this.#table.show(tables.map((table) => ({
+      ...table, columns: [...table.columns, { title: "Action", kind: "action" }], rows: table.rows.map((row) => [...row, ""]),
+    })));
+    this.#update();
   }
 
-  #select(job) {
-    if (job !== this.#job) this.#showList([], false);
-    this.#job = job;
-    this.#render("failed-names", [...this.#counts.keys()], (name) =>
-      el("button", { type: "button", onclick: () => this.#select(name) }, name, " ", el("b", {})));
-    [...this.#counts].forEach(([name, count], number) => {
-      const button = byId("failed-names").children[number];
-      button.setAttribute("aria-pressed", name === job);
-      setText(button.lastChild, format.count(count));
-    });
-    this.#load();
+  #search(text) {
+    const wanted = text.trim().toWellFormed();
+    if (this.#queues.some((queue) => queue.Job === wanted)) go({ state: "all", job: wanted });
+    else if (wanted) go({ id: /\b[0-9a-f]{24}\b|[\w.-]+-\d{8}T\d{6}Z/.exec(wanted)?.[0] ?? wanted }); // also from a line of a log
   }
 
-  async #load() {
-    const job = this.#job;
-    const key = JSON.stringify([job, this.#counts.get(job), this.#access, token.value]);
-    if (job == null || this.#isLoading || (key === this.#loaded.key && Date.now() < this.#loaded.at + REFRESH_MS)) return;
-    this.#isLoading = true;
-    const loaded = (this.#loaded = { key, at: Date.now() });
-    let problem = "";
-    try {
-      const answer = await fetch(listUrl(job), { headers: token.headers(), redirect: "manual" });
-      const text = await answer.text();
-      if (!answer.ok) problem = answer.status === 503 ? text.trim() : `The server returned HTTP ${answer.status}.`;
-      else if (job === this.#job) this.#showList(JSON.parse(text).failed, answer.headers.has("Tenure-Redacted"));
-    } catch {
-      problem = "The server is unreachable.";
-    }
-    setText(byId("failed-problem"), problem);
-    loaded.at = Date.now();
-    this.#isLoading = false;
-    this.#load(); // the selection may have changed meanwhile
+  #url() {
+    const { id, job, state, after } = this.#route;
+    if (id) return `jobs/job.json${query({ id })}`;
+    if (state) return `jobs/list.json${query({ job, state: state === "all" ? "" : state, after })}`;
+    return this.#summary.has_table ? `jobs/list.json?state=running&limit=${MAX_RUNNING}` : null;
   }
 
-  #showList(failed, redacted) {
-    const { canAct, hasToken } = this.#access;
-    const total = this.#counts.get(this.#job);
+  #showResponse(result) {
+    // After an error, the last data stays.
+    this.#response = result.data || result.isMissing ? result : { ...this.#response, problem: result.problem };
+    this.#update();
+  }
+
+  #update() {
+    const { id, state } = this.#route;
+    const { data, problem, redacted } = this.#response;
+    const hooks = { canAct: this.#access.canAct, act: (action, job) => this.#act(action, { job: job.job, id: job.id }) };
+    if (this.#summary.sample !== undefined) this.#resource.follow(this.#url(), this.#access);
+    this.#showFilters();
+    setText(byId("job-problem"), problem ?? "");
     byId("jobs-redacted").hidden = !redacted || isMounted; // a mounted dashboard says so at the top
-    byId("jobs-sign-in").hidden = !hasToken;
-    setText(byId("failed-note"), failed.length && failed.length < total ? `the oldest ${failed.length} of ${format.count(total)}` : "");
-    const button = (action, text, id) =>
-      el("button", { type: "button", "data-action": action, disabled: !canAct, onclick: () => this.#act(action, id) }, text);
-    this.#render("failed-list", failed.map((each) => ({ ...each, canAct })), ({ id, enqueued_at, attempts, error, location, arguments: values }) =>
-      el("li", {},
-        el("div", {},
-          el("p", { class: "error" }, error),
-          el("p", {}, el("code", { class: "arguments" }, `${this.#job}(${values})`)),
-          el("small", {}, el("code", {}, id), ` · ${format.count(attempts)} ${attempts === 1 ? "attempt" : "attempts"}`,
-            enqueued_at == null ? null : ` · enqueued ${format.date(enqueued_at)}`,
-            location ? ` · raised at ${location}` : null)),
-        button("retry", "Retry", id), button("discard", "Discard", id)));
+    byId("jobs-sign-in").hidden = !this.#access.hasToken;
+    if (id) this.#render("job-page", data, () => (data ? views.page(data, hooks) : []));
+    else if (state) this.#showList(data, hooks);
+    else this.#showWorkers(data);
+    for (const each of document.querySelectorAll("#jobs time")) setText(each, views.relative(each.dataset.at));
   }
 
-  /** Replaces a list only if it changed, to preserve focus and text selection. */
-  #render(id, items, create) {
-    const text = JSON.stringify(items);
-    if (text !== this.#rendered[id]) byId(id).replaceChildren(...items.map(create));
+  /** Returns the queues that the route selects, with their number of jobs in a state. */
+  #selected(state) {
+    const { job } = this.#route;
+    return this.#queues.filter((queue) => !job || queue.Job === job).map((queue) => ({ job: queue.Job, count: queue[views.capitalized(state)] }));
+  }
+
+  #total(state) {
+    return this.#selected(state).reduce((sum, { count }) => sum + count, 0);
+  }
+
+  #showFilters() {
+    const { id, job, state } = this.#route;
+    const states = this.#summary.has_table ? ["all", ...STATES] : ["failed"];
+    this.#render("job-states", [job, state, id, states], () => [
+      link({}, { "aria-current": !id && !state && "page" }, "Overview"),
+      ...states.map((each) => link({ state: each, job }, { "aria-current": each === state && "page", "data-state": each }, views.capitalized(each), el("b", {}))),
+    ]);
+    for (const each of byId("job-states").querySelectorAll("[data-state]:not([data-state=all])")) {
+      const total = this.#total(each.dataset.state);
+      setText(each.lastChild, this.#summary.sample ? format.count(total) : "");
+      each.lastChild.className = total ? "" : "none";
+    }
+    const names = [...new Set([...this.#queues.map((queue) => queue.Job), ...(job ? [job] : [])])];
+    this.#render("job-name", [names, job], () => [
+      el("option", { value: "" }, "All jobs"), ...names.map((name) => el("option", { value: name, selected: name === job }, name)),
+    ]);
+  }
+
+  #showList(data, hooks) {
+    const { job, state, after } = this.#route;
+    const actions = STATES.includes(state) && data?.jobs.length ? views.actionsFor(state) : [];
+    const queue = this.#summary.has_table && this.#queues.find((each) => each.Job === job);
+    this.#render("job-actions", [actions, job, state, queue?.State === "paused", Boolean(queue)], () => [
+      ...actions.map((action) =>
+        el("button", { type: "button", id: `${action}-all`, disabled: !hooks.canAct, onclick: () => this.#actOnAll(action, state) },
+          `${views.capitalized(action)} all`)),
+      ...(queue ? [this.#pauseButton(job, queue.State === "paused")] : []),
+    ]);
+    this.#render("job-list", data?.jobs, () => (data?.jobs ?? []).map((each) => views.row(each, hooks)));
+    const what = `${state === "all" ? "" : `${state} `}jobs${job ? ` of ${job}` : ""}`;
+    setText(byId("no-jobs"), data?.jobs.length === 0 ? `No ${after ? "older " : ""}${what}.` : "");
+    this.#render("job-pages", [this.#route, data?.after], () => [
+      after && link({ state, job }, {}, "← Newest"), data?.after && link({ state, job, after: data.after }, { rel: "next" }, "Older →"),
+    ].filter(Boolean));
+  }
+
+  #showWorkers(data) {
+    const running = Map.groupBy(data?.jobs ?? [], (job) => job.worker ?? "Unknown process");
+    const workers = this.#summary.workers.map(([name, joinedAt, jobs]) => ({ name, joinedAt, jobs }));
+    for (const name of running.keys()) if (!workers.some((each) => each.name === name)) workers.push({ name, jobs: [] });
+    for (const each of workers) each.running = running.get(each.name)?.toReversed() ?? (data && !data.after ? [] : null);
+    byId("workers").hidden = !this.#summary.has_table || !this.#summary.sample;
+    setText(byId("workers-note"), data?.after ? `with the ${MAX_RUNNING} newest running jobs` : workers.length ? "" : "none");
+    this.#render("worker-list", workers, () => workers.map(views.worker));
+  }
+
+  /** Makes the names and counts in the table links, and adds the last column's button. Returns whether it did. */
+  #fillCell(cell, title, row) {
+    const [job, state, isPaused] = [row[0], title.toLowerCase(), row[1] === "paused"];
+    const { has_table: hasTable } = this.#summary;
+    if (title === "Action") {
+      const key = JSON.stringify([job, isPaused, this.#access.canAct]);
+      if (hasTable && cell.dataset.key !== key) cell.replaceChildren(this.#pauseButton(job, isPaused));
+      cell.dataset.key = key;
+      return true;
+    }
+    if (hasTable ? title !== "Job" && !STATES.includes(state) : state !== "failed") return false;
+    const target = cell.firstElementChild ?? cell.appendChild(el("a"));
+    const href = `#jobs${query({ state: title === "Job" ? "all" : state, job })}`;
+    if (target.getAttribute("href") !== href) target.setAttribute("href", href);
+    target.dataset.state = state;
+    return target;
+  }
+
+  #pauseButton(job, isPaused) {
+    const action = isPaused ? "resume" : "pause";
+    const onclick = () => confirmPause(action, job, this.#access.isAuthorized, () => this.#resource.reload());
+    return el("button", { type: "button", "data-action": action, disabled: !this.#access.canAct, onclick }, views.capitalized(action));
+  }
+
+  /** Replaces the content of an element only if `data` has changed, to preserve focus and text selection. */
+  #render(id, data, create) {
+    const text = JSON.stringify([data, this.#access.canAct]);
+    if (text !== this.#rendered[id]) byId(id).replaceChildren(...create());
     this.#rendered[id] = text;
   }
 
-  #act(action, id) {
-    confirmJobAction(action, this.#job, id, this.#access.isAuthorized, () => {
-      this.#loaded.key = "";
-      this.#load();
-    });
+  #act(action, target) {
+    confirmJobAction(action, target, this.#access.isAuthorized, () => this.#resource.reload());
   }
+
+  #actOnAll(action, state) {
+    // The counts can be older than the list.
+    const listed = new Set(this.#response.data.jobs.map((each) => each.job));
+    const queues = this.#selected(state).filter(({ job, count }) => count || listed.has(job));
+    this.#act(action, { job: this.#route.job, state, queues });
+  }
+}
+
+function go(route) {
+  location.hash = `#jobs${query(route)}`;
 }

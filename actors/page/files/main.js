@@ -15,7 +15,7 @@ const KEYS = [
   ["→ ←", "expand or collapse"],
   ["Enter", "show details"],
   ["Esc", "close"],
-  ["/", "filter"],
+  ["/", "filter actors, or find a job"],
   ["s", "sort by another column"],
   ["1 to 9", "switch tabs"],
   ["?", "show this help"],
@@ -41,6 +41,7 @@ const detail = new Detail(byId("detail"), { close: () => visit(null), confirmAct
 const panels = new Panels(byId("tables"));
 const jobs = new Jobs();
 let tab = "actors";
+let hasChosenTab = location.hash !== "";
 let head = {};
 
 // -- server updates
@@ -57,11 +58,11 @@ function show(message, redacted) {
     showCount(message.total);
   }
   if ("actor" in message) detail.show(message, head.orders);
-  if (message.part) panels.show(message.part);
-  if (message.jobs) jobs.show(message.jobs, head.orders, redacted);
+  if (message.jobs) jobs.show(message.jobs, message.part, head.orders, redacted);
+  else if (message.part) panels.show(message.part);
 }
 
-function showHead({ system, node, uptime, left, crashes, dead, tabs }) {
+function showHead({ system, node, uptime, left, crashes, dead, tabs, home }) {
   setText(byId("system"), system);
   document.title = `${system} · Tenure`;
   const some = (value, one, more) => value > 0 && `${format.count(value)} ${value === 1 ? one : more}`;
@@ -73,6 +74,7 @@ function showHead({ system, node, uptime, left, crashes, dead, tabs }) {
   ];
   setText(byId("facts"), facts.filter(Boolean).join(" · "));
   document.body.toggleAttribute("data-stopping", left != null);
+  if (home && !hasChosenTab) selectTab(home);
   showTabs(tabs);
 }
 
@@ -101,9 +103,10 @@ function showTabs(tabs) {
     root.dataset.names = names;
     root.replaceChildren(
       ...tabs.map(([name, title]) =>
-        el("button", { type: "button", role: "tab", "data-tab": name, onclick: () => selectTab(name) }, title)),
+        el("button", { type: "button", role: "tab", "data-tab": name, onclick: () => chooseTab(name) }, title)),
     );
     if (!tabs.some(([name]) => name === tab)) selectTab("actors");
+    else if (isJobsUrl() && tabs.some(([name]) => name === "jobs")) selectTab("jobs");
   }
   for (const each of root.children) each.setAttribute("aria-selected", each.dataset.tab === tab);
 }
@@ -132,6 +135,10 @@ function visit(path) {
   opened();
 }
 
+function isJobsUrl() {
+  return /^#jobs($|\?)/.test(location.hash);
+}
+
 /** Returns the actor path in the URL fragment, or null if it is missing or malformed. */
 function pathFromUrl() {
   try {
@@ -142,7 +149,13 @@ function pathFromUrl() {
 }
 
 function opened() {
-  const path = pathFromUrl();
+  if (isJobsUrl()) {
+    jobs.open(location.hash.slice("#jobs".length));
+    selectTab("jobs");
+  } else if (tab === "jobs") {
+    jobs.open("");
+  }
+  const path = isJobsUrl() ? null : pathFromUrl();
   if (path === detail.path) return;
   document.body.toggleAttribute("data-detail", path != null);
   detail.open(path);
@@ -155,15 +168,24 @@ function opened() {
   link.updateRequest({ actor: path });
 }
 
+/** Selects a tab for the user, and leaves the view of jobs that the URL names. */
+function chooseTab(name) {
+  if (isJobsUrl()) history.pushState(null, "", location.pathname);
+  if (name === "jobs") jobs.open("");
+  selectTab(name);
+}
+
 function selectTab(name) {
+  hasChosenTab = true;
   if (name === tab) return;
   tab = name;
   byId("actors").hidden = name !== "actors";
-  byId("part").hidden = name === "actors";
+  byId("jobs").hidden = name !== "jobs";
+  byId("part").hidden = name === "actors" || name === "jobs";
   byId("plots").hidden = name === "jobs";
   byId("job-plots").hidden = name !== "jobs";
   document.body.dataset.view = name;
-  if (name !== "actors" && detail.path != null) visit(null);
+  if (name !== "actors" && detail.path != null && !isJobsUrl()) visit(null);
   for (const each of byId("tabs").children) each.setAttribute("aria-selected", each.dataset.tab === name);
   link.updateRequest({ tab: name === "actors" ? "" : name });
 }
@@ -192,6 +214,7 @@ function showKeys() {
 
 function press(event) {
   if (event.ctrlKey || event.metaKey || event.altKey || document.querySelector("dialog[open]")) return;
+  if (event.target.matches("#jobs :is(input, select)")) return;
   const isTyping = event.target.matches("input");
   if (event.key === "Escape") {
     if (isTyping) clearFilter();
@@ -202,8 +225,8 @@ function press(event) {
       table.move(0);
     } else return;
   } else if (event.key === "/") {
-    selectTab("actors");
-    byId("filter").select();
+    if (tab !== "jobs") selectTab("actors");
+    byId(tab === "jobs" ? "job-search" : "filter").select();
   } else if (event.key === "?") {
     showKeys();
   } else if (event.key === "s") {
@@ -237,5 +260,6 @@ addEventListener("popstate", opened);
 
 applyTheme(localStorage.getItem("theme") ?? "auto");
 Object.assign(link.request, table.request);
+jobs.open("");
 opened();
 link.open();

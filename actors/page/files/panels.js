@@ -5,17 +5,19 @@ import * as format from "./format.js";
 
 const FORMATTERS = { count: format.count, rate: format.rate, bytes: format.bytes, time: format.time, date: format.date };
 
-function write(cell, { kind }, value) {
+function write(cell, { kind }, value, target) {
   const isNone = value == null || value === "" || value === 0;
   cell.className = isNone ? `${kind} none` : kind;
-  setText(cell, value == null ? "–" : (FORMATTERS[kind] ?? String)(value));
+  if (target === true) return;
+  setText(target || cell, value == null ? "–" : (FORMATTERS[kind] ?? String)(value));
   if (kind === "text") cell.title = value ?? "";
   if (kind === "state") cell.dataset.state = value;
 }
 
 /** A table that reuses its elements, to preserve text selection and scroll position. */
 class PanelTable {
-  constructor({ title, columns }) {
+  constructor({ title, columns }, fill) {
+    this.fill = fill;
     this.columns = columns;
     this.note = el("small", {});
     this.body = el("tbody", {});
@@ -36,14 +38,19 @@ class PanelTable {
     while (this.body.rows.length > rows.length) this.body.lastChild.remove();
     for (const [number, row] of rows.entries()) {
       const line = this.body.rows[number] ?? this.body.appendChild(el("tr", {}, ...row.map(() => el("td"))));
-      row.forEach((value, position) => write(line.cells[position], this.columns[position], value));
+      row.forEach((value, position) => {
+        const [cell, column] = [line.cells[position], this.columns[position]];
+        write(cell, column, value, this.fill(cell, column.title, row));
+      });
     }
   }
 }
 
 export class Panels {
-  constructor(root) {
+  /** `fill(cell, title, row)` returns an element for the cell's text, true if it has filled the cell, or false. */
+  constructor(root, fill = () => false) {
     this.root = root;
+    this.fill = fill;
     this.shape = "";
     this.tables = [];
   }
@@ -52,7 +59,7 @@ export class Panels {
     const shape = JSON.stringify(tables.map(({ title, columns }) => [title, columns]));
     if (shape !== this.shape) {
       this.shape = shape;
-      this.tables = tables.map((each) => new PanelTable(each));
+      this.tables = tables.map((each) => new PanelTable(each, this.fill));
       this.root.replaceChildren(...this.tables.map((each) => each.root));
     }
     tables.forEach((each, number) => this.tables[number].show(each));

@@ -8,10 +8,12 @@ from .._values import MAX_PAGE_BYTES, SIZE_SAMPLE
 from ._locks import KEY_VARIABLES, LOCK_KEYS, PASS_ON, delete_jobs, first_in_line
 from ._sql import (
     BLOCKED,
+    CANCELLED,
     EACH_UNFINISHED_STATE,
     FAILED,
     HELD,
     INCOMING,
+    LIVE_WORKERS,
     QUEUE_ORDER,
     READY,
     RUNNING,
@@ -21,6 +23,7 @@ from ._sql import (
     TIME_ORDER,
     count_unfinished,
     create_queue,
+    encoded_job,
     function,
     lock,
     next_transaction,
@@ -39,18 +42,6 @@ _NOT_HELD: Final = "source = NULL, token = NULL, is_held_failed = NULL, replaced
 
 # A step works on the jobs from before the first one. A time in the future is from another clock, and so also earlier.
 _BEFORE_START: Final = "{} NOT BETWEEN coalesce(started, 'infinity') AND clock + 1"
-
-
-def _job(state: str = "j.state") -> str:
-    """Return an expression that encodes the row `j` for `Reader.job`."""
-    attempts = "coalesce(array_to_json(j.attempts)::text, '[]')"
-    optional = "message_id", "module", "headers", "lock_key", "unique_key"
-    return f"""float8send(j.at) || float8send(j.enqueued_at) || float8send(j.scheduled_at) || int4send(j.failures)
-            || int4send(j.crashes) || int2send(({state})::smallint) || int2send(j.rank) || boolsend(j.holds)
-            || {sized("j.id")} || {sized("j.queue")} || {sized("j.secret")}
-            || {" || ".join(sized(f"coalesce(j.{name}, '')") for name in optional)} || {sized(attempts)}
-            || int8send(octet_length(j.arguments)) || j.arguments"""
-
 
 # The job `id_` if it meets a condition, or else a failed one by its message. With `=` in place of `BETWEEN`, the
 # planner would drop the `ORDER BY` that selects the index.
@@ -131,7 +122,7 @@ QUEUES: Final = function(
             coalesce(round(sum(n * (SELECT avg(octet_length(arguments)) FROM (
                 SELECT arguments FROM {_IN_STATE} AND rank = ranks.rank {QUEUE_ORDER} LIMIT {SIZE_SAMPLE}) sample))), 0)
                 AS size,
-            clock - min((SELECT CASE WHEN one <> {SCHEDULED} OR at <= clock THEN least(enqueued_at, clock) END
+            clock - min((SELECT CASE WHEN one <> {SCHEDULED} OR at <= clock THEN least(at, clock) END
                 FROM {_IN_STATE} AND rank = ranks.rank {QUEUE_ORDER} LIMIT 1)) AS oldest
         INTO counts FROM {EACH_UNFINISHED_STATE}, LATERAL (
             SELECT rank, count(*) AS n FROM (SELECT rank FROM {_IN_STATE} ORDER BY rank, at) sorted
@@ -147,9 +138,7 @@ QUEUES: Final = function(
             'oldest', counts.oldest::numeric, 'failed', failed.n, 'oldest_failed', failed.oldest::numeric,
             'finished', coalesce(totals.finished, 0), 'dropped', coalesce(totals.dropped, 0));
     END LOOP;
-    RETURN textsend(json_build_array(records, ARRAY(
-        SELECT json_build_array(id, name, joined_at::numeric, beat_at::numeric, queues)
-        FROM tenure_job_workers WHERE app = app_ AND beat_at > clock - ttl ORDER BY joined_at, id))::text);""",
+    RETURN textsend(json_build_array(records, {LIVE_WORKERS})::text);""",
     "current tenure_job_queues; queue_ text; counts record; failed record; totals record; records json[] := '{}';",
 )
 
@@ -179,7 +168,7 @@ GET: Final = function(
     "queue_ text, id_ text",
     "bytea",
     f"""
-    RETURN (SELECT {_job()} FROM tenure_jobs j WHERE ctid = ({_FIND.format(f"state + 0 <> {HELD}")}));""",
+    RETURN (SELECT {encoded_job()} FROM tenure_jobs j WHERE ctid = ({_FIND.format(f"state + 0 <> {HELD}")}));""",
 )
 
 QUEUE_OF_FAILED: Final = function(
@@ -194,7 +183,7 @@ QUEUE_OF_FAILED: Final = function(
     ) matches LIMIT 1);""",
 )
 
-_ADD_TO_PAGE: Final = f"""parts := parts || ({_job()});
+_ADD_TO_PAGE: Final = f"""parts := parts || ({encoded_job()});
             size := size + octet_length(j.arguments);
             EXIT WHEN size >= {MAX_PAGE_BYTES};"""
 _PAGE_VARIABLES: Final = "j tenure_jobs; parts bytea[] := '{}'; size bigint := 0;"
@@ -293,12 +282,13 @@ _VISITED: Final = "pg_stat_get_xact_tuples_returned('tenure_jobs_by_time'::regcl
 
 # One step, by one worker at a time. It deletes the succeeded jobs from `oldest` to `cutoff`, and finds these times if
 # they are NULL. It returns the times of the rest, the index entries that it read to find them, the deleted succeeded
-# jobs, whether there may be more failed ones, and those that were dropped by queue. A larger `max_failed` than
-# 2**62 could overflow.
+# jobs, whether there may be more expired or failed ones, and those that were dropped by queue. A larger `max_failed`
+# than 2**62 could overflow.
 CLEAN_UP: Final = procedure(
     "clean_up",
     "oldest float8, cutoff float8, keep float8, min_keep float8, max_finished bigint, most bigint",
-    "visited bigint := 0; n bigint := 0; queue_ text; kept bigint; excess bigint := 0; drops bytea := '';",
+    "visited bigint := 0; n bigint := 0; queue_ text; kept bigint; excess bigint := 0; drops bytea := ''; "
+    "expired bigint; has_more boolean := false;",
     f"""
     IF pg_try_advisory_xact_lock('tenure_job_counts'::regclass::oid::integer, hashtext(app_)) THEN
         IF oldest IS NULL THEN
@@ -318,6 +308,13 @@ CLEAN_UP: Final = procedure(
                 RETURNING at)
             SELECT count(*), max(at) INTO n, oldest FROM deleted;
         END IF;
+        FOR one IN {SUCCEEDED} .. {CANCELLED} LOOP
+            DELETE FROM tenure_jobs WHERE ctid = ANY (ARRAY(SELECT ctid FROM tenure_jobs
+                WHERE app = app_ AND state = one AND state >= {SUCCEEDED} AND expires_at <= clock - min_keep
+                {TIME_ORDER} LIMIT most FOR UPDATE SKIP LOCKED));
+            GET DIAGNOSTICS expired = ROW_COUNT;
+            has_more := has_more OR expired = most;
+        END LOOP;
         FOR queue_, kept IN SELECT name, max_failed FROM tenure_job_queues WHERE app = app_ AND max_failed < {2**62}
             ORDER BY name
         LOOP
@@ -333,7 +330,7 @@ CLEAN_UP: Final = procedure(
         END LOOP;
     END IF;
     reply := float8send(coalesce(oldest, 0)) || float8send(coalesce(cutoff, 0)) || int8send(visited) || int8send(n)
-        || boolsend(excess = most) || drops;""",
+        || boolsend(has_more OR excess = most) || drops;""",
 )
 
 # ---------------------------------------------------------------- transfers
@@ -442,7 +439,7 @@ HELD_JOBS: Final = function(
     "source_ text",
     "SETOF bytea",
     f"""
-    RETURN QUERY SELECT {_job(_RELEASED_STATE)} || {sized("source")} || int8send(token)
+    RETURN QUERY SELECT {encoded_job(_RELEASED_STATE)} || {sized("source")} || int8send(token)
     FROM (SELECT * FROM {_HELD_JOBS} AND (source = source_ OR source_ IS NULL) {QUEUE_ORDER}) j;""",
 )
 

@@ -1,4 +1,4 @@
-"""Insert jobs into PostgreSQL with blocking calls; see `leases._jobs._blocking`.
+"""Use the job table on PostgreSQL with blocking calls; see `leases._jobs._blocking`.
 
 Design: Callers stand in a line, and the first `MAX_CONNECTIONS` each use a connection. The line and the idle
 connections are lists that change in single operations, so there is no lock that a fork or a signal could find held.
@@ -13,7 +13,7 @@ import time
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar, final
 
-from leases._errors import NotAStore, PermissionRefused, ServerError, StoreUnavailable
+from leases._errors import LeasesError, NotAStore, PermissionRefused, ServerError, StoreUnavailable
 from leases._jobs._values import COUNT_EVERY, Inserted
 from leases.postgres import _schema as coordination, _session
 from leases.postgres._binary import bigint, decode_rows
@@ -25,7 +25,8 @@ from leases.postgres._url import PostgresUrl
 from lifecycle._util._environment import id_random
 
 from . import _schema, _store
-from ._encoding import Reader
+from ._control import PostgresControl
+from ._encoding import Reader, text
 from ._hints import NOTIFY, Hints
 from ._insert import COUNTING_INSERT, INSERT_ALL, counting_arguments, insert_all_arguments, inserted, plain_insert
 
@@ -64,13 +65,14 @@ class _Place:
 
 @final
 class BlockingPostgres:
-    """A `BlockingStore`, whose docstrings apply."""
+    """A `BlockingStore`, and the `Routines` of its `control`. Their docstrings apply."""
 
     def __init__(self, url: str, app: str) -> None:
         for name in "idna", "unicode_escape":  # A fork or a signal must not find a call importing them.
             codecs.lookup(name)
         self._url = PostgresUrl.parse(url)
         self.uid: str = self._url.uid
+        self.control: PostgresControl = PostgresControl(self)
         self._app = app
         self._pid = os.getpid()
         self._line: list[_Place] = []
@@ -85,17 +87,37 @@ class BlockingPostgres:
     def insert_all(self, jobs: Sequence[NewJob], deadline: float) -> Inserted:
         return self._call(self._send_all, jobs, deadline) if jobs else Inserted([])
 
-    def _call(self, send: _Send[T], jobs: Sequence[NewJob], deadline: float) -> T:
+    async def read(self, operation: str, sql: str, *arguments: bytes | None, extra_time: float = 0.0) -> Reader:
+        return self._call_routine(operation, sql, arguments, write=False)
+
+    async def write(self, operation: str, sql: str, *arguments: bytes | None) -> Reader:
+        return self._call_routine(operation, sql, (*arguments, bigint(lock_timeout(self._url.timeout))), write=True)
+
+    async def announce_rescan(self) -> None:
+        def send(connection: BlockingConnection, hints: Hints, _: object) -> tuple[object, bool]:
+            return self._run(connection, NOTIFY, [hints.rescan]), False
+
+        with suppress(LeasesError):  # Workers also poll.
+            self._call(send, (), time.monotonic() + self._url.timeout)
+
+    def _call_routine(self, operation: str, sql: str, arguments: Sequence[bytes | None], *, write: bool) -> Reader:
+        def send(connection: BlockingConnection, *_: object) -> tuple[Reader, bool]:
+            result = self._run(connection, sql, [text(self._app), *arguments], write=write, operation=operation)
+            return Reader.of(result), False
+
+        return self._call(send, (), time.monotonic() + self._url.timeout, operation)
+
+    def _call(self, send: _Send[T], jobs: Sequence[NewJob], deadline: float, operation: str = "enqueue") -> T:
         self._check_process()
         line, place = self._line, _Place()
         try:
             line.append(place)
             if line.index(place) >= MAX_CONNECTIONS:
-                self._wait_for_turn(line, place, deadline)
+                self._wait_for_turn(line, place, deadline, operation)
             while True:
                 with suppress(_HintRefused):
                     timeout = min(self._url.timeout, max(_MIN_TIMEOUT, deadline - time.monotonic()))
-                    return self._insert(send, jobs, timeout)
+                    return self._use_connection(send, jobs, timeout, operation)
         finally:
             try:
                 line.remove(place)
@@ -120,21 +142,21 @@ class BlockingPostgres:
         if self._pid != (pid := os.getpid()):
             self._line, self._idle, self._pid = [], [], pid
 
-    def _wait_for_turn(self, line: list[_Place], place: _Place, deadline: float) -> None:
+    def _wait_for_turn(self, line: list[_Place], place: _Place, deadline: float, operation: str) -> None:
         asleep = threading.Lock()
         asleep.acquire()
         place.wake_up = asleep.release
         while line.index(place) >= MAX_CONNECTIONS:
             if (left := deadline - time.monotonic()) <= 0:
-                raise StoreUnavailable(self.uid, "enqueue", "no connection was free")
+                raise StoreUnavailable(self.uid, operation, "no connection was free")
             asleep.acquire(timeout=left)
         place.wake_up = None
 
-    def _insert(self, send: _Send[T], jobs: Sequence[NewJob], timeout: float) -> T:
+    def _use_connection(self, send: _Send[T], jobs: Sequence[NewJob], timeout: float, operation: str) -> T:
         idle, connection, keep = self._idle, self._take_idle(), False
         try:
             if connection is None:
-                connection = connect(self._url, "enqueue", is_open=self._hints is not None)
+                connection = connect(self._url, operation, is_open=self._hints is not None)
                 connection.timeout = timeout
                 self._set_up(connection)
             connection.timeout = timeout
@@ -146,7 +168,7 @@ class BlockingPostgres:
             if self._hints is None:
                 raise
             # A restore drops the tables or the database for a while. The next connection checks their format.
-            raise StoreUnavailable(self.uid, "enqueue", error.problem) from None
+            raise StoreUnavailable(self.uid, operation, error.problem) from None
         finally:
             if connection is not None:
                 if keep and not self._is_closed:
@@ -224,6 +246,7 @@ class BlockingPostgres:
         parameters: Sequence[bytes | None] | None,
         *,
         write: bool = False,
+        operation: str = "enqueue",
     ) -> PGresult:
         write_sent = False
         try:
@@ -233,7 +256,7 @@ class BlockingPostgres:
             return connection.execute(sql, parameters, write=write)
         except StatementFailed as failure:
             self._close_idle()  # After a failover or network fault, each of them would fail a call too.
-            raise statement_error(self._url, "enqueue", failure, write_sent=write_sent) from None
+            raise statement_error(self._url, operation, failure, write_sent=write_sent) from None
 
     def _take_idle(self) -> BlockingConnection | None:
         with suppress(IndexError):  # Another thread can take the last one at any time.

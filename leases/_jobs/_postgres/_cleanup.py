@@ -65,11 +65,11 @@ class Cleaner:
         times = self._rest or (_NOTHING if trio.current_time() < self._count_at else (None, None))
         limits = double(_values.KEEP_FINISHED), double(_values.MIN_KEEP_FINISHED), bigint(_values.MAX_FINISHED)
         reply = await self._jobs.write("clean up", CLEAN_UP, *times, *limits, bigint(STEP), kind="bulk")
-        oldest, cutoff, visited, deleted, has_more_failed = reply.fields(_REPLY)
+        oldest, cutoff, visited, deleted, has_others = reply.fields(_REPLY)
         if visited > STEP:
             self._count_at = trio.current_time() + min(visited * _PAUSE_PER_ENTRY, _MAX_PAUSE)
         self._rest = (double(oldest), double(cutoff)) if deleted == STEP else None
-        cleanup = Cleanup(reply.numbers_by_text(), deleted == STEP or has_more_failed)
+        cleanup = Cleanup(reply.numbers_by_text(), deleted == STEP or has_others)
         if not cleanup.dropped:  # A cancellation during the vacuum would lose that report.
             try:
                 await self._vacuum_if_due()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from math import isnan
 from struct import Struct
 from typing import TYPE_CHECKING, Final, final
 
@@ -10,17 +11,21 @@ import msgspec
 
 from leases.postgres._binary import bigint_array, bytea_array, double_array, encoded_text_array, text_array
 
-from .._values import MAX_ATTEMPT_RECORDS, AttemptRecord, State, StoredJob
+from .._control import JobDetails
+from .._values import MAX_ATTEMPT_RECORDS, AttemptRecord, State, StoredJob, WorkerRecord
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
     from typing import Any
+
+    from psycopg.pq.abc import PGresult
 
     from .._values import Failure
 
 _ATTEMPT_FIELDS: Final = tuple(msgspec.structs.asdict(AttemptRecord()))  # type: ignore[arg-type]  # pyright: ignore[reportArgumentType]
 _NUMBER: Final = Struct("!q")
 _JOB: Final = Struct("!dddiihh?")  # at, enqueued_at, scheduled_at, failures, crashes, state, rank, holds
+_DETAILS: Final = Struct("!dd?")  # the time, started_at, is_cancelled
 
 
 def text(value: str) -> bytes:
@@ -72,6 +77,19 @@ def job_columns(jobs: Sequence[StoredJob]) -> list[bytes]:
     ]
 
 
+def workers_by_queue(workers: Iterable[Sequence[Any]]) -> dict[str, list[WorkerRecord]]:
+    """Group the JSON of `LIVE_WORKERS` by the escaped names of their queues."""
+    serving: dict[str, list[WorkerRecord]] = {}
+    for *fields, queues in workers:
+        for queue in queues:
+            serving.setdefault(queue, []).append(WorkerRecord(*fields))
+    return serving
+
+
+def _is_success(record: dict[str, Any]) -> bool:
+    return record.keys() == {"worker"}
+
+
 def _attempt(record: dict[str, Any]) -> AttemptRecord:
     """A later release may add fields."""
     return AttemptRecord(**{name: record[name] for name in _ATTEMPT_FIELDS if name in record})
@@ -86,6 +104,11 @@ class Reader:
     def __init__(self, data: bytes) -> None:
         self._data = data
         self._at = 0
+
+    @staticmethod
+    def of(result: PGresult) -> Reader:
+        """Return the reader of all rows."""
+        return Reader(b"".join([result.get_value(row, 0) or b"" for row in range(result.ntuples)]))
 
     def __len__(self) -> int:
         """The bytes that are left."""
@@ -128,6 +151,18 @@ class Reader:
             found.append(self.job())
         return found
 
+    def details(self) -> JobDetails:
+        (now, started_at, is_cancelled), last = self.fields(_DETAILS), json.loads(self.take(self.number()))
+        return JobDetails(
+            now=now,
+            started_at=None if isnan(started_at) else started_at,
+            is_cancelled=is_cancelled,
+            worker=last["worker"] if _is_success(last) else "",
+            holder=self.text(),
+            result=self.take(self.number()),
+            job=self.job(),
+        )
+
     def job(self) -> StoredJob:
         at, enqueued_at, scheduled_at, failures, crashes, state, rank, holds = self.fields(_JOB)
         return StoredJob(
@@ -139,7 +174,7 @@ class Reader:
             headers=self.text(),
             lock_key=self.text(),
             unique_key=self.text(),
-            attempts=tuple(map(_attempt, json.loads(self.take(self.number())))),
+            attempts=tuple(_attempt(each) for each in json.loads(self.take(self.number())) if not _is_success(each)),
             arguments=self.take(self.number()),
             state=State(state),
             at=at,

@@ -36,9 +36,9 @@ if TYPE_CHECKING:
 
     from .._values import NewJob
 
-_RECOUNT_FREELY: Final = 10_000
+RECOUNT_FREELY: Final = 10_000
 _PAUSE_PER_JOB: Final = 3e-6
-"""A full queue with more jobs than `_RECOUNT_FREELY` is not counted again for these seconds for each of them."""
+"""A full queue with more jobs than `RECOUNT_FREELY` is not counted again for these seconds for each of them."""
 
 _NAMES: Final = "id, queue, rank, delay, scheduled_at, secret, arguments, module, headers, lock_key"
 _TYPES: Final = ("text", "text", "bigint", "float8", "float8", "text", "bytea", "text", "text", "text")
@@ -91,7 +91,7 @@ _LOCK_QUEUE: Final = f"""{lock("tenure_job_queues", "hashtext(app_ || '/' || nex
                 is_counted := (current.full_until BETWEEN clock AND clock + current.capacity * {_PAUSE_PER_JOB})
                     IS NOT TRUE;"""
 _RECORD_ROOM: Final = f"""current.full_until := CASE WHEN room > 0 OR current.capacity <= {COUNT_EVERY} THEN NULL
-                WHEN current.capacity <= {_RECOUNT_FREELY} THEN 0
+                WHEN current.capacity <= {RECOUNT_FREELY} THEN 0
                 ELSE clock + current.capacity * {_PAUSE_PER_JOB} END;
             UPDATE tenure_job_queues SET full_until = current.full_until
             WHERE app = app_ AND name = next.queue AND is_counted AND full_until IS DISTINCT FROM current.full_until;"""

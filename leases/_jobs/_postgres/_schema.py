@@ -6,12 +6,13 @@ from typing import Final
 
 from leases.postgres._settings import SCHEMA_LOCK, lock_timeout_domain
 
+from .._control import DELAY_CAUSE
 from .._values import FORMAT, State
-from . import _admin_routines, _insert, _worker_routines
+from . import _admin_routines, _control_routines, _insert, _worker_routines
 from ._locks import IN_LINE
 from ._sql import DOMAIN, FAILED, INCOMING, ROUTINES, SCHEDULED, SUCCEEDED
 
-_DEFINING_MODULES: Final = _admin_routines, _insert, _worker_routines  # Importing them fills `ROUTINES`.
+_DEFINING_MODULES: Final = _admin_routines, _control_routines, _insert, _worker_routines  # They fill `ROUTINES`.
 
 # The coordination store is in the first schema of the search path. A later one may have the tables of another store,
 # and `to_regclass` would also answer from a cache that waiting for a lock does not refresh.
@@ -93,9 +94,9 @@ CREATE TABLE tenure_jobs (
     is_held_failed boolean,           -- whether a held job is released as failed
     replaced_numbers float8[],        -- the columns of the failed job that a held one has replaced
     replaced_texts text[],
-    expires_at float8,                -- of a finished job that keeps its result
-    attempts json[],
-    result bytea,
+    expires_at float8,                -- of a job that was cancelled or keeps its result
+    attempts json[],                  -- a success adds a record that has only the worker
+    result bytea,                     -- of an unfinished job, why the last worker has declined it
     arguments bytea NOT NULL,
     PRIMARY KEY (app, id)
 ) WITH (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_threshold = 10000, vacuum_index_cleanup = on,
@@ -104,6 +105,9 @@ CREATE INDEX tenure_jobs_by_queue ON tenure_jobs (app, state, queue, rank, at, i
 CREATE INDEX tenure_jobs_by_time ON tenure_jobs (app, state, expires_at, at)
     WHERE state = {SCHEDULED} OR state = {INCOMING} OR state >= {SUCCEEDED};
 CREATE INDEX tenure_jobs_failed ON tenure_jobs (app, queue, at, id) WHERE state = {FAILED};
+CREATE INDEX tenure_jobs_delayed ON tenure_jobs (app, queue, {DELAY_CAUSE}, enqueued_at, at, id)
+    WHERE state = {SCHEDULED};
+CREATE INDEX tenure_jobs_kept ON tenure_jobs (app, state, queue, at, id, expires_at) WHERE expires_at IS NOT NULL;
 CREATE INDEX tenure_jobs_by_message ON tenure_jobs (app, message_id) WHERE message_id IS NOT NULL;
 CREATE UNIQUE INDEX tenure_jobs_by_unique_key ON tenure_jobs (app, queue, unique_key) WHERE unique_key IS NOT NULL;
 CREATE INDEX tenure_jobs_by_lock_key ON tenure_jobs (app, lock_key, holds DESC, at, id) WHERE {IN_LINE};

@@ -15,11 +15,11 @@ from zlib import crc32
 
 from leases.postgres._settings import CONFIRM_COMMITS, PLANNER_CLAUSE, SET_PLANNER, placeholders, write_procedure
 
-from .._values import ISOLATE_AFTER, State
+from .._values import ISOLATE_AFTER, KEEP_CANCELLED, State
 
 SCHEDULED, READY, SUSPECT, RUNNING = State.SCHEDULED, State.READY, State.SUSPECT, State.RUNNING
 INCOMING, BLOCKED = State.INCOMING, State.BLOCKED
-HELD, FAILED, SUCCEEDED = State.HELD, State.FAILED, State.SUCCEEDED
+HELD, FAILED, SUCCEEDED, CANCELLED = State.HELD, State.FAILED, State.SUCCEEDED, State.CANCELLED
 
 CLOCK: Final = "date_part('epoch', clock_timestamp())"
 
@@ -33,6 +33,14 @@ EACH_UNFINISHED_STATE: Final = f"generate_series({SCHEDULED}, {BLOCKED}) states 
 """A range of states would make an index scan read the other queues too."""
 
 DUE_STATE: Final = f"CASE WHEN crashes >= {ISOLATE_AFTER} THEN {SUSPECT} ELSE {READY} END"
+
+AS_CANCELLED: Final = f"""state = {CANCELLED}, at = clock, expires_at = clock + {KEEP_CANCELLED}, is_cancelled = true,
+            owner = NULL, holds = false, unique_key = NULL"""
+"""The assignments that end a job. The caller must pass its lock key on."""
+
+LIVE_WORKERS: Final = """ARRAY(SELECT json_build_array(id, name, joined_at::numeric, beat_at::numeric, queues)
+        FROM tenure_job_workers WHERE app = app_ AND beat_at > clock - ttl ORDER BY joined_at, id)"""
+"""An expression for `workers_by_queue`."""
 
 DOMAIN: Final = "tenure_job_lock_timeout"
 ROUTINES: Final[dict[str, str]] = {}
@@ -94,6 +102,17 @@ def waiting_state(at: str, crashes: str = "crashes", lacks_key: str = "lock_key 
 def sized(text: str) -> str:
     """Return an expression for a text with its length."""
     return f"int8send(octet_length({text})) || textsend({text})"
+
+
+def encoded_job(state: str = "j.state") -> str:
+    """Return an expression that encodes the row `j` for `Reader.job`."""
+    attempts = "coalesce(array_to_json(j.attempts)::text, '[]')"
+    optional = "message_id", "module", "headers", "lock_key", "unique_key"
+    return f"""float8send(j.at) || float8send(j.enqueued_at) || float8send(j.scheduled_at) || int4send(j.failures)
+            || int4send(j.crashes) || int2send(({state})::smallint) || int2send(j.rank) || boolsend(j.holds)
+            || {sized("j.id")} || {sized("j.queue")} || {sized("j.secret")}
+            || {" || ".join(sized(f"coalesce(j.{name}, '')") for name in optional)} || {sized(attempts)}
+            || int8send(octet_length(j.arguments)) || j.arguments"""
 
 
 def create_queue(name: str, capacity: str, max_running: str = "NULL") -> str:

@@ -16,10 +16,12 @@ from leases.postgres._settings import lock_timeout, script_settings
 from lifecycle._util._environment import new_random
 
 from .. import _values
-from .._values import HeldJob, Inserted, QueueRecord, WorkerRecord
+from .._protocol import ignore_step
+from .._values import HeldJob, Inserted, QueueRecord
 from . import _admin_routines
 from ._cleanup import Cleaner
-from ._encoding import Reader, job_columns, text, texts, unescape
+from ._control import COUNTING_TIME, RETRY_STEP, PostgresControl
+from ._encoding import Reader, job_columns, text, texts, unescape, workers_by_queue
 from ._floors import MIN_RANK
 from ._hints import NOTIFY, Hints
 from ._insert import (
@@ -40,7 +42,7 @@ if TYPE_CHECKING:
     from leases.postgres._pool import CallKind, ConnectionPool
     from leases.postgres._session import Session
 
-    from .._protocol import JobStore, WorkerSession
+    from .._protocol import JobStore, OnStep, WorkerSession
     from .._values import Cleanup, NewJob, QueueDeclaration, State, StoredJob, WorkerDeclaration
 
 STEP: Final = 1000
@@ -48,10 +50,6 @@ STEP: Final = 1000
 
 SETUP_ADVICE: Final = "to create the job tables and their routines, run `tenure migrate URL` as the schema's owner"
 
-_COUNTING_TIME: Final = 30.0
-"""Extra seconds for a call that counts whole queues."""
-
-_RETRY_STEP: Final = Struct("!dqq")  # its start, the room that is left, jobs
 _DISCARD_STEP: Final = Struct("!dq")  # its start, jobs
 
 
@@ -98,6 +96,7 @@ class PostgresJobs:
         self.uid: str = session.uid
         self.pool: ConnectionPool = session.pool
         self.hints: Hints = Hints(tables_id, app)
+        self.control: PostgresControl = PostgresControl(self)
         self._session = session
         self._app = app
         self._encoded_app = text(app)
@@ -118,9 +117,11 @@ class PostgresJobs:
         result = await self._session.run_write(operation, sql, parameters, kind, extra_time)
         return Reader(result.get_value(0, 0) or b"")
 
-    async def _read(self, operation: str, sql: str, *arguments: bytes | None, extra_time: float = 0.0) -> Reader:
-        result = await self._session.rows(operation, sql, (self._encoded_app, *arguments), "bulk", extra_time)
-        return Reader(b"".join([result.get_value(row, 0) or b"" for row in range(result.ntuples)]))
+    async def read(
+        self, operation: str, sql: str, *arguments: bytes | None, kind: CallKind = "bulk", extra_time: float = 0.0
+    ) -> Reader:
+        """Call a function."""
+        return Reader.of(await self._session.rows(operation, sql, (self._encoded_app, *arguments), kind, extra_time))
 
     # ---------------------------------------------------------------- hints
 
@@ -168,7 +169,7 @@ class PostgresJobs:
         if stored < len(jobs):
             arguments = counting_arguments(self._app, jobs)[1:]
             try:
-                reply = await self.write("enqueue", COUNTING_INSERT, *arguments, extra_time=_COUNTING_TIME)
+                reply = await self.write("enqueue", COUNTING_INSERT, *arguments, extra_time=COUNTING_TIME)
             except LeasesError as error:
                 if not stored or isinstance(error, OutcomeUnknown):
                     raise
@@ -185,7 +186,7 @@ class PostgresJobs:
             await trio.lowlevel.checkpoint()
             return Inserted([])
         arguments = insert_all_arguments(self._app, jobs, self._random.random())[1:]
-        result = inserted(jobs, await self.write("enqueue", INSERT_ALL, *arguments, extra_time=_COUNTING_TIME))
+        result = inserted(jobs, await self.write("enqueue", INSERT_ALL, *arguments, extra_time=COUNTING_TIME))
         if result.ids:  # Also for a duplicate, which a claim may have skipped while it was locked.
             await self.announce(self.hints.words(jobs))
         return result
@@ -223,22 +224,19 @@ class PostgresJobs:
 
     async def queues(self, name: str | None = None) -> list[QueueRecord]:
         arguments = None if name is None else text(name), double(_values.WORKER_TTL)
-        reply = await self._read("queues", _admin_routines.QUEUES, *arguments, extra_time=_COUNTING_TIME)
+        reply = await self.read("queues", _admin_routines.QUEUES, *arguments, extra_time=COUNTING_TIME)
         records, workers = json.loads(reply.take(len(reply)))
-        serving: dict[str, list[WorkerRecord]] = {}
-        for worker_id, worker_name, joined_at, beat, queues in workers:
-            for queue in queues:
-                serving.setdefault(queue, []).append(WorkerRecord(worker_id, worker_name, joined_at, beat))
+        serving = workers_by_queue(workers)
         for record in records:
             record["workers"] = tuple(serving.get(record["name"], ()))
             record["name"], record["settings"] = (unescape(record[key].encode()) for key in ("name", "settings"))
         return sorted([QueueRecord(**record) for record in records], key=lambda record: record.name)
 
     async def apps(self) -> list[str]:
-        return sorted((await self._read("apps", _admin_routines.APPS)).numbers_by_text())
+        return sorted((await self.read("apps", _admin_routines.APPS)).numbers_by_text())
 
     async def queue_ids(self) -> dict[str, int]:
-        return (await self._read("queues", _admin_routines.QUEUE_IDS)).numbers_by_text()
+        return (await self.read("queues", _admin_routines.QUEUE_IDS)).numbers_by_text()
 
     async def configure(
         self, queue: str, *, capacity: int | None = None, max_failed: int | None = None, settings: str | None = None
@@ -248,32 +246,35 @@ class PostgresJobs:
         return bool((await self.write("configure", _admin_routines.CONFIGURE, *arguments)).number())
 
     async def get(self, queue: str, id: str) -> StoredJob | None:
-        reply = await self._read("get", _admin_routines.GET, text(queue), text(id))
+        reply = await self.read("get", _admin_routines.GET, text(queue), text(id))
         return reply.job() if reply else None
 
     async def queue_of_failed(self, id: str) -> str | None:
-        reply = await self._read("get", _admin_routines.QUEUE_OF_FAILED, text(id))
+        reply = await self.read("get", _admin_routines.QUEUE_OF_FAILED, text(id))
         return reply.text() if reply else None
 
     async def page(self, queue: str, state: State, limit: int, after: StoredJob | None = None) -> list[StoredJob]:
         rank, at, job_id = (MIN_RANK, -inf, "") if after is None else (-after.priority, after.at, after.id)
         arguments = text(queue), bigint(state), bigint(limit), bigint(rank), double(at), text(job_id)
-        return (await self._read("page", _admin_routines.PAGE, *arguments)).jobs()
+        return (await self.read("page", _admin_routines.PAGE, *arguments)).jobs()
 
-    async def retry(self, queue: str, id: str | None = None) -> int:
-        total, job_id = 0, None if id is None else text(id)
+    async def retry(self, queue: str, id: str | None = None, on_step: OnStep = ignore_step) -> int:
+        if id is not None:
+            return int(await self.control.retry(queue, id))
+        total = 0
         progress: tuple[bytes | None, ...] = None, None
         while True:
-            arguments = text(queue), job_id, *progress, bigint(STEP)
-            reply = await self.write("retry", _admin_routines.RETRY, *arguments, kind="bulk", extra_time=_COUNTING_TIME)
-            started, room, count = reply.fields(_RETRY_STEP)
+            arguments = text(queue), None, *progress, bigint(STEP)
+            reply = await self.write("retry", _admin_routines.RETRY, *arguments, kind="bulk", extra_time=COUNTING_TIME)
+            started, room, count = reply.fields(RETRY_STEP)
             total, progress = total + count, (double(started), bigint(room))
             if count:
                 await self.announce([self.hints.word(queue), self.hints.survey])
+                on_step(count)
             if not (count and room):
                 return int(total)
 
-    async def discard(self, queue: str, *, failed: bool, id: str | None = None) -> int:
+    async def discard(self, queue: str, *, failed: bool, id: str | None = None, on_step: OnStep = ignore_step) -> int:
         total, job_id, started = 0, None if id is None else text(id), None
         while True:
             arguments = text(queue), boolean(failed), job_id, None if started is None else double(started), bigint(STEP)
@@ -284,6 +285,7 @@ class PostgresJobs:
                 await self.announce_rescan()
             if not count or id is not None:
                 return int(total)
+            on_step(count)
 
     async def delete(self, queue: str) -> bool:
         await self._discard_all(queue)  # first, so that an interrupted call leaves no jobs without a queue
@@ -300,7 +302,7 @@ class PostgresJobs:
     # ---------------------------------------------------------------- transfers
 
     async def now(self) -> float:
-        return (await self._read("now", _admin_routines.NOW)).number() / 1e6
+        return (await self.read("now", _admin_routines.NOW)).number() / 1e6
 
     async def restore(self, jobs: Sequence[StoredJob], capacity: int) -> int:
         arguments = *job_columns(jobs), bigint(capacity), None, None
@@ -317,7 +319,7 @@ class PostgresJobs:
         return (await self.write("hold", _admin_routines.HOLD_STORED, *arguments, kind="bulk")).jobs()
 
     async def held(self, source: str | None = None) -> list[HeldJob]:
-        reply = await self._read("held", _admin_routines.HELD_JOBS, None if source is None else text(source))
+        reply = await self.read("held", _admin_routines.HELD_JOBS, None if source is None else text(source))
         found: list[HeldJob] = []
         while reply:
             found.append(HeldJob(reply.job(), reply.text(), reply.number()))

@@ -11,12 +11,13 @@ from typing import TYPE_CHECKING, Final, final
 import trio
 
 from leases._errors import LeasesError
-from leases.postgres._binary import bigint, bigint_array, boolean, double, double_array, text_array
+from leases.postgres._binary import bigint, bigint_array, boolean, bytea_array, double, double_array, text_array
 from leases.postgres._pool import MAX_CONNECTIONS
 from lifecycle._util._logs import get_logger
 
 from .._values import WORKER_TTL, Beat, ClaimedJob, State, Survey
 from . import _floors, _worker_routines
+from ._control_routines import CANCELLED_CLAIMS
 from ._encoding import failure_json, text, texts, unescape
 from ._floors import WHOLE_QUEUE, Floors
 from ._hints import WINDOW
@@ -119,8 +120,8 @@ class PostgresWorker:
     async def exchange(
         self, epoch: int, settlements: Sequence[Settlement], wanted: Sequence[tuple[str, int]], suspect: str | None
     ) -> list[ClaimedJob] | None:
-        others = [one for one in settlements if one.outcome != "succeeded"]
-        waiting = [one for one in others if one.outcome != "failed"]
+        others = [one for one in settlements if one.outcome != "succeeded" or one.keep is not None]
+        waiting = [one for one in others if one.outcome in ("waiting", "crashed")]
         if has_returned := any(not (one.delay > 0 or _failure(one)) for one in waiting):
             self._discard_floors()
         floors = self._floors
@@ -137,7 +138,7 @@ class PostgresWorker:
             "exchange",
             _worker_routines.EXCHANGE,
             *(self._id, bigint(epoch)),
-            *_successes([one for one in settlements if one.outcome == "succeeded"]),
+            *_successes([one for one in settlements if one.outcome == "succeeded" and one.keep is None]),
             *_other_settlements(others),
             texts([queue for queue, _, _, ranges in claims for _ in ranges]),
             bigint_array([state for _, state, _, ranges in claims for _ in ranges]),
@@ -236,6 +237,9 @@ class PostgresWorker:
             for queue, (_, at) in ready.items()
         )
 
+    async def cancelled(self, ids: Sequence[str]) -> Collection[str]:
+        return (await self._jobs.read("survey", CANCELLED_CLAIMS, texts(ids), kind="ordinary")).texts()
+
     async def listen(self, on_hint: Callable[[str | None], None]) -> None:
         listener = self._jobs.pool.listener
         self._on_hint = on_hint
@@ -309,11 +313,13 @@ def _successes(settlements: Sequence[Settlement]) -> Sequence[bytes | None]:
 
 def _other_settlements(settlements: Sequence[Settlement]) -> Sequence[bytes | None]:
     if not settlements:
-        return None, None, None, None
+        return (None,) * 6
     return (
         *_successes(settlements),
-        double_array([None if one.outcome == "failed" else max(one.delay, 0.0) for one in settlements]),
+        double_array([None if one.outcome in ("failed", "succeeded") else max(one.delay, 0.0) for one in settlements]),
         text_array([_failure(one) for one in settlements]),
+        bytea_array([one.result or None for one in settlements]),
+        double_array([one.keep for one in settlements]),
     )
 
 

@@ -16,9 +16,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from .._values import ISOLATE_AFTER, MAX_ATTEMPT_RECORDS, MAX_SUSPECT_DELAY
+from .._values import ISOLATE_AFTER, KEEP_CANCELLED, MAX_ATTEMPT_RECORDS, MAX_SUSPECT_DELAY
 from ._locks import ADMIT, ADMIT_VARIABLES, INCOMING_JOBS, KEY_VARIABLES, LOCK_KEYS, PASS_ON
 from ._sql import (
+    AS_CANCELLED,
+    CANCELLED,
     CLOCK,
     DUE_STATE,
     FAILED,
@@ -74,6 +76,22 @@ def _record_attempt(start: str, worker: str, crashed: str) -> str:
             {start}, {worker}, started_at::numeric, clock::numeric)::json"""
 
 
+def _end_cancelled(jobs: str, attempts: str = "attempts") -> str:
+    """Return a statement that ends the flagged ones among running `jobs`, and adds their lock keys to `keys`."""
+    return f"""WITH ended AS (
+            UPDATE tenure_jobs SET {AS_CANCELLED}, attempts = {attempts}
+            WHERE {jobs} AND is_cancelled RETURNING lock_key)
+        SELECT keys || array_agg(lock_key) INTO keys FROM ended;"""
+
+
+_PASS_ON_KEYS: Final = f"""IF keys IS NOT NULL THEN
+            {LOCK_KEYS}
+            {PASS_ON}
+        END IF;"""
+_ENDED: Final = "coalesce(cardinality(keys), 0)"
+"""The jobs that `_end_cancelled` has ended. They count as returned, because they too leave work for other workers."""
+_IS_UNKNOWN: Final = f"{_running_jobs('me')} AND runs IS DISTINCT FROM tokens[array_position(ids, id)]"
+
 _ADD_FINISHED: Final = """FOR i IN 1 .. cardinality(finished_queues) LOOP
         UPDATE tenure_job_counts SET finished = finished + amounts[i] WHERE app = app_ AND queue = finished_queues[i];
     END LOOP;"""
@@ -85,7 +103,7 @@ JOIN: Final = procedure(
     "join",
     """me bigint, epoch_ bigint, name_ text, queues_ text[], threads_ bigint, ids text[], tokens bigint[],
     ttl float8, own_connections bigint""",
-    "returned bigint := 0; lost bytea; i integer; queue_ text; most bigint; room bigint;",
+    f"returned bigint := 0; lost bytea; i integer; queue_ text; most bigint; room bigint; {KEY_VARIABLES}",
     f"""{_LOCK_WORKER}
     INSERT INTO tenure_job_workers AS w
     VALUES (app_, me, epoch_, clock, clock, clock, pg_postmaster_start_time(), 'tenure_job_workers'::regclass,
@@ -95,9 +113,10 @@ JOIN: Final = procedure(
         healthy_since = CASE WHEN {_HAS_JOINED_HERE} THEN w.healthy_since ELSE clock END
     WHERE w.epoch <= epoch_;
     IF FOUND THEN
-        UPDATE tenure_jobs SET state = {DUE_STATE}, owner = NULL
-        WHERE {_running_jobs("me")} AND runs IS DISTINCT FROM tokens[array_position(ids, id)];
+        {_end_cancelled(_IS_UNKNOWN)}
+        UPDATE tenure_jobs SET state = {DUE_STATE}, owner = NULL WHERE {_IS_UNKNOWN};
         GET DIAGNOSTICS returned = ROW_COUNT;
+        {_PASS_ON_KEYS}
         FOR i, queue_, most IN SELECT place, job.* FROM unnest(ids) WITH ORDINALITY claim (id, place), LATERAL (
                 SELECT queue, (SELECT max_running FROM tenure_job_queues WHERE app = app_ AND name = queue)
                 FROM tenure_jobs WHERE app = app_ AND id = claim.id LIMIT 1) job
@@ -116,33 +135,36 @@ JOIN: Final = procedure(
     SELECT string_agg({sized("claim.id")}, '') INTO lost FROM unnest(ids, tokens) claim (id, runs)
     WHERE (SELECT owner = me AND runs = claim.runs AND state = {RUNNING} FROM tenure_jobs
         WHERE app = app_ AND id = claim.id) IS NOT TRUE;
-    SELECT int8send(returned) || int8send(coalesce(sum(threads + own_connections), 0)::bigint)
+    SELECT int8send(returned + {_ENDED}) || int8send(coalesce(sum(threads + own_connections), 0)::bigint)
         || int8send(current_setting('max_connections')::bigint) || coalesce(lost, '')
     INTO reply FROM tenure_job_workers WHERE beat_at > clock - ttl;""",
 )
 
-# `other_*` are the settlements without success: a failure is JSON, empty or `CRASH`, and the delay of a failed job is
-# NULL. The last arrays have an element for each range of ranks to scan. A range with a `rooms` of 0 continues the
-# claim before.
+# `other_*` are the settlements that are no plain success: a failure is JSON, empty or `CRASH`, the delay of a finished
+# job is NULL, and only a success has a time to keep. The last arrays have an element for each range of ranks to scan. A
+# range with a `rooms` of 0 continues the claim before.
 #
 # It returns nothing to a worker that is fenced. Otherwise it returns the time; for each range the number of its jobs,
 # whether room is left, whether its queue has a limit, and the jobs; and the jobs that have got a lock key.
 EXCHANGE: Final = procedure(
     "exchange",
     """me bigint, epoch_ bigint, ids text[], tokens bigint[],
-    other_ids text[], other_tokens bigint[], other_delays float8[], other_failures text[],
+    other_ids text[], other_tokens bigint[], other_delays float8[], other_failures text[], other_results bytea[],
+    other_keeps float8[],
     queues text[], states bigint[], rooms bigint[], lows bigint[], highs bigint[], floors float8[]""",
     f"""worker json; ended record; room bigint; is_paused boolean; most bigint; n bigint; jobs bytea; budget bigint;
-    freed text; {KEY_VARIABLES}""",
+    freed text; success json; {KEY_VARIABLES}""",
     f"""{_LOCK_WORKER}
     SELECT name INTO worker FROM tenure_job_workers w WHERE {_ME} AND epoch = epoch_ AND {_HAS_JOINED_HERE};
     IF NOT FOUND THEN{REFUSE_STANDBY}
         COMMIT;
         RETURN;
     END IF;
+    success := format('{{"worker": %s}}', worker);
     IF ids IS NOT NULL THEN
         WITH done AS (
-        UPDATE tenure_jobs SET state = {SUCCEEDED}, at = clock, owner = NULL, arguments = '', holds = false
+        UPDATE tenure_jobs SET state = {SUCCEEDED}, at = clock + (array_position(ids, id) - 1) * {TICK}, owner = NULL,
+            arguments = '', holds = false, result = NULL, attempts = attempts || success
         WHERE ctid = ANY (ARRAY(
             SELECT (SELECT ctid FROM tenure_jobs WHERE app = app_ AND id = claim.id AND runs = claim.runs)
             FROM unnest(ids, tokens) claim (id, runs)))
@@ -151,16 +173,20 @@ EXCHANGE: Final = procedure(
     END IF;
     IF other_ids IS NOT NULL THEN
         FOR ended IN SELECT *, delay = 0 AND failure = '' AS is_returned, (failure = '{CRASH}')::integer AS crash
-            FROM unnest(other_ids, other_tokens, other_delays, other_failures) WITH ORDINALITY
-                claim (id, runs, delay, failure, place)
+            FROM unnest(other_ids, other_tokens, other_delays, other_failures, other_results, other_keeps)
+                WITH ORDINALITY claim (id, runs, delay, failure, result, keep, place)
         LOOP
-            UPDATE tenure_jobs SET owner = NULL, holds = holds AND ended.delay IS NOT NULL,
-                state = CASE WHEN ended.delay IS NULL THEN {FAILED}
+            UPDATE tenure_jobs SET owner = NULL, holds = holds AND ended.delay IS NOT NULL AND NOT is_cancelled,
+                state = CASE WHEN ended.keep IS NOT NULL THEN {SUCCEEDED} WHEN is_cancelled THEN {CANCELLED}
+                    WHEN ended.delay IS NULL THEN {FAILED}
                     ELSE {waiting_state("clock + ended.delay", "crashes + ended.crash")} END,
-                at = CASE WHEN ended.is_returned THEN at
+                at = CASE WHEN is_cancelled THEN clock WHEN ended.is_returned THEN at
                     ELSE clock + coalesce(ended.delay, 0) + (ended.place - 1) * {TICK} END,
+                expires_at = clock + coalesce(ended.keep, CASE WHEN is_cancelled THEN {KEEP_CANCELLED} END),
+                result = ended.result,
                 failures = failures + (ended.failure <> '')::integer - ended.crash, crashes = crashes + ended.crash,
-                attempts = CASE WHEN ended.failure = '' THEN attempts
+                attempts = CASE WHEN ended.keep IS NOT NULL THEN attempts || success
+                    WHEN ended.failure = '' THEN attempts
                     WHEN ended.crash = 1 THEN {_record_attempt("'{'", "worker", "true")}
                     ELSE {_record_attempt("left(ended.failure, -1) || ', '", "worker", "false")} END
             WHERE app = app_ AND id = ended.id AND owner = me AND runs = ended.runs AND state + 0 = {RUNNING}
@@ -289,7 +315,7 @@ SURVEY: Final = procedure(
 BEAT: Final = procedure(
     "beat",
     "me bigint, had_error boolean, max_gap float8, ttl float8, finished_queues text[], amounts bigint[]",
-    "since float8; is_member boolean; dead record; n bigint; rescued bigint := 0;",
+    f"since float8; is_member boolean; dead record; n bigint; rescued bigint := 0; {KEY_VARIABLES}",
     f"""
     UPDATE tenure_job_workers w SET beat_at = clock, healthy_since = CASE
         WHEN had_error OR clock - beat_at NOT BETWEEN 0 AND max_gap OR NOT {_HAS_JOINED_HERE}
@@ -301,6 +327,7 @@ BEAT: Final = procedure(
             DELETE FROM tenure_job_workers WHERE ctid = (SELECT ctid FROM tenure_job_workers
                 WHERE app = app_ AND id = dead.id AND beat_at <= clock - ttl FOR UPDATE SKIP LOCKED);
             CONTINUE WHEN NOT FOUND;
+            {_end_cancelled(_running_jobs("dead.id"), _record_attempt("'{'", "dead.name", "true"))}
             UPDATE tenure_jobs SET crashes = crashes + 1,
                 state = CASE WHEN crashes + 1 >= {ISOLATE_AFTER} THEN {SCHEDULED} ELSE {READY} END,
                 at = CASE WHEN crashes + 1 < {ISOLATE_AFTER} THEN at
@@ -310,20 +337,23 @@ BEAT: Final = procedure(
             GET DIAGNOSTICS n = ROW_COUNT;
             rescued := rescued + n;
         END LOOP;
+        {_PASS_ON_KEYS}
     END IF;
     {_ADD_FINISHED}
-    reply := int8send((is_member IS TRUE)::integer) || int8send(rescued);""",
+    reply := int8send((is_member IS TRUE)::integer) || int8send(rescued + {_ENDED});""",
 )
 
 # It returns the number of returned jobs.
 LEAVE: Final = procedure(
     "leave",
     "me bigint, finished_queues text[], amounts bigint[]",
-    "returned bigint;",
+    f"returned bigint; {KEY_VARIABLES}",
     f"""{_LOCK_WORKER}
     DELETE FROM tenure_job_workers WHERE {_ME};
+    {_end_cancelled(_running_jobs("me"))}
     UPDATE tenure_jobs SET state = {DUE_STATE}, owner = NULL WHERE {_running_jobs("me")};
     GET DIAGNOSTICS returned = ROW_COUNT;
+    {_PASS_ON_KEYS}
     {_ADD_FINISHED}
-    reply := int8send(returned);""",
+    reply := int8send(returned + {_ENDED});""",
 )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import closing
+from math import inf
 from typing import TYPE_CHECKING, Final
 
 from leases._jobs import _values
@@ -15,32 +16,22 @@ from ._transaction import STEP
 from ._workers import by_queue
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterator, Sequence
 
     from leases._jobs._values import State, StoredJob
 
     from ._transaction import JobTransaction
 
-_FAILED_JOBS: Final = f"FROM tenure_jobs INDEXED BY tenure_jobs_failed WHERE state = {FAILED} AND queue = ?"
+FAILED_JOBS: Final = f"FROM tenure_jobs INDEXED BY tenure_jobs_failed WHERE state = {FAILED} AND queue = ?"
 _DELETION_ORDER: Final = (BLOCKED, SCHEDULED, READY, SUSPECT, RUNNING)
 """The holders of lock keys come last, so that no step passes a key to a job that the next step would delete."""
-_FINISHED_JOBS: Final = f"""
+FINISHED_JOBS: Final = f"""
     FROM tenure_jobs INDEXED BY tenure_jobs_finished
     WHERE state >= {SUCCEEDED} AND result_expires_at IS NULL AND app = ?"""
 
-# A loose index scan over the priorities of one state, which reads the first job of each.
-_OLDEST_ENQUEUE: Final = f"""
-    WITH RECURSIVE ranks(rank) AS (
-        SELECT min(rank) FROM tenure_jobs WHERE {IS_ACTIVE} AND state = ?1 AND queue = ?2
-        UNION ALL
-        SELECT (SELECT min(rank) FROM tenure_jobs WHERE {IS_ACTIVE} AND state = ?1 AND queue = ?2 AND rank > ranks.rank)
-        FROM ranks WHERE rank IS NOT NULL
-    )
-    SELECT min((
-        SELECT enqueued_at FROM tenure_jobs
-        WHERE {IS_ACTIVE} AND state = ?1 AND queue = ?2 AND rank = ranks.rank AND at <= ?3
-        ORDER BY at LIMIT 1
-    )) FROM ranks"""
+_RANKS: Final = f"""
+    SELECT rank, at FROM tenure_jobs INDEXED BY tenure_jobs_active
+    WHERE {IS_ACTIVE} AND state = {{}} AND queue = ? AND rank > ? ORDER BY rank, at LIMIT 1"""
 
 _MEAN_SIZE: Final = f"""
     SELECT coalesce(avg(size), 0) FROM (
@@ -89,10 +80,21 @@ def queues(tx: JobTransaction, name: str | None, beat_interval: float) -> list[Q
 
 
 def _oldest(tx: JobTransaction, queue: int, state: int) -> float | None:
+    at = first_due(tx, queue, state)
     # A scheduled job is due if no worker is there to promote it.
-    due_by = tx.now if state == SCHEDULED else float("inf")
-    enqueued_at: float | None = tx.connection.execute(_OLDEST_ENQUEUE, (state, queue, due_by)).fetchone()[0]
-    return None if enqueued_at is None else max(tx.now - enqueued_at, 0.0)
+    return None if at == inf or (state == SCHEDULED and at > tx.now) else max(tx.now - at, 0.0)
+
+
+def ranks(tx: JobTransaction, queue: int, state: int) -> Iterator[tuple[int, float]]:
+    """Yield each rank that has a job in an unfinished state, with its lowest `at`. It reads one job of each."""
+    query, row = _RANKS.format(state), (-(2**63), 0.0)
+    while row := tx.connection.execute(query, (queue, row[0])).fetchone():
+        yield row
+
+
+def first_due(tx: JobTransaction, queue: int, state: int) -> float:
+    """Return the lowest `at` of a queue's jobs in an unfinished state, or infinity."""
+    return min((at for _, at in ranks(tx, queue, state)), default=inf)
 
 
 def apps(tx: JobTransaction) -> list[str]:
@@ -148,7 +150,7 @@ def page(tx: JobTransaction, queue: str, state: State, limit: int, after: Stored
     rank, at, id = (-(2**63), -float("inf"), "") if after is None else (-after.priority, after.at, after.id)
     parameters: tuple[object, ...]
     if state == FAILED:
-        jobs, parameters = f"{_FAILED_JOBS} AND (at, id) > (?, ?) ORDER BY at, id", (at, id)
+        jobs, parameters = f"{FAILED_JOBS} AND (at, id) > (?, ?) ORDER BY at, id", (at, id)
     else:
         jobs = f"""
             FROM tenure_jobs INDEXED BY tenure_jobs_active
@@ -170,7 +172,7 @@ def retry_step(tx: JobTransaction, queue: str, since: float | None) -> tuple[int
     query = "SELECT id, capacity - waiting - scheduled - running FROM tenure_job_queues WHERE app = ? AND name = ?"
     id, room = tx.connection.execute(query, (tx.app, queue)).fetchone() or (0, 0)
     # A time in the future is from another clock, and so also from before the first step.
-    query = f"SELECT rowid {_FAILED_JOBS} AND at NOT BETWEEN ? AND ? ORDER BY at, id LIMIT ?"
+    query = f"SELECT rowid {FAILED_JOBS} AND at NOT BETWEEN ? AND ? ORDER BY at, id LIMIT ?"
     rows = tx.connection.execute(query, (id, since, tx.next_at + 1, max(min(room, STEP), 0))).fetchall()
     return _retry(tx, queue, [rowid for (rowid,) in rows]), since
 
@@ -225,13 +227,13 @@ def _delete_active(tx: JobTransaction, queue: int | None, states: Sequence[int])
 
 
 def _delete_failed(tx: JobTransaction, queue: int | None, limit: int) -> int:
-    statement = f"DELETE FROM tenure_jobs WHERE rowid IN (SELECT rowid {_FAILED_JOBS} ORDER BY at, id LIMIT ?)"
+    statement = f"DELETE FROM tenure_jobs WHERE rowid IN (SELECT rowid {FAILED_JOBS} ORDER BY at, id LIMIT ?)"
     return tx.connection.execute(statement, (queue, limit)).rowcount
 
 
 def clean_up(tx: JobTransaction) -> Cleanup:
     """See `JobStore.clean_up`."""
-    has_more = _purge(tx)
+    has_more = _purge(tx) | _delete_expired(tx)
     dropped: dict[str, int] = {}
     room = STEP
     query = "SELECT id, name, failed - max_failed FROM tenure_job_queues WHERE app = ? AND failed > max_failed"
@@ -247,15 +249,20 @@ def clean_up(tx: JobTransaction) -> Cleanup:
 def _purge(tx: JobTransaction) -> bool:
     """Delete succeeded jobs, and return whether there may be more."""
     execute, may_go = tx.connection.execute, tx.now - _values.MIN_KEEP_FINISHED
-    (oldest,) = execute(f"SELECT min(at) {_FINISHED_JOBS}", (tx.app,)).fetchone()
+    (oldest,) = execute(f"SELECT min(at) {FINISHED_JOBS}", (tx.app,)).fetchone()
     if oldest is None or oldest > may_go:
         return False
     (count,) = execute(
-        f"SELECT count(*) FROM (SELECT 1 {_FINISHED_JOBS} LIMIT ?)", (tx.app, _values.MAX_FINISHED + STEP)
+        f"SELECT count(*) FROM (SELECT 1 {FINISHED_JOBS} LIMIT ?)", (tx.app, _values.MAX_FINISHED + STEP)
     ).fetchone()
-    statement = (
-        f"DELETE FROM tenure_jobs WHERE rowid IN (SELECT rowid {_FINISHED_JOBS} AND at <= ? ORDER BY at LIMIT ?)"
-    )
+    statement = f"DELETE FROM tenure_jobs WHERE rowid IN (SELECT rowid {FINISHED_JOBS} AND at <= ? ORDER BY at LIMIT ?)"
     deleted = execute(statement, (tx.app, may_go, max(count - _values.MAX_FINISHED, 0))).rowcount
     deleted += execute(statement, (tx.app, tx.now - _values.KEEP_FINISHED, STEP - deleted)).rowcount
     return deleted == STEP
+
+
+def _delete_expired(tx: JobTransaction) -> bool:
+    statement = f"""
+        DELETE FROM tenure_jobs WHERE rowid IN (SELECT rowid FROM tenure_jobs INDEXED BY tenure_jobs_results
+            WHERE app = ? AND result_expires_at IS NOT NULL AND result_expires_at <= ? LIMIT {STEP})"""
+    return tx.connection.execute(statement, (tx.app, tx.now - _values.MIN_KEEP_FINISHED)).rowcount == STEP

@@ -1,4 +1,4 @@
-"""Insert jobs into a SQLite file with blocking calls; see `leases._jobs._blocking`.
+"""Use the job table in a SQLite file with blocking calls; see `leases._jobs._blocking`.
 
 Design: One thread at a time uses the connection, and stores the jobs of the threads that wait for it with the same
 fsync. No caller sleeps while it has the connection, so the lock need not be one that gevent has patched.
@@ -12,7 +12,7 @@ from __future__ import annotations
 import sqlite3
 import threading
 import time
-from typing import TYPE_CHECKING, Final, final
+from typing import TYPE_CHECKING, Any, Final, TypeVar, TypeVarTuple, cast, final
 
 from leases._errors import LeasesError, NotAStore, OutcomeUnknown, StoreUnavailable
 from leases._jobs._blocking import signals_blocked
@@ -22,17 +22,24 @@ from leases.sqlite._error_mapping import is_locked, store_error
 from leases.sqlite._fork import is_inherited
 from lifecycle._util._environment import id_random
 
+from ._control import SqliteControl
 from ._file import MAX_STATEMENT_BYTES, begin
 from ._insert import insert_all, insert_statement
 from ._schema import create_tables, has_tables
 from ._signal import send_signal
-from ._subprocess import insert_in_subprocess
+from ._subprocess import call_in_subprocess
+from ._transaction import BEAT_INTERVAL
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from leases._jobs._values import NewJob
     from leases.sqlite._url import SqliteUrl
+
+    from ._transaction import JobTransaction
+
+T = TypeVar("T")
+Ts = TypeVarTuple("Ts")
 
 # In seconds. SQLite's lock has no wait queue, so a process that keeps writing must pause to let others in.
 _MIN_LOCK_RETRY: Final = 0.001
@@ -47,22 +54,36 @@ _REFUSALS: Final = (sqlite3.SQLITE_ERROR, sqlite3.SQLITE_READONLY, sqlite3.SQLIT
 
 @final
 class _Call:
-    """One caller's jobs. A small call can share a transaction with those of other threads."""
+    """One caller's jobs, or else its SQL `function`. A small insert can share a transaction with other threads'."""
 
-    __slots__ = ("is_small", "jobs", "result")
+    __slots__ = ("function", "is_small", "is_write", "jobs", "operation", "result", "value")
 
-    def __init__(self, jobs: Sequence[NewJob]) -> None:
+    def __init__(
+        self,
+        jobs: Sequence[NewJob],
+        operation: str = "enqueue",
+        function: tuple[Callable[..., object], tuple[object, ...]] | None = None,
+        *,
+        is_write: bool = True,
+    ) -> None:
         self.jobs = jobs
+        self.operation = operation
+        self.function = function
+        self.is_write = is_write
         self.is_small = len(jobs) == 1 and len(jobs[0].arguments) <= MAX_STATEMENT_BYTES
         self.result: Inserted | LeasesError | None = None
+        self.value: Any = None
+        """What `function` has returned."""
 
 
 @final
 class BlockingSqlite:
-    """A `BlockingStore`, whose docstrings apply."""
+    """A `BlockingStore`, and the `Runner` of its `control`. Their docstrings apply."""
 
     def __init__(self, url: SqliteUrl, app: str) -> None:
         self.uid: str = f"sqlite:{url.path}"
+        self.control: SqliteControl = SqliteControl(self)
+        self.beat_interval: float = BEAT_INTERVAL
         self._url = url
         self._app = app
         self._lock = threading.RLock()
@@ -77,9 +98,28 @@ class BlockingSqlite:
         return not self.insert_all((job,), deadline).full_queue
 
     def insert_all(self, jobs: Sequence[NewJob], deadline: float) -> Inserted:
+        return cast("Inserted", self.run(_Call([*jobs]), deadline))
+
+    async def read(self, operation: str, function: Callable[[JobTransaction, *Ts], T], /, *args: *Ts) -> T:
+        call = _Call((), operation, (function, args), is_write=False)
+        return cast("T", self.run(call, time.monotonic() + self._url.timeout))
+
+    async def write(
+        self,
+        operation: str,
+        function: Callable[[JobTransaction, *Ts], T],
+        /,
+        *args: *Ts,
+        is_durable: bool = True,
+        size: int = 0,
+    ) -> T:
+        return cast("T", self.run(_Call((), operation, (function, args)), time.monotonic() + self._url.timeout))
+
+    def run(self, call: _Call, deadline: float) -> object:
+        """Return the result of the call's insert or function."""
         if self._open is None and is_inherited(self._url.path):
-            return insert_in_subprocess(self._url, self._app, jobs, deadline)
-        call, delay = _Call(jobs), _MIN_LOCK_RETRY
+            return call_in_subprocess(self._url, self._app, call.operation, call, deadline)
+        delay = _MIN_LOCK_RETRY
         try:
             while True:
                 self._pause_after_streak()
@@ -91,9 +131,9 @@ class BlockingSqlite:
                 if isinstance(call.result, LeasesError):
                     raise call.result
                 if call.result is not None:
-                    return call.result
+                    return call.result if call.function is None else call.value
                 if time.monotonic() >= deadline:
-                    raise StoreUnavailable(self.uid, "enqueue", "another connection has locked the file")
+                    raise StoreUnavailable(self.uid, call.operation, "another connection has locked the file")
                 time.sleep(delay * (0.5 + id_random().random()))
                 delay = min(2 * delay, _MAX_LOCK_RETRY)
         finally:
@@ -157,7 +197,8 @@ class BlockingSqlite:
         group, committing = [call], False
         try:
             database = self._connect()
-            database.prepare_write()
+            if call.is_write:
+                database.prepare_write()
             if call.is_small and self._waiting:
                 group += [each for each in [*self._waiting] if each.is_small and each.result is None][:_MAX_GROUP]
             now, jobs, committing = time.time(), call.jobs, True
@@ -165,10 +206,10 @@ class BlockingSqlite:
                 results = [Inserted([jobs[0].id])]
             else:
                 committing = False
-                with database.transaction(write=True) as transaction:
-                    results = transaction.run_sql(self._insert, (group,))
-                    committing = True
-                    transaction.commit()
+                with database.transaction(write=call.is_write) as transaction:
+                    results = transaction.run_sql(self._apply, (group,))
+                    if committing := call.is_write:
+                        transaction.commit()
         except (sqlite3.Error, OSError, LeasesError) as error:
             if isinstance(error, OSError) and error.errno is None:  # such as the TimeoutError of a signal handler
                 raise
@@ -176,7 +217,7 @@ class BlockingSqlite:
             committing = committing and code not in _REFUSALS
             if not is_locked(error) and not (self._was_interrupted and code == sqlite3.SQLITE_AUTH):
                 for each in group if committing else [call]:
-                    each.result = store_error(error, self.uid, "enqueue", committing=committing)
+                    each.result = store_error(error, self.uid, call.operation, committing=committing)
         except BaseException:
             for each in group[1:] if committing else ():
                 each.result = OutcomeUnknown(self.uid, "enqueue", "the thread that stored it was interrupted")
@@ -186,12 +227,16 @@ class BlockingSqlite:
             for each, result in zip(group, results, strict=True):
                 each.result = result
                 has_stored = has_stored or not result.full_queue
-            if has_stored:
-                send_signal(self._url.path)
-            self._written_at = time.monotonic()
+            if call.is_write:
+                if has_stored:
+                    send_signal(self._url.path)
+                self._written_at = time.monotonic()
 
-    def _insert(self, connection: sqlite3.Connection, calls: list[_Call]) -> list[Inserted]:
+    def _apply(self, connection: sqlite3.Connection, calls: list[_Call]) -> list[Inserted]:
         tx = begin(connection, self.uid, self._app)
+        if (function := calls[0].function) is not None:
+            calls[0].value = function[0](tx, *function[1])
+            return [Inserted([])]
         return [insert_all(tx, call.jobs) for call in calls]
 
     def _connect(self) -> Database:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from leases._jobs._values import AttemptRecord, ClaimedJob
 
-from ._locks import NEWLY_DUE_STATE, admit, pass_on
+from ._locks import NEWLY_DUE_STATE, admit, end_as_cancelled, pass_on
 from ._rows import add_crash, decode_attempts, encode_attempts, waiting_state
 from ._schema import FAILED, IS_ACTIVE, READY, RUNNING, SCHEDULED, SUCCEEDED, SUSPECT
 from ._transaction import STEP
@@ -36,8 +36,9 @@ _QUEUES_IN_STATE: Final = f"""
 _READY_QUEUES: Final = _QUEUES_IN_STATE.format(state=READY)
 _SUSPECT_QUEUES: Final = _QUEUES_IN_STATE.format(state=SUSPECT)
 
-_SUCCEED: Final = f"UPDATE tenure_jobs SET state = {SUCCEEDED}, at = ?, owner = NULL, arguments = x''"
-_SUCCEED_UNLOCKED: Final = f"{_SUCCEED} WHERE {_IS_OWN_CLAIM} AND NOT holds"
+_SUCCEED: Final = f"UPDATE tenure_jobs SET state = {SUCCEEDED}, at = ?, owner = NULL"
+_WITHOUT_RESULT: Final = "arguments = x'', result = NULL"
+_SUCCEED_UNLOCKED: Final = f"{_SUCCEED}, {_WITHOUT_RESULT} WHERE {_IS_OWN_CLAIM} AND NOT holds"
 
 
 class Findings(NamedTuple):
@@ -63,6 +64,12 @@ def look(tx: JobTransaction, with_presences: bool) -> Findings:
     )
 
 
+def cancelled(tx: JobTransaction, ids: Sequence[str]) -> list[str]:
+    """See `WorkerSession.cancelled`."""
+    query = "SELECT id FROM tenure_jobs WHERE app = ? AND id = ? AND is_cancelled"
+    return [id for id in ids if tx.connection.execute(query, (tx.app, id)).fetchall()]
+
+
 def promote(tx: JobTransaction) -> None:
     """Make the scheduled jobs that are due ready, or blocked."""
     statement = f"""
@@ -85,10 +92,14 @@ def exchange(
     if tx.connection.execute(query, (tx.app, worker.id)).fetchone() != (epoch,):
         return None
     limited = _at_limit(tx) if settlements else []
-    successes = [(tx.now, tx.app, one.id, worker.id, one.runs) for one in settlements if one.outcome == "succeeded"]
+    successes = [
+        (tx.take_at(), tx.app, one.id, worker.id, one.runs)
+        for one in settlements
+        if one.outcome == "succeeded" and one.keep is None
+    ]
     is_complete = tx.connection.executemany(_SUCCEED_UNLOCKED, successes).rowcount == len(successes)
     for settlement in settlements:
-        if settlement.outcome != "succeeded" or not is_complete:
+        if settlement.outcome != "succeeded" or settlement.keep is not None or not is_complete:
             _settle(tx, worker, settlement)
     claimed = [job for queue, count in wanted for job in _claim(tx, worker, queue, READY, count)]
     if suspect is not None:
@@ -108,11 +119,13 @@ def _at_limit(tx: JobTransaction) -> list[tuple[int]]:
 
 def _settle(tx: JobTransaction, worker: WorkerDeclaration, settlement: Settlement) -> None:
     execute, failure, outcome = tx.connection.execute, settlement.failure, settlement.outcome
-    query = f"SELECT rowid, at, crashes, lock_key, started_at, attempts FROM tenure_jobs WHERE {_IS_OWN_CLAIM}"
+    query = f"""
+        SELECT rowid, at, crashes, lock_key, started_at, is_cancelled, attempts
+        FROM tenure_jobs WHERE {_IS_OWN_CLAIM}"""
     row = execute(query, (tx.app, settlement.id, worker.id, settlement.runs)).fetchone()
     if row is None:
         return
-    rowid, at, crashes, lock_key, started_at, attempts = row
+    rowid, at, crashes, lock_key, started_at, is_cancelled, attempts = row
     if failure is not None:
         record = AttemptRecord(
             error_type=failure.error_type,
@@ -128,17 +141,23 @@ def _settle(tx: JobTransaction, worker: WorkerDeclaration, settlement: Settlemen
     if outcome == "crashed":
         crashes, attempts = crashes + 1, add_crash(attempts, worker.name, started_at, tx.now)
         execute("UPDATE tenure_jobs SET crashes = ?, attempts = ? WHERE rowid = ?", (crashes, attempts, rowid))
-    if outcome == "succeeded":
-        execute(f"{_SUCCEED}, holds = 0 WHERE rowid = ?", (tx.now, rowid))
+    if outcome == "succeeded" and settlement.keep is not None:
+        statement = f"{_SUCCEED}, holds = 0, result = ?, result_expires_at = ? WHERE rowid = ?"
+        execute(statement, (tx.take_at(), settlement.result or None, tx.now + settlement.keep, rowid))
+    elif outcome == "succeeded":
+        execute(f"{_SUCCEED}, {_WITHOUT_RESULT}, holds = 0 WHERE rowid = ?", (tx.take_at(), rowid))
+    elif is_cancelled:
+        end_as_cancelled(tx, [rowid])
     elif outcome == "failed":
-        changes = f"state = {FAILED}, at = ?, owner = NULL, holds = 0"
+        changes = f"state = {FAILED}, at = ?, owner = NULL, holds = 0, result = NULL"
         execute(f"UPDATE tenure_jobs SET {changes} WHERE rowid = ?", (tx.take_at(), rowid))
     else:
         delay = max(settlement.delay, 0.0)
         if delay or failure or outcome == "crashed":
             at = tx.take_at() + delay
         state = SCHEDULED if delay else waiting_state(at, crashes, inf).value
-        execute("UPDATE tenure_jobs SET state = ?, at = ?, owner = NULL WHERE rowid = ?", (state, at, rowid))
+        statement = "UPDATE tenure_jobs SET state = ?, at = ?, owner = NULL, result = ? WHERE rowid = ?"
+        execute(statement, (state, at, settlement.result or None, rowid))
         tx.hint()
         return
     pass_on(tx, [lock_key])

@@ -18,7 +18,7 @@ from ._insert import hint_for, insert_statement
 from ._schema import check_format, create_tables, has_tables
 from ._signal import open_receiver, send_signal, take_signals
 from ._store import SqliteJobStore
-from ._transaction import JobTransaction
+from ._transaction import BEAT_INTERVAL, JobTransaction
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Collection, Iterable
@@ -62,7 +62,7 @@ class _FileExecutor:
     """An `Executor` on the thread of a `SqliteStore`, whose group commit it shares."""
 
     def __init__(self, file: SqliteStore, path: Path, app: str) -> None:
-        self.beat_interval = 5.0
+        self.beat_interval = BEAT_INTERVAL
         self.poll_interval = 0.5
         self._file = file
         self._path = path

@@ -8,10 +8,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from ._schema import BLOCKED, DUE_STATE, INCOMING, IS_ACTIVE, SCHEDULED, SUSPECT
+from leases._jobs._values import KEEP_CANCELLED
+
+from ._schema import BLOCKED, CANCELLED, DUE_STATE, INCOMING, IS_ACTIVE, SCHEDULED, SUSPECT
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Sequence
 
     from ._transaction import JobTransaction
 
@@ -48,3 +50,20 @@ def admit(tx: JobTransaction) -> None:
     if keys := [key for (key,) in tx.connection.execute(f"SELECT lock_key FROM tenure_jobs WHERE {is_incoming}")]:
         tx.connection.execute(f"UPDATE tenure_jobs SET state = {BLOCKED} WHERE {is_incoming}")
         pass_on(tx, keys)
+
+
+def holder_of(tx: JobTransaction, key: str) -> str:
+    """Return the id of the job that holds a key, or an empty string."""
+    row = tx.connection.execute(f"SELECT id {_WITH_KEY} AND holds = 1", (tx.app, key)).fetchone()
+    return "" if row is None else str(row[0])
+
+
+def end_as_cancelled(tx: JobTransaction, rowids: Sequence[int]) -> None:
+    """Make unfinished jobs `CANCELLED`, and pass their keys on."""
+    statement = f"""
+        UPDATE tenure_jobs SET state = {CANCELLED}, at = ?, result_expires_at = ?, is_cancelled = 1, owner = NULL,
+            holds = 0, unique_key = NULL
+        WHERE rowid = ?"""
+    tx.connection.executemany(statement, [(tx.take_at(), tx.now + KEEP_CANCELLED, rowid) for rowid in rowids])
+    query = "SELECT lock_key FROM tenure_jobs WHERE rowid = ?"
+    pass_on(tx, [tx.connection.execute(query, (rowid,)).fetchone()[0] for rowid in rowids])

@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from leases._errors import NewerFormat, NotAStore
+from leases._jobs._control import DELAY_CAUSE
 from leases._jobs._values import FORMAT, ISOLATE_AFTER, State
 
 if TYPE_CHECKING:
@@ -22,6 +23,7 @@ BLOCKED: Final = State.BLOCKED.value
 HELD: Final = State.HELD.value
 FAILED: Final = State.FAILED.value
 SUCCEEDED: Final = State.SUCCEEDED.value
+CANCELLED: Final = State.CANCELLED.value
 
 IS_ACTIVE: Final = f"state < {FAILED}"
 """Unfinished or held."""
@@ -104,6 +106,10 @@ _TABLES: Final = (
     f"""CREATE INDEX tenure_jobs_finished ON tenure_jobs (app, at)
         WHERE state >= {SUCCEEDED} AND result_expires_at IS NULL""",
     "CREATE INDEX tenure_jobs_results ON tenure_jobs (app, result_expires_at) WHERE result_expires_at IS NOT NULL",
+    f"""CREATE INDEX tenure_jobs_delayed ON tenure_jobs (queue, {DELAY_CAUSE}, enqueued_at, at, id)
+        WHERE state = {SCHEDULED}""",
+    """CREATE INDEX tenure_jobs_kept ON tenure_jobs (queue, state, at, id, result_expires_at)
+        WHERE result_expires_at IS NOT NULL""",
     "CREATE INDEX tenure_jobs_imported ON tenure_jobs (queue, message_id) WHERE message_id IS NOT NULL",
     "CREATE UNIQUE INDEX tenure_jobs_unique ON tenure_jobs (queue, unique_key) WHERE unique_key IS NOT NULL",
     # Queries must repeat this condition. Without the plus, the planner would search that range instead of one state.

@@ -8,15 +8,17 @@ from typing import TYPE_CHECKING, Final, final
 
 import trio
 
+from leases._jobs._protocol import ignore_step
 from leases._jobs._values import Inserted, Survey
 
 from . import _admin, _claims, _insert, _transfers, _workers
+from ._control import SqliteControl
 from ._transaction import STEP
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Collection, Mapping, Sequence
 
-    from leases._jobs._protocol import WorkerSession
+    from leases._jobs._protocol import OnStep, WorkerSession
     from leases._jobs._values import (
         Beat,
         ClaimedJob,
@@ -46,6 +48,7 @@ class SqliteJobStore:
     """A `JobStore`, whose docstrings apply."""
 
     def __init__(self, executor: Executor) -> None:
+        self.control: SqliteControl = SqliteControl(executor)
         self._executor = executor
 
     async def declare(self, queues: Sequence[QueueDeclaration]) -> None:
@@ -95,22 +98,24 @@ class SqliteJobStore:
     async def page(self, queue: str, state: State, limit: int, after: StoredJob | None = None) -> list[StoredJob]:
         return await self._executor.read("page", _admin.page, queue, state, limit, after)
 
-    async def retry(self, queue: str, id: str | None = None) -> int:
+    async def retry(self, queue: str, id: str | None = None, on_step: OnStep = ignore_step) -> int:
         if id is not None:
-            return await self._executor.write("retry", _admin.retry_one, queue, id)
+            return int(await self.control.retry(queue, id))
         total, count, since = 0, STEP, None
         while count == STEP:
             count, since = await self._executor.write("retry", _admin.retry_step, queue, since)
             total += count
+            on_step(count)
         return total
 
-    async def discard(self, queue: str, *, failed: bool, id: str | None = None) -> int:
+    async def discard(self, queue: str, *, failed: bool, id: str | None = None, on_step: OnStep = ignore_step) -> int:
         if id is not None:
             return await self._executor.write("discard", _admin.discard_one, queue, id)
         total, count = 0, STEP
         while count == STEP:
             count = await self._executor.write("discard", _admin.discard_step, queue, failed)
             total += count
+            on_step(count)
         return total
 
     async def delete(self, queue: str) -> bool:
@@ -186,6 +191,9 @@ class _Session:
             found = await executor.write("survey", _workers.rescue_and_promote, released, is_durable=False)
         wait = min(found.next_due + _DUE_MARGIN, executor.poll_interval) if found.next_due > 0 else 0.0
         return Survey(found.ready, found.suspect, wait)
+
+    async def cancelled(self, ids: Sequence[str]) -> Collection[str]:
+        return await self._executor.read("survey", _claims.cancelled, [*ids])
 
     async def listen(self, on_hint: Callable[[str | None], None]) -> None:
         await self._executor.listen(on_hint, self._pace_hints)

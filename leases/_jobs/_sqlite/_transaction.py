@@ -14,6 +14,9 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
 
+BEAT_INTERVAL: Final = 5.0
+"""Seconds between the heartbeats of a worker on a file."""
+
 STEP: Final = 1000
 """The most jobs that one transaction of a call in steps changes."""
 
@@ -66,12 +69,10 @@ class Presence(Protocol):
         ...
 
 
-class Executor(Protocol):
-    """Runs the SQL functions for one app, and carries their hints."""
+class Runner(Protocol):
+    """Runs the SQL functions for one app, and sends their hints."""
 
     beat_interval: float
-    poll_interval: float
-    """The most seconds between surveys."""
 
     async def read(self, operation: str, function: Callable[[JobTransaction, *Ts], T], /, *args: *Ts) -> T:
         """Call a function on a snapshot, without the write lock."""
@@ -88,6 +89,13 @@ class Executor(Protocol):
     ) -> T:
         """Call a function that writes about `size` bytes. Unless `is_durable`, a power failure may undo it."""
         ...
+
+
+class Executor(Runner, Protocol):
+    """A `Runner` for a whole `JobStore`."""
+
+    poll_interval: float
+    """The most seconds between surveys."""
 
     async def insert_alone(self, job: NewJob) -> bool:
         """Try to store a job with a single statement, which is faster than `write`. Return whether that stored it."""

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 from leases._jobs._values import ISOLATE_AFTER, MAX_SUSPECT_DELAY, WORKER_TTL, Beat, WorkerRecord
 
 from ._claims import look, promote
+from ._locks import end_as_cancelled
 from ._rows import add_crash, decode_attempts, encode_attempts
 from ._schema import DUE_STATE, IS_ACTIVE, READY, RUNNING, SCHEDULED
 
@@ -21,7 +22,6 @@ if TYPE_CHECKING:
 
 # Without the plus, the planner would read all jobs of the app.
 _IS_RUNNING_ON: Final = f"{IS_ACTIVE} AND state = {RUNNING} AND +app = ? AND owner = ?"
-_RETURN: Final = f"UPDATE tenure_jobs SET state = {DUE_STATE}, owner = NULL"
 _IS_RECENT: Final = "boot_id = ?2 AND beat > ?3 - ?4 AND beat <= ?3"
 """Whether the last beat is less than ?4 seconds before the uptime ?3. A later one is from another boot."""
 
@@ -45,11 +45,7 @@ def join(
     row = (*key, worker.name, epoch, tx.now, tx.boot_id, tx.uptime, presence, worker.threads, queues)
     is_current = execute(statement, row).rowcount > 0
     if is_current:
-        query = f"SELECT rowid, id, runs FROM tenure_jobs WHERE {_IS_RUNNING_ON}"
-        for rowid, id, runs in execute(query, key).fetchall():
-            if claims.get(id) != runs:
-                execute(f"{_RETURN} WHERE rowid = ?", (rowid,))
-                tx.hint()
+        _return_jobs(tx, worker.id, claims)
     lost: list[str] = []
     for id, runs in claims.items():
         query = "SELECT rowid, state, attempts FROM tenure_jobs WHERE app = ? AND owner = ? AND id = ? AND runs = ?"
@@ -86,7 +82,7 @@ def beat(tx: JobTransaction, worker: int, interval: float, finished: Mapping[str
 def leave(tx: JobTransaction, worker: int, finished: Mapping[str, int]) -> None:
     """See `WorkerSession.leave`."""
     _count_finished(tx, finished)
-    tx.connection.execute(f"{_RETURN} WHERE {_IS_RUNNING_ON}", (tx.app, worker))
+    _return_jobs(tx, worker, {})
     _delete(tx, worker)
 
 
@@ -113,10 +109,27 @@ def by_queue(tx: JobTransaction, beat_interval: float) -> dict[str, list[WorkerR
     return found
 
 
+def _return_jobs(tx: JobTransaction, worker: int, kept: Mapping[str, int]) -> None:
+    """End the claims of a worker, except those with the id and `runs` of an item in `kept`."""
+    execute, query = (
+        tx.connection.execute,
+        f"SELECT rowid, id, runs, is_cancelled FROM tenure_jobs WHERE {_IS_RUNNING_ON}",
+    )
+    for rowid, id, runs, is_cancelled in execute(query, (tx.app, worker)).fetchall():
+        if kept.get(id) != runs:
+            if is_cancelled:
+                end_as_cancelled(tx, [rowid])
+            else:
+                execute(f"UPDATE tenure_jobs SET state = {DUE_STATE}, owner = NULL WHERE rowid = ?", (rowid,))
+            tx.hint()
+
+
 def _rescue(tx: JobTransaction, worker: int) -> int:
-    query = f"SELECT rowid, at, crashes + 1, worker, started_at, attempts FROM tenure_jobs WHERE {_IS_RUNNING_ON}"
+    query = f"""
+        SELECT rowid, at, crashes + 1, worker, started_at, attempts, is_cancelled
+        FROM tenure_jobs WHERE {_IS_RUNNING_ON}"""
     rows = tx.connection.execute(f"{query} ORDER BY +id", (tx.app, worker)).fetchall()
-    for rowid, old_at, crashes, name, started_at, attempts in rows:
+    for rowid, old_at, crashes, name, started_at, attempts, _ in rows:
         state, at = READY, old_at
         if crashes >= ISOLATE_AFTER:
             state, at = SCHEDULED, tx.take_at() + min(2 ** (crashes - ISOLATE_AFTER), MAX_SUSPECT_DELAY)
@@ -124,6 +137,7 @@ def _rescue(tx: JobTransaction, worker: int) -> int:
             "UPDATE tenure_jobs SET state = ?, at = ?, crashes = ?, attempts = ? WHERE rowid = ?",
             (state, at, crashes, add_crash(attempts, name, started_at, tx.now), rowid),
         )
+    end_as_cancelled(tx, [row[0] for row in rows if row[-1]])
     _delete(tx, worker)
     return len(rows)
 

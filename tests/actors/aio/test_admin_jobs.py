@@ -62,10 +62,12 @@ async def test_the_tab_shows_counts_and_flags_an_unserved_backlog(autojump_clock
         update = await watch(client)
     assert [name for name, _ in update["head"]["tabs"]] == ["actors", "jobs", "channels", "leases"]
     charge, export = rows(update["part"])
-    assert [charge[name] for name in ("Job", "State", "Backlog", "Failed", "Processes")] == ["charge", "idle", 0, 2, 1]
-    assert (export["State"], export["Backlog"], export["Processes"]) == ("not served", 1, 0)
-    assert export["Oldest"] > 2
-    assert (update["jobs"]["unserved"], update["jobs"]["failed"]) == (["export"], [["charge", 2]])
+    assert [charge[name] for name in ("Job", "State", "Waiting", "Failed", "Processes")] == ["charge", "idle", 0, 2, 1]
+    assert (export["State"], export["Waiting"], export["Processes"]) == ("not served", 1, 0)
+    assert export["Longest wait"] > 2
+    assert (update["jobs"]["unserved"], update["head"]["home"]) == (["export"], "jobs")
+    assert update["jobs"]["sample"][2:] == [2, export["Longest wait"], 1]
+    assert [served for _, _, served in update["jobs"]["workers"]] == [["charge"]]
 
 
 async def test_throughput_is_the_rate_of_finished_jobs(autojump_clock):
@@ -209,3 +211,104 @@ async def test_the_list_and_its_text_are_bounded_and_printable(autojump_clock):
         for error in errors:
             assert error.status_code in (400, 404)
             assert (error.text[:-1].isprintable(), len(error.text) <= 1001) == (True, True)
+
+
+async def test_failures_are_listed_in_either_order(autojump_clock):
+    async with mounted() as (shop, client):
+        ids = await fail(shop, "a", "b")
+        for count in 2, 52:
+            ids += await fail(shop, *"c" * (count - len(ids)))
+            newest = (await client.get("/jobs/failed.json?job=charge&order=newest")).json()["failed"]
+            assert [row["id"] for row in newest] == ids[::-1][:50]
+        assert [row["id"] for row in await listed(client)] == ids[:50]
+        page = (await client.get("/jobs/list.json?state=failed")).json()
+        rest = (await client.get("/jobs/list.json", params={"job": "charge", "after": page["after"]})).json()
+        assert ([row["id"] for row in page["jobs"] + rest["jobs"]], rest["after"]) == (ids[::-1], None)
+        for query in (
+            "failed.json?job=charge&order=new",
+            "list.json?state=x",
+            "list.json?limit=0",
+            "list.json?after=nan_1_",
+        ):
+            assert (await client.get(f"/jobs/{query}")).status_code == 400
+        for query in "list.json?job=unknown", "job.json?id=unknown", "job.json?id=%00%ed%a0%bd":
+            assert (await client.get(f"/jobs/{query}")).status_code == 404
+
+
+async def test_every_route_redacts_arguments_keys_results_and_tracebacks(autojump_clock):
+    async with mounted() as (shop, client):
+        (failed,) = await fail(shop, SECRET)
+        shop.is_fixed = True
+        await shop.charge.result(done := await shop.charge.enqueue(SECRET))
+        _, waiting = [
+            await shop.charge.options(lock=SECRET, unique=f"{SECRET}{n}", delay=9).enqueue("a") for n in (1, 2)
+        ]
+        for url in "list.json", *(f"job.json?id={id}" for id in (failed, done, waiting)):
+            hidden, full = await client.get(f"/jobs/{url}"), await client.get(f"/jobs/{url}", headers=STAFF)
+            assert (SECRET in full.text, SECRET in hidden.text, "_shop.py" in hidden.text) == (True, False, False), url
+            assert hidden.headers["Tenure-Redacted"]
+        job = (await client.get(f"/jobs/job.json?id={failed}")).json()
+        assert (job["id"], job["job"], job["state"]) == (failed, "charge", "failed")
+        assert job["attempts"][0]["traceback"] == job["arguments"] == ["[redacted]"]
+        assert (await client.get(f"/jobs/job.json?id={done}", headers=STAFF)).json()["result"] == f"'paid {SECRET}'"
+
+
+@pytest.mark.parametrize("action", ["cancel", "pause", "resume"])
+async def test_the_new_actions_need_authorization_and_the_same_origin(autojump_clock, tmp_path, action):
+    body = {"job": "export"} | ({"id": None, "state": "waiting"} if action == "cancel" else {})
+    async with mounted(write_token(tmp_path)) as (_, client):
+        for headers, status in ({}, 401), ({**STAFF, "Origin": "http://other.example"}, 403), (STAFF, 200):
+            assert (await client.post(f"/jobs/{action}", json=body, headers=headers)).status_code == status
+
+
+async def test_jobs_are_cancelled_and_paused(autojump_clock):
+    async with mounted() as (shop, client):
+
+        async def post(action, **body):
+            response = await client.post(f"/jobs/{action}", json={"job": "export", **body}, headers=STAFF)
+            return response.json() if response.is_success else response.status_code
+
+        first, *_ = [await shop.export.options(delay=delay).enqueue() for delay in (0, 0, 0, 3600)]
+        assert [await post("cancel", id=first), await post("cancel", id=first)] == [{"count": 1}, 404]
+        assert [await post("cancel", id=None), await post("discard", id=None, state="waiting")] == [400, 400]
+        assert await post("cancel", id=None, state="waiting") == {"count": 2}
+        assert await post("pause") == {"is_paused": True}
+        export = rows((await watch(client))["part"])[1]
+        assert [export[name] for name in ("State", "Scheduled", "Cancelled")] == ["paused", 1, 3]
+
+
+async def test_actions_on_all_jobs_can_be_sent_in_parts(autojump_clock, monkeypatch):
+    monkeypatch.setattr("actors.page._jobs_api.PART_TIME", 0)
+    async with mounted() as (shop, client):
+
+        async def parts(action, state):
+            counts, part = [], {"after": ""}
+            while "after" in part:
+                body = {**ALL, "state": state, "after": part["after"]}
+                counts.append(
+                    (part := (await client.post(f"/jobs/{action}", json=body, headers=STAFF)).json())["count"]
+                )
+            return [count for count in counts if count]
+
+        await shop.app.enqueue_many(shop.charge.prepare("a") for _ in range(1001))
+        await trio.sleep(60)
+        await shop.charge.pause()
+        assert await parts("retry", "failed") == [1000, 1]
+        assert await parts("cancel", "waiting") == [500, 500, 1]
+
+
+async def test_a_worker_shows_its_jobs_and_their_stacks(autojump_clock):
+    async with mounted() as (shop, client):
+        first, second = [await shop.charge.enqueue("hang") for _ in range(2)]
+        await trio.sleep(30)
+        actor = (await client.get("/actor.json?path=/app/charge", headers=STAFF)).json()
+        assert (actor["state"], actor["message"]) == ("running", f"job charge {first} and 1 more")
+        assert [(job["label"], round(job["age"])) for job in actor["jobs"]] == [
+            (f"job charge {id}", 30) for id in (first, second)
+        ]
+        assert actor["stack"] == actor["jobs"][1]["stack"]
+        assert actor["stack"][0].endswith(".<locals>.charge")
+        assert "_shop.py" not in (await client.get("/actor.json?path=/app/charge")).text
+        await shop.charge.cancel(first), await shop.charge.cancel(second)
+        await trio.sleep(1)
+        assert (await client.get("/actor.json?path=/app/charge")).json()["state"] == "idle"

@@ -1,6 +1,7 @@
-"""The content of `tests/formats/jobs-1`. `python -m tests.actors.app._job_table FOLDER` wrote it.
+"""The content of `tests/formats/jobs-1.1`. `python -m tests.actors.app._job_table FOLDER` wrote it.
 
-There is a job in each state that version 1 writes. The worker of the running one has ended without leaving.
+There is a job in each state. The worker of the running one has ended without leaving. `jobs-1` lacks the app
+"reports", and the indexes for listings.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from leases._jobs._protocol import open_job_store
 from leases._jobs._values import (
     AttemptRecord,
     Failure,
+    NewJob,
     QueueDeclaration,
     Settlement,
     State,
@@ -78,6 +80,21 @@ async def write(url):
             ends = [Settlement("succeeded", 1, "succeeded"), Settlement("failed", 1, "failed", failure=FAILURE)]
             await worker.exchange(1, ends, [], None)
             await worker.beat({"ship": 2}, had_error=False)
+        await write_exports(await open_job_store(store, "reports"))
+
+
+async def write_exports(jobs):
+    await jobs.insert([NewJob(id, "export", b"\x80", 100) for id in ("kept", "declined", "flagged", "cancelled")])
+    async with jobs.worker(WorkerDeclaration(8, "west:2", ("export",), 4)) as worker:
+        await worker.join(1, {})
+        await worker.exchange(1, [], [("export", 3)], None)
+        ends = [
+            Settlement("kept", 1, "succeeded", result=b"\xa2ok", keep=FUTURE - PAST),
+            Settlement("declined", 1, "waiting", FUTURE - PAST, result=b"It lacks 'x'."),
+        ]
+        await worker.exchange(1, ends, [], None)
+    await jobs.control.cancel("export", ["flagged", "cancelled"])
+    await jobs.control.set_paused("export", 100, is_paused=True)
 
 
 def dump(server, url, *options):

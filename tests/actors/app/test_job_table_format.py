@@ -1,4 +1,4 @@
-"""Version 1 of the job table, in `tests/formats/jobs-1`, as a file and restored from dumps."""
+"""Version 1 of the job table, in `tests/formats/jobs-1` and `jobs-1.1`, as a file and restored from dumps."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ import trio
 from msgspec.structs import replace
 
 from leases import open_store
+from leases._jobs._control import START
 from leases._jobs._protocol import open_job_store
 from leases._jobs._values import FORMAT, State
 from tests._postgres import sql
@@ -20,15 +21,18 @@ from tests.leases.sqlite._helpers import restore_from_dump
 from ._job_table import FAILURE, JOBS, PAST, shop, stored_job, write
 from ._support import Order, until
 
-FIXTURES = ROOT / "tests/formats/jobs-1"
+
+@pytest.fixture(params=["jobs-1", "jobs-1.1"])
+def folder(request):
+    return ROOT / "tests/formats" / request.param
 
 
 @pytest.fixture(params=["copy", "iterdump", "shell", "postgresql"])
-def restored(request, tmp_path):
+def restored(request, folder, tmp_path):
     if request.param == "postgresql":
-        sql(url := request.getfixturevalue("postgres").create_database(), (FIXTURES / "postgres.sql").read_bytes())
+        sql(url := request.getfixturevalue("postgres").create_database(), (folder / "postgres.sql").read_bytes())
         return url
-    path = shutil.copy(FIXTURES / "shop.db", tmp_path)
+    path = shutil.copy(folder / "shop.db", tmp_path)
     if request.param != "copy":
         restore_from_dump(request.param, path, path := tmp_path / "restored.db")
     return f"sqlite:{path}"
@@ -50,6 +54,19 @@ async def test_version_1_has_every_job_and_setting(restored):
         assert (report.name, report.capacity, report.max_running) == ("cron:report", 40, 1)
         assert (ship.capacity, ship.max_failed, ship.settings, ship.finished) == (500, 50, '{"ttl": 20}', 2)
         assert (ship.waiting, ship.scheduled, ship.running, ship.failed) == (3, 1, 1, 1)
+        assert [each.job.id for each in await jobs.control.newest("ship", "retrying", 10, START)] == ["scheduled"]
+
+
+@pytest.mark.parametrize("folder", ["jobs-1.1"], indirect=True)
+async def test_version_1_has_results_cancellations_and_pauses(restored):
+    async with open_store(restored) as store:
+        jobs = await open_job_store(store, "reports", create=False)
+        kept, declined, flagged = [await jobs.control.find(id) for id in ("kept", "declined", "flagged")]
+        assert (kept.state, kept.result, kept.worker, kept.job.arguments) == ("succeeded", b"\xa2ok", "west:2", b"\x80")
+        assert (declined.state, declined.result) == ("waiting", b"It lacks 'x'.")
+        assert (flagged.state, flagged.is_cancelled) == ("running", True)
+        assert (await jobs.get("export", "cancelled")).state == State.CANCELLED  # `find` omits it after a week.
+        assert (await jobs.control.overview("export", with_counts=False))[0].is_paused
 
 
 async def test_version_1_runs_its_jobs_and_takes_new_ones(restored):
@@ -76,6 +93,7 @@ def schema(url):
     return sorted(sql(url, query))
 
 
+@pytest.mark.parametrize("folder", ["jobs-1.1"], indirect=True)
 @pytest.mark.parametrize("restored", ["copy", "postgresql"], indirect=True)
 def test_the_tables_change_only_with_their_format(restored, request, tmp_path):
     is_sqlite = restored.startswith("sqlite:")

@@ -88,14 +88,17 @@ async def test_overview_shows_counts_and_unserved_backlogs(jobs, url):
         await wait_until(jobs, lambda rows: any(row["processes"] for row in rows))
         text = await jobs()
         (row,) = await jobs("greet", "--json")
-    assert re.match(r"JOB +BACKLOG +OLDEST +RUNNING +FAILED +PROCESSES\ncharge +0 +- +0 +1 +0\n", text)
+    assert re.match(r"JOB +BACKLOG +OLDEST +RUNNING +FAILED +PROCESSES +WAITING +SCHEDULED +RETRYING\n", text)
+    assert re.search(r"\ncharge +0 +- +0 +1 +0 +0 +0 +0\n(.*\n)*refund +1 +- +0 +0 +1 +0 +1 +0\n", text)
     assert re.findall("Warning: .*", text) == [
         f"Warning: no process serves greet, which has a backlog of 1. Start one: tenure run {APP} --jobs greet"
     ]
-    assert text.endswith(f"\n\n1 failed job. List with: tenure jobs {APP} --failed\n")
-    assert row.pop("age") is not None
+    assert text.endswith(f"--list waiting\n1 failed job. List with: tenure jobs {APP} --failed\n")
+    assert min(row.pop("age"), row.pop("wait")) >= 0
+    assert {state: count for state, count in row.pop("states").items() if count} == {"waiting": 1}
     assert row == {
         "name": "greet", "is_defined": True, "backlog": 1, "running": 0, "failed": 0, "processes": 0, "schedule": None,
+        "is_paused": False,
     }  # fmt: skip
 
 
@@ -133,12 +136,14 @@ async def test_failed_jobs_are_listed_up_to_the_limit(jobs, url):
         ids[0],
         "  job:        charge",
         "  enqueued:   TIME",
+        "  failed:     TIME",
         "  attempts:   1",
         "  arguments:  text='a'",
         r"  error:      ValueError: declined \ud800 a",
         "  location:   FILE:LINE in charge",
         "",
         "2 more not shown; raise --limit or name a job to see them.",
+        f"Show the tracebacks of one with: tenure jobs {APP} --store {shlex.quote(url)} --show ID",
         f"Retry one with: tenure jobs {APP} --store {shlex.quote(url)} --retry ID (or --retry all)",
     ]
     for arguments, expected, more in ([], ids, 0), (["--limit", "2"], ids[:2], 1), (["refund"], ids[2:], 0):
@@ -152,10 +157,13 @@ async def test_application_text_breaks_neither_the_listing_nor_the_json(jobs, ur
     order = Order(UUID(int=7), date(2020, 1, 2), datetime(2020, 1, 2, tzinfo=UTC), b"\xff\0", math.nan)
     await fail(jobs, (charge, text, order))
     lines = (await jobs("--failed")).split("\n")
-    assert len(lines) == 10
+    assert len(lines) == 12
     assert all(line.isprintable() and len(line) < 2100 for line in lines)
-    assert f"order={{'id': '{order.id}', 'day': '2020-01-02'" in lines[4]
+    assert f"order={{'id': '{order.id}', 'day': '2020-01-02'" in lines[5]
     (found,) = (await jobs("--failed", "--json"))["failed"]
+    for output in await jobs("--list", "failed"), await jobs("--show", found["id"]):
+        assert all(line.isprintable() and len(line) < 2100 for line in output.split("\n"))
+    assert (await jobs("--show", found["id"], "--json"))["arguments"] == found["arguments"]
     assert found["arguments"] == {
         "text": text,
         "order": {

@@ -16,18 +16,21 @@ from ._served import Served
 
 
 class Shop:
-    """`charge` fails until `is_fixed`. No process serves `export`."""
+    """`charge` fails until `is_fixed`, and hangs for the card "hang". No process serves `export`."""
 
     def __init__(self, admin: AdminApp | None = None) -> None:
         self.app = app = App("shop", "embedded:", jobs=["charge"], admin=admin)
         self.is_fixed = False
         self.charged: list[str] = []
 
-        @app.job(retries=0)
-        async def charge(card: str) -> None:
+        @app.job(retries=0, keep_result=3600)
+        async def charge(card: str) -> str:
+            if card == "hang":
+                await trio.sleep_forever()
             if not self.is_fixed:
                 raise ValueError(f"declined {card} \ud83d")
             self.charged.append(card)
+            return f"paid {card}"
 
         @app.job
         async def export() -> None:

@@ -29,7 +29,7 @@ async def shows(tab: Tab, selector: str, text: str) -> None:
 
 
 async def lists(tab: Tab, count: int) -> None:
-    await tab.until(f"document.querySelectorAll('#failed-list li').length === {count}")
+    await tab.until(f"document.querySelectorAll('#job-list li').length === {count}")
 
 
 async def press(tab: Tab, selector: str) -> None:
@@ -46,40 +46,101 @@ async def confirm(tab: Tab, token: str = "") -> None:
     await tab.until("!document.querySelector('#order').open")
 
 
+async def search(tab: Tab, text: str) -> None:
+    await tab.press("/")
+    await tab.type(text)
+    await tab.press("Enter")
+
+
+async def fits_a_phone(tab: Tab) -> None:
+    await tab.resize(360, 700)
+    await tab.until("innerWidth === 360")
+    assert await tab.run("document.querySelector('#jobs').scrollWidth") <= 360
+    await tab.resize(1280, 800)
+
+
 async def test_failed_jobs_are_listed_retried_and_discarded(chromium, tmp_path):  # noqa: F811
     shop = Shop()
     async with standalone(shop, PageSettings(admin_token_file=write_token(tmp_path))) as page:
-        ids = await fail(shop, page, "first", *HOSTILE[:2], "\0" + "x" * 2**20)
+        ids = await fail(shop, page, "\0" + "x" * 2**20, *HOSTILE[:2], "last")
         await shop.export.enqueue()
         async with open_dashboard(chromium, page) as tab:
-            await press(tab, "[data-tab=jobs]")
-            await lists(tab, 4)
             await shows(tab, "#unserved", "export")
-            for text in (ids[0], "charge(card='first')", r"ValueError: declined first \ud83d", HOSTILE[0], r"\x00x"):
-                await shows(tab, "#failed-list", text)
-            assert await tab.run("document.querySelectorAll('main img, main script').length") == 0
             await tab.until("document.querySelector('#job-plots .line').getAttribute('d')?.includes('L')")
-            await tab.resize(360, 700)
-            await tab.until("innerWidth === 360")
-            assert await tab.run("document.querySelector('#part').scrollWidth") <= 360
+            await fits_a_phone(tab)
+            await shows(tab, "#queues a[data-state=failed]", "4")
+            await press(tab, "#queues a[data-state=failed]")
+            await lists(tab, 4)
+            for text in (ids[3], "charge(card='last')", r"ValueError: declined last \ud83d"):
+                await shows(tab, "#job-list li", text)
+            for text in (HOSTILE[0], r"\x00x"):
+                await shows(tab, "#job-list", text)
+            assert await tab.run("document.querySelectorAll('main img, main script').length") == 0
+            await fits_a_phone(tab)
 
             shop.is_fixed = True
             await press(tab, "[data-action=retry]")
             await confirm(tab, TOKEN)
             await lists(tab, 3)
             await press(tab, "#discard-all")
-            await shows(tab, "#order", "Discard all failed jobs of charge?")
+            await shows(tab, "#order", "Discard all failed jobs of charge")
             await press(tab, "#order .quiet")
             await press(tab, "[data-action=discard]")
-            await shows(tab, "#order", ids[1])
+            await shows(tab, "#order", ids[2])
             await confirm(tab)
             await lists(tab, 2)
             await press(tab, "#retry-all")
             await confirm(tab)
-            await shows(tab, "#no-failed", "None")
+            await shows(tab, "#no-jobs", "No failed jobs of charge.")
             while len(shop.charged) < 3:
                 await tab.run("new Promise((resolve) => setTimeout(resolve, 20))")
-            assert (shop.charged[0], HOSTILE[0] in shop.charged) == ("first", False)
+            assert (shop.charged[0], HOSTILE[1] in shop.charged) == ("last", False)
+
+
+async def test_a_job_has_a_page_that_a_search_or_a_link_opens(chromium):  # noqa: F811
+    shop = Shop()
+    async with standalone(shop) as page:
+        failed, hostile = await fail(shop, page, "4242", HOSTILE[0] + "x" * 500)
+        waiting = await shop.export.enqueue()
+        async with open_dashboard(chromium, page, f"#jobs?id={failed}") as tab:
+            for text in ("card='4242'", "Traceback (most recent call last)", 'raise ValueError(f"declined'):
+                await shows(tab, "#job-page", text)
+            await search(tab, f" failed on job charge {hostile} (attempt 1 of 1)")
+            await shows(tab, "#job-page", HOSTILE[0])
+            assert await tab.run("document.querySelectorAll('main img, main script').length") == 0
+            await fits_a_phone(tab)
+            await tab.run("document.activeElement.blur()")
+            await search(tab, waiting)
+            await shows(tab, "#job-page .reason", "No process serves this job.")
+            assert await tab.run("location.hash") == f"#jobs?id={waiting}"
+            await tab.run("history.back()")
+            await shows(tab, "#job-page", hostile)
+            await press(tab, "[data-tab=actors]")
+            await shows(tab, "#table", "charge")
+
+
+async def test_workers_pages_cancel_and_pause(chromium, tmp_path):  # noqa: F811
+    shop = Shop()
+    async with standalone(shop, PageSettings(admin_token_file=write_token(tmp_path))) as page:
+        running = await shop.charge.enqueue("hang")
+        ids = await shop.app.enqueue_many(shop.export.prepare() for _ in range(60))
+        async with open_dashboard(chromium, page) as tab:
+            await shows(tab, "#worker-list", running)
+            await press(tab, "#queues [data-action=pause]")
+            await confirm(tab, TOKEN)
+            await shows(tab, "#queues td.state", "paused")
+            await press(tab, "#worker-list a")
+            await press(tab, "#job-page [data-action=cancel]")
+            await confirm(tab)
+            await shows(tab, "#job-page", "Stack when it was cancelled")
+            await press(tab, "#job-states [data-state=waiting]")
+            await shows(tab, "#job-list li", ids[-1])
+            await press(tab, "#job-pages [rel=next]")
+            await lists(tab, 10)
+            await press(tab, "#cancel-all")
+            await shows(tab, "#order", "Cancel all waiting jobs (60)?")
+            await confirm(tab)
+            await shows(tab, "#job-states [data-state=cancelled]", "61")
 
 
 async def test_the_page_explains_disabled_actions_and_stale_data(chromium, monkeypatch):  # noqa: F811
@@ -87,20 +148,20 @@ async def test_the_page_explains_disabled_actions_and_stale_data(chromium, monke
         raise OSError("no route")
 
     shop = Shop()
-    async with standalone(shop) as page, open_dashboard(chromium, page) as tab:
+    async with standalone(shop) as page, open_dashboard(chromium, page, "#jobs?state=failed") as tab:
         await fail(shop, page, "4242")
-        await press(tab, "[data-tab=jobs]")
         await lists(tab, 1)
         await shows(tab, "#enable-actions", "--admin-token-file")
-        assert await tab.run("document.querySelectorAll('#failed button:disabled').length") == 4
+        assert await tab.run("document.querySelectorAll('#jobs .in-list button:disabled').length") == 4
+        await press(tab, "#job-states a")
         with monkeypatch.context() as patch:
             patch.setattr(KvClient, "channels", broken)
             await shows(tab, "#stale", "Cannot read the store (no route). Showing the data of")
-            await shows(tab, "#tables", "charge")
+            await shows(tab, "#queues", "charge")
         await tab.until("!document.querySelector('#stale').checkVisibility()")
         await press(tab, "[data-tab=channels]")
         await shows(tab, "#tables", "Dead letters")
-        assert not await tab.run("document.querySelector('#failed').checkVisibility()")
+        assert not await tab.run("document.querySelector('#jobs').checkVisibility()")
 
 
 async def test_on_another_address_signing_in_reveals_arguments(chromium, tmp_path, monkeypatch):  # noqa: F811
@@ -108,12 +169,11 @@ async def test_on_another_address_signing_in_reveals_arguments(chromium, tmp_pat
     shop = Shop()
     async with standalone(shop, PageSettings(admin_token_file=write_token(tmp_path))) as page:
         await fail(shop, page, "4242")
-        async with open_dashboard(chromium, page) as tab:
-            await press(tab, "[data-tab=jobs]")
-            await shows(tab, "#failed-list", "charge([redacted])")
+        async with open_dashboard(chromium, page, "#jobs?state=failed") as tab:
+            await shows(tab, "#job-list", "charge([redacted])")
             await press(tab, "#jobs-sign-in")
             await confirm(tab, TOKEN)
-            await shows(tab, "#failed-list", "charge(card='4242')")
+            await shows(tab, "#job-list", "charge(card='4242')")
             assert await tab.run("document.querySelector('#jobs-redacted').hidden")
 
 
@@ -121,12 +181,12 @@ async def test_a_mounted_tab_follows_the_login(chromium, tmp_path):  # noqa: F81
     with serving("uvicorn", "tests.actors.page._shop_server:app", tmp_path) as server:
         async with open_tab(chromium) as tab:
             await tab.go(str(server.client.base_url.join("/admin/")))
-            await press(tab, "[data-tab=jobs]")
-            await shows(tab, "#failed-list", "charge([redacted])")
+            await press(tab, "#job-states [data-state=failed]")
+            await shows(tab, "#job-list", "charge([redacted])")
             await shows(tab, "#enable-mounted-actions", "authorize")
             await tab.run("document.cookie = 'user=staff'")
-            await shows(tab, "#failed-list", "charge(card='4242')")
+            await shows(tab, "#job-list", "charge(card='4242')")
             await press(tab, "[data-action=discard]")
             await confirm(tab)
-            await shows(tab, "#no-failed", "None")
+            await shows(tab, "#no-jobs", "No failed jobs.")
             assert tab.problems == []

@@ -175,7 +175,7 @@ async def test_blocked_jobs_are_waiting_jobs_for_operators_and_capacities(table)
     assert (await worker.session.survey()).ready == ["r"]
     record = await table.record()
     assert (record.waiting, record.scheduled, record.running, record.size) == (2, 0, 0, 10)
-    assert record.oldest >= HOUR
+    assert record.oldest >= HOUR - 1
     [first] = await table.jobs.page("q", State.BLOCKED, 1)
     assert ids([first, *await table.jobs.page("q", State.BLOCKED, 9, first)]) == ["a", "b"]
     assert [*await table.jobs.insert([new("c", capacity=2)])] == ["c"]

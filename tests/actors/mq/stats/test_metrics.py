@@ -144,3 +144,29 @@ async def test_without_prometheus_the_error_names_the_extra(monkeypatch: pytest.
     async with open_kv_client() as kv:
         with pytest.raises(MetricsUnavailable):
             ChannelMetrics(kv)
+
+
+@pytest.mark.parametrize("is_batch", [False, True])
+@pytest.mark.parametrize("delayed", [1, 1500])
+async def test_a_message_ages_a_channel_only_once_it_is_due(autojump_clock, is_batch, delayed):
+    async def ages():
+        await reader.flush()
+        found = (await kv.channel("jobs")).oldest, *(feed.oldest for feed in reader.snapshot().feeds)
+        return [age and round(age) for age in found]
+
+    async with open_kv_client() as kv, kv.producer("jobs") as jobs, kv.consumer("jobs") as reader:
+        async with trio.open_nursery() as nursery:
+            for delay in [1000] * delayed + [0]:
+                nursery.start_soon(lambda delay=delay: jobs.put(b"x", delay=delay))
+                if not is_batch:
+                    await trio.sleep(0.0001)
+        await trio.sleep(100)
+        assert await ages() == [100, 100]
+        await (await reader.get()).nack(500)
+        await trio.sleep(100)
+        assert await ages() == [None, None]
+        await trio.sleep(420)
+        assert await ages() == [20, 20]
+        await (await reader.get()).ack()
+        await trio.sleep(410)
+        assert await ages() == [30, 30]

@@ -1,0 +1,42 @@
+"""A worker's running job, as the dashboard and dumps show it."""
+
+from __future__ import annotations
+
+import os
+from typing import TYPE_CHECKING, Any, Final, final
+
+import trio
+
+import lifecycle
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from ._process import Attempt
+
+_FRAMEWORK: Final = tuple(
+    os.path.dirname(path) + os.sep for path in (os.path.dirname(__file__), lifecycle.__file__, trio.__file__)
+)
+
+
+@final
+class RunningJob:
+    """An `Activity`. Create it in the task that runs the attempt."""
+
+    __slots__ = ("_attempt", "_job", "_label", "_task", "began")
+
+    def __init__(self, label: Callable[[Any], str], job: object, attempt: Attempt) -> None:
+        self.began: float = attempt.began
+        self._label = label
+        self._job = job
+        self._attempt = attempt
+        self._task = trio.lowlevel.current_task()
+
+    def label(self) -> str:
+        return self._label(self._job)
+
+    def stack(self) -> tuple[str, ...]:
+        """Begin with the application's first frame, if there is one."""
+        lines = lifecycle.task_stack(self._task) if self._attempt.stack is None else self._attempt.stack()
+        first = next((place for place, line in enumerate(lines) if not line.startswith((*_FRAMEWORK, "in thread "))), 0)
+        return lines[first:]

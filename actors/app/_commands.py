@@ -1,0 +1,249 @@
+"""What the methods of `Job` that inspect and control its calls do, and their way to the store.
+
+Each command is a coroutine function of a `JobControl`. It runs in the running app, or else on a blocking store.
+"""
+
+from __future__ import annotations
+
+import re
+import time
+from functools import partial
+from math import inf
+from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
+
+import trio
+
+from actors._errors import InvalidSetting
+from leases import LeasesError, StoreClosed, StoreUrlInvalid
+from leases._jobs._blocking import blocking_store
+from leases._jobs._control import JOB_STATES, START, run_blocking
+from lifecycle._util._durations import to_optional_seconds
+from lifecycle._util._environment import simulated_environment, wall_time
+from lifecycle._util._parse import normalize_url
+from lifecycle._util._validation import is_integer, is_number
+
+from ._info import JobFailed, JobInfo, job_info
+from ._queues import PERMANENT_ERRORS, needs_table
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+    from datetime import timedelta
+
+    from leases._jobs._control import JobControl, JobDetails, JobState
+
+    from ._app import App
+    from ._definition import JobDefinition
+    from ._running import RunningApp
+
+T = TypeVar("T")
+Command: TypeAlias = "Callable[[JobControl], Awaitable[T]]"
+
+MAX_LIMIT: Final = 10_000
+_PAGE: Final = 200
+
+# All in seconds.
+MIN_POLL: Final = 0.005
+MAX_POLL: Final = 0.5
+"""`result` looks again after a tenth of the time that it has waited, within these limits."""
+MIN_CALL_TIME: Final = 1.0
+"""A look gets this long even if the timeout is closer, so that `timeout=0` returns a result that exists."""
+OUTBOX_TIME: Final = 30.0
+"""An unknown id that is younger than this may be that of a job which an entity's outbox is about to store."""
+
+
+# ---------------------------------------------------------------- the way to the store
+
+
+async def run(app: App, method: str, command: Command[T]) -> T:
+    """Await a command from Trio or asyncio. `method` names the caller for errors."""
+    if (running := app.running_()) is not None:
+        return await running.bridge.call(partial(command, _control_of(running, method)))
+    call = partial(_run_without_app, app, method, command)
+    if trio.lowlevel.in_trio_task():
+        return await trio.to_thread.run_sync(call, abandon_on_cancel=True)
+    import asyncio
+
+    return await asyncio.to_thread(call)
+
+
+def run_sync(app: App, method: str, command: Command[T]) -> T:
+    """Like `run`, but block."""
+    if (running := _running_elsewhere(app, method)) is not None:
+        return running.bridge.call_blocking(partial(command, _control_of(running, method)))
+    return _run_without_app(app, method, command)
+
+
+def _running_elsewhere(app: App, method: str) -> RunningApp | None:
+    if (running := app.running_()) is not None and running.bridge.is_own_thread:
+        raise RuntimeError(f"{method}_sync() would block the app's event loop. Use `await {method}(...)`.")
+    return running
+
+
+def _control_of(running: RunningApp, method: str) -> JobControl:
+    if running.jobs is None:
+        raise needs_table(f"{method}()")
+    return running.jobs.control
+
+
+def _run_without_app(app: App, method: str, command: Command[T]) -> T:
+    url = app.store_()
+    if normalize_url(url).rstrip("/") == "embedded:" or simulated_environment() is not None:
+        raise RuntimeError(
+            f"{method}() cannot reach an in-memory or simulated store, because app {app.name!r} is not running in "
+            "this process. Call it inside `async with app.open()`."
+        )
+    if (store := blocking_store(url, app.name, app.registry_)) is None:
+        raise needs_table(f"{method}()")
+    return run_blocking(command(store.control))
+
+
+# ---------------------------------------------------------------- commands
+
+
+async def get(job: JobDefinition, id: str, control: JobControl) -> JobInfo | None:
+    found = await _find(job, id, True, control)
+    return None if found is None else job_info(job, found)
+
+
+async def _find(job: JobDefinition, id: str, with_arguments: bool, control: JobControl) -> JobDetails | None:
+    found = await control.find(id, with_arguments=with_arguments) if _is_possible(id) else None
+    return found if found is not None and found.job.queue == job.channel else None
+
+
+def _is_possible(id: object) -> bool:
+    """Return whether a job can have this id. Raises `TypeError`."""
+    if not isinstance(id, str):
+        advice = " Pass its id." if isinstance(id, JobInfo) else ""
+        raise TypeError(f"A job's id is the str that enqueue returns (got {type(id).__name__}).{advice}")
+    return id.isprintable()
+
+
+async def newest(
+    job: JobDefinition, state: JobState | None, limit: int, after: JobInfo | None, control: JobControl
+) -> list[JobInfo]:
+    if state is not None and state not in JOB_STATES:
+        raise InvalidSetting(f"state must be None or one of {', '.join(map(repr, JOB_STATES))} (got {state!r})")
+    if not is_integer(limit, 1, MAX_LIMIT):
+        raise InvalidSetting(f"limit must be an integer from 1 to {MAX_LIMIT:,} (got {limit!r}). Page with after=.")
+    if after is not None and type(after) is not JobInfo:
+        raise InvalidSetting(f"after must be the last JobInfo of the previous page (got {type(after).__name__})")
+    found, position = list[JobInfo](), START if after is None else after.position_
+    while (room := limit - len(found)) and (
+        page := await control.newest(job.channel, state, min(room, _PAGE), position)
+    ):
+        found += [job_info(job, each) for each in page]
+        position = page[-1].position
+    return found
+
+
+async def cancel(job: JobDefinition, id: str, control: JobControl) -> bool:
+    return _is_possible(id) and await control.cancel(job.channel, [id]) > 0
+
+
+async def retry(job: JobDefinition, id: str, control: JobControl) -> bool:
+    return _is_possible(id) and await control.retry(job.channel, id)
+
+
+async def set_paused(job: JobDefinition, is_paused: bool, control: JobControl) -> None:
+    await control.set_paused(job.channel, job.capacity, is_paused=is_paused)
+
+
+# ---------------------------------------------------------------- results
+
+
+async def result(app: App, job: JobDefinition, id: str, within: float | timedelta | None) -> Any:
+    """Wait for a job's result, from Trio or asyncio."""
+    method = f"{job.name}.result"
+    if trio.lowlevel.in_trio_task():
+
+        async def call_on_trio(command: Command[T], seconds: float) -> T:
+            with trio.move_on_after(seconds):
+                return await run(app, method, command)
+            raise TimeoutError
+
+        return await _wait(app, job, id, within, call_on_trio, trio.sleep, trio.current_time)
+    import asyncio
+
+    async def call(command: Command[T], seconds: float) -> T:
+        async with asyncio.timeout(None if seconds == inf else seconds):
+            return await run(app, method, command)
+
+    return await _wait(app, job, id, within, call, asyncio.sleep, time.monotonic)
+
+
+def result_sync(app: App, job: JobDefinition, id: str, within: float | timedelta | None) -> Any:
+    """Like `result`, but block."""
+    method = f"{job.name}.result"
+    if (running := _running_elsewhere(app, method)) is not None:
+        return running.bridge.call_blocking(partial(result, app, job, id, within))
+
+    async def call(command: Command[T], _: float) -> T:
+        return _run_without_app(app, method, command)
+
+    async def sleep(seconds: float) -> None:
+        time.sleep(seconds)  # noqa: ASYNC251 (`run_blocking` drives it)
+
+    return run_blocking(_wait(app, job, id, within, call, sleep, time.monotonic))
+
+
+async def _wait(
+    app: App,
+    job: JobDefinition,
+    id: str,
+    within: float | timedelta | None,
+    call: Callable[[Command[JobDetails | None], float], Awaitable[JobDetails | None]],
+    sleep: Callable[[float], Awaitable[None]],
+    clock: Callable[[], float],
+) -> Any:
+    seconds = to_optional_seconds(within)
+    if seconds is not None and not is_number(seconds, 0, allow_inf=True):
+        raise InvalidSetting(f"timeout must be a timedelta, seconds or None (got {within!r})")
+    if job.result is None and not job.returns_none:
+        raise InvalidSetting(
+            f"Job {job.name} keeps no result. Pass keep_result= to its decorator, or annotate it with `-> None` to "
+            "wait only for its end."
+        )
+    began, with_arguments = clock(), False
+    deadline = inf if seconds is None else began + seconds
+    while True:
+        problem: Exception | None = None
+        try:
+            found = await call(partial(_find, job, id, with_arguments), max(deadline - clock(), MIN_CALL_TIME))
+        except (*PERMANENT_ERRORS, StoreClosed, StoreUrlInvalid):
+            raise
+        except (LeasesError, TimeoutError) as error:
+            problem, situation = error, "the store does not respond"
+        else:
+            if found is None and not (clock() < deadline and _may_be_in_outbox(app, id)):
+                raise LookupError(f"Job {job.name} has no call with the id {id!r}. It is unknown or has expired.")
+            situation = f"it is {'unknown' if found is None else found.state}"
+            if found is not None and found.state == "succeeded":
+                return _value_of(job, found)
+            if found is not None and found.state in ("failed", "cancelled"):
+                if with_arguments:
+                    raise JobFailed(job_info(job, found))
+                with_arguments = True
+                continue
+        if (now := clock()) >= deadline:
+            raise trio.TooSlowError(f"Job {job.name} {id} has no result after {seconds:g} s: {situation}") from problem
+        await sleep(min(deadline - now, MAX_POLL, max(MIN_POLL, (now - began) / 10)))
+
+
+def _may_be_in_outbox(app: App, id: str) -> bool:
+    if not (app.registry_.entities and re.fullmatch("[0-9a-f]{24}", id)):
+        return False
+    return abs(wall_time() - int(id[:11], 16) / 1000) < OUTBOX_TIME  # An id begins with its time.
+
+
+def _value_of(job: JobDefinition, found: JobDetails) -> Any:
+    if job.returns_none:
+        return None
+    if job.result is None or not found.result:
+        raise LookupError(
+            f"Job {job.name} {found.job.id} has succeeded without a result. Its worker ran code without keep_result, "
+            "or a hook suppressed its error."
+        )
+    try:
+        return job.result.codec.decode(found.result)
+    except ValueError as error:
+        raise ValueError(f"The result of job {job.name} {found.job.id} does not match its type: {error}") from None

@@ -1,0 +1,158 @@
+"""The public description of a stored job, and its conversion from a row. Sans-I/O."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Final
+
+import attrs
+import msgspec
+
+from actors._errors import ActorError
+from leases._jobs._control import START, UNFINISHED_STATES, JobState as JobState, Position
+from leases._jobs._values import AttemptRecord
+from lifecycle._util._error_classes import exported_from
+from transport.wire._values import MASK, shown_value
+
+if TYPE_CHECKING:
+    from leases._jobs._control import JobDetails
+    from leases._jobs._values import StoredJob
+
+    from ._definition import ArgumentCodec, JobDefinition
+
+CRASH_TEXT: Final = "Its process died, or was taken for dead"
+
+_decode_arguments: Final = msgspec.msgpack.Decoder(dict[str, bytes]).decode
+
+
+@attrs.frozen(kw_only=True)
+class AttemptInfo:
+    """One attempt at a job, in `JobInfo.attempts`. The last three fields are None unless it has failed."""
+
+    worker: str
+    """The process that ran it, as `HOST:PID`."""
+    started_at: datetime | None
+    """In UTC. None for an attempt of release 0.2.0."""
+    error_type: str | None = None
+    """The module and class of its exception, such as `builtins.KeyError`. None if its process died."""
+    error: str | None = None
+    """One line with the class and text of its exception, or the reason that it has no result."""
+    traceback: str | None = attrs.field(default=None, repr=False)
+
+
+@attrs.frozen(kw_only=True)
+class JobInfo:
+    """A stored job, from `Job.get` or `Job.list`. Times are in UTC, by the store's clock.
+
+    Example::
+
+        app = App("shop", "embedded:")
+
+        @app.job
+        def mail(user: int) -> None: ...
+
+        async with app.open():
+            info = await mail.get(await mail.options(delay=60).enqueue(7))
+            assert (info.state, info.arguments) == ("scheduled", {"user": 7})
+    """
+
+    id: str
+    name: str
+    state: JobState
+    """`waiting` is due. `scheduled` waits for its delay or snooze, and `retrying` for the backoff after a failure."""
+    arguments: dict[str, object]
+    """Those that the caller passed, by parameter name. A job that has succeeded has them only with `keep_result`."""
+    priority: int
+    enqueued_at: datetime
+    scheduled_at: datetime
+    """As in `JobAttempt`."""
+    finished_at: datetime | None
+    """When it succeeded, failed for good or was cancelled."""
+    attempts: tuple[AttemptInfo, ...]
+    """The last ten that failed, oldest first, and then the one that is running or has succeeded."""
+    position_: Position = attrs.field(default=START, repr=False, eq=False)
+
+
+@exported_from("actors.app")
+@attrs.define(eq=False)
+class JobFailed(ActorError):
+    """The job that `Job.result` waits for has failed for good or was cancelled. `info` has its state and attempts."""
+
+    info: JobInfo
+
+    def __str__(self) -> str:
+        info = self.info
+        if info.state == "cancelled":
+            return f"Job {info.name} {info.id} was cancelled"
+        return f"Job {info.name} {info.id} has failed" + (f": {info.attempts[-1].error}" if info.attempts else "")
+
+
+def job_info(job: JobDefinition, details: JobDetails) -> JobInfo:
+    """Describe one of the calls of `job`."""
+    row = details.job
+    arguments: dict[str, object] = {}
+    for name, data in stored_arguments(row).items():
+        try:
+            arguments[name] = job.arguments.decode_one(name, data)
+        except (KeyError, ValueError):  # It is from another version of the function.
+            arguments[name] = shown_argument(name, data, row.secret, job.arguments)
+    return JobInfo(
+        id=row.id,
+        name=job.name,
+        state=details.state,
+        arguments=arguments,
+        priority=row.priority,
+        enqueued_at=utc_time(row.enqueued_at),
+        scheduled_at=utc_time(row.scheduled_at),
+        finished_at=None if details.state in UNFINISHED_STATES else utc_time(row.at),
+        attempts=tuple(map(_attempt_info, attempts_of(details))),
+        position_=details.position,
+    )
+
+
+def _attempt_info(record: AttemptRecord) -> AttemptInfo:
+    return AttemptInfo(
+        worker=record.worker,
+        started_at=None if record.started_at is None else utc_time(record.started_at),
+        error_type=record.error_type or None,
+        error=error_of(record) or None,
+        traceback=record.traceback or None,
+    )
+
+
+def attempts_of(details: JobDetails) -> tuple[AttemptRecord, ...]:
+    """Return the failed attempts, and the one that is running or has succeeded."""
+    if details.state not in ("running", "succeeded"):
+        return details.job.attempts
+    ended_at = None if details.state == "running" else details.job.at
+    return *details.job.attempts, AttemptRecord(worker=details.worker, started_at=details.started_at, ended_at=ended_at)
+
+
+def error_of(record: AttemptRecord) -> str:
+    """Return why an attempt has failed, or an empty string."""
+    return record.error or (CRASH_TEXT if record.crashed else "")
+
+
+def stored_arguments(job: StoredJob) -> dict[str, bytes]:
+    """Return a row's serialized arguments, or none if they are gone or were not written by `enqueue`."""
+    with suppress(msgspec.MsgspecError, UnicodeError):
+        return _decode_arguments(job.arguments)
+    return {}
+
+
+def shown_argument(name: str, value: object, secret: str, codec: ArgumentCodec | None) -> object:
+    """Mask the secrets that the job's writer or this version declares, or the whole value if their place is unknown."""
+    was_secret, is_secret = name in secret.split(","), codec is not None and name in codec.secret.split(",")
+    if isinstance(value, bytes) and (is_secret or not was_secret):
+        with suppress(ValueError):
+            return shown_value(value) if codec is None else codec.show(name, value)
+    return MASK if was_secret or is_secret else value
+
+
+def utc_time(seconds: float) -> datetime:
+    """Convert seconds since the epoch."""
+    try:
+        return datetime.fromtimestamp(seconds, UTC)
+    except (ValueError, OverflowError, OSError):  # Only another program can have stored such a time.
+        return datetime.fromtimestamp(0, UTC)

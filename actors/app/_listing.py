@@ -1,0 +1,238 @@
+"""Find, list, cancel and pause an app's jobs for `tenure jobs` and the dashboard, and say why a job waits."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple, final
+
+import attrs
+
+from leases._jobs._control import START, UNFINISHED_STATES, Position
+from leases._jobs._values import AttemptRecord, State
+from transport.wire._values import MASK
+
+from ._definition import DEFAULT_CAPACITY
+from ._info import attempts_of, error_of, shown_argument, stored_arguments
+from ._queues import needs_table
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from leases._jobs._control import JobControl, JobDetails, JobState, QueueOverview
+
+    from ._definition import JobDefinition
+    from ._status import FailedJob, JobMonitor, JobStatus
+
+CANCEL_STEP: Final = 500
+
+
+class Reason(NamedTuple):
+    """Why a job does not start or end. `text` has no application data, and `detail` may."""
+
+    code: Literal["paused", "not_served", "lock", "newer_code", "limit", "isolation", "queued", "no_worker"]
+    text: str
+    detail: str = ""
+
+
+@attrs.frozen(kw_only=True)
+class JobView:
+    """A job for operators, with plain data and masked secrets. Times are seconds since the epoch."""
+
+    id: str
+    name: str
+    state: JobState
+    arguments: dict[str, object]
+    enqueued_at: float | None
+    attempts: tuple[AttemptRecord, ...]
+    failures: int
+    """Those since it was enqueued or retried. `attempts` has at most ten, and also earlier ones."""
+    time: float | None = None
+    """When it is due, has started or has finished, according to its state."""
+    scheduled_at: float | None = None
+    priority: int = 0
+    is_cancelling: bool = False
+    result: tuple[object] | None = None
+    lock_key: str = ""
+    unique_key: str = ""
+    holder: str = ""
+    """The id of another job that has its lock key."""
+    reason: Reason | None = None
+    position: Position | None = None
+
+    def fields(self) -> dict[str, object]:
+        """Return its simple values under their names in JSON. Those that do not apply are None."""
+        name = {"running": "started_at"}.get(self.state, "due_at" if self.state in UNFINISHED_STATES else "finished_at")
+        return {
+            "id": self.id,
+            "job": self.name,
+            **{key: getattr(self, key) for key in ("state", "is_cancelling", "priority", "failures")},
+            **{key: getattr(self, key) for key in ("enqueued_at", "scheduled_at")},
+            **{key: self.time if key == name else None for key in ("due_at", "started_at", "finished_at")},
+            **{key: getattr(self, key) or None for key in ("lock_key", "unique_key", "holder")},
+        }
+
+    @property
+    def error(self) -> str:
+        """The error of its last failed attempt, unless it has succeeded since."""
+        errors = [error for each in self.attempts if (error := error_of(each))]
+        return errors[-1] if errors and self.state != "succeeded" else ""
+
+    @property
+    def worker(self) -> str:
+        """The process of its last attempt."""
+        return self.attempts[-1].worker if self.attempts else ""
+
+
+@final
+class JobBrowser:
+    """The single jobs behind a `JobMonitor`. No call counts jobs, except on etcd.
+
+    Methods raise store errors, and `InvalidSetting` on etcd, where only failed jobs can be found.
+    """
+
+    def __init__(self, monitor: JobMonitor) -> None:
+        self._monitor = monitor
+
+    async def _control(self, feature: str) -> JobControl | None:
+        """Return None if no process has created the tables yet."""
+        if not self._monitor.can_have_table:
+            raise needs_table(feature)
+        return await self._monitor.control()
+
+    async def find(self, id: str) -> JobView | None:
+        """Return the job with this id."""
+        if not self._monitor.can_have_table:
+            for job in await self._monitor.jobs():
+                if job.failed and (found := await self._monitor.newest_failed(job, 1, id)):
+                    return _failed_view(job, found[0])
+            return None
+        control = await self._monitor.control()
+        details = await control.find(id) if control is not None and id.isprintable() else None
+        return None if control is None or details is None else (await self._views(control, [details]))[0]
+
+    async def newest(
+        self, job: JobStatus | None, state: JobState | None, limit: int, after: Position = START
+    ) -> list[JobView]:
+        """Return a page of one queue or all, in one state or all. Only an empty page means that there are no more."""
+        if state == "failed" and not self._monitor.can_have_table:
+            jobs = [each for each in await self._monitor.jobs() if each.failed] if job is None else [job]
+            views = [_failed_view(one, each) for one in jobs for each in await self._monitor.newest_failed(one, limit)]
+            return views[:limit] if after == START else []
+        if (control := await self._control("Listing jobs that have not failed")) is None:
+            return []
+        return await self._views(control, await control.newest(job and job.channel, state, limit, after))
+
+    async def cancel(self, job: JobStatus, id: str) -> bool:
+        """Cancel one job, and return whether it was unfinished."""
+        control = await self._control("Cancelling a job")
+        return control is not None and id.isprintable() and await control.cancel(job.channel, [id]) > 0
+
+    async def cancel_step(self, job: JobStatus, state: JobState, after: Position) -> tuple[int, Position | None]:
+        """Cancel the next jobs in a state, newest first. Return their number and where to continue, if anywhere."""
+        control = await self._control("Cancelling jobs")
+        if control is None or not (page := await control.newest(job.channel, state, CANCEL_STEP, after)):
+            return 0, None
+        return await control.cancel(job.channel, [each.job.id for each in page]), page[-1].position
+
+    async def set_paused(self, job: JobStatus, *, is_paused: bool) -> None:
+        """Pause or resume a queue."""
+        if not self._monitor.can_have_table:
+            raise needs_table("Pausing a job")
+        control, definition = await self._monitor.control(create=True), self._monitor.definition(job.channel)
+        assert control is not None
+        capacity = DEFAULT_CAPACITY if definition is None else definition.capacity
+        await control.set_paused(job.channel, capacity, is_paused=is_paused)
+
+    async def _views(self, control: JobControl, rows: Sequence[JobDetails]) -> list[JobView]:
+        names = {each.job.queue for each in rows if each.state in ("waiting", "running")}
+        found = await control.overview(min(names) if len(names) == 1 else None, with_counts=False) if names else []
+        queues = {each.name: each for each in found}
+        return [self._view(each, queues.get(each.job.queue)) for each in rows]
+
+    def _view(self, details: JobDetails, queue: QueueOverview | None) -> JobView:
+        row, state, definition = details.job, details.state, self._monitor.definition(details.job.queue)
+        codec = None if definition is None else definition.arguments
+        time = details.started_at if state == "running" else row.at
+        return JobView(
+            id=row.id,
+            name=self._monitor.name_of(row.queue),
+            state=state,
+            arguments={
+                name: shown_argument(name, data, row.secret, codec) for name, data in stored_arguments(row).items()
+            },
+            enqueued_at=row.enqueued_at,
+            attempts=attempts_of(details),
+            failures=row.failures,
+            time=row.scheduled_at if state == "waiting" and details.result else time,
+            scheduled_at=row.scheduled_at,
+            priority=row.priority,
+            is_cancelling=details.is_cancelled and state in UNFINISHED_STATES,
+            result=(_shown_result(details.result, definition),) if state == "succeeded" and details.result else None,
+            lock_key=row.lock_key,
+            unique_key=row.unique_key,
+            holder=details.holder,
+            reason=None if queue is None else _reason(details, queue, definition),
+            position=details.position,
+        )
+
+
+def _shown_result(data: bytes, job: JobDefinition | None) -> object:
+    """Without the return type, it is unknown whether the whole result is a secret."""
+    with suppress(ValueError):
+        return MASK if job is None or job.result is None else job.result.codec.show(data)
+    return MASK
+
+
+def _reason(details: JobDetails, queue: QueueOverview, job: JobDefinition | None) -> Reason | None:
+    processes = len(queue.workers)
+    if details.state == "running" and all(each.name != details.worker for each in queue.workers):
+        return Reason("no_worker", "Its process has stopped responding. Another process of the app will take it over.")
+    if details.state != "waiting":
+        return None
+    if queue.is_paused:
+        return Reason("paused", "The job is paused.")
+    if not processes:
+        return Reason("not_served", "No process serves this job.")
+    if details.holder:
+        return Reason("lock", f"It is behind job {details.holder}, which has its lock key.")
+    if details.result:
+        text = "It was enqueued for newer or other code than its workers run."
+        return Reason("newer_code", text, details.result.decode(errors="replace"))
+    if queue.max_running is not None and queue.running >= queue.max_running:
+        limit = "a schedule" if job is not None and job.cron is not None else "global_concurrency"
+        return Reason("limit", f"The job is at its limit: {limit} allows {queue.max_running:,} at a time.")
+    if job is not None and queue.running >= job.concurrency * processes:
+        where = "its only process" if processes == 1 else f"each of its {processes:,} processes"
+        return Reason("limit", f"The job is at its limit: concurrency allows {job.concurrency:,} at a time in {where}.")
+    if details.job.state == State.SUSPECT:
+        return Reason("isolation", "It was running in two crashes, and each process runs one such job at a time.")
+    threads = ", or its processes are at their limit of threads" if job is None or not job.is_async else ""
+    return Reason("queued", f"It is about to start after the jobs before it{threads}.")
+
+
+def _failed_view(job: JobStatus, failed: FailedJob) -> JobView:
+    attempt = AttemptRecord(error=failed.error, location=failed.location)
+    return JobView(
+        id=failed.id,
+        name=job.name,
+        state="failed",
+        arguments=failed.arguments,
+        enqueued_at=failed.enqueued_at,
+        attempts=(attempt,),
+        failures=failed.attempts,
+    )
+
+
+def position_text(position: Position) -> str:
+    """Return a position as a value for a URL."""
+    return f"{position.time!r}_{position.at!r}_{position.id}"
+
+
+def parse_position(text: str) -> Position:
+    """Reverse `position_text`. An empty text is the start. Raises `ValueError`."""
+    if not text:
+        return START
+    time, at, id = text.split("_", 2)
+    if not (id.isprintable() and abs(float(time)) + abs(float(at)) < float("inf")):
+        raise ValueError(text)
+    return Position(float(time), float(at), id)

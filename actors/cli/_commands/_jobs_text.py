@@ -1,0 +1,141 @@
+"""Format jobs for `tenure jobs`, as text and as JSON values."""
+
+from __future__ import annotations
+
+import time
+from typing import TYPE_CHECKING, Final
+
+import attrs
+
+from actors.app._info import error_of
+from actors.cli._format import columns, duration, plain, printable, shortened, timestamp
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping, Sequence
+
+    from actors.app._listing import JobView
+    from actors.app._status import FailedJob, JobStatus
+    from leases._jobs._values import AttemptRecord
+
+_ARGUMENTS_WIDTH: Final = 40
+_DETAIL_WIDTH: Final = 200
+
+_TIME_LABELS: Final = {"waiting": "due", "scheduled": "due", "retrying": "next try", "running": "started"}
+
+
+def counted(count: int, adjective: str = "") -> str:
+    """Return a number of jobs, as in "2 failed jobs"."""
+    return " ".join(filter(None, (f"{count:,}", adjective, "job" if count == 1 else "jobs")))
+
+
+def _arguments(values: Mapping[str, object]) -> str:
+    return ", ".join(shortened(f"{key}={plain(value, as_json=False)!r}") for key, value in values.items()) or "-"
+
+
+def _relative(seconds: float | None) -> str:
+    if seconds is None:
+        return "-"
+    ago = time.time() - seconds
+    return f"{duration(max(0.0, ago))} ago" if ago > -1 else f"in {duration(-ago)}"
+
+
+def _when(seconds: float | None) -> str:
+    return "-" if seconds is None else f"{timestamp(seconds)} ({_relative(seconds)})"
+
+
+def _state(job: JobView) -> str:
+    return "cancelling" if job.is_cancelling else job.state
+
+
+def listing(jobs: Sequence[JobView]) -> Iterator[str]:
+    """Yield a table with one line for each job."""
+    rows = [["ID", "JOB", "STATE", "TIME", "FAILURES", "ARGUMENTS", "DETAIL"]]
+    for job in jobs:
+        detail = job.reason.text if job.reason else f"on {job.worker}" if job.state == "running" else job.error
+        texts = printable(_arguments(job.arguments), _ARGUMENTS_WIDTH), printable(detail, _DETAIL_WIDTH)
+        rows.append(
+            [printable(job.id), printable(job.name), _state(job), _relative(job.time), str(job.failures), *texts]
+        )
+    return columns(rows, left=(0, 1, 2, 5, 6))
+
+
+def details(job: JobView) -> Iterator[str]:
+    """Yield the lines that describe one job. They may contain control characters."""
+    reason = job.reason and f"{job.reason.text} {job.reason.detail}".strip()
+    fields = {
+        "job": job.name,
+        "state": _state(job),
+        "reason": reason,
+        "enqueued": _when(job.enqueued_at),
+        _TIME_LABELS.get(job.state, "finished"): job.time and _when(job.time),
+        "priority": job.priority and str(job.priority),
+        "lock": job.lock_key,
+        "unique": job.unique_key,
+        "failures": job.failures and str(job.failures),
+        "arguments": _arguments(job.arguments) if job.arguments or job.state != "succeeded" else "",
+        "result": job.result and shortened(repr(plain(job.result[0], as_json=False))),
+    }
+    yield job.id
+    yield from (f"  {f'{label}:':<11} {value}" for label, value in fields.items() if value)
+    for attempt in job.attempts:
+        yield ""
+        yield from _attempt(attempt)
+
+
+def _attempt(attempt: AttemptRecord) -> Iterator[str]:
+    began, ended, error = attempt.started_at, attempt.ended_at, error_of(attempt)
+    line = "Attempt" + (f" on {attempt.worker}" if attempt.worker else "")
+    if began is not None and ended is not None:
+        line += f", from {timestamp(began)} to {timestamp(ended)} ({max(0.0, ended - began):,.2f} s)"
+    elif began is not None:
+        line += f", running since {_when(began)}"
+    yield line + (f": {error}" if error else ": succeeded" if ended is not None else "")
+    lines = attempt.traceback.splitlines() or ([f"at {attempt.location}"] if attempt.location else [])
+    yield from (f"  {each}" for each in lines)
+
+
+def view_json(job: JobView) -> object:
+    """Return one job as a JSON value."""
+    attempts = [
+        {
+            **{name: getattr(each, name) for name in ("worker", "started_at", "ended_at", "crashed")},
+            **{name: getattr(each, name) or None for name in ("error_type", "location", "traceback")},
+            "error": error_of(each) or None,
+        }
+        for each in job.attempts
+    ]
+    fields = {
+        **job.fields(),
+        "arguments": job.arguments,
+        "result": job.result and job.result[0],
+        "reason": job.reason and job.reason._asdict(),
+        "attempts": attempts,
+    }
+    return plain(fields, as_json=True)
+
+
+def failed_lines(name: str, job: FailedJob) -> Iterator[str]:
+    """Yield the lines of `--failed` for one job."""
+    yield job.id
+    yield f"  job:        {name}"
+    yield f"  enqueued:   {timestamp(job.enqueued_at)}"
+    if job.failed_at is not None:
+        yield f"  failed:     {timestamp(job.failed_at)}"
+    yield f"  attempts:   {job.attempts:,}"
+    yield f"  arguments:  {_arguments(job.arguments)}"
+    yield f"  error:      {job.error}"
+    if job.location:
+        yield f"  location:   {job.location}"
+
+
+def failed_json(name: str, job: FailedJob) -> object:
+    """Return a failed job as a JSON value."""
+    names = "enqueued_at", "failed_at", "attempts", "arguments", "error", "location", "traceback"
+    return plain({"id": job.id, "job": name, **{key: getattr(job, key) for key in names}}, as_json=True)
+
+
+def status_json(job: JobStatus) -> object:
+    """Return a queue as a JSON value."""
+    names = "name", "is_defined", "backlog", "age", "running", "failed", "is_paused", "states", "wait"
+    fields = {key: getattr(job, key) for key in names}
+    return {**fields, "processes": job.workers, "schedule": job.schedule and attrs.asdict(job.schedule)}

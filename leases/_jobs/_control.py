@@ -1,0 +1,177 @@
+"""The calls that inspect and control single jobs, and their values. Sans-I/O.
+
+A `JobStore` and a `BlockingStore` share one implementation for each database. The coroutines of a blocking store never
+suspend, so `run_blocking` drives them without an event loop.
+"""
+
+from __future__ import annotations
+
+from math import inf, nextafter
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple, Protocol, TypeAlias, TypeVar, cast, get_args
+
+from lifecycle._util._struct import Struct, replace
+
+from ._values import State, StoredJob, WorkerRecord
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Iterable, Sequence
+
+T = TypeVar("T")
+
+JobState: TypeAlias = Literal["waiting", "scheduled", "retrying", "running", "succeeded", "failed", "cancelled"]
+JOB_STATES: Final[tuple[JobState, ...]] = get_args(JobState)
+UNFINISHED_STATES: Final = JOB_STATES[:4]
+
+RECENT: Final = 60.0
+"""The seconds that `QueueOverview.recent_failures` covers."""
+DURATION_SAMPLE: Final = 1000
+"""The mean duration covers this many of the jobs that keep their results."""
+
+DELAYED, RETRYING, DECLINED = range(3)
+DELAY_CAUSE: Final = (
+    f"(CASE WHEN result IS NOT NULL THEN {DECLINED} WHEN failures + crashes > 0 THEN {RETRYING} ELSE {DELAYED} END)"
+)
+"""Why a job is `SCHEDULED`, in the SQL of both databases. Each has an index on this expression."""
+
+_DUE: Final = (State.SCHEDULED, State.READY, State.SUSPECT, State.INCOMING, State.BLOCKED)
+SELECTIONS: Final[dict[JobState | None, tuple[tuple[State, ...], tuple[int, ...]]]] = {
+    "waiting": (_DUE, (DECLINED,)),
+    "scheduled": ((), (DELAYED,)),
+    "retrying": ((), (RETRYING,)),
+    "running": ((State.RUNNING,), ()),
+    "succeeded": ((State.SUCCEEDED,), ()),
+    "failed": ((State.FAILED,), ()),
+    "cancelled": ((State.CANCELLED,), ()),
+    None: ((*_DUE, State.RUNNING, State.FAILED, State.SUCCEEDED, State.CANCELLED), (DELAYED, RETRYING, DECLINED)),
+}
+"""The stored states of a listing, in which `SCHEDULED` means due, and the causes of the jobs that are not due."""
+
+
+class Position(NamedTuple):
+    """A job's place in a listing. `time` is `at`, or the time of the enqueue while `at` is in the future."""
+
+    time: float
+    at: float
+    id: str
+
+    def limit_for_at(self) -> tuple[float, str]:
+        """Return the `at` and `id` below which a job that is sorted by `at` comes later in the listing."""
+        return (self.time, self.id) if self.at <= self.time else (nextafter(self.time, inf), "")
+
+
+START: Final = Position(inf, inf, "")
+
+
+class JobDetails(Struct, frozen=True, kw_only=True):
+    """A job as operators see it at the time `now`."""
+
+    job: StoredJob
+    now: float
+    worker: str
+    """The worker that is running it, or on which it has succeeded."""
+    started_at: float | None
+    """The time of its last claim."""
+    is_cancelled: bool
+    result: bytes
+    """As in its last `Settlement`. Listings omit that of a succeeded job."""
+    holder: str
+    """The id of another job that holds its lock key."""
+
+    @property
+    def is_delayed(self) -> bool:
+        return self.job.state == State.SCHEDULED and self.job.at > self.now
+
+    @property
+    def position(self) -> Position:
+        return Position(self.job.enqueued_at if self.is_delayed else self.job.at, self.job.at, self.job.id)
+
+    @property
+    def state(self) -> JobState:
+        if self.is_delayed and not self.result:
+            return "retrying" if self.job.failures or self.job.crashes else "scheduled"
+        return "waiting" if self.job.state in _DUE else cast("JobState", self.job.state.name.lower())
+
+
+class QueueOverview(Struct, frozen=True, kw_only=True):
+    """What decides whether a queue's jobs can start. The fields with defaults are its counts."""
+
+    name: str
+    is_paused: bool
+    max_running: int | None
+    running: int
+    workers: tuple[WorkerRecord, ...]
+    scheduled: int = 0
+    overdue: int = 0
+    """The `SCHEDULED` jobs that are waiting: they are due, or a worker has declined them."""
+    retrying: int = 0
+    succeeded: int = 0
+    cancelled: int = 0
+    wait: float | None = None
+    """Seconds for which the first of its waiting jobs has been due."""
+    recent_failures: int = 0
+    """The failed jobs that have failed within `RECENT` seconds."""
+    mean_duration: float | None = None
+    """The mean seconds from claim to result of the succeeded jobs that are still stored."""
+
+
+class JobControl(Protocol):
+    """The rules of `leases._jobs._protocol` apply. `HELD` jobs and expired ones do not exist for these calls."""
+
+    async def find(self, id: str, *, with_arguments: bool = True) -> JobDetails | None:
+        """Return the job with this id."""
+        ...
+
+    async def newest(self, queue: str | None, state: JobState | None, limit: int, after: Position) -> list[JobDetails]:
+        """Return the next jobs of one queue or all, in one state or all, by descending `Position`.
+
+        A page also ends with the job that brings it to `MAX_PAGE_BYTES`. Its cost does not grow with the number of
+        jobs, except that it can read all succeeded ones that keep no result, which `clean_up` limits.
+        """
+        ...
+
+    async def cancel(self, queue: str, ids: Sequence[str]) -> int:
+        """Cancel those of a queue's jobs that are unfinished, in steps, and return their number.
+
+        A job that is not running becomes `CANCELLED`, and frees its keys. A running one gets a flag. Unless it
+        succeeds, it then becomes `CANCELLED` when its claim ends, whatever ends that.
+        """
+        ...
+
+    async def retry(self, queue: str, id: str) -> bool:
+        """Retry one failed job as `JobStore.retry` does, whatever the capacity. Return whether there was one."""
+        ...
+
+    async def has_room(self, queue: str) -> bool:
+        """Return whether a queue is below its capacity. For a large capacity, this is as inexact as an insert."""
+        ...
+
+    async def set_paused(self, queue: str, capacity: int, *, is_paused: bool) -> None:
+        """Stop or allow the claims of a queue. A missing one is created with `capacity`. Workers get a hint."""
+        ...
+
+    async def overview(self, queue: str | None, *, with_counts: bool) -> list[QueueOverview]:
+        """Return one queue or all, by name. Only `with_counts` does the cost depend on the number of jobs."""
+        ...
+
+
+def add_totals(
+    queues: dict[T, QueueOverview], overdue: Iterable[tuple[T, int, float]], succeeded: Iterable[tuple[T, int, float]]
+) -> list[QueueOverview]:
+    """Add what is counted for all queues at once: due jobs with their longest wait, and successes with their mean."""
+    for key, count, wait in overdue:
+        if (queue := queues.get(key)) is not None:
+            queues[key] = replace(queue, overdue=queue.overdue + count, wait=max(wait, queue.wait or 0.0))
+    for key, count, mean in succeeded:
+        if (queue := queues.get(key)) is not None:
+            total, seconds = queue.succeeded + count, queue.succeeded * (queue.mean_duration or 0.0) + count * mean
+            queues[key] = replace(queue, succeeded=total, mean_duration=seconds / total)
+    return [*queues.values()]
+
+
+def run_blocking(call: Awaitable[T]) -> T:
+    """Return the result of a coroutine that never suspends."""
+    try:
+        next(call.__await__())
+    except StopIteration as end:
+        return cast("T", end.value)
+    raise AssertionError("a blocking call has suspended")

@@ -1,0 +1,168 @@
+"""The `tenure_jobs_*` metrics, and the manual's alert rules on real scrapes, as Prometheus's promtool evaluates them."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import subprocess
+from contextlib import AsyncExitStack, asynccontextmanager
+from pathlib import Path
+
+import pytest
+import trio
+import yaml
+
+from actors.app import App
+from actors.mq import KvClient
+from tests._prometheus import numbers_of
+from tests._subprocess import ROOT
+from tests.actors.aio.test_admin_access import client_of
+from tests.project.tutorial_runner import marked_blocks
+
+MINUTES = 15
+
+
+@asynccontextmanager
+async def shop(jobs):
+    """Yield an app that serves `jobs`, and a function that scrapes it."""
+    app = App("shop", "embedded:", jobs=jobs)
+
+    @app.job(retries=1, concurrency=1)
+    async def ship(seconds: float) -> None:
+        await trio.sleep(seconds)  # It fails if they are negative.
+
+    @app.job
+    async def mail() -> None: ...
+
+    @app.cron("*/5 * * * *")
+    async def report() -> None: ...
+
+    async def scrape():
+        return (await client.get("/metrics")).content
+
+    async with client_of(app.admin) as client, app.open():
+        yield ship, mail, scrape
+
+
+async def test_the_metrics_cover_the_store_from_a_process_that_serves_nothing(autojump_clock):
+    async with shop("none") as (ship, _, scrape):
+        for delay in 0, 0, 3600:
+            await ship.options(delay=delay).enqueue(1)
+        await trio.sleep(30)
+        found = numbers_of(await scrape(), "tenure_jobs_")
+    assert [found["stored", "shop", "ship", state] for state in ("waiting", "scheduled", "running")] == [2, 1, 0]
+    assert (round(found["wait_seconds", "shop", "ship"]), found["wait_seconds", "shop", "mail"]) == (30, 0)
+    assert (found["processes", "shop", "ship"], found["paused", "shop", "ship"], found["up", "shop"]) == (0, 0, 1)
+
+
+async def test_durations_and_ticks_are_reported(autojump_clock):
+    async with shop("all") as (ship, _, scrape):
+        for seconds in 2, 20:
+            await ship.enqueue(seconds)
+        await trio.sleep(400)
+        found = numbers_of(await scrape(), "tenure_jobs_")
+    assert [round(found[f"duration_seconds_{end}", "shop", "ship"]) for end in ("count", "sum")] == [2, 22]
+    assert round(found["mean_duration_seconds", "shop", "ship"]) == 11
+    assert found["last_tick_timestamp_seconds", "shop", "report"] % 300 == 0
+    assert found["tick_overdue_seconds", "shop", "report"] == 0
+
+
+async def healthy(ship, mail, _):
+    await ship.enqueue(1000)  # long, but nothing waits for it
+    await ship.options(delay=86_400).enqueue(1)
+    await mail.options(delay=700).enqueue()
+
+
+async def paused(ship, mail, _):
+    for job in ship, mail:
+        await job.pause()
+    await ship.enqueue(1), await mail.enqueue()
+
+
+async def due_tomorrow(_, mail, __):
+    await mail.options(delay=86_400).enqueue()
+
+
+async def unserved(_, mail, __):
+    await trio.sleep(400)
+    for _ in range(37):
+        await mail.enqueue()
+
+
+async def slow(ship, *_):
+    for _ in range(20):
+        await ship.enqueue(60)
+
+
+async def failing(ship, *_):
+    await ship.enqueue(-1)
+
+
+async def nothing(*_):
+    pass
+
+
+async def outage(_, __, monkeypatch):
+    async def broken(self):
+        raise OSError("no route")
+
+    monkeypatch.setattr(KvClient, "channels", broken)
+
+
+SCENARIOS = [
+    ("all", healthy, {}),
+    (["ship"], paused, {}),
+    (["ship"], due_tomorrow, {}),
+    (["ship"], unserved, {"JobsNotServed": "mail"}),
+    ("all", slow, {"JobsFallBehind": "ship"}),
+    ("all", failing, {"JobsFailed": "ship"}),
+    ("none", nothing, {"JobTickMissed": "report"}),
+    ("all", outage, {"JobStoreUnreadable": ""}),
+]
+
+
+@pytest.fixture
+def promtool():
+    program = shutil.which("promtool", path=f"{os.environ['PATH']}:{ROOT}/.servers/bin")
+    if program is None:
+        (pytest.fail if os.environ.get("CI") else pytest.skip)("promtool was not found: run `make servers`")
+    return program
+
+
+@pytest.mark.parametrize(("jobs", "scenario", "firing"), SCENARIOS, ids=[each[1].__name__ for each in SCENARIOS])
+async def test_only_an_incident_raises_its_alert(
+    autojump_clock, promtool, monkeypatch, tmp_path, jobs, scenario, firing
+):
+    series = {}
+    async with AsyncExitStack() as stack:
+        ship, mail, scrape = await stack.enter_async_context(shop(jobs))
+        (await stack.enter_async_context(trio.open_nursery())).start_soon(scenario, ship, mail, monkeypatch)
+        for minute in range(MINUTES + 1):
+            for name, value in re.findall(r"(?m)^(tenure_(?:jobs|channels)_\S+) (\S+)$", (await scrape()).decode()):
+                series.setdefault(name, ["_"] * (MINUTES + 1))[minute] = f"{float(value):f}"
+            await trio.sleep(60)
+    (rules,) = marked_blocks("test_alerts_query_existing_metrics")
+    alerts = [rule["alert"] for rule in yaml.safe_load(rules)["groups"][0]["rules"]]
+    checks = [
+        {
+            "eval_time": f"{minute}m",
+            "alertname": alert,
+            "exp_alerts": [{"exp_labels": {"app": "shop"} | ({"name": firing[alert]} if firing[alert] else {})}]
+            if alert in firing
+            else [],
+        }
+        for alert in alerts
+        for minute in ([MINUTES] if firing else range(MINUTES + 1))
+    ]
+    inputs = [{"series": name, "values": " ".join(values)} for name, values in series.items()]
+    test = {
+        "rule_files": ["rules.yml"],
+        "tests": [{"interval": "1m", "input_series": inputs, "alert_rule_test": checks}],
+    }
+    Path(tmp_path, "rules.yml").write_text(rules)
+    Path(tmp_path, "test.yml").write_text(yaml.safe_dump(test))
+    ended = subprocess.run(
+        [promtool, "test", "rules", "test.yml"], cwd=tmp_path, capture_output=True, text=True, check=False
+    )  # noqa: ASYNC221
+    assert ended.returncode == 0, ended.stdout + ended.stderr
