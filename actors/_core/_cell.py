@@ -99,11 +99,11 @@ class Cell(TaskRecord):
     """The internal representation of an actor. Applications use `Ref` and `ActorContext` instead."""
 
     __slots__ = (
-        "__weakref__", "_context", "_ref", "_waiters", "abandoned", "accepts", "activities", "async_handlers", "awaited",
-        "behaviors", "body", "children", "current", "deferred", "ending", "exit", "failures", "generation", "handled",
-        "inline_error", "inline_expires_at", "instance", "links", "mailbox", "namespace", "outer_nurseries", "recovery",
-        "resources", "scope", "signal", "since", "state", "stop_origin", "supervision", "supervisor", "sync_handlers",
-        "system", "target", "vars", "waits",
+        "__weakref__", "_context", "_ref", "_waiters", "abandoned", "accepts", "activities", "async_handlers",
+        "awaited", "behaviors", "body", "children", "current", "deferred", "ending", "exit", "failures", "generation",
+        "handled", "inline_error", "inline_expires_at", "instance", "links", "mailbox", "namespace", "outer_nurseries",
+        "recovery", "resources", "scope", "signal", "since", "state", "stop_origin", "supervision", "supervisor",
+        "sync_handlers", "system", "target", "vars", "waits",
     )  # fmt: skip
 
     kind: TaskKind = "actor"

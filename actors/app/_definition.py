@@ -11,6 +11,7 @@ import inspect
 import re
 import sys
 import typing
+from types import GenericAlias
 from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias, final
 
 import attrs
@@ -204,9 +205,8 @@ def _signature(function: Callable[..., object]) -> inspect.Signature:
 
 def _evaluate(annotation: object, function: Callable[..., object], prefix: str) -> Any:
     """Return the type that an annotation of `function` names. Raises `InvalidSetting`, whose text `prefix` begins."""
-    scope: dict[str, Any] = next(
-        filter(None, (getattr(one, "__globals__", None) for one in layers(function)[::-1])), {}
-    )
+    scopes: list[dict[str, Any]] = [getattr(one, "__globals__", {}) for one in layers(function)[::-1]]
+    scope = next(filter(None, scopes), scopes[0])
     holder = type("Holder", (), {"__annotations__": {"value": annotation}})
     try:
         return typing.get_type_hints(holder, scope, scope, include_extras=True)["value"]
@@ -236,9 +236,9 @@ class ArgumentCodec:
         prefix = f"Invalid parameter {parameter.name!r} of job {self._name}"
         kind = _evaluate(Any if parameter.annotation is parameter.empty else parameter.annotation, function, prefix)
         if parameter.kind is parameter.VAR_POSITIONAL:
-            kind = tuple[kind, ...]
+            kind = GenericAlias(tuple, (kind, ...))
         elif parameter.kind is parameter.VAR_KEYWORD:
-            kind = dict[str, kind]
+            kind = GenericAlias(dict, (str, kind))
         try:
             codec = ValueCodec(kind, MAX_ARGUMENT_BYTES)
         except ValueError as error:

@@ -120,7 +120,7 @@ class JobBrowser:
             return views[:limit] if after == START else []
         if (control := await self._control("Listing jobs that have not failed")) is None:
             return []
-        return await self._views(control, await control.newest(job and job.channel, state, limit, after))
+        return await self._views(control, await control.newest(job.channel if job else None, state, limit, after))
 
     async def cancel(self, job: JobStatus, id: str) -> bool:
         """Cancel one job, and return whether it was unfinished."""

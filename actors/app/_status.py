@@ -292,7 +292,8 @@ def _with_counts(
         snapshot=snapshot,
     )
     if queue is None:
-        states = status.states | {"waiting": status.backlog, "running": running, "failed": status.failed}
+        states = status.states.copy()
+        states["waiting"], states["running"], states["failed"] = status.backlog, running, status.failed
         return attrs.evolve(status, states=states, wait=status.age if status.backlog else None)
     # The two were read at different times, so a difference can be negative.
     retrying = min(queue.retrying, snapshot.messages)

@@ -6,7 +6,7 @@ They are not part of the live view, because a browser cannot send the admin toke
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING, Final, Literal, TypeAlias, TypeVar, cast, final
+from typing import TYPE_CHECKING, Final, Literal, TypeAlias, TypeVar, final
 from urllib.parse import parse_qsl
 
 import msgspec
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
     from actors.app._listing import JobBrowser
     from actors.app._status import JobMonitor, JobStatus
-    from leases._jobs._control import JobState, Position
+    from leases._jobs._control import Position
     from transport import HttpRequest, HttpResponse
 
     from ._jobs import JobsPanel
@@ -81,7 +81,9 @@ class JobsApi:
         self._listing = {False: trio.Lock(), True: trio.Lock()}
         """Limits the load on the store. Anonymous clients have their own lock, so that they delay nobody else."""
         views = {"failed": self._failed, "list": self._list, "job": self._job}
-        self.views = {f"/jobs/{name}.json": partial(self._read, view) for name, view in views.items()}
+        self.views: dict[str, Callable[[HttpRequest], Awaitable[HttpResponse]]] = {
+            f"/jobs/{name}.json": partial(self._read, view) for name, view in views.items()
+        }
         actions = {
             **{name: partial(self._act, name) for name in ("retry", "discard", "cancel")},
             **{name: partial(self._set_paused, name) for name in ("pause", "resume")},
@@ -145,9 +147,9 @@ class JobsApi:
         if not (limit.isascii() and limit.isdecimal() and len(limit) <= 3 and 1 <= int(limit) <= MAX_LIMIT):
             raise _Refused(400, f"limit must be an integer from 1 to {MAX_LIMIT}")
         browser, job = self._browser(name), await self._named(name) if name else None
-        page = await browser.newest(job, cast("JobState | None", state), int(limit), _position(query.get("after", "")))
+        page = await browser.newest(job, state, int(limit), _position(query.get("after", "")))
         last = page[-1].position if page else None
-        has_more = last is not None and bool(await browser.newest(job, cast("JobState | None", state), 1, last))
+        has_more = last is not None and bool(await browser.newest(job, state, 1, last))
         return {"jobs": [*map(job_row, page)], "after": public(position_text(last)) if last and has_more else None}
 
     async def _job(self, query: dict[str, str], presenter: Presenter) -> dict[str, object]:

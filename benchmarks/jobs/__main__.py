@@ -17,6 +17,7 @@ from benchmarks._common import _command
 from benchmarks._common._harness import Results, TimeSource, interleave
 from benchmarks._common._results import Figure, document, table
 from benchmarks.jobs._cases import cases
+from benchmarks.jobs._operators import SHARES
 from benchmarks.tubes._tables import ExtraRatio, ExtraValue
 
 DESCRIPTIONS: Final = {
@@ -48,7 +49,14 @@ KINDS: Final = {
     "one_lock": ("with lock= and one key / of a plain job", "plain", None),
 }
 """The description, the kind that it is compared with, and the target."""
-RUN_ONCE: Final = ("idle_300", "million")
+OPERATIONS: Final = {
+    "lookup": "one job by id",
+    **{f"page_{state}": f"a page of {state} jobs" for state in SHARES},
+    "page_all": "a page of one type's jobs",
+    "retry": "retrying one job",
+    "cancel": "cancelling one job",
+}
+RUN_ONCE: Final = ("idle_300", "million", "operate", "operate_tenth")
 
 
 @attrs.frozen
@@ -83,6 +91,14 @@ def _at_scale(store: str) -> Iterator[Figure]:
         yield ExtraValue(f"{store}_million_connections", "peak of one process", million, "", 5, key="connections")
 
 
+def _operated(store: str) -> Iterator[Figure]:
+    pair = f"{store}.operate", f"{store}.operate_tenth"
+    for key, text in OPERATIONS.items():
+        yield ExtraRatio(f"{store}_operate_{key}_cost", f"{text}, among a million / 100,000", *pair, 2, key=f"{key}_us")
+    text = "percent of a core for a dashboard and scrapes"
+    yield ExtraValue(f"{store}_operate_percent", text, pair[0], "", 5, key="percent")
+
+
 _TENFOLD: Final = "CPU time per job with 100,000 waiting / with 10,000"
 FIGURES: Final = (
     *(_versus("sqlite", "huey", workload) for workload in DESCRIPTIONS),
@@ -101,7 +117,7 @@ FIGURES: Final = (
         for store in STORES
         for kind, (text, plain, most) in KINDS.items()
     ),
-    *(figure for store in STORES for figure in _at_scale(store)),
+    *(figure for store in STORES for figure in (*_at_scale(store), *_operated(store))),
 )
 
 

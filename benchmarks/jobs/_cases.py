@@ -18,7 +18,7 @@ from benchmarks._common._harness import Case, CaseFailed, Sample
 from benchmarks._common._processes import ROOT
 from benchmarks._environments import SCRIPTS, Peer, ensure_environment
 from benchmarks.channels._servers import running
-from benchmarks.jobs import _scale
+from benchmarks.jobs import _operators, _scale
 from benchmarks.jobs._deployment import Library, Store
 from benchmarks.jobs._workloads import Backlog, Stream, of_kind
 from tests._postgres import PostgresServer, sql
@@ -67,6 +67,8 @@ WORKLOADS: Final = {
     "start_3": Workload(partial(_scale.start, 3), 3, "start"),
     "start_300": Workload(partial(_scale.start, 300), 3, "start"),
     "idle_300": Workload(partial(_scale.idle, 300), 20, has_own_server=True),
+    "operate_tenth": Workload(partial(_operators.operate, False), 100_000, "operate"),
+    "operate": Workload(partial(_operators.operate, True), 1_000_000, "operate"),
     "million": Workload(_scale.growth, 1_000_000, has_own_server=True),
 }
 SMALLER: Final = {

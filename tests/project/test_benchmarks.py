@@ -606,9 +606,20 @@ def test_the_command_for_jobs_measures_the_selected_keys(tmp_path: Path, capsys:
 
 
 @pytest.mark.system
+def test_the_command_for_jobs_measures_operators(tmp_path: Path) -> None:
+    target = tmp_path / "figures.json"
+    assert jobs.main(["--quick", "--scale", "0.002", "--only", "*_operate_*", "--json", str(target)]) == 0
+    found = json.loads(target.read_text())
+    figures = {key: value for key, value in found.items() if key.startswith("sqlite_operate_")}
+    assert len(figures) > 5
+    assert all(value > 0 for value in figures.values())
+
+
+@pytest.mark.system
 def test_the_command_for_jobs_measures_scale_and_a_baseline(tmp_path: Path) -> None:
     target, checkout = tmp_path / "figures.json", Path(jobs.__file__).parents[2]
-    keys = ["--only", "postgres_*_cost", "*_million_*", "sqlite_idle_300", "sqlite_sync_vs_baseline", "--skip", "*10x*"]
+    keys = ["--only", "postgres_*_cost", "*_million_*", "sqlite_idle_300", "sqlite_sync_vs_baseline"]
+    keys += ["--skip", "*10x*", "*_operate_*"]
     assert jobs.main(["--quick", "--scale", "0.001", "--baseline", str(checkout), *keys, "--json", str(target)]) == 0
     found = json.loads(target.read_text())
     assert "postgres_backlog_10x_cost" not in found

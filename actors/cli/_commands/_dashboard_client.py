@@ -8,7 +8,6 @@ from __future__ import annotations
 import re
 from contextlib import closing, suppress
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
-from operator import attrgetter
 from typing import TYPE_CHECKING, Final, TypeVar
 from urllib.parse import urlencode, urlsplit
 
@@ -153,7 +152,7 @@ class DashboardClient:
     async def busy(self, tree: ActorTree) -> list[ActorDetails]:
         """Fetch the details of the actors that have been busy longest with a job or message. Raises like `tree`."""
         found: list[ActorDetails] = []
-        for row in sorted(filter(attrgetter("message"), tree.actors), key=lambda row: -(row.age or 0))[:MAX_STACKS]:
+        for row in sorted((row for row in tree.actors if row.message), key=lambda row: -(row.age or 0))[:MAX_STACKS]:
             with suppress(InvalidDashboardRequest):  # It has stopped.
                 found.append(await self.actor(row.path))
         return found

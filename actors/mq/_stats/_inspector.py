@@ -307,9 +307,9 @@ class LogRange:
     at: float
     put: int
     size: int
-    has_delays: bool = False
+    has_delays: bool = attrs.field(default=False, eq=False)
     """Whether the oldest has a delayed message."""
-    last_key: str = ""
+    last_key: str = attrs.field(default="", eq=False)
 
 
 async def read_log(reader: RevisionReader, prefix: str) -> dict[str, LogRange]:

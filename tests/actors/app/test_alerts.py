@@ -1,4 +1,4 @@
-"""The `tenure_jobs_*` metrics, and the manual's alert rules on real scrapes, as Prometheus's promtool evaluates them."""
+"""The `tenure_jobs_*` metrics, and the manual's alert rules on real scrapes, as promtool evaluates them."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ import re
 import shutil
 import subprocess
 from contextlib import AsyncExitStack, asynccontextmanager
-from pathlib import Path
 
 import pytest
 import trio
@@ -160,9 +159,12 @@ async def test_only_an_incident_raises_its_alert(
         "rule_files": ["rules.yml"],
         "tests": [{"interval": "1m", "input_series": inputs, "alert_rule_test": checks}],
     }
-    Path(tmp_path, "rules.yml").write_text(rules)
-    Path(tmp_path, "test.yml").write_text(yaml.safe_dump(test))
-    ended = subprocess.run(
-        [promtool, "test", "rules", "test.yml"], cwd=tmp_path, capture_output=True, text=True, check=False
-    )  # noqa: ASYNC221
+    evaluate(promtool, tmp_path, rules, test)
+
+
+def evaluate(promtool, folder, rules, test):
+    (folder / "rules.yml").write_text(rules)
+    (folder / "test.yml").write_text(yaml.safe_dump(test))
+    command = [promtool, "test", "rules", "test.yml"]
+    ended = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
     assert ended.returncode == 0, ended.stdout + ended.stderr

@@ -366,7 +366,7 @@ async def test_a_cancellation_outlasts_the_death_of_the_worker(simulation):
     async def operate():
         stuck, behind = [await sync.options(lock="k").enqueue(seconds) for seconds in (1e6, 0)]
         await until(lambda: runs)
-        first.kill()
+        first.crash()
         assert await sync.cancel(stuck)
         await sync.result(behind, timeout=120)
         done.append((await sync.get(stuck)).state)

@@ -108,7 +108,7 @@ async def test_queue_of_a_removed_job_is_shown_with_a_command_that_deletes_it(jo
     text = await jobs(target="other:app")
     assert "greet (not defined) " in text
     assert "other:app does not define it" in text
-    assert await trio.to_thread.run_sync(main, shlex.split(text.partition("delete its queue: tenure")[2])) == 0
+    assert await trio.to_thread.run_sync(main, shlex.split(re.search("delete its queue: tenure(.*)", text)[1])) == 0
     assert await jobs(target="other:app") == "other:app has no jobs.\n"
 
 

@@ -83,6 +83,15 @@ def test_tree_options_become_query_parameters(page: FakeDashboard, capsys: pytes
     assert row.startswith("/shop/till ")
 
 
+@pytest.mark.parametrize("command", [["tree"], ["top", "--every", "0.1"]])
+def test_stacks_show_what_each_worker_runs(page: FakeDashboard, capsys: pytest.CaptureFixture[str], command) -> None:
+    page.more = {"jobs": [{"label": f"job export {id}", "age": 300, "stack": ["shop.py:7 in export"]} for id in "ab"]}
+    assert main([*command, page.url, "--stacks"]) == 0
+    assert "\n/shop/till: job export b, running for 5 min\n  shop.py:7 in export\n" in capsys.readouterr().out
+    assert main(["tree", page.url, "/shop/till"]) == 0
+    assert "\njob export a, running for 5 min:\n  shop.py:7 in export\n" in capsys.readouterr().out
+
+
 def test_one_actor_is_shown_in_detail(page: FakeDashboard, capsys: pytest.CaptureFixture[str]) -> None:
     page.more = {
         "stack": ["till.py:12 in sell\x1b[2J", "  await printer.ask(Bill())"],
@@ -103,7 +112,7 @@ def test_one_actor_is_shown_in_detail(page: FakeDashboard, capsys: pytest.Captur
         "  /shop",
     ]
     assert main(["tree", page.url, "/shop/till", "--json"]) == 0
-    assert json.loads(capsys.readouterr().out) == {"format": 1, **page.actors[1], **page.more}
+    assert json.loads(capsys.readouterr().out) == {"format": 1, **page.actors[1], **page.more, "jobs": []}
     assert main(["tree", page.url, "/shop/tile"]) == 2
     assert "rejected the request: there is no actor /shop/tile" in capsys.readouterr().err
 
