@@ -22,7 +22,7 @@ from lifecycle._util._environment import simulated_environment, wall_time
 from lifecycle._util._parse import normalize_url
 from lifecycle._util._validation import is_integer, is_number
 
-from ._info import JobFailed, JobInfo, job_info
+from ._info import JobFailed, JobInfo, job_info, stored_id
 from ._queues import PERMANENT_ERRORS, needs_table
 
 if TYPE_CHECKING:
@@ -106,7 +106,7 @@ async def get(job: JobDefinition, id: str, control: JobControl) -> JobInfo | Non
 
 
 async def _find(job: JobDefinition, id: str, with_arguments: bool, control: JobControl) -> JobDetails | None:
-    found = await control.find(id, with_arguments=with_arguments) if _is_possible(id) else None
+    found = await control.find(stored_id(id), with_arguments=with_arguments) if _is_possible(id) else None
     return found if found is not None and found.job.queue == job.channel else None
 
 
@@ -115,7 +115,7 @@ def _is_possible(id: object) -> bool:
     if not isinstance(id, str):
         advice = " Pass its id." if isinstance(id, JobInfo) else ""
         raise TypeError(f"A job's id is the str that enqueue returns (got {type(id).__name__}).{advice}")
-    return id.isprintable()
+    return id.strip().isprintable()
 
 
 async def newest(
@@ -125,9 +125,10 @@ async def newest(
         raise InvalidSetting(f"state must be None or one of {', '.join(map(repr, JOB_STATES))} (got {state!r})")
     if not is_integer(limit, 1, MAX_LIMIT):
         raise InvalidSetting(f"limit must be an integer from 1 to {MAX_LIMIT:,} (got {limit!r}). Page with after=.")
-    if after is not None and type(after) is not JobInfo:
+    position = START if after is None else after.position_ if type(after) is JobInfo else None
+    if position is None:
         raise InvalidSetting(f"after must be the last JobInfo of the previous page (got {type(after).__name__})")
-    found, position = list[JobInfo](), START if after is None else after.position_
+    found: list[JobInfo] = []
     while (room := limit - len(found)) and (
         page := await control.newest(job.channel, state, min(room, _PAGE), position)
     ):
@@ -137,11 +138,11 @@ async def newest(
 
 
 async def cancel(job: JobDefinition, id: str, control: JobControl) -> bool:
-    return _is_possible(id) and await control.cancel(job.channel, [id]) > 0
+    return _is_possible(id) and await control.cancel(job.channel, [stored_id(id)]) > 0
 
 
 async def retry(job: JobDefinition, id: str, control: JobControl) -> bool:
-    return _is_possible(id) and await control.retry(job.channel, id)
+    return _is_possible(id) and await control.retry(job.channel, stored_id(id))
 
 
 async def set_paused(job: JobDefinition, is_paused: bool, control: JobControl) -> None:
@@ -214,7 +215,7 @@ async def _wait(
         except (LeasesError, TimeoutError) as error:
             problem, situation = error, "the store does not respond"
         else:
-            if found is None and not (clock() < deadline and _may_be_in_outbox(app, id)):
+            if found is None and not (clock() < deadline and _may_be_in_outbox(app, stored_id(id))):
                 raise LookupError(f"Job {job.name} has no call with the id {id!r}. It is unknown or has expired.")
             situation = f"it is {'unknown' if found is None else found.state}"
             if found is not None and found.state == "succeeded":

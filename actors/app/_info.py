@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import re
 from contextlib import suppress
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, ClassVar, Final
 
 import attrs
 import msgspec
 
 from actors._errors import ActorError
-from leases._jobs._control import START, UNFINISHED_STATES, JobState as JobState, Position
+from leases._jobs._control import UNFINISHED_STATES, JobState as JobState, Position
 from leases._jobs._values import AttemptRecord
 from lifecycle._util._error_classes import exported_from
 from transport.wire._values import MASK, shown_value
@@ -26,7 +28,8 @@ CRASH_TEXT: Final = "Its process died, or was taken for dead"
 _decode_arguments: Final = msgspec.msgpack.Decoder(dict[str, bytes]).decode
 
 
-@attrs.frozen(kw_only=True)
+# These two are dataclasses, which FastAPI and pydantic can serialize.
+@dataclass(frozen=True, kw_only=True)
 class AttemptInfo:
     """One attempt at a job, in `JobInfo.attempts`. The last three fields are None unless it has failed."""
 
@@ -38,10 +41,10 @@ class AttemptInfo:
     """The module and class of its exception, such as `builtins.KeyError`. None if its process died."""
     error: str | None = None
     """One line with the class and text of its exception, or the reason that it has no result."""
-    traceback: str | None = attrs.field(default=None, repr=False)
+    traceback: str | None = field(default=None, repr=False)
 
 
-@attrs.frozen(kw_only=True)
+@dataclass(frozen=True, kw_only=True)
 class JobInfo:
     """A stored job, from `Job.get` or `Job.list`. Times are in UTC, by the store's clock.
 
@@ -71,7 +74,8 @@ class JobInfo:
     """When it succeeded, failed for good or was cancelled."""
     attempts: tuple[AttemptInfo, ...]
     """The last ten that failed, oldest first, and then the one that is running or has succeeded."""
-    position_: Position = attrs.field(default=START, repr=False, eq=False)
+    position_: ClassVar[Position | None] = None
+    """Its place in a list. It is set on each instance, but is no field, so that serializers omit it."""
 
 
 @exported_from("actors.app")
@@ -97,7 +101,7 @@ def job_info(job: JobDefinition, details: JobDetails) -> JobInfo:
             arguments[name] = job.arguments.decode_one(name, data)
         except (KeyError, ValueError):  # It is from another version of the function.
             arguments[name] = shown_argument(name, data, row.secret, job.arguments)
-    return JobInfo(
+    info = JobInfo(
         id=row.id,
         name=job.name,
         state=details.state,
@@ -107,8 +111,15 @@ def job_info(job: JobDefinition, details: JobDetails) -> JobInfo:
         scheduled_at=utc_time(row.scheduled_at),
         finished_at=None if details.state in UNFINISHED_STATES else utc_time(row.at),
         attempts=tuple(map(_attempt_info, attempts_of(details))),
-        position_=details.position,
     )
+    object.__setattr__(info, "position_", details.position)
+    return info
+
+
+def stored_id(text: str) -> str:
+    """Return an id as it is stored, from one that was pasted with spaces or has passed through upper case."""
+    text = text.strip()
+    return text.lower() if re.fullmatch("[0-9A-F]{24}", text) else text
 
 
 def _attempt_info(record: AttemptRecord) -> AttemptInfo:

@@ -12,7 +12,7 @@ from leases._jobs._values import AttemptRecord, State
 from transport.wire._values import MASK
 
 from ._definition import DEFAULT_CAPACITY
-from ._info import attempts_of, error_of, shown_argument, stored_arguments
+from ._info import attempts_of, error_of, shown_argument, stored_arguments, stored_id
 from ._queues import needs_table
 
 if TYPE_CHECKING:
@@ -101,6 +101,7 @@ class JobBrowser:
 
     async def find(self, id: str) -> JobView | None:
         """Return the job with this id."""
+        id = stored_id(id)
         if not self._monitor.can_have_table:
             for job in await self._monitor.jobs():
                 if job.failed and (found := await self._monitor.newest_failed(job, 1, id)):

@@ -116,6 +116,8 @@ async def serve(
         def worker(job: JobDefinition) -> Any:
             body = worker_of(pool, job)
             body.durations_ = monitor.durations[job.name]
+            if monitor.can_have_table:
+                monitor.stacks[job.name] = body.stack_of
             return body
 
         for enter in entries:

@@ -26,7 +26,7 @@ from ._info import shown_argument
 from ._ticks import MAX_LATENESS, first_open_tick, read_records, zone_name
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Callable, Mapping, Sequence
 
     from actors.mq import ChannelClient, ChannelSnapshot, FailedMessage
     from leases._jobs._control import JobControl, JobState, QueueOverview
@@ -126,6 +126,8 @@ class JobMonitor:
         self.can_have_table: bool = hasattr(client.stores.control, "open_jobs_")
         self.durations: dict[str, Durations] = defaultdict(Durations)
         """Those of this process's attempts, by job name."""
+        self.stacks: dict[str, Callable[[str], tuple[str, ...]]] = {}
+        """By job name, a function that returns the stack of a call that runs in this process, given its id."""
         self.has_jobs = bool(definitions)
         self.has_schedules = any(job.cron is not None for job in definitions.values())
 

@@ -23,7 +23,7 @@ def _repr(length: int, items: int) -> reprlib.Repr:
 
 
 _SHORT: Final = _repr(MAX_NAME, 20).repr
-_LONG: Final = _repr(MAX_TEXT, 100).repr
+_LONG: Final = _repr(MAX_TEXT - MAX_NAME, 100).repr
 _PUBLIC_FIELDS: Final = ("id", "job", "state", "holder")
 
 
@@ -63,7 +63,7 @@ def job_row(job: JobView) -> dict[str, object]:
     }
 
 
-def job_page(job: JobView, *, redacted: bool) -> dict[str, object]:
+def job_page(job: JobView, stack: tuple[str, ...], *, redacted: bool) -> dict[str, object]:
     """Return the content of `/jobs/job.json`."""
     from actors.app._info import error_of
 
@@ -83,4 +83,5 @@ def job_page(job: JobView, *, redacted: bool) -> dict[str, object]:
         "arguments": _lines([f"{name}={_LONG(value)}" for name, value in job.arguments.items()], redacted=redacted),
         "result": job.result and _LONG(job.result[0]),
         "attempts": attempts,
+        "stack": _lines([*stack], redacted=redacted),
     }

@@ -62,6 +62,11 @@ class JobsPanel:
         """The monitor of the running app, if there is one."""
         return next(iter(components(self._system, "jobs")), None)
 
+    @property
+    def names(self) -> list[str]:
+        """The names of the jobs at the last poll."""
+        return [] if self._last is None else [public(job.name) for job in self._last.jobs]
+
     async def find(self, name: str) -> JobStatus | None:
         """Return the job that viewers know as `name`. Its counts may be old. Raises store errors."""
         jobs, monitor = [] if self._last is None else self._last.jobs, self.monitor
@@ -69,19 +74,18 @@ class JobsPanel:
         return found if found is not None or monitor is None else await monitor.named(name)
 
     def job_tables(self) -> list[Table]:
-        """Return the table of jobs, with columns for schedules if there are any."""
+        """Return the table of jobs."""
         poll = self.polls.get()
         if poll is None:
             return [Table(public("Jobs"), public("loading"), (), ())]
-        columns = (*_JOB_COLUMNS, *(_SCHEDULE_COLUMNS if any(job.schedule for job in poll.jobs) else ()))
         rows: list[tuple[object, ...]] = [
             (
                 job.name, _state(job), job.wait, *job.states.values(), (poll.rates or {}).get(job.channel),
-                None if job.queue is None else job.queue.mean_duration, job.workers, *_schedule_cells(job),
-            )[: len(columns)]
+                None if job.queue is None else job.queue.mean_duration, job.workers,
+            )
             for job in poll.jobs
         ]  # fmt: skip
-        return [table("Jobs", "queues, over all processes", columns, rows)]
+        return [table("Jobs", "queues, over all processes", _JOB_COLUMNS, rows)]
 
     def schedule_tables(self) -> list[Table]:
         """Return the app's table for the Schedules tab, if it has schedules."""
@@ -114,7 +118,8 @@ class JobsPanel:
             "problem": self.polls.problem,
             "sample": sample,
             "has_table": monitor is not None and monitor.can_have_table,
-            "unserved": [public(job.name) for job in jobs if job.is_unserved][:MAX_ROWS],
+            "unserved": [public(job.name) for job in jobs if job.is_unserved and job.is_defined][:MAX_ROWS],
+            "removed": [public(job.name) for job in jobs if job.is_unserved and not job.is_defined][:MAX_ROWS],
             "missed": [public(job.name) for job in jobs if job.has_missed_tick][:MAX_ROWS],
             "workers": [(public(name), since, names[:MAX_ROWS]) for (name, since), names in workers.items()][:MAX_ROWS],
         }
@@ -140,10 +145,10 @@ def _finished(job: JobStatus) -> int:
 def _state(job: JobStatus) -> str:
     if job.is_paused:
         return "paused"
-    if job.is_unserved:
-        return "not served"
     if not job.is_defined:
         return "not in this version"
+    if job.is_unserved:
+        return "not served"
     return next((state for state in ("retrying", "running", "waiting") if job.states[state]), "idle")
 
 

@@ -5,6 +5,7 @@ They are not part of the live view, because a browser cannot send the admin toke
 
 from __future__ import annotations
 
+from difflib import get_close_matches
 from functools import partial
 from typing import TYPE_CHECKING, Final, Literal, TypeAlias, TypeVar, final
 from urllib.parse import parse_qsl
@@ -156,8 +157,13 @@ class JobsApi:
         """`GET /jobs/job.json?id=ID`"""
         id = _required(query, "id").strip()
         if (job := await self._browser(id).find(id)) is None:
-            raise _Refused(404, f"No job has the id {id}. It may have succeeded and expired, or been discarded.")
-        return job_page(job, redacted=presenter.redacted)
+            near = get_close_matches(id.lower(), self._jobs.names, 1)
+            advice = (
+                f"Did you mean the job {near[0]}?" if near else "It may have succeeded and expired, or been discarded."
+            )
+            raise _Refused(404, f"No job has the id {id}. {advice}")
+        stack_of = self._monitor(id).stacks.get(job.name) if job.state == "running" else None
+        return job_page(job, () if stack_of is None else stack_of(job.id), redacted=presenter.redacted)
 
     # ---------------------------------------------------------------- actions
 

@@ -84,6 +84,15 @@ def with_traceback_text(error: BaseException) -> tuple[BaseException, str]:
     return copy, try_format(_formatted, copy) or describe_error(copy)
 
 
+def without_callers(text: str) -> str:
+    """Remove the frames of Tenure, Trio and the standard library from the start of each traceback in `text`."""
+    root = os.path.dirname(os.path.dirname(os.path.dirname(__file__)))
+    folders = [re.escape(os.path.join(root, name, "")) for name in sorted(TENURE)]
+    folders += [f"{re.escape(_LIBRARY_PATHS[1])}(?!.*-packages)", ".*-packages/(?:trio|outcome)/"]
+    frame = f'  File "(?:{"|".join(folders)}).*\n(?:    .*\n)*'
+    return re.sub(rf'(?m)(?<=^Traceback \(most recent call last\):\n)(?:{frame})+(?=  File ")', "", text)
+
+
 def _plain_tree(error: BaseException) -> BaseException:
     originals = related(error)
     copies: dict[int, BaseException] = {}

@@ -33,7 +33,7 @@ from leases._jobs._values import ISOLATE_AFTER, Failure, Settlement
 from lifecycle._util._exceptions import clear_locals
 from lifecycle._util._logs import get_logger
 from lifecycle._util._text import MAX_DESCRIPTION, describe_error, printable, printable_lines
-from lifecycle._util._tracebacks import application_line, with_traceback_text
+from lifecycle._util._tracebacks import application_line, with_traceback_text, without_callers
 from transport.wire._values import UnknownFields
 
 from ._slots import Claim
@@ -108,6 +108,11 @@ class JobWorker(QueueWorkerBase[Claim]):
 
     def _label(self, job: Claim) -> str:
         return f"job {self._job.name} {job.job.id}"
+
+    def stack_of(self, id: str) -> tuple[str, ...]:
+        """Return the stack of a job that is running here, or nothing."""
+        jobs = () if self._run is None else self._run.jobs.values()
+        return next((each.stack() for each in jobs if each.label().endswith(f" {id}")), ())
 
     def _cancel(self, claim: Claim) -> None:
         """Interrupt a job as its timeout would. The store turns any settlement but a success into a cancellation."""
@@ -293,5 +298,5 @@ def _failure(error: BaseException) -> Failure:
         error_type=printable(f"{cls.__module__}.{cls.__qualname__}"),
         error=describe_error(error, MAX_DESCRIPTION),
         location=application_line(error) or "",
-        traceback=printable_lines(with_traceback_text(error)[1], MAX_TRACEBACK),
+        traceback=printable_lines(without_callers(with_traceback_text(error)[1]), MAX_TRACEBACK),
     )

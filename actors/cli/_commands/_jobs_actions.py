@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final, final
 
 import attrs
 
+from actors.app._info import stored_id
 from actors.app._listing import JobBrowser, JobView
 from actors.app._status import FailedJob, JobMonitor, JobStatus
 from actors.cli._format import columns, duration, printable, timestamp
@@ -62,7 +63,7 @@ class JobsCommand:
             monitor = JobMonitor(client, self.app.registry_.jobs)
             job = None if self.name is None else await self._named(monitor, self.name)
             if (which := self.discard if self.retry is None else self.retry) is not None:
-                return await self._change(monitor, job, None if which == "all" else which.strip())
+                return await self._change(monitor, job, None if which == "all" else stored_id(which))
             if self.state is not None:
                 await self._list(JobBrowser(monitor), job, self.state)
             elif self.show is not None:
@@ -89,8 +90,10 @@ class JobsCommand:
         return job
 
     async def _find(self, monitor: JobMonitor, job: JobStatus | None, id: str) -> JobView:
-        found = await JobBrowser(monitor).find(id.strip())
-        if found is None or (job is not None and found.name not in (job.name, job.channel)):
+        found = await JobBrowser(monitor).find(id)
+        if found is not None and job is not None and found.name not in (job.name, job.channel):
+            raise UsageError(f"no call of {job.name} has the id {id!r}; it is a call of {found.name}")
+        if found is None:
             what = "job" if job is None else f"call of {job.name}"
             raise UsageError(
                 f"no {what} has the id {id!r}; it may have succeeded and expired, or been discarded. "
@@ -112,7 +115,7 @@ class JobsCommand:
             print(json.dumps([*map(status_json, jobs)], indent=2))
             return
         is_running = monitor.can_have_table and any(job.states["running"] for job in jobs)
-        running = await JobBrowser(monitor).newest(only, "running", _MAX_RUNNING) if is_running else []
+        running = await JobBrowser(monitor).newest(only, "running", _PAGE) if is_running else []
         print(join_sections(*map("\n".join, self._overview(jobs, running))) if jobs else f"{self.target} has no jobs.")
 
     def _overview(self, jobs: list[JobStatus], running: list[JobView]) -> Iterator[Iterable[str]]:
@@ -131,9 +134,13 @@ class JobsCommand:
         if len(schedules) > 1:
             yield columns(schedules, left=range(5))
         if running:
-            yield listing(running)
+            yield listing(running[:_MAX_RUNNING])
+            processes = {each.name for job in jobs if job.queue is not None for each in job.queue.workers}
+            idle = sorted(processes - {each.worker for each in running})
+            if idle and self.name is None and len(running) == sum(job.states["running"] for job in jobs):
+                yield [printable(f"Idle processes (HOST:PID): {', '.join(idle)}")]
         totals = {state: sum(job.states[state] for job in jobs) for state in JOB_STATES}
-        totals["running"] *= totals["running"] > len(running) > 0
+        totals["running"] *= totals["running"] > _MAX_RUNNING and bool(running)
         hints = [
             f"{counted(totals[state], state)}. List with: {self._command('--list', state)}"
             for state in ("running", "waiting", "retrying")
@@ -203,6 +210,8 @@ class JobsCommand:
             print(*("\n".join(map(printable, failed_lines(*each))) for each in found), sep="\n\n", end="\n\n")
             if more:
                 print(f"{more:,} more not shown; raise --limit{'' if self.name else ' or name a job'} to see them.")
+            if more and monitor.can_have_table:
+                print(f"List the newest with: {self._command('--list', 'failed')}")
             if any(each.traceback for _, each in found):
                 print(f"Show the tracebacks of one with: {self._command('--show', 'ID')}")
             print(f"Retry one with: {self._command('--retry', 'ID')} (or --retry all)")
@@ -218,7 +227,7 @@ class JobsCommand:
             job = await self._named(monitor, found.name)
             if not (total := int(await browser.cancel(job, found.id))):
                 state = (await self._find(monitor, only, which)).state
-                raise UsageError(f"job {found.id} has already finished: it is {state}")
+                raise UsageError(f"job {found.id} has already finished: its state is {state}")
             running = found.state == "running"
         else:
             jobs = await _counted(monitor, only)

@@ -77,12 +77,18 @@ def details(job: JobView) -> Iterator[str]:
     }
     yield job.id
     yield from (f"  {f'{label}:':<11} {value}" for label, value in fields.items() if value)
+    previous = ""
     for attempt in job.attempts:
         yield ""
-        yield from _attempt(attempt)
+        yield from _attempt(attempt, previous)
+        previous = attempt.traceback
+    if job.state == "running" and job.reason is None:
+        host, _, pid = job.worker.rpartition(":")
+        yield ""
+        yield f"Show its stack with: tenure tree PORT --stacks (the --page port of process {pid} on {host})"
 
 
-def _attempt(attempt: AttemptRecord) -> Iterator[str]:
+def _attempt(attempt: AttemptRecord, previous_traceback: str) -> Iterator[str]:
     began, ended, error = attempt.started_at, attempt.ended_at, error_of(attempt)
     line = "Attempt" + (f" on {attempt.worker}" if attempt.worker else "")
     if began is not None and ended is not None:
@@ -91,6 +97,8 @@ def _attempt(attempt: AttemptRecord) -> Iterator[str]:
         line += f", running since {_when(began)}"
     yield line + (f": {error}" if error else ": succeeded" if ended is not None else "")
     lines = attempt.traceback.splitlines() or ([f"at {attempt.location}"] if attempt.location else [])
+    if lines and attempt.traceback == previous_traceback != "":
+        lines = ["The traceback is the same as above."]
     yield from (f"  {each}" for each in lines)
 
 

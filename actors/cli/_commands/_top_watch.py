@@ -95,7 +95,7 @@ class TopView:
         assert self.tree is not None
         rows = list(self.tree.actors)
         if self.sort != "path":
-            rows.sort(key=self._sort_key, reverse=True)
+            rows.sort(key=lambda row: (self._sort_key(row), bool(row.message)), reverse=True)
         return table(rows[:limit], as_tree=self.sort == "path", rates=self._rates)
 
     def _sort_key(self, row: ActorRow) -> float:

@@ -75,13 +75,14 @@ export function page(job, hooks) {
     el("dl", {}, ...facts.filter(([, value]) => value).map(([name, value]) => el("div", {}, el("dt", {}, name), el("dd", {}, ...value)))),
     ...block("Arguments", job.arguments, job.state === "succeeded" ? "None are kept without keep_result." : "None."),
     ...(job.result == null ? [] : block("Result", [job.result])),
+    ...(job.state !== "running" || job.reason ? [] : block("Stack, most recent call last", job.stack, `See this page on the dashboard of its process, ${job.worker} (host and PID).`)),
     el("h3", {}, "Attempts, newest first"),
     job.attempts.length ? el("ol", {}, ...job.attempts.toReversed().map(attempt)) : el("p", { class: "none" }, "None."),
   ].filter(Boolean);
 }
 
 function attempt({ worker, started_at: began, ended_at: ended, error, location, traceback }, position) {
-  const times = began == null ? [] : ended == null ? ["since ", since(began)] : [`${format.date(began)}, for ${format.time(Math.max(0, ended - began))}`];
+  const times = began == null ? [] : ended == null ? ["started ", since(began)] : [`${format.date(began)}, for ${format.time(Math.max(0, ended - began))}`];
   const lines = traceback.length ? traceback : location ? [`Raised at ${location}`] : [];
   const head = [
     error ? el("span", { class: "error" }, error) : el("span", {}, ended == null ? "Running" : "Succeeded"),
@@ -95,7 +96,7 @@ export function worker({ name, joinedAt, jobs, running }) {
   const served = jobs.length > 8 ? `${format.count(jobs.length)} jobs` : jobs.join(", ");
   const calls = (running ?? []).map((job) =>
     el("li", {}, link({ id: job.id }, { class: "call" }, el("b", {}, job.job), `(${job.arguments ?? ""})`),
-      el("small", {}, " ", el("code", {}, job.id), " · started ", since(job.started_at))));
+      el("small", {}, " ", el("code", {}, job.id), " · started ", since(job.started_at), job.is_cancelling ? " · cancelling" : null)));
   const facts = joinedAt == null ? [el("span", { class: "error" }, "not responding")] : ["started ", since(joinedAt), ` · serves ${served}`];
   return el("li", {}, el("div", {},
     el("p", {}, el("b", {}, name), " ", el("small", { title: jobs.join(", ") }, ...facts)),

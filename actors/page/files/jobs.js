@@ -53,7 +53,7 @@ export class Jobs {
 
   /** `hasToken` says whether the server has an admin token, and `redacted` whether it has refused this viewer. */
   show(summary, tables, hasToken, redacted) {
-    const { problem, sample, unserved, missed } = summary;
+    const { problem, sample, unserved, removed, missed } = summary;
     const isAuthorized = isMounted && !redacted;
     this.#access = { hasToken, isAuthorized, canAct: hasToken || isAuthorized };
     this.#summary = summary;
@@ -66,6 +66,7 @@ export class Jobs {
     setText(byId("stale"), problem == null ? "" : `Cannot read the store (${problem}).${since}`);
     setText(byId("unserved"), [
       unserved.length && `No process serves the backlog of ${unserved.join(", ")}. Start one, and check its TENURE_JOBS or jobs= setting.`,
+      removed.length && `This version does not define ${removed.join(", ")}, and no process serves that backlog. Restore the job (after a rename, pass the old name as name=), or cancel its calls.`,
       missed.length && `No process has enqueued the last tick of ${missed.join(", ")}.`,
     ].filter(Boolean).join(" "));
     byId("enable-actions").hidden = this.#access.canAct || isMounted;
@@ -81,7 +82,7 @@ export class Jobs {
   #search(text) {
     const wanted = text.trim().toWellFormed();
     if (this.#queues.some((queue) => queue.Job === wanted)) go({ state: "all", job: wanted });
-    else if (wanted) go({ id: /\b[0-9a-f]{24}\b|[\w.-]+-\d{8}T\d{6}Z/.exec(wanted)?.[0] ?? wanted }); // also from a line of a log
+    else if (wanted) go({ id: /\b[0-9a-fA-F]{24}\b|[\w.-]+-\d{8}T\d{6}Z/.exec(wanted)?.[0] ?? wanted }); // also from a line of a log
   }
 
   #url() {
@@ -172,6 +173,7 @@ export class Jobs {
   #fillCell(cell, title, row) {
     const [job, state, isPaused] = [row[0], title.toLowerCase(), row[1] === "paused"];
     const { has_table: hasTable } = this.#summary;
+    cell.dataset.title = title; // for narrow screens, which show no column headings
     if (title === "Action") {
       const key = JSON.stringify([job, isPaused, this.#access.canAct]);
       if (hasTable && cell.dataset.key !== key) cell.replaceChildren(this.#pauseButton(job, isPaused));

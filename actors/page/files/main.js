@@ -69,7 +69,7 @@ function showHead({ system, node, uptime, left, crashes, dead, tabs, home }) {
   const facts = [
     node && node !== system ? `node ${node}` : "",
     left != null ? `shutting down, at most ${format.time(Math.max(0, Math.ceil(left)))} more` : `up ${format.time(Math.floor(uptime))}`,
-    some(crashes, "crash", "crashes"),
+    home ? some(crashes, "error", "errors") : some(crashes, "crash", "crashes"), // the count includes failed attempts
     some(dead, "dead letter", "dead letters"),
   ];
   setText(byId("facts"), facts.filter(Boolean).join(" · "));

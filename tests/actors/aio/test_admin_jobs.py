@@ -8,7 +8,9 @@ import pytest
 import trio
 
 from actors import aio
+from actors.app import App
 from actors.mq import KvClient
+from tests._subprocess import TIMEOUT
 
 from ..page._served import write_token
 from ..page._shop import Shop
@@ -87,12 +89,24 @@ async def test_throughput_is_the_rate_of_finished_jobs(autojump_clock):
 async def test_schedules_appear_in_both_tabs(autojump_clock):
     async with mounted(cron="* * * * *") as (_, client):
         await trio.sleep(130)
-        for tab in ("jobs", "schedules"):
-            update = await watch(client, tab=tab)
-            assert [tab, tab.title()] in update["head"]["tabs"]
-            row = rows(update["part"])[-1]
-            assert (row["Job"], row["Schedule"]) == ("report", "* * * * * (UTC)")
-            assert row["Next run"] - row["Last run"] in (60, 120)  # 120 at the instant of a tick
+        assert rows((await watch(client))["part"])[-1]["Job"] == "report"
+        update = await watch(client, tab="schedules")
+    assert ["schedules", "Schedules"] in update["head"]["tabs"]
+    (row,) = rows(update["part"])
+    assert (row["Job"], row["Schedule"]) == ("report", "* * * * * (UTC)")
+    assert row["Next run"] - row["Last run"] in (60, 120)  # 120 at the instant of a tick
+
+
+async def test_the_backlog_of_a_removed_job_is_not_blamed_on_the_workers(tmp_path):
+    old, new = (App("shop", f"sqlite:{tmp_path}/shop.db", admin=aio.AdminApp()) for _ in range(2))
+    await old.job(report).enqueue()
+    new.job(name="other")(report)
+    async with new.open(), client_of(new.admin) as client:
+        with trio.fail_after(TIMEOUT):
+            while not (update := await watch(client, 1))["jobs"]["sample"]:
+                pass
+    assert (update["jobs"]["removed"], update["jobs"]["unserved"]) == (["report"], [])
+    assert rows(update["part"])[-1]["State"] == "not in this version"
 
 
 async def test_the_store_is_polled_only_while_the_tab_is_open_and_an_outage_is_stale_data(autojump_clock, monkeypatch):
@@ -247,6 +261,10 @@ async def test_every_route_redacts_arguments_keys_results_and_tracebacks(autojum
             hidden, full = await client.get(f"/jobs/{url}"), await client.get(f"/jobs/{url}", headers=STAFF)
             assert (SECRET in full.text, SECRET in hidden.text, "_shop.py" in hidden.text) == (True, False, False), url
             assert hidden.headers["Tenure-Redacted"]
+        url = f"/jobs/job.json?id={await shop.charge.enqueue('hang')}"
+        await trio.sleep(1)
+        assert "_shop.py" in (await client.get(url, headers=STAFF)).json()["stack"][0]
+        assert (await client.get(url)).json()["stack"] == ["[redacted]"]
         job = (await client.get(f"/jobs/job.json?id={failed}")).json()
         assert (job["id"], job["job"], job["state"]) == (failed, "charge", "failed")
         assert job["attempts"][0]["traceback"] == job["arguments"] == ["[redacted]"]

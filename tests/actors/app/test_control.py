@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import os
 import pickle
+import re
 import subprocess
 import sys
 import threading
@@ -14,9 +16,11 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 import trio
+from fastapi.encoders import jsonable_encoder
+from pydantic import TypeAdapter
 
 from actors import InvalidSetting, Request, handles
-from actors.app import App, JobFailed, Retry, current_job
+from actors.app import App, JobFailed, JobInfo, Retry, current_job
 from actors.entities import Entity
 from tests._subprocess import ROOT, TIMEOUT
 from tests.examples.programs import python
@@ -66,6 +70,42 @@ async def test_a_job_is_described_through_its_life(autojump_clock):
     assert 'raise ValueError("negative")' in first.traceback
     assert info.scheduled_at <= first.started_at < last.started_at <= info.finished_at + timedelta(milliseconds=1)
     assert last.worker.endswith(str(os.getpid()))
+
+
+async def test_a_fastapi_handler_can_return_a_job(autojump_clock):
+    app, price = shop()
+    async with app.open():
+        id = await price.enqueue(Order("tea", -1))
+        info = await reaches(price, id, "failed")
+    encoded = jsonable_encoder([info])[0]
+    assert (encoded["id"], encoded["attempts"][0]["error"]) == (id, "ValueError: negative")
+    assert encoded.keys() == TypeAdapter(JobInfo).dump_python(info).keys()
+    assert "position_" not in encoded
+
+
+async def test_an_id_may_have_spaces_and_upper_case(autojump_clock):
+    app, price = shop()
+    async with app.open():
+        id = await price.options(delay=60).enqueue(Order("tea", 1))
+        assert await price.cancel(f" {id.upper()}\n")
+        assert (await price.get(f" {id.upper()}\n")).state == "cancelled"
+
+
+@pytest.mark.parametrize("kind", ["async", "thread"])
+async def test_a_traceback_begins_in_the_application(kind):
+    app = App("shop", "embedded:")
+
+    def parse() -> None:
+        json.loads("{")
+
+    async def parse_async() -> None:
+        json.loads("{")
+
+    job = app.job(retries=0)(parse_async if kind == "async" else parse)
+    async with app.open():
+        (attempt,) = (await reaches(job, await job.enqueue(), "failed")).attempts
+    files = re.findall('File "(.+)"', attempt.traceback)
+    assert (files[0], files[-1]) == (__file__, json.decoder.__file__)
 
 
 async def test_a_result_is_typed_and_expires(autojump_clock):

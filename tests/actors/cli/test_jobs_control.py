@@ -27,16 +27,16 @@ async def shown(jobs, id, condition, target="other:app"):
 
 async def test_a_failed_job_is_shown_with_its_traceback_and_times(jobs, url):
     (id,) = await fail(jobs, (charge, "a"))
-    text = await jobs("--show", f" {id}\n")
+    text = await jobs("--show", f" {id.upper()}\n")
     assert re.search(r"state: +failed\n.*arguments: +text='a'\n\nAttempt on \S+:\d+, from \S+ to \S+ ", text, re.S)
     assert '    raise ValueError(f"declined' in text
     found = await jobs("charge", "--show", id, "--json")
     (attempt,) = found["attempts"]
     assert found["enqueued_at"] <= attempt["started_at"] <= attempt["ended_at"] <= found["finished_at"] + 0.01
     assert attempt["traceback"] == (await jobs("--failed", "--json"))["failed"][0]["traceback"]
-    assert "no call of greet has the id" in await jobs("greet", "--show", id, status=2)
+    assert "; it is a call of charge" in await jobs("greet", "--show", id, status=2)
     assert f"use: tenure jobs {APP} --show {id}" in await jobs(id, status=2)
-    assert "has already finished: it is failed" in await jobs("--cancel", id, status=2)
+    assert "has already finished: its state is failed" in await jobs("--cancel", id, status=2)
 
 
 async def test_lists_are_newest_first_and_limited(jobs, url):

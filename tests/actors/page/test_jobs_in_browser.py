@@ -55,7 +55,8 @@ async def search(tab: Tab, text: str) -> None:
 async def fits_a_phone(tab: Tab) -> None:
     await tab.resize(360, 700)
     await tab.until("innerWidth === 360")
-    assert await tab.run("document.querySelector('#jobs').scrollWidth") <= 360
+    for selector in "#jobs", "#queues .plain":
+        assert await tab.run(f"document.querySelector({selector!r})?.scrollWidth ?? 0") <= 360
     await tab.resize(1280, 800)
 
 
@@ -115,6 +116,9 @@ async def test_a_job_has_a_page_that_a_search_or_a_link_opens(chromium):  # noqa
             assert await tab.run("location.hash") == f"#jobs?id={waiting}"
             await tab.run("history.back()")
             await shows(tab, "#job-page", hostile)
+            await tab.run("document.activeElement.blur()")
+            await search(tab, "Chrage")
+            await shows(tab, "#job-problem", "Did you mean the job charge?")
             await press(tab, "[data-tab=actors]")
             await shows(tab, "#table", "charge")
 
@@ -130,6 +134,7 @@ async def test_workers_pages_cancel_and_pause(chromium, tmp_path):  # noqa: F811
             await confirm(tab, TOKEN)
             await shows(tab, "#queues td.state", "paused")
             await press(tab, "#worker-list a")
+            await shows(tab, "#job-page", "_shop.py")  # its stack
             await press(tab, "#job-page [data-action=cancel]")
             await confirm(tab)
             await shows(tab, "#job-page", "Stack when it was cancelled")
