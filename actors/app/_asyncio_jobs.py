@@ -20,7 +20,6 @@ from actors import aio
 from actors._workers._handler import BLOCKING_LIMIT, MAX_EXTENSION, MIN_EXTENSION, TIMEOUT, JobHandler, timeout_error
 from actors._workers._process import process_jobs
 from lifecycle._util._background import running
-from lifecycle._util._exceptions import is_from_signal
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Generator
@@ -104,10 +103,6 @@ async def _run(job: str, coroutine: Awaitable[Any], on_blocked: Callable[[float]
         if (task := asyncio.current_task()) is not None and not task.cancelling():
             raise not_cancelled_error(job) from error  # noqa: ASYNC104
         raise
-    except KeyboardInterrupt as error:
-        if is_from_signal(error):
-            raise
-        raise RuntimeError(f"Job {job} raised KeyboardInterrupt, although no signal has arrived") from error
 
 
 def not_cancelled_error(job: str) -> RuntimeError:

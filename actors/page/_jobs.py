@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Any, Final, final
 import attrs
 import trio
 
-from leases._jobs._control import JOB_STATES
 from lifecycle._util._wall_clock import WallClock
 
 from ._cached_read import CachedRead
@@ -30,11 +29,6 @@ MAX_RATE_INTERVAL: Final = 90.0
 
 _SCHEDULE_COLUMNS: Final[tuple[tuple[str, ColumnFormat], ...]] = (
     ("Schedule", "text"), ("Last run", "date"), ("Next run", "date"),
-)  # fmt: skip
-
-_JOB_COLUMNS: Final[tuple[tuple[str, ColumnFormat], ...]] = (
-    ("Job", "text"), ("State", "state"), ("Longest wait", "time"), *((state.title(), "count") for state in JOB_STATES),
-    ("Finished/s", "rate"), ("Duration", "time"), ("Processes", "count"),
 )  # fmt: skip
 
 
@@ -75,9 +69,16 @@ class JobsPanel:
 
     def job_tables(self) -> list[Table]:
         """Return the table of jobs."""
+        from leases._jobs._control import JOB_STATES  # A dashboard without an app does not import `leases`.
+
         poll = self.polls.get()
         if poll is None:
             return [Table(public("Jobs"), public("loading"), (), ())]
+        columns: tuple[tuple[str, ColumnFormat], ...] = (
+            ("Job", "text"), ("State", "state"), ("Longest wait", "time"),
+            *((state.title(), "count") for state in JOB_STATES),
+            ("Finished/s", "rate"), ("Duration", "time"), ("Processes", "count"),
+        )  # fmt: skip
         rows: list[tuple[object, ...]] = [
             (
                 job.name, _state(job), job.wait, *job.states.values(), (poll.rates or {}).get(job.channel),
@@ -85,7 +86,7 @@ class JobsPanel:
             )
             for job in poll.jobs
         ]  # fmt: skip
-        return [table("Jobs", "queues, over all processes", _JOB_COLUMNS, rows)]
+        return [table("Jobs", "queues, over all processes", columns, rows)]
 
     def schedule_tables(self) -> list[Table]:
         """Return the app's table for the Schedules tab, if it has schedules."""
@@ -95,7 +96,7 @@ class JobsPanel:
         jobs = [] if poll is None else [job for job in poll.jobs if job.schedule]
         rows: list[tuple[object, ...]] = [(job.name, *_schedule_cells(job), job.running, job.failed) for job in jobs]
         columns: tuple[tuple[str, ColumnFormat], ...]
-        columns = (_JOB_COLUMNS[0], *_SCHEDULE_COLUMNS, ("Running", "count"), ("Failed", "count"))
+        columns = (("Job", "text"), *_SCHEDULE_COLUMNS, ("Running", "count"), ("Failed", "count"))
         return mark_stale([table("Cron jobs", "schedules, over all processes", columns, rows)], self.polls.problem)
 
     def summary(self) -> dict[str, Any]:

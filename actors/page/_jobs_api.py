@@ -14,7 +14,6 @@ import msgspec
 import trio
 
 from actors._errors import InvalidSetting
-from leases._jobs._control import JOB_STATES, UNFINISHED_STATES
 from lifecycle._util._logs import get_logger
 from lifecycle._util._struct import Struct
 from lifecycle._util._text import describe_error
@@ -141,6 +140,7 @@ class JobsApi:
     async def _list(self, query: dict[str, str], _: Presenter) -> dict[str, object]:
         """`GET /jobs/list.json?job=name&state=failed&limit=50&after=position`"""
         from actors.app._listing import position_text
+        from leases._jobs._control import JOB_STATES
 
         name, state, limit = query.get("job", ""), query.get("state"), query.get("limit", str(DEFAULT_LIMIT))
         if state is not None and state not in JOB_STATES:
@@ -177,6 +177,8 @@ class JobsApi:
 
     async def _act(self, action: Action, body: bytes) -> object:
         """`POST /jobs/retry`, `/jobs/discard` or `/jobs/cancel` with a `JobAction`. The id null stands for all."""
+        from leases._jobs._control import UNFINISHED_STATES
+
         target = _decode(body, JobAction, '{"job": "name", "id": "ID" or null for all}')
         states = UNFINISHED_STATES if action == "cancel" else ("failed", None)
         if target.id is None and target.state not in states:

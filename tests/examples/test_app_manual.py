@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import subprocess
@@ -38,7 +39,7 @@ def test_a_job_fails_and_is_found_and_retried_under_uvicorn_beside_tenure_run(re
             subprocess.Popen([tenure, "run", "shop:app"], cwd=tmp_path, env=env, stdout=log, stderr=log) as worker,
         ):
             try:
-                wait_for(lambda: re.search(r"send_receipt .* 3$", jobs(), re.MULTILINE), PATIENCE)
+                wait_for(lambda: json.loads(jobs("send_receipt", "--json"))[0]["processes"] == 3, PATIENCE)
                 yield server.client, lambda: server.log() + path.read_text()
                 for process in (worker, server.process):
                     process.terminate()

@@ -149,6 +149,10 @@ class Fetcher:
         """Record the end of a task that `Slots.start` has started."""
         slots.used -= 1
         self._threads.used -= slots.is_limited
+        self.check_slots()
+
+    def check_slots(self) -> None:
+        """Claim the jobs that were waiting for a slot. Call it after any change that can raise `Slots.free`."""
         if self._ready or self._suspect:
             self._wake_at(self._pause_until)
 

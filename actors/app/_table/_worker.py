@@ -152,6 +152,8 @@ class JobWorker(QueueWorkerBase[Claim]):
                 while slots.waiting and not scope.cancel_called:
                     claim = slots.waiting.popleft()
                     claim.scope = scope
+                    if not slots.waiting:  # A queue has no free slots while claims are waiting.
+                        fetcher.check_slots()
                     await self._process(run, claim, now)
                     if (now := trio.current_time()) > yielded_at + YIELD_AFTER and slots.waiting:
                         await trio.lowlevel.checkpoint()

@@ -66,12 +66,9 @@ def test_a_job_that_blocks_the_loop_is_named_and_makes_no_other_time_out(run, ap
     assert "handler quick" not in caplog.text
 
 
-@pytest.mark.parametrize("name", ["KeyboardInterrupt", "CancelledError"])
-def test_an_interruption_that_a_job_has_caused_itself_fails_only_that_job(run, app, name):
+def test_a_cancellation_that_a_job_has_caused_itself_fails_only_that_job(run, app):
     @app.job(retries=0)
     async def work():
-        if name == "KeyboardInterrupt":
-            raise KeyboardInterrupt
         (task := asyncio.create_task(asyncio.sleep(60))).cancel()
         await task
 
@@ -79,6 +76,6 @@ def test_an_interruption_that_a_job_has_caused_itself_fails_only_that_job(run, a
         async with app.open():
             await work.enqueue()
             (error,) = await errors_of(app, "work")
-        assert error.startswith(f"RuntimeError: Job work raised {name}, although ")
+        assert error.startswith("RuntimeError: Job work raised CancelledError, although ")
 
     run(main)

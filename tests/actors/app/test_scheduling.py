@@ -249,3 +249,23 @@ async def test_a_full_queue_holds_up_no_other_job_in_the_outbox(simulation, coun
         await until(lambda: done["export"] == count, within=300)
         await trio.sleep(10)
     assert done == {"mail": 3, "export": count}
+
+
+async def test_a_job_that_is_announced_during_a_claim_starts_beside_jobs_that_never_end(monkeypatch, tmp_path):
+    # As on a busy machine, the pause after a claim is over before the claimed job's task has run.
+    monkeypatch.setattr("actors.app._table._fetcher.PAUSE_PER_JOB", 0)
+    app, started = App("shop", f"sqlite:{tmp_path}/shop.db"), []
+
+    @app.job(concurrency=200)
+    async def wait(number: int) -> None:
+        started.append(number)
+        await done.wait()
+
+    done = trio.Event()
+    async with app.open():
+        try:
+            for number in range(100):
+                await wait.enqueue(number)
+            await until(lambda: len(started) == 100)
+        finally:
+            done.set()

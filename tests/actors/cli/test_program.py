@@ -102,7 +102,7 @@ def test_the_version_is_shown(capsys: pytest.CaptureFixture[str]) -> None:
         (["jobs"], "required: MODULE:APP"),
         (["jobs", "a:b", "--retry", "all", "--discard", "all"], "--discard: not allowed with argument --retry"),
         (["jobs", "a:b", "--failed", "--retry", "all"], "--retry: not allowed with argument --failed"),
-        (["jobs", "a:b", "--retry", "all", "--limit", "1"], "--limit needs --failed"),
+        (["jobs", "a:b", "--retry", "all", "--limit", "1"], "--limit needs --list or --failed"),
         (["jobs", "a:b", "--store", ""], "--store is empty"),
         (["nodes"], "URL"),
         (["top", "http://h", "--sort", "size"], "invalid choice: 'size' (choose from "),

@@ -118,8 +118,9 @@ async def test_listing_shows_every_queue_schedule_and_failed_job(restored):
         "sync": (1, 0),
     }
     assert {(job["running"], job["processes"], job["is_defined"]) for job in listed.values()} == {(0, 0, True)}
-    age = WRITTEN.timestamp() - restored.enqueued["in backoff"]["enqueued_at"]
-    assert listed["sync"]["age"] == pytest.approx(age, abs=TIMEOUT)
+    age = WRITTEN.timestamp() - restored.enqueued["first worker"]["enqueued_at"]
+    assert listed["index"]["age"] == pytest.approx(age, abs=TIMEOUT)
+    assert listed["sync"]["age"] is None  # Its retry is not due.
     assert listed["report"]["schedule"]["last_run"] == WAITING_TICK.timestamp()
     assert listed["cleanup"]["schedule"]["last_run"] is None
 
