@@ -116,7 +116,7 @@ async def serve(
         def worker(job: JobDefinition) -> Any:
             body = worker_of(pool, job)
             body.durations_ = monitor.durations[job.name]
-            if monitor.can_have_table:
+            if hasattr(body, "stack_of"):  # Only the job table lists running jobs.
                 monitor.stacks[job.name] = body.stack_of
             return body
 

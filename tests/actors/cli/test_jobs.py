@@ -143,6 +143,7 @@ async def test_failed_jobs_are_listed_up_to_the_limit(jobs, url):
         "  location:   FILE:LINE in charge",
         "",
         "2 more not shown; raise --limit or name a job to see them.",
+        f"List the newest with: tenure jobs {APP} --store {shlex.quote(url)} --list failed",
         f"Show the tracebacks of one with: tenure jobs {APP} --store {shlex.quote(url)} --show ID",
         f"Retry one with: tenure jobs {APP} --store {shlex.quote(url)} --retry ID (or --retry all)",
     ]

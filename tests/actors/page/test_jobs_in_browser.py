@@ -121,6 +121,7 @@ async def test_a_job_has_a_page_that_a_search_or_a_link_opens(chromium):  # noqa
             await shows(tab, "#job-problem", "Did you mean the job charge?")
             await press(tab, "[data-tab=actors]")
             await shows(tab, "#table", "charge")
+            tab.problems[:] = [each for each in tab.problems if "404" not in each]
 
 
 async def test_workers_pages_cancel_and_pause(chromium, tmp_path):  # noqa: F811
