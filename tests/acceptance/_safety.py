@@ -91,8 +91,10 @@ def _cron(history):
     ]
     audited = max((each.time for each in history.all(Audited)), default=0)
     starts = {int(each.work.id.rpartition("-")[2]): each.start for each in history.ticks()}
+    # A tick from just before a full stop starts only after it, so its due time is derived from the promptest tick.
+    offset = min((start - tick for tick, start in starts.items()), default=0)
     for earlier, later in pairwise(sorted(starts)):
-        was_down = any(starts[earlier] - CRON_PERIOD < each < starts[later] for each in downtimes)
+        was_down = any(earlier + offset - CRON_PERIOD < each < starts[later] for each in downtimes)
         if later - earlier != CRON_PERIOD and starts[later] < audited and not was_down:
             yield f"the cron ticks between {earlier} and {later} never ran"
 
