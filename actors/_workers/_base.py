@@ -18,7 +18,7 @@ from ._activity import RunningJob
 from ._process import process_jobs
 
 if TYPE_CHECKING:
-    from collections.abc import Generator
+    from collections.abc import Callable, Generator
 
     from actors._core._cell import Activity
     from actors._core._context import ActorContext
@@ -39,6 +39,7 @@ class WorkerRun:
 
     def __init__(self, context: ActorContext[Never]) -> None:
         self.context: ActorContext[Never] = context
+        self.clock: Callable[[], float] = context.system.clock_
         self.is_stopping: bool = False
         self.process: ProcessJobs = process_jobs()
         self.warnings: RateLimitedLog = RateLimitedLog("tenure.actors", actor=context.path)
@@ -98,14 +99,14 @@ class QueueWorkerBase(ABC, Generic[J]):
 
     async def _handle(self, run: WorkerRun, job: J, attempt: Attempt) -> None:
         """Run the handler, which records its result in `attempt`. Raises only on cancellation and Ctrl-C."""
-        attempt.began = trio.current_time()
+        attempt.began = run.clock()
         run.jobs[attempt] = RunningJob(self._label, job, attempt)
         try:
             await self._handler.run(attempt, job, partial(self._warn, run, job))
         finally:
             del run.jobs[attempt]
             if self.durations_ is not None:
-                self.durations_.add(trio.current_time() - attempt.began)
+                self.durations_.add(run.clock() - attempt.began)
             run.context.cell_.handled += 1  # jobs bypass the mailbox, but count as this actor's traffic
             if attempt.state == "running":
                 self._report_abandoned(run, job, attempt)

@@ -226,6 +226,7 @@ class ArgumentCodec:
         self.secret: str = ",".join(name for name, codec in self._codecs.items() if codec.has_secrets)
         """The parameters whose types contain a secret, with commas."""
         self._parameters = tuple(self._signature.parameters.values())
+        self._layout: list[tuple[str, object, Any]] = [(one.name, one.kind, one.default) for one in self._parameters]
         self._named = [each.name for each in self._parameters if each.kind is each.POSITIONAL_OR_KEYWORD]
         self._required = {each.name for each in self._parameters if each.default is each.empty}
         self._optional = {each.name for each in self._parameters if each.default is None}
@@ -285,9 +286,8 @@ class ArgumentCodec:
         args: list[object] = []
         kwargs: dict[str, object] = {}
         problems: list[str] = []
-        for parameter in self._parameters:
-            name, kind = parameter.name, parameter.kind
-            value: Any = parameter.default
+        for name, kind, default in self._layout:
+            value: Any = default
             if name in self._optional and stored.get(name) == _NIL:
                 value = None
             elif name in stored:
@@ -302,11 +302,11 @@ class ArgumentCodec:
                 continue
             elif name in self._required:
                 problems.append(f"it was enqueued without {name!r}; give that parameter a default")
-            if kind is parameter.VAR_POSITIONAL:
+            if kind is inspect.Parameter.VAR_POSITIONAL:
                 args += value
-            elif kind is parameter.VAR_KEYWORD:
+            elif kind is inspect.Parameter.VAR_KEYWORD:
                 kwargs |= value
-            elif kind is parameter.KEYWORD_ONLY:
+            elif kind is inspect.Parameter.KEYWORD_ONLY:
                 kwargs[name] = value
             else:
                 args.append(value)

@@ -42,11 +42,13 @@ class Durations:
 
     def add(self, seconds: float) -> None:
         """Record a duration. A negative value, caused by a clock adjustment, counts as 0."""
-        seconds = max(0.0, seconds)
+        if not seconds > 0:
+            seconds = 0.0
         self.counts[bisect_left(BOUNDS, seconds)] += 1
         self.total += seconds
         self.last = seconds
-        self.longest = seconds if self.longest is None else max(seconds, self.longest)
+        if self.longest is None or seconds > self.longest:
+            self.longest = seconds
 
     def histogram(self) -> Histogram:
         """Return an immutable copy of the counts."""

@@ -155,7 +155,7 @@ class JobWorker(QueueWorkerBase[Claim]):
                     if not slots.waiting:  # A queue has no free slots while claims are waiting.
                         fetcher.check_slots()
                     await self._process(run, claim, now)
-                    if (now := trio.current_time()) > yielded_at + YIELD_AFTER and slots.waiting:
+                    if (now := run.clock()) > yielded_at + YIELD_AFTER and slots.waiting:
                         await trio.lowlevel.checkpoint()
                         now = yielded_at = trio.current_time()
         finally:
@@ -178,7 +178,7 @@ class JobWorker(QueueWorkerBase[Claim]):
                     claim.attempt = attempt
                     self._counts.got += 1
                     await self._handle(run, claim, attempt)
-                    self._slots.measured(trio.current_time() - now)
+                    self._slots.measured(run.clock() - now)
         finally:
             if attempt.is_overdue and attempt is claim.attempt:
                 fetcher.take_back(claim)
