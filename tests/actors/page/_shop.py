@@ -30,7 +30,7 @@ class Shop:
             if not self.is_fixed:
                 raise ValueError(f"declined {card} \ud83d")
             self.charged.append(card)
-            return f"paid {card}"
+            return f"paid {card[:100]}"
 
         @app.job
         async def export() -> None:

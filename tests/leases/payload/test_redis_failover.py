@@ -138,7 +138,11 @@ async def test_min_replicas_loses_no_put_in_a_planned_failover(pair):
 
             async def write(prefix):
                 for number in itertools.count():
-                    await payloads.put(1, {f"{prefix}{number}": (bytes(300_000 if prefix == "large" else 1),)})
+                    values = {f"{prefix}{number}": (bytes(300_000 if prefix == "large" else 1),)}
+                    try:
+                        await payloads.put(1, values)
+                    except StoreSilent:  # Sentinel disconnects the clients of each server that it reconfigures.
+                        await payloads.put(1, values)
                     accepted.append(f"{prefix}{number}")
                     if str(new.port).encode() in spare.ask("ROLE"):
                         return
