@@ -146,6 +146,8 @@ async def test_failed_or_cancelled_start_releases_the_data_directory(tmp_path: P
             await system.spawn(lambda: server(taken.getsockname()))
         for milliseconds in range(0, 40, 2):  # cancel at different stages of startup
             with trio.move_on_after(milliseconds / 1000):
-                await (await system.spawn(server)).stop()
+                started = await system.spawn(server)
+                with trio.CancelScope(shield=True):  # A cancelled stop() returns while the server is still stopping.
+                    await started.stop()
         assert await (await system.spawn(server)).ask(GetAddresses())
     assert system.report.is_healthy()
