@@ -280,10 +280,10 @@ _SUCCEEDED_JOBS: Final = f"tenure_jobs WHERE app = app_ AND state = {SUCCEEDED} 
 
 _VISITED: Final = "pg_stat_get_xact_tuples_returned('tenure_jobs_by_time'::regclass)"
 
-# One step, by one worker at a time. It deletes the succeeded jobs from `oldest` to `cutoff`, and finds these times if
-# they are NULL. It returns the times of the rest, the index entries that it read to find them, the deleted succeeded
-# jobs, whether there may be more expired or failed ones, and those that were dropped by queue. A larger `max_failed`
-# than 2**62 could overflow.
+# One step, by one worker at a time. It deletes the succeeded jobs from `oldest` to `cutoff` that are `min_keep` old,
+# and finds these times if they are NULL. It returns the times of the rest, the index entries that it read to find them,
+# the deleted succeeded jobs, whether there may be more expired or failed ones, and those that were dropped by queue. A
+# larger `max_failed` than 2**62 could overflow.
 CLEAN_UP: Final = procedure(
     "clean_up",
     "oldest float8, cutoff float8, keep float8, min_keep float8, max_finished bigint, most bigint",
@@ -297,16 +297,17 @@ CLEAN_UP: Final = procedure(
             IF oldest < clock - min_keep THEN
                 SELECT at INTO cutoff FROM {_SUCCEEDED_JOBS} AND at >= oldest
                 ORDER BY expires_at DESC, at DESC OFFSET max_finished LIMIT 1;
-                cutoff := least(greatest(cutoff, clock - keep), clock - min_keep);
+                cutoff := greatest(cutoff, clock - keep);
             END IF;
             visited := {_VISITED} - visited;
         END IF;
         IF oldest <= cutoff THEN
             WITH deleted AS (
                 DELETE FROM tenure_jobs WHERE ctid = ANY (ARRAY(SELECT ctid FROM {_SUCCEEDED_JOBS}
-                    AND at BETWEEN oldest AND cutoff {TIME_ORDER} LIMIT most FOR UPDATE SKIP LOCKED))
+                    AND at BETWEEN oldest AND least(cutoff, clock - min_keep)
+                    {TIME_ORDER} LIMIT most FOR UPDATE SKIP LOCKED))
                 RETURNING at)
-            SELECT count(*), max(at) INTO n, oldest FROM deleted;
+            SELECT count(*), coalesce(max(at), oldest) INTO n, oldest FROM deleted;
         END IF;
         FOR one IN {SUCCEEDED} .. {CANCELLED} LOOP
             DELETE FROM tenure_jobs WHERE ctid = ANY (ARRAY(SELECT ctid FROM tenure_jobs

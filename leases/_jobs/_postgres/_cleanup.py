@@ -1,7 +1,7 @@
 """Delete old jobs, and vacuum their table.
 
-Each job leaves two or three dead rows. Autovacuum looks once a minute and is throttled, so at thousands of jobs a
-second it would let the table grow to several times the size that it needs.
+Each job leaves two or three dead rows. Autovacuum looks once a minute, so at thousands of jobs a second
+it would let the table grow to several times the size that it needs.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 STEP: Final = 10_000
 """The most succeeded jobs that one call deletes, and the most failed ones of a queue."""
 
-MIN_CHANGES: Final = 100_000
+MIN_CHANGES: Final = 50_000
 """The updates and deletions between two vacuums. A vacuum reads all indexes, so a large table waits for more."""
 
 _PAUSE_PER_ENTRY: Final = 2e-4
@@ -38,7 +38,6 @@ _MAX_PAUSE: Final = 60.0
 _VACUUM_TIME: Final = 600.0
 
 _REPLY: Final = Struct("!ddqq?")
-_NOTHING: Final = double(inf), double(-inf)
 
 # The server counts the vacuums of all processes. The dead rows stay many while a snapshot is open, and a vacuum is then
 # in vain, so the next one waits for as many changes.
@@ -56,19 +55,22 @@ class Cleaner:
         self._jobs = jobs
         self._pool = session.pool
         self._count_at = -inf
-        self._rest: tuple[bytes, bytes] | None = None  # the times of the succeeded jobs that the last call has left
+        self._surplus = 0.0, 0.0  # the times of the succeeded jobs that can go once they are old enough
+        self._has_more = False
         self._vacuums = 0
-        self._changes = 0  # of the table, when this process learned of its last vacuum
+        self._changes = 0  # of the table, at the last look before its last vacuum
+        self._seen: int | None = None  # the same at the last look
         self._log = RateLimitedLog("tenure.leases.postgres", store=session.uid)
 
     async def clean_up(self) -> Cleanup:
-        times = self._rest or (_NOTHING if trio.current_time() < self._count_at else (None, None))
+        must_count = not self._has_more and trio.current_time() >= self._count_at
+        times = (None, None) if must_count else map(double, self._surplus)
         limits = double(_values.KEEP_FINISHED), double(_values.MIN_KEEP_FINISHED), bigint(_values.MAX_FINISHED)
         reply = await self._jobs.write("clean up", CLEAN_UP, *times, *limits, bigint(STEP), kind="bulk")
         oldest, cutoff, visited, deleted, has_others = reply.fields(_REPLY)
         if visited > STEP:
             self._count_at = trio.current_time() + min(visited * _PAUSE_PER_ENTRY, _MAX_PAUSE)
-        self._rest = (double(oldest), double(cutoff)) if deleted == STEP else None
+        self._surplus, self._has_more = (oldest, cutoff), deleted == STEP
         cleanup = Cleanup(reply.numbers_by_text(), deleted == STEP or has_others)
         if not cleanup.dropped:  # A cancellation during the vacuum would lose that report.
             try:
@@ -81,8 +83,9 @@ class Cleaner:
         """Only the table's owner can."""
         run = self._pool.run
         for changes, dead, live, vacuums in decode_rows(await run("vacuum", _STATISTICS, (), kind="bulk")):
+            before, self._seen = min(self._seen or changes, changes), changes
             if vacuums != self._vacuums or changes < self._changes:
-                self._vacuums, self._changes = vacuums, changes
-            elif changes - self._changes >= max(MIN_CHANGES, live // 4, dead // 2):
+                self._vacuums, self._changes = vacuums, before
+            elif changes - self._changes >= max(MIN_CHANGES, live // 8, dead // 2):
                 self._vacuums, self._changes = vacuums + 1, changes
                 await run("vacuum", "VACUUM (SKIP_LOCKED) tenure_jobs", None, kind="bulk", extra_time=_VACUUM_TIME)

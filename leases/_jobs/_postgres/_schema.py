@@ -27,7 +27,8 @@ TABLES: Final = ("tenure_job_meta", "tenure_job_queues", "tenure_job_counts", "t
 
 # All text is ASCII, with Python's escapes for other characters, because `text` rejects NUL. The "C" collation is
 # the fastest, and its indexes stay valid when the operating system's locale data changes. Truncation would take an
-# exclusive lock. Skipping the index cleanup would let dead entries pile up in front of the live ones.
+# exclusive lock. Skipping the index cleanup would let dead entries pile up in front of the live ones. A throttled
+# autovacuum would keep the workers' own vacuums out for as long as it runs.
 _TABLES: Final = f"""
 CREATE TABLE tenure_job_meta (format bigint NOT NULL, id text PRIMARY KEY, confirmations bigint NOT NULL)
     WITH (vacuum_truncate = off);
@@ -98,9 +99,10 @@ CREATE TABLE tenure_jobs (
     attempts json[],                  -- a success adds a record that has only the worker
     result bytea,                     -- of an unfinished job, why the last worker has declined it
     arguments bytea NOT NULL,
-    PRIMARY KEY (app, id)
+    PRIMARY KEY (app, id) WITH (deduplicate_items = off)  -- a job's versions die too soon for that to pay
 ) WITH (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_threshold = 10000, vacuum_index_cleanup = on,
-    vacuum_truncate = off, toast.autovacuum_vacuum_scale_factor = 0.02, toast.vacuum_truncate = off);
+    autovacuum_vacuum_cost_delay = 0, vacuum_truncate = off, toast.autovacuum_vacuum_scale_factor = 0.02,
+    toast.autovacuum_vacuum_cost_delay = 0, toast.vacuum_truncate = off);
 CREATE INDEX tenure_jobs_by_queue ON tenure_jobs (app, state, queue, rank, at, id) WHERE state < {FAILED};
 CREATE INDEX tenure_jobs_by_time ON tenure_jobs (app, state, expires_at, at)
     WHERE state = {SCHEDULED} OR state = {INCOMING} OR state >= {SUCCEEDED};
