@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, final
 import trio
 
 import lifecycle
+from lifecycle._util._struct import Struct
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -20,17 +21,14 @@ _FRAMEWORK: Final = tuple(
 
 
 @final
-class RunningJob:
-    """An `Activity`. Create it in the task that runs the attempt."""
+class RunningJob(Struct, eq=False):
+    """An `Activity`."""
 
-    __slots__ = ("_attempt", "_job", "_label", "_task", "began")
-
-    def __init__(self, label: Callable[[Any], str], job: object, attempt: Attempt) -> None:
-        self.began: float = attempt.began
-        self._label = label
-        self._job = job
-        self._attempt = attempt
-        self._task = trio.lowlevel.current_task()
+    began: float
+    _label: Callable[[Any], str]
+    _job: object
+    _attempt: Attempt
+    _task: trio.lowlevel.Task
 
     def label(self) -> str:
         return self._label(self._job)

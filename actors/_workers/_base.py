@@ -100,7 +100,7 @@ class QueueWorkerBase(ABC, Generic[J]):
     async def _handle(self, run: WorkerRun, job: J, attempt: Attempt) -> None:
         """Run the handler, which records its result in `attempt`. Raises only on cancellation and Ctrl-C."""
         attempt.began = run.clock()
-        run.jobs[attempt] = RunningJob(self._label, job, attempt)
+        run.jobs[attempt] = RunningJob(attempt.began, self._label, job, attempt, trio.lowlevel.current_task())
         try:
             await self._handler.run(attempt, job, partial(self._warn, run, job))
         finally:

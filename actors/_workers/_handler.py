@@ -59,9 +59,9 @@ class JobHandler(Generic[J]):
         # None until a call shows whether it only creates a coroutine, as `lambda job: handle(job, pool)` does.
         self._is_async: bool | None = wraps_async(function) or None
 
-    def never_rerun_on_loop(self) -> None:
-        """Let a `def` function that uses Trio from its thread fail, instead of calling it again on the event loop."""
-        self._is_async = bool(self._is_async)
+    def declare(self, *, is_async: bool) -> None:
+        """Say where to call the function. One that uses Trio from a thread then fails, and is not called again."""
+        self._is_async = is_async
 
     def interrupt(self, attempt: Attempt) -> bool:
         """End an attempt early in the handler's own way, and return False if it has none."""
@@ -185,15 +185,16 @@ class JobHandler(Generic[J]):
 class _Call(InContext):
     """Awaits an attempt in its own context, and measures its longest step."""
 
-    __slots__ = ("_attempt", "longest_step")
+    __slots__ = ("_attempt", "_clock", "longest_step")
 
     def __init__(self, coroutine: Coroutine[Any, Any, None], attempt: Attempt) -> None:
         super().__init__(coroutine, fresh_context())
         self._attempt = attempt
+        self._clock = trio.lowlevel.current_clock()
         self.longest_step: float = 0.0
 
     def send(self, value: object = None) -> object:
-        began = trio.current_time()
+        began = self._clock.current_time()
         try:
             return super().send(value)
         except GeneratorExit as error:  # raised by the handler; the interpreter calls `close` instead
@@ -204,7 +205,7 @@ class _Call(InContext):
             raise with_ordinary_errors(group) from None
         finally:
             del value  # it may hold a cancellation, whose traceback refers to this frame
-            if (seconds := trio.current_time() - began) >= MIN_EXTENSION:
+            if (seconds := self._clock.current_time() - began) >= MIN_EXTENSION:
                 self.longest_step = max(self.longest_step, seconds)
                 process_jobs().extend_timeouts(self._attempt, seconds)
 

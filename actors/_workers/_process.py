@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, Literal
 
-import attrs
 import trio
 
 from lifecycle._util._environment import PerProcess
+from lifecycle._util._struct import Struct
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Hashable
@@ -22,8 +22,7 @@ MAX_REMEMBERED: Final = 10_000
 _POLL_INTERVAL: Final = 0.1  # seconds; an abandoned thread has no task that could report its end
 
 
-@attrs.define(eq=False)
-class Attempt:
+class Attempt(Struct, eq=False):
     """One call of a handler. Once it is "done", `error` is its exception, or None after a success.
 
     One that was cancelled is "idle" again.

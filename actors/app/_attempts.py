@@ -79,7 +79,14 @@ def prepare(
             return error
         function = partial(_raise, error)
     attempt = describe(job, id, failures, scheduled_at)
-    return partial(call_as, attempt, HookedCall(job, attempt, headers, function) if is_hooked else function)
+    call = _call_in_own_context if job.is_async and job.loop == "trio" else call_as
+    return partial(call, attempt, HookedCall(job, attempt, headers, function) if is_hooked else function)
+
+
+def _call_in_own_context(attempt: JobAttempt, function: Callable[[], object]) -> object:
+    """A cheaper `call_as`, for a coroutine that is awaited in this context, which ends with the attempt."""
+    CURRENT.set(attempt)
+    return function()
 
 
 def describe(job: JobDefinition, id: str, failures: int, scheduled_at: float) -> JobAttempt:
@@ -112,14 +119,10 @@ def job_handler(job: JobDefinition, call_of: Callable[[J], Call]) -> JobHandler[
         result = prepared()
         return _await(job, result, await_elsewhere) if isawaitable(result) else result
 
-    async def call_async(stored: J) -> None:
-        if isawaitable(result := call(stored)):
-            await result
-
-    handler = handler_type(call_async if job.is_async else call, job.timeout)
+    handler = handler_type(call, job.timeout)
     handler.name = job.name
     handler.on_overdue = lambda stored: flag_cancelled(call_of(stored))
-    handler.never_rerun_on_loop()
+    handler.declare(is_async=job.is_async)
     return handler
 
 

@@ -105,7 +105,7 @@ class Inserted(NamedTuple):
     """A queue that lacks room for its jobs. Nothing was stored then."""
 
 
-class ClaimedJob(NamedTuple):
+class ClaimedJob(Struct, frozen=True, gc=False):
     """A job that a worker has claimed. `runs` counts its claims, including this one, and is the fencing token."""
 
     id: str
@@ -141,7 +141,7 @@ class AttemptRecord(Failure, frozen=True, kw_only=True):
     """Whether its worker died. The fields of `Failure` are then empty."""
 
 
-class Settlement(NamedTuple):
+class Settlement(Struct, frozen=True, gc=False):
     """The end of a claim.
 
     A job that is "waiting" is scheduled after `delay`. Without a delay or a failure, it returns to its old place.

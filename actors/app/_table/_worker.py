@@ -31,6 +31,7 @@ from actors.app._runner import runner
 from actors.mq import PayloadDamaged
 from leases._jobs._values import ISOLATE_AFTER, Failure, Settlement
 from lifecycle._util._exceptions import clear_locals
+from lifecycle._util._fresh_context import template_context
 from lifecycle._util._logs import get_logger
 from lifecycle._util._text import MAX_DESCRIPTION, describe_error, printable, printable_lines
 from lifecycle._util._tracebacks import application_line, with_traceback_text, without_callers
@@ -90,7 +91,7 @@ class JobWorker(QueueWorkerBase[Claim]):
         message: object
         try:
             async with trio.open_nursery() as nursery:
-                self._slots.start = lambda: nursery.start_soon(self._serve, run)
+                self._slots.start = partial(template_context().run, nursery.start_soon, self._serve, run)
                 self._fetcher.wake()
                 try:
                     async for message in inbox:
@@ -179,6 +180,8 @@ class JobWorker(QueueWorkerBase[Claim]):
                     self._counts.got += 1
                     await self._handle(run, claim, attempt)
                     self._slots.measured(run.clock() - now)
+                    if attempt.state == "done":  # The claim lives until its settlement is written.
+                        del claim.call
         finally:
             if attempt.is_overdue and attempt is claim.attempt:
                 fetcher.take_back(claim)

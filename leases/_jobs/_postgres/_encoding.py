@@ -34,7 +34,7 @@ def text(value: str) -> bytes:
 
 
 def texts(values: Iterable[str]) -> bytes:
-    return text_array([text(value).decode() for value in values])
+    return encoded_text_array([text(value) for value in values])
 
 
 def optional_texts(values: Iterable[str]) -> bytes:

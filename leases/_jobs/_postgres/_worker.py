@@ -353,7 +353,7 @@ def _read_claims(reply: Reader, queue: str, ranges: int) -> tuple[list[tuple[int
                 job_id, queue, runs, failures, crashes, scheduled_at, reply.take(size), module, headers, holds
             )
             found.append((rank, at, job))
-    found.sort()
+    found.sort(key=lambda claim: (claim[0], claim[1], claim[2].id))
     return found, has_room, has_limit
 
 

@@ -84,6 +84,11 @@ def _end_cancelled(jobs: str, attempts: str = "attempts") -> str:
         SELECT keys || array_agg(lock_key) INTO keys FROM ended;"""
 
 
+def _range_header(claimed: str) -> str:
+    """Return an expression for what precedes the jobs of a range in the result of `EXCHANGE`."""
+    return f"(int4send({claimed}::integer) || boolsend(room > {claimed}) || boolsend(most IS NOT NULL))"
+
+
 _PASS_ON_KEYS: Final = f"""IF keys IS NOT NULL THEN
             {LOCK_KEYS}
             {PASS_ON}
@@ -152,7 +157,7 @@ EXCHANGE: Final = procedure(
     other_ids text[], other_tokens bigint[], other_delays float8[], other_failures text[], other_results bytea[],
     other_keeps float8[],
     queues text[], states bigint[], rooms bigint[], lows bigint[], highs bigint[], floors float8[]""",
-    f"""worker json; ended record; room bigint; is_paused boolean; most bigint; n bigint; jobs bytea; budget bigint;
+    f"""worker json; ended record; room bigint; is_paused boolean; most bigint; n bigint; budget bigint;
     freed text; success json; {KEY_VARIABLES}""",
     f"""{_LOCK_WORKER}
     SELECT name INTO worker FROM tenure_job_workers w WHERE {_ME} AND epoch = epoch_ AND {_HAS_JOINED_HERE};
@@ -163,11 +168,11 @@ EXCHANGE: Final = procedure(
     success := format('{{"worker": %s}}', worker);
     IF ids IS NOT NULL THEN
         WITH done AS (
-        UPDATE tenure_jobs SET state = {SUCCEEDED}, at = clock + (array_position(ids, id) - 1) * {TICK}, owner = NULL,
+        UPDATE tenure_jobs SET state = {SUCCEEDED}, at = clock + (place - 1) * {TICK}, owner = NULL,
             arguments = '', holds = false, result = NULL, attempts = attempts || success
-        WHERE ctid = ANY (ARRAY(
-            SELECT (SELECT ctid FROM tenure_jobs WHERE app = app_ AND id = claim.id AND runs = claim.runs)
-            FROM unnest(ids, tokens) claim (id, runs)))
+        FROM (SELECT place, (SELECT ctid FROM tenure_jobs WHERE app = app_ AND id = claim.id AND runs = claim.runs)
+            FROM unnest(ids, tokens) WITH ORDINALITY claim (id, runs, place) OFFSET 0) settled (place, version)
+        WHERE ctid = version
         AND owner = me AND state + 0 = {RUNNING} RETURNING lock_key)
         SELECT array_agg(lock_key) INTO keys FROM done WHERE lock_key IS NOT NULL;
     END IF;
@@ -216,8 +221,6 @@ EXCHANGE: Final = procedure(
                 {_limit_room("queues[i]")}
             END IF;
         END IF;
-        n := 0;
-        jobs := NULL;
         budget := {MAX_CLAIM_BYTES} - octet_length(reply);
         IF room > 0 AND budget > 0 THEN
             WITH claimed AS (
@@ -232,14 +235,14 @@ EXCHANGE: Final = procedure(
                     WHERE before < budget))
                 RETURNING rank, at, scheduled_at, runs, failures, crashes, holds, arguments,
                     id || E'\\n' || coalesce(module, '') || E'\\n' || coalesce(headers, '') AS names)
-            SELECT count(*), string_agg(int2send(rank) || float8send(at) || float8send(scheduled_at) || int4send(runs)
+            SELECT room - count(*), reply || {_range_header("count(*)")} || coalesce(string_agg(
+                int2send(rank) || float8send(at) || float8send(scheduled_at) || int4send(runs)
                 || int4send(failures) || int4send(crashes) || boolsend(holds) || int4send(octet_length(names))
-                || int4send(octet_length(arguments)) || textsend(names) || arguments, '')
-            INTO n, jobs FROM claimed;
-            room := room - n;
+                || int4send(octet_length(arguments)) || textsend(names) || arguments, ''), '')
+            INTO room, reply FROM claimed;
+        ELSE
+            reply := reply || {_range_header("0")};
         END IF;
-        reply := reply || (int4send(n::integer) || boolsend(room > 0) || boolsend(most IS NOT NULL))
-            || coalesce(jobs, '');
     END LOOP;
     IF holder_ids IS NOT NULL THEN
         SELECT reply || string_agg(int2send(state) || float8send(at) || {sized("id")} || {sized("queue")}, '')

@@ -36,7 +36,8 @@ _QUEUES_IN_STATE: Final = f"""
 _READY_QUEUES: Final = _QUEUES_IN_STATE.format(state=READY)
 _SUSPECT_QUEUES: Final = _QUEUES_IN_STATE.format(state=SUSPECT)
 
-_SUCCEED: Final = f"UPDATE tenure_jobs SET state = {SUCCEEDED}, at = ?, owner = NULL"
+# With OR FAIL, SQLite does not copy each page to a statement journal. An error rolls the whole call back anyway.
+_SUCCEED: Final = f"UPDATE OR FAIL tenure_jobs SET state = {SUCCEEDED}, at = ?, owner = NULL"
 _WITHOUT_RESULT: Final = "arguments = x'', result = NULL"
 _SUCCEED_UNLOCKED: Final = f"{_SUCCEED}, {_WITHOUT_RESULT} WHERE {_IS_OWN_CLAIM} AND NOT holds"
 
@@ -176,9 +177,12 @@ def _claim(tx: JobTransaction, worker: WorkerDeclaration, queue: str, state: int
         FROM tenure_jobs WHERE {IS_ACTIVE} AND state = {state} AND queue = ? ORDER BY rank, at, id LIMIT ?"""
     rows = execute(query, (id, count)).fetchall()
     statement = f"""
-        UPDATE tenure_jobs SET state = {RUNNING}, owner = ?, worker = ?, started_at = ?, runs = runs + 1
+        UPDATE OR FAIL tenure_jobs SET state = {RUNNING}, owner = ?, worker = ?, started_at = ?, runs = runs + 1
         WHERE rowid = ?"""
     tx.connection.executemany(statement, [(worker.id, worker.name, tx.now, row[0]) for row in rows])
     if unique := [row[:1] for row in rows if row[10]]:  # In the statement above, every job would pay for the index.
         tx.connection.executemany("UPDATE tenure_jobs SET unique_key = NULL WHERE rowid = ?", unique)
-    return [ClaimedJob._make((row[1], queue, *row[2:9], row[9] == 1)) for row in rows]
+    return [
+        ClaimedJob(id, queue, runs, failures, crashes, scheduled_at, arguments, module, trace, holds == 1)
+        for _, id, runs, failures, crashes, scheduled_at, arguments, module, trace, holds, _ in rows
+    ]

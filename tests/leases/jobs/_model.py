@@ -14,6 +14,8 @@ from itertools import count
 from operator import attrgetter
 from random import Random
 
+from msgspec.structs import astuple
+
 from leases._jobs._values import (
     ISOLATE_AFTER,
     MAX_ATTEMPT_RECORDS,
@@ -303,7 +305,7 @@ class Run:
         ]
         call = worker.epoch - self.chance(0.1), settlements, wanted, queue if self.chance(0.5) else None
         claimed = await worker.session.exchange(*call)
-        same(claimed and [job[:5] for job in claimed], self.model.exchange(worker.id, *call))
+        same(claimed and [astuple(job)[:5] for job in claimed], self.model.exchange(worker.id, *call))
         if claimed is not None:
             self.past_claims += [(job.id, job.runs) for job in claimed]
             if not self.chance(0.1):  # Otherwise the reply is lost.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
 from leases._jobs._values import MAX_SUSPECT_DELAY, Beat, Settlement, State
 
@@ -36,7 +37,7 @@ async def test_a_join_returns_the_claims_that_the_worker_never_saw(table):
     known, unseen, settled = await worker.claim(3)
     [foreign] = await other.claim(1)
     await worker.settle([settled], "succeeded")
-    assert await worker.join([known, settled, foreign, known._replace(id="missing")]) == ["c", "d", "missing"]
+    assert await worker.join([known, settled, foreign, replace(known, id="missing")]) == ["c", "d", "missing"]
     assert await table.listed(State.RUNNING) == ["a", "d"]
     assert [(job.id, job.crashes) for job in await worker.claim()] == [(unseen.id, 0), ("e", 0)]
 
