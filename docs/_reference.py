@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 _log = getLogger(__name__)
 
 PACKAGES = ("actors", "leases", "lifecycle", "transport")
-PROGRAMS = ("actors.cli", "actors.demo")
+PROGRAMS = ("actors.cli", "actors.demo", "actors.django.")
 NAME = re.compile(r"[A-Za-z_][\w.]*(\(\))?")
 PLURAL = re.compile(r"(`[^`\n]+`)(\w?)")
 FUNCTION = re.compile(r"<(?:built-in )?(?:function|class|method) '?(?:[\w.]+\.)?(\w+)'?[^>]*>")

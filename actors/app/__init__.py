@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from ._job import Job as Job, JobAttempt as JobAttempt, JobCall as JobCall, current_job as current_job
     from ._queues import EnqueueFailed as EnqueueFailed
     from ._retry import Retry as Retry
+    from ._tester import JobTester as JobTester
 else:
     from lifecycle._util._lazy import export_lazily
 

@@ -32,8 +32,8 @@ from ._definition import (
 from ._imports import Imports
 from ._job import Job, batch_requests
 from ._log_fields import add_log_fields
-from ._sender import store_jobs, store_jobs_blocking
-from ._settings import AppSettings, check_count, environment_variable
+from ._sender import disconnect, store_jobs, store_jobs_blocking
+from ._settings import AppSettings, check_count, environment_variable, require_url
 from ._tracing import Tracing
 
 if TYPE_CHECKING:
@@ -46,10 +46,12 @@ if TYPE_CHECKING:
     from actors.entities import Entity, EntityRef, EntitySettings
     from lifecycle import ServiceContext
 
+    from ._borrowed._inserter import Inserter
     from ._job import JobAttempt, JobCall
     from ._queues import JobRequest
     from ._running import RunningApp
     from ._settings import Selection
+    from ._tester import JobTester
 
 M = TypeVar("M")
 P = ParamSpec("P")
@@ -83,6 +85,7 @@ class App:
     Args:
         name: The namespace of its jobs and locks in the store. Changing it leaves the stored jobs behind.
         store: `sqlite:PATH`, `postgresql://...`, or `embedded:` (in memory) for tests. `TENURE_STORE` overrides it.
+            With `actors.django`, it defaults to Django's database.
         jobs: The jobs that a process serves: `"all"`, `"none"`, or names, in a list or separated by commas. With none,
             it runs no schedules or singletons either. `TENURE_JOBS` overrides it.
         loop: The event loop of `async def` jobs, unless a job names its own. Actors and entities always run on Trio.
@@ -145,6 +148,8 @@ class App:
             recycle_after=check_count("recycle_after", recycle_after),
             imports=Imports(self),
         )
+        self.tester_: JobTester | None = None
+        self.inserter_: Inserter | None = None
         self._worker_store: str | None = None
         self.store_in_worker_: Callable[[Sequence[JobRequest], bool], list[str]] | None = None
         """How a child process enqueues if its worker's store is `embedded:`."""
@@ -389,6 +394,8 @@ class App:
         return next((each for each in running if cell is not None and each.system is cell.system), running[-1])
 
     def _require_running(self, member: str) -> RunningApp:
+        if self.tester_ is not None:
+            return self.tester_.start_app_()
         if (running := self.running_()) is None:
             raise RuntimeError(
                 f"app.{member} needs app {self.name!r} to run in this process. Use `tenure run`, "
@@ -401,23 +408,40 @@ class App:
     async def enqueue_many(self, calls: Iterable[JobCall], /) -> list[str]:
         """Store calls from `Job.prepare`, all or none, and return their ids in order. Await it on Trio or asyncio.
 
-        The calls may differ in job and options. It needs PostgreSQL, SQLite or `embedded:`, but no running app. A
-        cancelled call may have stored all of them.
+        The calls may differ in job and in all options but `connection`. It needs PostgreSQL, SQLite or `embedded:`,
+        but no running app. A cancelled call may have stored all of them.
 
         Raises:
             EnqueueFailed: As for `Job.enqueue`. It names the first call, and `may_be_stored` applies to all.
             ValueError: There are over 10,000 calls or 32 MB of arguments, or more calls of a job than its `capacity`.
             TypeError: An item is not a `JobCall`.
-            InvalidSetting: A call belongs to another app, or the store is etcd.
+            InvalidSetting: A call belongs to another app or has another connection, or the store is etcd.
             RuntimeError: The caller is an entity's handler.
         """
-        requests = batch_requests(self, calls, "enqueue_many")
-        return await store_jobs(self, requests, is_batch=True) if requests else []
+        requests, connection = batch_requests(self, calls, "enqueue_many")
+        return await store_jobs(self, requests, connection, is_batch=True) if requests else []
 
     def enqueue_many_sync(self, calls: Iterable[JobCall], /) -> list[str]:
         """Like `enqueue_many`, but block, as `Job.enqueue_sync` does."""
-        requests = batch_requests(self, calls, "enqueue_many_sync")
-        return store_jobs_blocking(self, requests, "app.enqueue_many", is_batch=True) if requests else []
+        requests, connection = batch_requests(self, calls, "enqueue_many_sync")
+        return store_jobs_blocking(self, requests, connection, "app.enqueue_many", is_batch=True) if requests else []
+
+    def disconnect(self) -> None:
+        """Close the connections that this process has opened on demand, as before dropping a test database.
+
+        The next call connects again. Calls in other threads finish first. A running app keeps its own connections.
+        """
+        disconnect(self)
+
+    def testing(self) -> AbstractContextManager[JobTester]:
+        """Give this process an empty in-memory store for a `with` block, and return the `JobTester` that runs its jobs.
+
+        No job runs by itself, and no schedule ticks, even if the block opens the app. `connection=` is ignored, so a
+        rollback removes no job.
+        """
+        from ._tester import testing
+
+        return testing(self)
 
     # ---------------------------------------------------------------- running
 
@@ -475,7 +499,10 @@ class App:
         if Imports.is_in_child:
             advice = 'Run it under `if __name__ == "__main__":`, or in a module that registers nothing.'
             raise InvalidSetting(f"App {self.name!r} runs when a child process imports its modules. {advice}")
-        url, served = settings.url(self.name), settings.served(self.registry_)
+        table = None
+        if self.tester_ is not None:
+            settings, table = attrs.evolve(settings, store="embedded:", jobs="none", address=None), self.tester_.store_
+        url, served = require_url(self.name, settings.store), settings.served(self.registry_)
         settings = attrs.evolve(settings, threads=settings.thread_limit())
 
         @asynccontextmanager
@@ -483,7 +510,7 @@ class App:
             if admin is not None and self.running_() is None:
                 admin.default_token_file_(environment_variable("TENURE_ADMIN_TOKEN_FILE"))
                 await admin.start(system)  # First, so that its metrics cover everything else.
-            async with serve(system, self.registry_, settings, url, served, partial(self._announce, on_open)):
+            async with serve(system, self.registry_, settings, url, served, table, partial(self._announce, on_open)):
                 yield self
 
         return setup
@@ -503,7 +530,7 @@ class App:
 
     def store_(self, store: str | None = None) -> str:
         """Return the store's URL: `store`, the environment's, or the constructor's. Raises `InvalidSetting`."""
-        return self._settings.overridden(store or self._worker_store).url(self.name)
+        return require_url(self.name, store or self._worker_store or self._settings.default_store())
 
     def use_store_(self, url: str) -> None:
         """Make a child process enqueue in the store of its worker."""

@@ -21,6 +21,8 @@ from actors._workers._handler import BLOCKING_LIMIT, MAX_EXTENSION, MIN_EXTENSIO
 from actors._workers._process import process_jobs
 from lifecycle._util._background import running
 
+from ._django_connections import with_connections
+
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Generator
 
@@ -98,7 +100,7 @@ def _stack_of(coroutine: object) -> tuple[str, ...]:
 
 async def _run(job: str, coroutine: Awaitable[Any], on_blocked: Callable[[float], None]) -> None:
     try:
-        await _TimedSteps(coroutine, on_blocked)
+        await with_connections(_TimedSteps(coroutine, on_blocked))
     except asyncio.CancelledError as error:
         if (task := asyncio.current_task()) is not None and not task.cancelling():
             raise not_cancelled_error(job) from error  # noqa: ASYNC104

@@ -14,6 +14,7 @@ from lifecycle._util._logs import get_logger
 from lifecycle._util._text import MAX_DESCRIPTION, describe_error, error_text
 from transport.wire._values import UnknownFields
 
+from ._django_connections import call_with_connections
 from ._hooks import HOOKED, HookedCall
 from ._info import utc_time
 from ._job import CURRENT, JobAttempt, call_as
@@ -116,7 +117,7 @@ def job_handler(job: JobDefinition, call_of: Callable[[J], Call]) -> JobHandler[
     def call(stored: J) -> object:
         if isinstance(prepared := call_of(stored), Exception):
             raise prepared
-        result = prepared()
+        result = prepared() if job.is_async else call_with_connections(prepared)
         return _await(job, result, await_elsewhere) if isawaitable(result) else result
 
     handler = handler_type(call, job.timeout)

@@ -15,15 +15,14 @@ import trio
 
 from actors._errors import InvalidSetting
 from leases import LeasesError, StoreClosed, StoreUrlInvalid
-from leases._jobs._blocking import blocking_store
 from leases._jobs._control import JOB_STATES, START, run_blocking
 from lifecycle._util._durations import to_optional_seconds
-from lifecycle._util._environment import simulated_environment, wall_time
-from lifecycle._util._parse import normalize_url
+from lifecycle._util._environment import wall_time
 from lifecycle._util._validation import is_integer, is_number
 
 from ._info import JobFailed, JobInfo, job_info, stored_id
 from ._queues import PERMANENT_ERRORS, needs_table
+from ._route import running_app, running_elsewhere, store_on_demand
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -56,7 +55,7 @@ OUTBOX_TIME: Final = 30.0
 
 async def run(app: App, method: str, command: Command[T]) -> T:
     """Await a command from Trio or asyncio. `method` names the caller for errors."""
-    if (running := app.running_()) is not None:
+    if (running := running_app(app)) is not None:
         return await running.bridge.call(partial(command, _control_of(running, method)))
     call = partial(_run_without_app, app, method, command)
     if trio.lowlevel.in_trio_task():
@@ -68,15 +67,9 @@ async def run(app: App, method: str, command: Command[T]) -> T:
 
 def run_sync(app: App, method: str, command: Command[T]) -> T:
     """Like `run`, but block."""
-    if (running := _running_elsewhere(app, method)) is not None:
+    if (running := running_elsewhere(app, method)) is not None:
         return running.bridge.call_blocking(partial(command, _control_of(running, method)))
     return _run_without_app(app, method, command)
-
-
-def _running_elsewhere(app: App, method: str) -> RunningApp | None:
-    if (running := app.running_()) is not None and running.bridge.is_own_thread:
-        raise RuntimeError(f"{method}_sync() would block the app's event loop. Use `await {method}(...)`.")
-    return running
 
 
 def _control_of(running: RunningApp, method: str) -> JobControl:
@@ -86,13 +79,7 @@ def _control_of(running: RunningApp, method: str) -> JobControl:
 
 
 def _run_without_app(app: App, method: str, command: Command[T]) -> T:
-    url = app.store_()
-    if normalize_url(url).rstrip("/") == "embedded:" or simulated_environment() is not None:
-        raise RuntimeError(
-            f"{method}() cannot reach an in-memory or simulated store, because app {app.name!r} is not running in "
-            "this process. Call it inside `async with app.open()`."
-        )
-    if (store := blocking_store(url, app.name, app.registry_)) is None:
+    if (store := store_on_demand(app, f"{method}() cannot reach")) is None:
         raise needs_table(f"{method}()")
     return run_blocking(command(store.control))
 
@@ -175,7 +162,7 @@ async def result(app: App, job: JobDefinition, id: str, within: float | timedelt
 def result_sync(app: App, job: JobDefinition, id: str, within: float | timedelta | None) -> Any:
     """Like `result`, but block."""
     method = f"{job.name}.result"
-    if (running := _running_elsewhere(app, method)) is not None:
+    if (running := running_elsewhere(app, method)) is not None:
         return running.bridge.call_blocking(partial(result, app, job, id, within))
 
     async def call(command: Command[T], _: float) -> T:

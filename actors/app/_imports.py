@@ -16,6 +16,8 @@ from weakref import WeakValueDictionary
 
 from lifecycle._util._tracebacks import module_of
 
+from ._framework import Framework
+
 if TYPE_CHECKING:
     from ._app import App
 
@@ -68,7 +70,7 @@ class Imports:
         main = vars(sys.modules[MAIN])
         if self.script is not None and MAIN not in names and any(each is self.app for each in [*main.values()]):
             names.insert(0, MAIN)  # It has called a factory.
-        return names
+        return [*Framework.current.child_imports(), *names]
 
 
 def _globals_of(name: str, scope: dict[str, Any]) -> object:

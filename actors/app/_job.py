@@ -145,6 +145,7 @@ class Job(Generic[P, R_co]):
         self._app = app
         self._definition = definition
         self._options = EnqueueOptions(delay, priority)
+        self._initial = self.__dict__.copy()  # without what a test may patch later
 
     def __repr__(self) -> str:
         return f"<Job {self.name} of app {self._app.name}>"
@@ -169,6 +170,7 @@ class Job(Generic[P, R_co]):
         at: datetime | None = None,
         unique: str | int | UUID | None = None,
         lock: str | int | UUID | None = None,
+        connection: object = None,
     ) -> Job[P, R_co]:
         """Return a copy for enqueueing with other options, as in `job.options(delay=60).enqueue(...)`.
 
@@ -180,11 +182,16 @@ class Job(Generic[P, R_co]):
                 id and changes nothing. An entity cannot use this option.
             lock: A key. Of all the app's jobs with the same key, one runs at a time, in the order in which they became
                 due. One that waits for a retry keeps the lock.
+            connection: Store the job in this connection's transaction, so that it commits or rolls back with that.
+                `enqueue_sync` takes a connection of psycopg 3 or 2, Django or SQLAlchemy, or a SQLAlchemy session.
+                `enqueue` takes their async counterparts, or a connection of asyncpg. It must lead to the app's
+                PostgreSQL database. The driver's errors pass through, and a full queue raises `EnqueueFailed` at once.
 
         Keys are compared as text, and need PostgreSQL, SQLite or `embedded:`. Raises `InvalidSetting`.
         """
-        job: Job[P, R_co] = Job(self._app, self._definition)
-        job._options = self._options.changed(delay, priority, at, unique, lock)
+        job: Job[P, R_co] = object.__new__(Job)  # The constructor would inspect the function again.
+        job.__dict__.update(self._initial, _initial=self._initial)
+        job._options = self._options.changed(delay, priority, at, unique, lock, connection)
         return job
 
     def prepare(self, /, *args: P.args, **kwargs: P.kwargs) -> JobCall:
@@ -199,12 +206,14 @@ class Job(Generic[P, R_co]):
 
         Raises:
             EnqueueFailed: The store was unavailable or the queue was full for 30 s, or the store refused the job.
-            TypeError: The arguments do not match the parameters or their annotations.
-            InvalidSetting: The store is etcd, and the job has `unique` or `lock`.
+            TypeError: The arguments do not match the parameters or their annotations, or `connection` is of the wrong
+                kind.
+            InvalidSetting: The store is etcd, and the job has `unique` or `lock`; or `connection` leads to another
+                database than the store.
             RuntimeError: The caller is an entity's handler, which must use `Entity.enqueue`.
         """
         request = self._direct_request(args, kwargs, "enqueue")
-        return (await store_jobs(self._app, [request]))[0]
+        return (await store_jobs(self._app, [request], self._options.connection))[0]
 
     def enqueue_sync(self, /, *args: P.args, **kwargs: P.kwargs) -> str:
         """Like `enqueue`, but block. Call it from `def` endpoints and jobs, Django, Flask or a script, in any thread.
@@ -215,7 +224,7 @@ class Job(Generic[P, R_co]):
         Also raises `RuntimeError` in the thread that runs the app, which it would block.
         """
         request = self._direct_request(args, kwargs, "enqueue_sync")
-        return store_jobs_blocking(self._app, [request], f"{self.name}.enqueue")[0]
+        return store_jobs_blocking(self._app, [request], self._options.connection, f"{self.name}.enqueue")[0]
 
     # ---------------------------------------------------------------- stored calls
 
@@ -319,6 +328,8 @@ class Job(Generic[P, R_co]):
 
     def for_outbox_(self, args: tuple[Any, ...], kwargs: dict[str, Any], now: float) -> tuple[str, bytes, bytes]:
         """Return a new job's id, and its key and data in the outbox."""
+        if self._options.connection is not None:
+            raise InvalidSetting(f"An entity cannot enqueue {self.name} with connection=. It commits with the turn.")
         if self._options.unique:
             raise InvalidSetting(
                 f"An entity cannot enqueue {self.name} with unique=, because it gets the id before the job is stored. "
@@ -336,7 +347,7 @@ class Job(Generic[P, R_co]):
 
     def request_(self, arguments: dict[str, bytes]) -> JobRequest:
         """Return a new job with serialized arguments."""
-        job, (delay, priority, at, unique, lock) = self._definition, self._options
+        job, (delay, priority, at, unique, lock, _) = self._definition, self._options
         if at is not None:
             delay = max(0.0, at - wall_time())
         return JobRequest(
@@ -352,6 +363,11 @@ class Job(Generic[P, R_co]):
             lock=lock or msgspec.UNSET,
             unique=unique or msgspec.UNSET,
         )
+
+    @property
+    def connection_(self) -> object:
+        """Its option of that name."""
+        return self._options.connection
 
     @property
     def app_(self) -> App:
@@ -385,17 +401,21 @@ class JobCall:
         return f"<JobCall of {self.job_.name}>"
 
 
-def batch_requests(app: App, calls: Iterable[JobCall], method: str) -> list[JobRequest]:
-    """Return a new job for each of the `calls` of `App.enqueue_many`, whose errors it raises."""
+def batch_requests(app: App, calls: Iterable[JobCall], method: str) -> tuple[list[JobRequest], object]:
+    """Return a new job for each of the `calls` of `App.enqueue_many`, whose errors it raises, and their connection."""
     refuse_in_turn(f"app.{method}", "JOB")
     if not isinstance(calls, Iterable):  # pyright: ignore[reportUnnecessaryIsInstance]
         raise TypeError(f"{method}() takes a list of calls, such as [job.prepare(1), job.prepare(2)] (got {calls!r})")
     requests, size = list[JobRequest](), 0
+    connection: object = None
     for call in calls:
         if type(call) is not JobCall:
             raise TypeError(f"{method}() takes calls from job.prepare(...) (got {type(call).__name__})")
         if call.job_.app_ is not app:
             raise InvalidSetting(f"Cannot enqueue {call.job_!r} through another App. Call {method}() of its own.")
+        if requests and call.job_.connection_ is not connection:
+            raise InvalidSetting(f"The calls of {method}() commit together, so give all of them the same connection=")
+        connection = call.job_.connection_
         requests.append(call.job_.request_(call.arguments_))
         size += sum(map(len, call.arguments_.values()))
         if len(requests) > MAX_CALLS or size > MAX_CALL_BYTES:
@@ -403,7 +423,7 @@ def batch_requests(app: App, calls: Iterable[JobCall], method: str) -> list[JobR
                 f"{method}() takes at most {MAX_CALLS:,} calls with {MAX_CALL_BYTES // 10**6} MB of arguments (got at "
                 f"least {len(requests):,} with {size:,} bytes). Split them into several batches."
             )
-    return requests
+    return requests, connection
 
 
 def refuse_in_turn(method: str, job: str) -> None:

@@ -24,8 +24,11 @@ class EnqueueOptions(NamedTuple):
     at: float | None = None
     unique: str = ""
     lock: str = ""
+    connection: object = None
 
-    def changed(self, delay: Any, priority: int | None, at: object, unique: object, lock: object) -> EnqueueOptions:
+    def changed(
+        self, delay: Any, priority: int | None, at: object, unique: object, lock: object, connection: object
+    ) -> EnqueueOptions:
         """Return a copy with the values that are not None. Raises `InvalidSetting`."""
         seconds, time = self.delay, self.at
         if delay is not None and at is not None:
@@ -47,6 +50,7 @@ class EnqueueOptions(NamedTuple):
             time,
             self.unique if unique is None else _key("unique", unique),
             self.lock if lock is None else _key("lock", lock),
+            self.connection if connection is None else connection,
         )
 
 

@@ -155,6 +155,10 @@ class EnqueueOutcome:
             problem = "the app has stopped" if isinstance(error, StoreClosed) else str(error)
             raise self._request.failure(problem, may_be_stored=self.may_be_stored) from error
 
+    def full(self) -> EnqueueFailed:
+        """Return the error for a caller that cannot wait for room."""
+        return self._request.failure(f"{self._queue} is full. Run the waiting jobs, or raise its capacity=")
+
     def timed_out(self) -> EnqueueFailed:
         """Return the error for a caller that has waited for `ENQUEUE_TIMEOUT`."""
         if self.error is not None:

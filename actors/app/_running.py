@@ -45,6 +45,7 @@ if TYPE_CHECKING:
     from actors.entities import Entities
     from actors.mq import ChannelClient, Producer
     from actors.node import Cluster
+    from leases._jobs._manual import ManualStore
     from leases._jobs._protocol import JobStore
 
     from ._children._pool import ChildPool
@@ -68,6 +69,7 @@ class RunningApp:
     system: System
     bridge: Bridge
     queues: JobQueues
+    url: str = attrs.field(repr=False)
     jobs: JobStore | None
     """The job table, or None if jobs are channel messages."""
     entities: Entities | None = None
@@ -81,6 +83,7 @@ async def serve(
     settings: AppSettings,
     url: str,
     served: frozenset[str] | None,
+    test_store: ManualStore | None,
     announce: Callable[[RunningApp], AbstractContextManager[None]],
 ) -> AsyncGenerator[None, None]:
     """Run an app in `system` around a block, which should drain the system before it ends.
@@ -96,8 +99,11 @@ async def serve(
         entries = [await stack.enter_async_context(holding(system, hook, hooks.loop)) for hook in hooks.around_run]
         client = await stack.enter_async_context(open_channels(url, cluster=registry.name, system=system))
         leases = Leases(client.stores.control, client.stores.manager, client.stores.hub)
-        # An app without jobs creates no tables, which its role may not be allowed to do.
-        jobs = await open_job_store(client.stores.control, registry.name, create=bool(registry.jobs))
+        if test_store is None:  # An app without jobs creates no tables, which its role may not be allowed to do.
+            jobs = await open_job_store(client.stores.control, registry.name, create=bool(registry.jobs))
+        else:
+            jobs = test_store.jobs
+            client.stores.clock.set_ahead(test_store.ahead)
         in_children = [job for job in registry.served_jobs(served) if job.process and not _has_virtual_time()]
         pool = None
         if in_children:
@@ -107,7 +113,7 @@ async def serve(
         queues, worker_of, importer = await _start_engine(
             stack, system, client, jobs, registry, served, settings.threads
         )
-        app = RunningApp(system, Bridge(system.name), queues, jobs)
+        app = RunningApp(system, Bridge(system.name), queues, url, jobs)
         stack.enter_context(announce(app))
         monitor = JobMonitor(client, registry.jobs)
         stack.enter_context(system.showing_("jobs", monitor))

@@ -12,6 +12,8 @@ from actors._errors import InvalidSetting
 from lifecycle._util._redact import redact
 from lifecycle._util._validation import is_integer
 
+from ._framework import Framework
+
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
@@ -27,6 +29,14 @@ Selection: TypeAlias = "str | Iterable[str | Job[..., Any]]"
 def environment_variable(name: str) -> str | None:
     """Return a variable's value. A blank one counts as unset, as in a container's template."""
     return os.environ.get(name, "").strip() or None
+
+
+def require_url(app: str, store: object) -> str:
+    """Return the URL of an app's store. Raises `InvalidSetting`."""
+    if not isinstance(store, str):
+        advice = f"Pass a URL such as store='sqlite:{app}.db', or set TENURE_STORE."
+        raise InvalidSetting(f"App {app!r} has no store URL (got {redact(repr(store))}). {advice}")
+    return store
 
 
 def check_count(setting: str, value: Any) -> int | None:
@@ -57,18 +67,17 @@ class AppSettings:
         """Return these settings with the environment applied, and then the arguments."""
         return attrs.evolve(
             self,
-            store=store or environment_variable("TENURE_STORE") or self.store,
+            store=store or self.default_store(),
             jobs=(environment_variable("TENURE_JOBS") or self.jobs) if jobs is None else jobs,
             address=address or environment_variable("TENURE_ADDRESS") or self.address,
             token=environment_variable("TENURE_TOKEN") or self.token,
         )
 
-    def url(self, app: str) -> str:
-        """Return the store's URL. Raises `InvalidSetting`."""
-        if not isinstance(self.store, str):
-            advice = f"Pass a URL such as store='sqlite:{app}.db', or set TENURE_STORE."
-            raise InvalidSetting(f"App {app!r} has no store URL (got {redact(repr(self.store))}). {advice}")
-        return self.store
+    def default_store(self) -> str | None:
+        """Return the URL from the environment, the constructor or the web framework."""
+        if Framework.current.is_testing():
+            return "embedded:"
+        return environment_variable("TENURE_STORE") or (Framework.current.store() if self.store is None else self.store)
 
     def thread_limit(self) -> int | None:
         """Return the environment's limit on `def` attempts, or else the argument. Raises `InvalidSetting`."""

@@ -85,6 +85,13 @@ class Entities:
         """Pass the requests of asyncio and of other threads to `bridge`, and serve jobs nearly to their deadline."""
         self._context.bridge, self._context.drain_time = bridge, 1.0
 
+    async def deliver_due_(self) -> None:
+        """Wait until no reminder or outbox message is due. This process must be the only one on its store."""
+        context = self._context
+        while (await context.store.due([*context.partition_names], context.clock.now(), 1, ()))[0]:
+            context.wake_dispatcher()
+            await trio.sleep(0.001)
+
     def snapshot(self) -> EntitiesSnapshot:
         """Return this process's statistics. Does no I/O."""
         return self._context.snapshot(self._router.in_flight)

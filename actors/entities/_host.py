@@ -86,6 +86,7 @@ class EntityHost(Actor[Never]):
         nursery.start_soon(_require, supervision.ref)
         local = ActivationTable(shared, self._partitions, Loader(shared), self._committer, supervision)
         dispatcher, peers = Dispatcher(local), Peers(local, router, links, nursery)
+        shared.wake_dispatcher = dispatcher.wake
         self._committer.on_messages += [dispatcher.notice, peers.notice]
         await nursery.start(links.run)
         ownership = Ownership(links.record, local, router, peers, dispatcher.wake)

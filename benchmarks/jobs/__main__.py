@@ -18,6 +18,7 @@ from benchmarks._common._harness import Results, TimeSource, interleave
 from benchmarks._common._results import Figure, document, table
 from benchmarks.jobs._cases import cases
 from benchmarks.jobs._operators import SHARES
+from benchmarks.jobs._transactions import DRIVERS
 from benchmarks.tubes._tables import ExtraRatio, ExtraValue
 
 DESCRIPTIONS: Final = {
@@ -100,6 +101,7 @@ def _operated(store: str) -> Iterator[Figure]:
 
 
 _TENFOLD: Final = "CPU time per job with 100,000 waiting / with 10,000"
+_IN_TRANSACTION: Final = "CPU time of a transaction with one enqueue / with one ordinary insert"
 FIGURES: Final = (
     *(_versus("sqlite", "huey", workload) for workload in DESCRIPTIONS),
     _versus("sqlite", "huey_1ms", "latency"),
@@ -116,6 +118,10 @@ FIGURES: Final = (
         )
         for store in STORES
         for kind, (text, plain, most) in KINDS.items()
+    ),
+    *(
+        Figure(f"connection_{one}_cost", _IN_TRANSACTION, f"postgres.{one}_job", f"postgres.{one}_row", 1.5, "cost")
+        for one in DRIVERS
     ),
     *(figure for store in STORES for figure in (*_at_scale(store), *_operated(store))),
 )

@@ -18,7 +18,7 @@ from benchmarks._common._harness import Case, CaseFailed, Sample
 from benchmarks._common._processes import ROOT
 from benchmarks._environments import SCRIPTS, Peer, ensure_environment
 from benchmarks.channels._servers import running
-from benchmarks.jobs import _operators, _scale
+from benchmarks.jobs import _operators, _scale, _transactions
 from benchmarks.jobs._deployment import Library, Store
 from benchmarks.jobs._workloads import Backlog, Stream, of_kind
 from tests._postgres import PostgresServer, sql
@@ -63,6 +63,11 @@ WORKLOADS: Final = {
     **{
         f"kind_{kind}": Workload(partial(of_kind, kind), 1500, "kind")
         for kind in ("plain", "unique", "lock", "one_lock", "def", "process")
+    },
+    **{
+        f"{driver}_{row}": Workload(partial(_transactions.measure, driver, row == "job"), 1500, driver)
+        for driver in _transactions.DRIVERS
+        for row in ("job", "row")
     },
     "start_3": Workload(partial(_scale.start, 3), 3, "start"),
     "start_300": Workload(partial(_scale.start, 300), 3, "start"),

@@ -82,6 +82,13 @@ def blocking_store(url: str, app: str, owner: object) -> BlockingStore | None:
     return store
 
 
+def close_stores(owner: object) -> None:
+    """Disconnect the stores of `owner`. A call that is under way finishes first, and the next one opens a new store."""
+    with signals_blocked(), no_fork:
+        for key in [key for key in _stores if key[1] is owner]:
+            _stores.pop(key).close()
+
+
 def _create(url: str, app: str) -> BlockingStore:
     if is_postgres_url(url):
         require_psycopg(url)

@@ -26,7 +26,6 @@ if TYPE_CHECKING:
     from contextlib import AbstractContextManager
 
     from leases.memory._network import SimulatedNetwork
-    from leases.memory._server import MemoryServer
     from lifecycle._util._environment import StoreConnection
 
     from ._protocol import JobStore
@@ -47,7 +46,7 @@ async def open_memory_jobs(
 
     def open_tables(_: float) -> bool:
         if server.jobs is None and create:
-            server.jobs = MemoryTables(server)
+            server.jobs = MemoryTables(server.uid)
         return server.jobs is not None
 
     if not await network.call(SimulatedRequest("status", open_tables)):
@@ -60,11 +59,11 @@ async def open_memory_jobs(
 class MemoryTables:
     """The job tables of a `MemoryServer`, with the listeners and presences of all its clients."""
 
-    def __init__(self, server: MemoryServer) -> None:
+    def __init__(self, uid: str) -> None:
         self.listeners: list[tuple[str, Callable[[str | None], None]]] = []
         self.presences: set[str] = set()
         self.presences_created: int = 0
-        self._uid = server.uid
+        self._uid = uid
         self._now: float = 0.0
         self._next_at: float = 0.0
         self.clear()

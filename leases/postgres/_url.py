@@ -90,6 +90,10 @@ class PostgresUrl:
         """The user name, unless libpq chooses it."""
         return self._parameters.get("user")
 
+    def parameter(self, name: str) -> str:
+        """Return one of libpq's parameters, or an empty string if neither the URL nor the environment gives it."""
+        return self._parameters.get(name, "")
+
     async def parameters(self) -> dict[str, str]:
         """Return the libpq parameters. The password is read each time, so it can be rotated. Raises `LoginRefused`."""
         if self._credentials is None:

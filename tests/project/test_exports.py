@@ -37,6 +37,7 @@ PACKAGES = (
     "transport.wire",
     "actors",
     "actors.app",
+    "actors.django",
     "actors.entities",
     "actors.mq",
     "actors.tubes",

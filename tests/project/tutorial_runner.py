@@ -1,10 +1,10 @@
 """Execute a documentation page: write its files, run its commands and compare their output.
 
-A code block after a line that ends in "`hello.py`:" is the full content of that file. A `console` block is a terminal
-transcript with `$ command` lines, expected output, `^C` for SIGINT and `^\\` for SIGQUIT. It uses the first terminal
-unless the preceding line names another. A block without a command continues that terminal's output. `...` matches any
-text or lines, and a decimal number matches any decimal number. A block after `<!-- test: NAME -->` is left to
-that test.
+A code block after a line that ends in "`hello.py`:" is the full content of that file, unless the line begins with
+"Append". A `console` block is a terminal transcript with `$ command` lines, expected output, `^C` for SIGINT and `^\\`
+for SIGQUIT. It uses the first terminal unless the preceding line names another. A block without a command continues
+that terminal's output. `...` matches any text or lines, and a decimal number matches any decimal number. A block after
+`<!-- test: NAME -->` is left to that test.
 """
 
 from __future__ import annotations
@@ -48,6 +48,7 @@ class File:
 
     name: str
     text: str
+    mode: str = "w"
 
 
 @attrs.frozen
@@ -79,7 +80,7 @@ def steps(page: Path) -> Iterator[File | Transcript]:
         else:
             name = FILE.search(before)
             if name is not None:
-                yield File(name[1], text)
+                yield File(name[1], text, "a" if before.startswith("Append") else "w")
 
 
 def write_files(page: Path, folder: Path) -> None:
@@ -117,7 +118,8 @@ def follow(
         try:
             for step in steps(page):
                 if isinstance(step, File):
-                    (folder / step.name).write_text(localize(step.text))
+                    with (folder / step.name).open(step.mode) as file:
+                        file.write(localize(step.text))
                 else:
                     terminals[step.terminal].replay([localize(line) for line in step.lines], ports, installs)
             for terminal in terminals.values() if ends else ():

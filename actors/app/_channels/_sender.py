@@ -117,6 +117,14 @@ class _Sender:
         return self.is_closing and not self.users
 
 
+def close_senders(registry: Registry) -> None:
+    """Finish the jobs of an app that are being enqueued, and close its stores."""
+    with _lock:
+        for key in [key for key in _senders if key[0] is registry]:
+            _senders[key].is_closing = True
+            _senders.pop(key).thread.join()
+
+
 def _close_before_fork() -> None:
     """Finish the jobs that are being enqueued and close all stores. SQLite's locks, for one, do not survive a fork."""
     _lock.acquire()

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, Never, cast
 
 from actors._workers._handler import timeout_error
 from actors.app._attempts import prepare
+from actors.app._django_connections import call_with_connections
 from actors.app._imports import APPS, MAIN, MAIN_ALIAS, Imports
 from actors.app._job import CURRENT
 from lifecycle._util._callables import name_of
@@ -187,7 +188,7 @@ def attempt(
                 return Outcome(lacks=", ".join(map(repr, error.paths)))
             if isinstance(call, Exception):
                 raise call
-            result = call()
+            result = call_with_connections(call)
         finally:
             _State.running = None
         if inspect.isawaitable(result) or inspect.isgenerator(result) or inspect.isasyncgen(result):

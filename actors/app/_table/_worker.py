@@ -6,12 +6,10 @@ from functools import partial
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final, Never, final
 
-import msgspec
 import trio
 
 from actors._core._inbox import Inbox
 from actors._workers._base import QueueWorkerBase, WorkerRun
-from actors._workers._failures import is_permanent
 from actors._workers._process import RUNS_ISOLATED, Attempt
 from actors.app._attempts import (
     FINAL,
@@ -26,17 +24,16 @@ from actors.app._attempts import (
 )
 from actors.app._job import call_as
 from actors.app._origin import Origins, OtherFunction
-from actors.app._retry import is_retry, is_snooze, retry_delay
+from actors.app._retry import is_retry, is_snooze
 from actors.app._runner import runner
-from actors.mq import PayloadDamaged
 from leases._jobs._values import ISOLATE_AFTER, Failure, Settlement
 from lifecycle._util._exceptions import clear_locals
 from lifecycle._util._fresh_context import template_context
 from lifecycle._util._logs import get_logger
-from lifecycle._util._text import MAX_DESCRIPTION, describe_error, printable, printable_lines
-from lifecycle._util._tracebacks import application_line, with_traceback_text, without_callers
+from lifecycle._util._text import printable, printable_lines
 from transport.wire._values import UnknownFields
 
+from ._rows import MAX_TRACEBACK, arguments_of, failure_of, settlement_after
 from ._slots import Claim
 
 if TYPE_CHECKING:
@@ -56,10 +53,6 @@ EXIT_TIME: Final = 1.0
 BEHIND_OTHERS: Final = 0.001
 """A delay that puts a job behind those that are waiting."""
 
-MAX_TRACEBACK: Final = 8000
-"""Characters that are stored for each failed attempt."""
-
-_decode: Final = msgspec.msgpack.Decoder(dict[str, bytes]).decode
 _log = get_logger("tenure.mq")
 
 
@@ -214,7 +207,7 @@ class JobWorker(QueueWorkerBase[Claim]):
         else:
             text = "Job %s %s is now a failed job, because %d attempts never ended, and the last exceeded its timeout."
             _log.error(text, self._job.name, job.id, job.crashes + 1)
-            self._finish(claim, Settlement(job.id, job.runs, "failed", failure=_failure(still_running(self._job))))
+            self._finish(claim, Settlement(job.id, job.runs, "failed", failure=failure_of(still_running(self._job))))
 
     def _decline(self, run: WorkerRun, claim: Claim, attempt: Attempt) -> bool:
         """Settle a job that must not run here and return True, or else prepare its call."""
@@ -229,7 +222,7 @@ class JobWorker(QueueWorkerBase[Claim]):
                 self._origins.check(job.module)
             keep = None if self._job.result is None else partial(setattr, attempt, "result")
             claim.call = self._prepare(
-                self._job, job.id, job.failures, job.scheduled_at, _arguments_of, job.arguments, job.headers, keep
+                self._job, job.id, job.failures, job.scheduled_at, arguments_of, job.arguments, job.headers, keep
             )
         except (UnknownFields, OtherFunction) as error:
             delay = leave_for_another(run, self._label(claim), error, self._stores.clock.now() - job.scheduled_at)
@@ -251,7 +244,7 @@ class JobWorker(QueueWorkerBase[Claim]):
             self._finish(claim, Settlement(job.id, job.runs, "succeeded", 0.0, None, attempt.result, keep))
             return
         if claim.cancellation is not None:
-            self._end_cancelled(claim, _failure(error))
+            self._end_cancelled(claim, failure_of(error))
             clear_locals(error)
             return
         if (text := cut_short(run, error)) is not None:
@@ -259,18 +252,16 @@ class JobWorker(QueueWorkerBase[Claim]):
             self._fetcher.put_back(claim)
             return
         number, attempts = job.failures + 1, self._job.retries + 1
-        is_failure = not is_snooze(error)
-        self._counts.failed += is_failure
+        self._counts.failed += not is_snooze(error)
+        settlement = settlement_after(error, self._job, job, run.context.system.random)
         if not self._fetcher.owns(claim):
             outcome = "this process had lost it"
-        elif is_failure and (number >= attempts or is_permanent(error)):
+        elif settlement.outcome == "failed":
             outcome = FINAL
-            self._finish(claim, Settlement(job.id, job.runs, "failed", failure=_failure(error)))
+            self._finish(claim, settlement)
         else:
-            delay = retry_delay(error, self._backoff.delay(number, run.context.system.random))
-            outcome = f"retrying in {delay:.1f} s"
-            failure = _failure(error) if is_failure else None
-            self._fetcher.settle(claim, Settlement(job.id, job.runs, "waiting", delay, failure))
+            outcome = f"retrying in {settlement.delay:.1f} s"
+            self._fetcher.settle(claim, settlement)
         note_job(attempt, describe(self._job, job.id, job.failures, job.scheduled_at))
         text = f"attempt {number} of {attempts}; {outcome}"
         if outcome != FINAL and is_retry(error):
@@ -288,20 +279,3 @@ class JobWorker(QueueWorkerBase[Claim]):
         if self._fetcher.owns(claim):
             self._counters.finished(self._counts, has_succeeded=settlement.outcome == "succeeded")
             self._fetcher.settle(claim, settlement)
-
-
-def _arguments_of(data: bytes) -> dict[str, bytes]:
-    try:
-        return _decode(data)
-    except msgspec.MsgspecError as error:
-        raise PayloadDamaged(f"it is not a job; only enqueue() may write to a job's queue ({error})") from None
-
-
-def _failure(error: BaseException) -> Failure:
-    cls = type(error)
-    return Failure(
-        error_type=printable(f"{cls.__module__}.{cls.__qualname__}"),
-        error=describe_error(error, MAX_DESCRIPTION),
-        location=application_line(error) or "",
-        traceback=printable_lines(without_callers(with_traceback_text(error)[1]), MAX_TRACEBACK),
-    )

@@ -104,6 +104,7 @@ class EntityContext:
         """The last error of the entity store since it last worked, to explain timeouts."""
         self.store_error: StoreError | None = None
         """The reason why this process cannot own partitions, if waiting will not help."""
+        self.wake_dispatcher: Callable[[], None] = lambda: None
         self.forwarded: int = 0
         """The calls of other hosts that are in flight here."""
         self.commit_numbers: Iterator[int] = count(1)

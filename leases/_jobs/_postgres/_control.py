@@ -12,10 +12,11 @@ from .. import _values
 from .._control import SELECTIONS, QueueOverview, add_totals
 from . import _control_routines
 from ._admin_routines import RETRY
+from ._borrowed import RESERVE, Location
 from ._encoding import text, texts, unescape, workers_by_queue
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
 
     from .._control import JobDetails, JobState, Position
     from ._encoding import Reader
@@ -82,6 +83,17 @@ class PostgresControl:
     async def has_room(self, queue: str) -> bool:
         reply = await self._routines.read("retry", _control_routines.HAS_ROOM, text(queue), extra_time=COUNTING_TIME)
         return bool(reply.number())
+
+    async def reserve(self, queues: Mapping[str, tuple[int, int]]) -> tuple[Location, str]:
+        """Prepare an insert on another connection. `queues` has each one's capacity, and the jobs that need room.
+
+        Creates the missing queues. Returns the place of the tables, and the name of a queue that lacks room, if any.
+        """
+        names = sorted(queues, key=text)
+        numbers = [bigint_array([queues[name][column] for name in names]) for column in (0, 1)]
+        reply = await self._routines.write("enqueue", RESERVE, texts(names), *numbers)
+        *location, full = json.loads(reply.take(len(reply)))
+        return Location(*location), unescape(full.encode())
 
     async def set_paused(self, queue: str, capacity: int, *, is_paused: bool) -> None:
         operation, arguments = "pause" if is_paused else "resume", (text(queue), bigint(capacity), boolean(is_paused))

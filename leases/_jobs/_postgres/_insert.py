@@ -82,7 +82,7 @@ def _plain(jobs: str, suffix: str) -> tuple[str, str]:
 _ONE: Final = _plain("(VALUES ({}, 1))", "")
 _MANY: Final = _plain("unnest({}) WITH ORDINALITY", "[]")
 
-_LOCK_QUEUE: Final = f"""{lock("tenure_job_queues", "hashtext(app_ || '/' || next.queue)")}
+LOCK_QUEUE: Final = f"""{lock("tenure_job_queues", "hashtext(app_ || '/' || next.queue)")}
                 SELECT * INTO current FROM tenure_job_queues WHERE app = app_ AND name = next.queue;
                 IF NOT FOUND THEN
                     RAISE serialization_failure USING MESSAGE = 'the queue has just been deleted';
@@ -90,7 +90,7 @@ _LOCK_QUEUE: Final = f"""{lock("tenure_job_queues", "hashtext(app_ || '/' || nex
                 clock := {CLOCK};
                 is_counted := (current.full_until BETWEEN clock AND clock + current.capacity * {_PAUSE_PER_JOB})
                     IS NOT TRUE;"""
-_RECORD_ROOM: Final = f"""current.full_until := CASE WHEN room > 0 OR current.capacity <= {COUNT_EVERY} THEN NULL
+RECORD_ROOM: Final = f"""current.full_until := CASE WHEN room > 0 OR current.capacity <= {COUNT_EVERY} THEN NULL
                 WHEN current.capacity <= {RECOUNT_FREELY} THEN 0
                 ELSE clock + current.capacity * {_PAUSE_PER_JOB} END;
             UPDATE tenure_job_queues SET full_until = current.full_until
@@ -117,7 +117,7 @@ COUNTING_INSERT: Final = procedure(
             has_repeat := true;
         ELSE
             IF room IS NULL THEN
-                {_LOCK_QUEUE}
+                {LOCK_QUEUE}
                 room := 0;
                 IF is_counted THEN
                     room := current.capacity - {count_unfinished("next.queue", "current.capacity")};
@@ -134,7 +134,7 @@ COUNTING_INSERT: Final = procedure(
             END IF;
         END IF;
         IF next.is_last AND room IS NOT NULL THEN
-            {_RECORD_ROOM}
+            {RECORD_ROOM}
             room := NULL;
         END IF;
     END LOOP;
@@ -178,7 +178,7 @@ INSERT_ALL: Final = procedure(
         IF (SELECT full_until IS NULL AND capacity > count_per_job * next.n FROM tenure_job_queues
             WHERE app = app_ AND name = next.queue) IS NOT TRUE
         THEN
-            {_LOCK_QUEUE}
+            {LOCK_QUEUE}
             room := -1;
             IF is_counted THEN
                 room := current.capacity - {count_unfinished("next.queue", "least(current.capacity, 1e18) + 1")};
@@ -188,7 +188,7 @@ INSERT_ALL: Final = procedure(
                 reply := int8send(-1) || {sized("next.queue")};
                 room := room + next.n;
             END IF;
-            {_RECORD_ROOM}
+            {RECORD_ROOM}
             EXIT WHEN reply IS NOT NULL;
         END IF;
     END LOOP;

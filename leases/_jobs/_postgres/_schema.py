@@ -8,11 +8,12 @@ from leases.postgres._settings import SCHEMA_LOCK, lock_timeout_domain
 
 from .._control import DELAY_CAUSE
 from .._values import FORMAT, State
-from . import _admin_routines, _control_routines, _insert, _worker_routines
+from . import _admin_routines, _borrowed, _control_routines, _insert, _worker_routines
 from ._locks import IN_LINE
 from ._sql import DOMAIN, FAILED, INCOMING, ROUTINES, SCHEDULED, SUCCEEDED
 
-_DEFINING_MODULES: Final = _admin_routines, _control_routines, _insert, _worker_routines  # They fill `ROUTINES`.
+_DEFINING_MODULES: Final = _admin_routines, _borrowed, _control_routines, _insert, _worker_routines
+"""They fill `ROUTINES`."""
 
 # The coordination store is in the first schema of the search path. A later one may have the tables of another store,
 # and `to_regclass` would also answer from a cache that waiting for a lock does not refresh.

@@ -23,7 +23,8 @@ HELD, FAILED, SUCCEEDED, CANCELLED = State.HELD, State.FAILED, State.SUCCEEDED, 
 
 CLOCK: Final = "date_part('epoch', clock_timestamp())"
 
-TICK: Final = "1e-6::float8"
+TICK_SECONDS: Final = 1e-6
+TICK: Final = f"{TICK_SECONDS}::float8"
 """The seconds between the times of jobs that are written together, which keep them in order."""
 
 QUEUE_ORDER: Final = "ORDER BY state, queue, rank, at, id"
@@ -47,7 +48,7 @@ ROUTINES: Final[dict[str, str]] = {}
 """The definitions of the routines, by name."""
 
 
-def _define(name: str, definition: str) -> str:
+def define(name: str, definition: str) -> str:
     """Register a definition that has `name` as its name, and return the name with the checksum."""
     versioned = f"{name}_{crc32(definition.encode()):08x}"
     ROUTINES[versioned] = definition.replace(name, versioned, 1)
@@ -59,7 +60,7 @@ def procedure(name: str, parameters: str, variables: str, body: str) -> str:
     name, parameters = f"tenure_job_{name}", f"INOUT reply bytea, app_ text, {parameters}"
     body = f"\n    settings := {SET_PLANNER};{body}"
     definition = write_procedure(name, parameters, f"clock float8 := {CLOCK}; {variables}", body, DOMAIN)
-    return f"CALL {_define(name, definition)}(NULL, {placeholders(parameters)})"
+    return f"CALL {define(name, definition)}(NULL, {placeholders(parameters)})"
 
 
 def function(name: str, parameters: str, returns: str, body: str, variables: str = "") -> str:
@@ -71,7 +72,7 @@ DECLARE clock float8 := {CLOCK}; {variables}
 BEGIN{REFUSE_STANDBY}{body}
 END $$;
 """
-    return f"SELECT {_define(name, definition)}({placeholders(parameters)})"
+    return f"SELECT {define(name, definition)}({placeholders(parameters)})"
 
 
 REFUSE_STANDBY: Final = """

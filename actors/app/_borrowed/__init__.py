@@ -1,0 +1,1 @@
+"""Enqueue on a connection of the application, in its transaction."""

@@ -1,0 +1,154 @@
+"""Store jobs in the transaction of a caller's connection; see `leases._jobs._postgres._borrowed`.
+
+Most calls are one query on that connection. The first of a process, and one whose queue must be counted, also use a
+connection of Tenure's. That one can be unavailable because of the callers themselves, when their transactions hold all
+connections of a pooler. The jobs are then stored without a count.
+"""
+
+from __future__ import annotations
+
+import time
+from collections import Counter
+from math import inf
+from typing import TYPE_CHECKING, Final, cast, final
+
+from actors._errors import InvalidSetting
+from actors.app import _commands
+from actors.app._queues import PERMANENT_ERRORS, EnqueueOutcome
+from leases import LeasesError, NotAStore
+from leases._jobs._blocking import close_stores
+from leases._jobs._postgres._borrowed import (
+    HAS_TABLES,
+    NEEDS_ROOM,
+    OTHER_TABLES,
+    Location,
+    find_arguments,
+    find_sql,
+    has_id_sql,
+    insert_arguments,
+    insert_sql,
+)
+from leases._jobs._postgres._encoding import Reader
+from leases._jobs._postgres._insert import RECOUNT_FREELY, inserted
+from leases._jobs._values import COUNT_EVERY
+from leases.postgres._url import PostgresUrl
+
+from ._drivers import query_for, sqlstate_of
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Mapping, Sequence
+
+    from actors.app._app import App
+    from actors.app._queues import JobRequest
+    from leases._jobs._control import JobControl, JobDetails
+    from leases._jobs._postgres._control import PostgresControl
+
+PAUSE_AFTER_ERROR: Final = 30.0
+"""Seconds for which callers do without Tenure's own connection, if they can, after it has failed."""
+
+_NO_TABLES: Final = ("3F000", "42883", "42P01")  # an undefined schema, function or table
+
+
+@final
+class Inserter:
+    """The inserts of one app into the store `url`. Threads may share it. Without `is_async`, no method suspends."""
+
+    def __init__(self, app: App, url: str) -> None:
+        self.url: str = url
+        self._app = app
+        self._store = PostgresUrl.parse(url)
+        self._location: Location | None = None
+        self._paused_until = -inf
+
+    async def store(self, requests: Sequence[JobRequest], connection: object, *, is_async: bool) -> list[str]:
+        """Store all jobs or none, and return their ids. Raises like `Job.enqueue`."""
+        query, registry, now = query_for(connection, is_async=is_async), self._app.registry_, time.time()
+        rows, is_first = [each.row(registry, now) for each in requests], self._location is None
+
+        async def insert(location: Location, count_per_job: float | None) -> bytes:
+            arguments = insert_arguments(location, registry.name, rows, count_per_job)
+            try:
+                return bytes(await query(connection, insert_sql(location.schema, is_first), arguments) or b"")
+            except Exception as error:
+                if sqlstate_of(error) not in _NO_TABLES:
+                    raise
+                self._location = None  # The database may have been created again.
+                raise self._other_database() from error
+
+        location = self._location or await self._first_location(requests, is_async)
+        is_paused = time.monotonic() < self._paused_until
+        reply = await insert(location, 0.0 if is_paused else COUNT_EVERY / _luck(rows[0].id))
+        if reply in (NEEDS_ROOM, OTHER_TABLES):
+            try:
+                location = await self._reserve(requests, is_async)
+            except LeasesError as error:
+                if (reply := await insert(location, 0.0)) in (NEEDS_ROOM, OTHER_TABLES):
+                    raise requests[0].failure(str(error)) from error
+            else:
+                if (reply := await insert(location, None)) == OTHER_TABLES:
+                    raise self._other_database()
+        return inserted(rows, Reader(reply)).ids if reply else [each.id for each in rows]
+
+    async def is_reached_by(self, connection: object) -> bool:
+        """Return whether Django's connection leads to the store, without failing its transaction if it does not."""
+        query, (database, schema, id) = query_for(connection, is_async=False), await self._locate(False)
+        has_tables = await query(connection, HAS_TABLES, (database, schema))
+        return bool(has_tables and await query(connection, has_id_sql(schema), (id,)))
+
+    async def find(self, id: str, connection: object) -> JobDetails | None:
+        """Return a job as the transaction of a blocking connection sees it, if its search path has the tables."""
+        query, location = query_for(connection, is_async=False), await self._locate(False)
+        reply = await query(connection, find_sql(location.schema), find_arguments(self._app.name, id))
+        return Reader(bytes(reply)).details() if reply else None
+
+    async def _locate(self, is_async: bool) -> Location:
+        """Return where the tables are, and create them if they are missing. Raises store errors."""
+        return self._location or (await self._call({}, is_async))[0]
+
+    async def _first_location(self, requests: Sequence[JobRequest], is_async: bool) -> Location:
+        """Like `_locate`, but fall back on the name of the database if the URL selects no schema."""
+        database = "" if self._store.parameter("options") else self._store.parameter("dbname")
+        try:
+            if not database or time.monotonic() >= self._paused_until:
+                return await self._locate(is_async)
+        except LeasesError as error:
+            if not database or time.monotonic() >= self._paused_until:
+                raise requests[0].failure(str(error)) from error
+        return Location(database)
+
+    async def _reserve(self, requests: Sequence[JobRequest], is_async: bool) -> Location:
+        registry = self._app.registry_
+        amounts = Counter(queue for queue, _ in {(each.channel, each.unique or each.id) for each in requests})
+        location, full = await self._call({name: (registry.capacity(name), n) for name, n in amounts.items()}, is_async)
+        if full:
+            outcome = EnqueueOutcome(requests[0], self._store.uid)
+            outcome.batch_refused(requests, full, registry)
+            raise outcome.full()
+        return location
+
+    async def _call(self, queues: Mapping[str, tuple[int, int]], is_async: bool) -> tuple[Location, str]:
+        def command(control: JobControl) -> Awaitable[tuple[Location, str]]:
+            return cast("PostgresControl", control).reserve(queues)
+
+        call = self._app, "enqueue", command
+        try:
+            location, full = await _commands.run(*call) if is_async else _commands.run_sync(*call)
+        except LeasesError as error:
+            if isinstance(error, NotAStore) or not isinstance(error, PERMANENT_ERRORS):  # A full pooler is silent.
+                self._paused_until = time.monotonic() + PAUSE_AFTER_ERROR
+            raise
+        if not full and all(capacity > RECOUNT_FREELY for capacity, _ in queues.values()):
+            close_stores(self._app.registry_)  # A web process would otherwise keep a connection that it hardly needs.
+        self._location, self._paused_until = location, -inf
+        return location, full
+
+    def _other_database(self) -> InvalidSetting:
+        return InvalidSetting(
+            f"connection does not lead to the job tables of app {self._app.name!r}, which are in {self._store.uid}. "
+            "Keep the store in the application's database, or enqueue after the commit, without connection=."
+        )
+
+
+def _luck(id: str) -> float:
+    """Return a number above 0 and up to 1, from the random end of a job's id."""
+    return (int(id[-8:], 16) + 1) / 16**8

@@ -1,0 +1,230 @@
+"""`JobTester`: run an app's jobs on request, in a synchronous test.
+
+A `def` job always runs in the caller's thread. So does an async one, on an event loop of its own, unless the app is
+running. The app is started in a background thread only for what needs it: `app.ref`, `app.system`, `around_run` hooks,
+and the async jobs of a test that has an event loop itself.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
+from contextvars import Context
+from functools import cached_property, partial
+from inspect import isawaitable
+from random import Random
+from typing import TYPE_CHECKING, Final, final
+
+import trio
+
+from actors._errors import InvalidSetting
+from actors._workers._handler import JobHandler, timeout_error
+from actors._workers._process import Attempt
+from leases._jobs._manual import ManualStore
+from leases._jobs._values import Settlement
+from lifecycle._util._durations import to_seconds
+from lifecycle._util._fresh_context import fresh_context
+from lifecycle._util._validation import is_number
+from lifecycle._util._wall_clock import WallClock
+
+from ._attempts import job_handler, prepare
+from ._definition import CRON_PREFIX
+from ._django_connections import django_connections
+from ._options import MAX_DELAY
+from ._retry import is_retry
+from ._table._rows import arguments_of, settlement_after
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Generator
+    from datetime import timedelta
+
+    from leases._jobs._values import ClaimedJob
+
+    from ._app import App
+    from ._definition import JobDefinition
+    from ._running import RunningApp
+
+MAX_ATTEMPTS: Final = 100_000
+"""The most that one call runs, so that a job that keeps enqueueing itself ends its test."""
+ENTITY_TIMEOUT: Final = 30.0
+
+
+@contextmanager
+def testing(app: App) -> Generator[JobTester, None, None]:
+    """See `App.testing`."""
+    with ExitStack() as stack:
+        stack.callback(setattr, app, "tester_", app.tester_)
+        app.tester_ = tester = JobTester(app, stack)
+        yield tester
+
+
+@final
+class JobTester:
+    """Runs the jobs that were enqueued inside `App.testing`. Inspect them with `Job.list_sync` and `Job.get_sync`.
+
+    Example::
+
+        app = App("shop", "sqlite:shop.db")
+        sent = []
+
+        @app.job
+        def mail(user: int) -> None:
+            sent.append(user)
+
+        with app.testing() as jobs:
+            mail.options(delay=60).enqueue_sync(7)
+            assert mail.list_sync()[0].arguments == {"user": 7}
+            jobs.run(advance=60)
+            assert sent == [7]
+    """
+
+    def __init__(self, app: App, stack: ExitStack, /) -> None:
+        self.store_: ManualStore = ManualStore(app.name)
+        self._app = app
+        self._stack = stack
+        self._random = Random(0)
+        self._starting = threading.Lock()
+
+    def run(self, advance: float | timedelta = 0, raises: bool = True) -> int:
+        """Run the due jobs and those that they enqueue, one at a time, and return the number of attempts.
+
+        Hooks, priorities, lock keys and retries apply. A `def` job runs in this thread, and so in the test's database
+        transaction, without a time limit or a child process. A retry waits for a later call that passes its delay.
+
+        Args:
+            advance: Seconds to add to the store's clock first, for delays, retries and the reminders of entities.
+            raises: Whether to stop at the first failed attempt, and raise its exception. The failure is recorded either
+                way. A `Retry` is raised only by a job's last attempt.
+
+        Raises `InvalidSetting`, and `RuntimeError` after 100,000 attempts, after the block, or on the app's own loop.
+        """
+        if not is_number(seconds := to_seconds(advance), 0, MAX_DELAY):
+            raise InvalidSetting(f"advance must be a timedelta or seconds, from 0 to 100 years (got {advance!r})")
+        if self._app.tester_ is not self:
+            raise RuntimeError("run() must be called inside its own `with app.testing()` block")
+        if (running := self.running_()) is not None and running.bridge.is_own_thread:
+            raise RuntimeError("run() would block the app's event loop. Call it in a thread, as by asyncio.to_thread.")
+        self._deliver()
+        self.store_.advance(seconds)
+        for count in range(MAX_ATTEMPTS):
+            self._deliver()
+            if (job := self.store_.claim()) is None:
+                return count
+            if self._app.registry_.hooks.around_run:
+                self.start_app_()
+            self._attempt(job, raises)
+        raise RuntimeError(f"Jobs are still due after {MAX_ATTEMPTS:,} attempts. Does one keep enqueueing itself?")
+
+    def _attempt(self, job: ClaimedJob, raises: bool) -> None:
+        definition, kept = self._app.registry_.jobs[job.queue.removeprefix(CRON_PREFIX)], list[bytes]()
+        try:
+            described = definition, job.id, job.failures, job.scheduled_at
+            call = prepare(*described, arguments_of, job.arguments, job.headers, kept.append)
+            if isinstance(call, Exception):
+                raise call
+            fresh_context().run(self._call, definition, call)
+        except BaseException as error:  # noqa: ASYNC103 (nothing is awaited)
+            self.store_.settle(settlement := settlement_after(error, definition, job, self._random))
+            is_failure = settlement.outcome == "failed" or not is_retry(error)
+            if (raises and is_failure) or not isinstance(error, (Exception, SystemExit)):  # as from pytest.fail
+                raise
+        else:
+            keep = definition.keep_result
+            self.store_.settle(Settlement(job.id, job.runs, "succeeded", result=b"".join(kept), keep=keep))
+
+    def _call(self, job: JobDefinition, call: Callable[[], object]) -> None:
+        if job.is_async:
+            self._await(job, call)
+        elif isawaitable(result := call()):
+            self._await(job, lambda: result)
+
+    def _await(self, job: JobDefinition, call: Callable[[], object]) -> None:
+        if self.running_() is not None or _is_on_event_loop():
+            error = self.start_app_().bridge.call_blocking(partial(_handle, job, call))
+        elif job.loop == "trio":
+            error = trio.run(_handle, job, call)
+        elif django_connections() is None:
+            error = self._asyncio.run(_handle_on_asyncio(job, call), context=fresh_context())
+        else:  # This brings the queries of the async ORM back to the test's thread.
+            from asgiref.sync import async_to_sync
+
+            error = async_to_sync(_handle_on_asyncio)(job, call)
+        if error is not None:
+            raise error
+
+    @cached_property
+    def _asyncio(self) -> asyncio.Runner:
+        """One loop for the block, to which a job's connection pool is bound. It is never the thread's default."""
+        return self._stack.enter_context(asyncio.Runner(loop_factory=asyncio.new_event_loop))
+
+    def _deliver(self) -> None:
+        """Let the entities handle what is due, and store the jobs in their outbox."""
+        if (running := self.running_()) is None or (entities := running.entities) is None:
+            return
+
+        async def deliver() -> None:
+            WallClock.of_run().set_ahead(self.store_.ahead)
+            with trio.move_on_after(ENTITY_TIMEOUT):
+                return await entities.deliver_due_()
+            raise RuntimeError(f"The entities still have due messages after {ENTITY_TIMEOUT:g} s. Is a queue full?")
+
+        running.bridge.call_blocking(deliver)
+
+    def running_(self) -> RunningApp | None:
+        """Return the app if it is running on this block's store."""
+        running = self._app.running_()
+        return running if running is not None and running.jobs is self.store_.jobs else None
+
+    def start_app_(self) -> RunningApp:
+        """Run the app until the end of the block, unless it is running already. Raises like `App.open`."""
+        if (running := self.running_()) is not None:  # Its own actors and hooks can get here while it starts.
+            return running
+        started, stop = Future["RunningApp | None"](), threading.Event()
+
+        async def main() -> None:
+            async with self._app.open():
+                started.set_result(self.running_())
+                await trio.to_thread.run_sync(stop.wait, abandon_on_cancel=True)
+
+        def report(ended: Future[None]) -> None:
+            if not started.done():
+                started.set_exception(ended.exception() or RuntimeError("The app has stopped while it was starting"))
+
+        with self._starting:
+            if (running := self.running_()) is None:
+                thread = self._stack.enter_context(ThreadPoolExecutor(1, "tenure-testing"))
+                (ended := thread.submit(Context().run, lambda: trio.run(main))).add_done_callback(report)
+                self._stack.callback(lambda: started.exception() or ended.result())
+                self._stack.callback(stop.set)
+                running = started.result()
+        assert running is not None
+        return running
+
+
+async def _handle(job: JobDefinition, call: Callable[[], object]) -> BaseException | None:
+    """Await an attempt as a worker does, and return its error."""
+    handler: JobHandler[None] = job_handler(job, lambda _: call)
+    attempt = Attempt()
+    handler.declare(is_async=True)
+    await handler.run(attempt, None, lambda _cause, _text: None)
+    return attempt.error
+
+
+async def _handle_on_asyncio(job: JobDefinition, call: Callable[[], Awaitable[object] | object]) -> Exception | None:
+    limit = asyncio.timeout(job.timeout)
+    try:
+        async with limit:
+            if isawaitable(result := call()):
+                await result
+    except TimeoutError as error:
+        return timeout_error(job.name, job.timeout) if limit.expired() else error
+    return None
+
+
+def _is_on_event_loop() -> bool:
+    try:
+        return trio.lowlevel.in_trio_run() or asyncio.get_running_loop().is_running()
+    except RuntimeError:
+        return False

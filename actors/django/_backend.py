@@ -1,0 +1,114 @@
+"""`TaskBackend`: enqueue Django's tasks as jobs, and read their results."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from functools import cached_property
+from typing import TYPE_CHECKING, Any
+
+from django.apps import apps
+from django.core import checks
+from django.utils import timezone
+
+from actors.app import _commands
+from actors.app._framework import Framework
+from actors.app._info import job_info, stored_id
+from actors.app._route import is_under_test
+from actors.app._sender import inserter_of
+from leases._jobs._control import run_blocking
+
+from ._api import BaseTaskBackend, InvalidTask, exceptions, signals
+from ._project import JOB_PREFIX, bind
+from ._tasks import as_json, find_task, new_result, result_of
+
+if TYPE_CHECKING:
+    from actors.app import App
+    from leases._jobs._control import JobDetails
+
+    from ._project import Binding
+    from ._tasks import Task, TaskResult
+
+
+class TaskBackend(BaseTaskBackend):
+    """A backend for `django.tasks` and its backport, `django-tasks`. Name it as `BACKEND` in the `TASKS` setting.
+
+    Each of its `QUEUES` is a job named `django.QUEUE`, which `manage.py tenure_worker` serves. Its `OPTIONS` are:
+
+    * `app`: the dotted path of the `App` that gets these jobs. The default is one named `django`, on Django's database.
+    * `queues`: for each queue, options of `App.job`. By default a task is not retried, and its result stays for a week.
+    """
+
+    supports_defer: bool = True
+    supports_async_task: bool = True
+    supports_get_result: bool = True
+    supports_priority: bool = True
+
+    def __init__(self, alias: str, params: dict[str, Any]) -> None:
+        super().__init__(alias, params)  # pyright: ignore[reportUnknownMemberType]
+        self._params = params
+
+    @cached_property
+    def _binding(self) -> Binding:
+        """Not part of the constructor, which `@task` calls while the app's module may be half imported."""
+        return bind(self.alias, self._params)
+
+    @property
+    def app(self) -> App:
+        """The app that runs its tasks, as in `with default_task_backend.app.testing()`."""
+        return self._binding.app
+
+    def enqueue(self, task: Task, args: Any, kwargs: Any) -> TaskResult:
+        """Store a call. Inside a transaction on the store's database, it commits with that, and otherwise at once.
+
+        Raises `InvalidTask`, `TypeError` for an argument that is not JSON, and the errors of `Job.enqueue_sync`.
+        """
+        self.validate_task(task)  # pyright: ignore[reportUnknownMemberType]
+        try:
+            if task.func.__module__ == "__main__":
+                raise ImportError("it is in the main script")
+            find_task(task.module_path)
+        except ImportError as error:
+            advice = "Define it with @task as its outermost decorator, in an importable module."
+            raise InvalidTask(f"A worker could not import the task {task.module_path}: {error}. {advice}") from None
+        (args, kwargs), now, after = as_json([args, kwargs]), datetime.now(UTC), task.run_after
+        if after is not None:
+            after = after.replace(tzinfo=after.tzinfo or timezone.get_default_timezone()).astimezone(UTC)
+        extras = {"backend": self.alias != "default" and self.alias, "priority": int(task.priority), "run_after": after}
+        job = self._binding.jobs[task.queue_name].options(priority=int(task.priority), at=after)
+        id = job.enqueue_sync(task.module_path, args, kwargs, now, **{name: x for name, x in extras.items() if x})
+        result = new_result(task, id, args, kwargs, now)
+        signals.task_enqueued.send(type(self), task_result=result)
+        return result
+
+    def get_result(self, result_id: str) -> TaskResult:
+        """Return the current state of a task. A cancelled one is `FAILED`, and one that awaits a retry `READY`.
+
+        Raises `TaskResultDoesNotExist` if it is unknown, has expired or cannot be imported, and the store's errors.
+        """
+        found = self._find(stored_id(str(result_id)))
+        if found is None or not found.job.arguments or not found.job.queue.startswith(JOB_PREFIX):
+            raise exceptions.TaskResultDoesNotExist(result_id)
+        if (job := self.app.registry_.jobs.get(found.job.queue)) is None:
+            raise exceptions.TaskResultDoesNotExist(result_id)
+        has_value = found.state == "succeeded" and found.result
+        value = job.result.codec.decode(found.result) if has_value and job.result is not None else None
+        try:
+            return result_of(job_info(job, found), value)
+        except ImportError as error:
+            raise exceptions.TaskResultDoesNotExist(result_id) from error
+
+    def _find(self, id: str) -> JobDetails | None:
+        app = self.app
+        if not id.isprintable():
+            return None
+        found = _commands.run_sync(app, "get_result", lambda control: control.find(id))
+        if found is None and not is_under_test(app) and (connection := Framework.current.transaction(app)) is not None:
+            return run_blocking(inserter_of(app).find(id, connection))  # It may not have committed yet.
+        return found
+
+    def check(self, **kwargs: Any) -> list[checks.CheckMessage]:
+        """Return the problems for Django's system checks."""
+        if apps.is_installed("actors.django"):
+            return []
+        text = f"The backend of TASKS[{self.alias!r}] needs its Django application."
+        return [checks.Error(text, hint="Add 'actors.django' to INSTALLED_APPS.", id="tenure.E001")]

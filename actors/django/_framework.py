@@ -1,0 +1,90 @@
+"""Give apps Django's default database, its transactions, and an in-memory store under its test runner."""
+
+from __future__ import annotations
+
+import os
+import re
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final, final
+from urllib.parse import quote, unquote, urlencode, urlsplit
+
+from django.db import DEFAULT_DB_ALIAS, connections
+
+from actors.app._framework import Framework
+from actors.app._route import store_url
+from actors.app._sender import inserter_of
+from leases._jobs._control import run_blocking
+from lifecycle._util._parse import is_postgres_url
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from actors.app import App
+
+_NOT_FOR_LIBPQ: Final = ("assume_role", "isolation_level", "pool", "prepare_threshold", "server_side_binding")
+
+
+@final
+class Django(Framework):
+    """See `Framework`."""
+
+    def __init__(self) -> None:
+        self._store: tuple[dict[str, Any], str | None] = {}, None  # the last settings, and their URL
+        self._is_shared: dict[tuple[str, str | None], bool] = {}
+
+    def store(self) -> str | None:
+        settings, (known, url) = connections.settings[DEFAULT_DB_ALIAS], self._store
+        if settings != known:
+            convert = {"postgresql": postgres_url, "sqlite": sqlite_url}.get(connections[DEFAULT_DB_ALIAS].vendor)
+            url = None if convert is None else convert(settings)
+            self._store = {**settings}, url
+        return url
+
+    def is_testing(self) -> bool:
+        # `setup_test_environment` sets this, also for pytest-django. Its public effects can occur outside of tests.
+        return hasattr(getattr(sys.modules.get("django.test.utils"), "_TestState", None), "saved_data")
+
+    def transaction(self, app: App) -> object:
+        """Outside a transaction, Tenure's own connection is better: it wakes the workers, and waits out an outage."""
+        connection = connections[DEFAULT_DB_ALIAS]
+        is_closed = connection.connection is None and not connection.in_atomic_block
+        commits_at_once = connection.settings_dict["AUTOCOMMIT"] if is_closed else connection.autocommit
+        if commits_at_once or connection.vendor != "postgresql":
+            return None
+        url, own = urls = store_url(app), self.store()
+        if url != own and urls not in self._is_shared:  # Several URLs can lead to one database, as through a pooler.
+            self._is_shared[urls] = is_postgres_url(url) and run_blocking(inserter_of(app).is_reached_by(connection))
+        return connection if url == own or self._is_shared[urls] else None
+
+    def child_imports(self) -> list[str]:
+        return ["actors.django._child"] if os.environ.get("DJANGO_SETTINGS_MODULE") else []
+
+
+def postgres_url(settings: Mapping[str, Any]) -> str:
+    """Return the store in the database of an entry of `DATABASES`."""
+    given = settings["OPTIONS"]
+    options = {
+        name: str(int(value) if isinstance(value, bool) else value)
+        for name, value in given.items()
+        if name not in _NOT_FOR_LIBPQ and isinstance(value, (str, int, Path))
+    }
+    if role := given.get("assume_role"):
+        escaped = re.sub(r"([\s\\])", r"\\\1", role)
+        options["options"] = f"{options.get('options', '')} -c role={escaped}".strip()
+    options |= {name.lower(): str(settings[name]) for name in ("USER", "PASSWORD", "HOST", "PORT") if settings[name]}
+    login = ":".join(quote(options.pop(name, ""), safe="") for name in ("user", "password")).removesuffix(":")
+    address = ""
+    if re.fullmatch(r"[\w.-]+", options.get("host", "")):  # not a socket, an IPv6 address or a list
+        address = f"{options.pop('host')}:{options.pop('port', '')}".removesuffix(":")
+    database, query = quote(settings["NAME"] or "", safe=""), urlencode(options, quote_via=quote)
+    return f"postgresql://{login and f'{login}@'}{address}/{database}{query and f'?{query}'}"
+
+
+def sqlite_url(settings: Mapping[str, Any]) -> str | None:
+    """Return a file beside that of an entry of `DATABASES`, whose write lock a transaction of Django may be holding."""
+    name = str(settings["NAME"])
+    if not name or ":memory:" in name or "mode=memory" in name:
+        return None
+    path = Path(unquote(urlsplit(name).path) if name.startswith("file:") else name).absolute()
+    return f"sqlite:{path.with_suffix(f'.tenure{path.suffix}')}"

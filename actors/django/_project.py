@@ -1,0 +1,140 @@
+"""Find the apps of a Django project, and register a job for each queue in its `TASKS` setting."""
+
+from __future__ import annotations
+
+import io
+import sys
+import threading
+from contextlib import redirect_stdout
+from datetime import timedelta
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from weakref import WeakKeyDictionary
+
+from django.conf import settings
+from django.core.exceptions import ImproperlyConfigured
+from django.core.management import CommandError
+from django.db import DEFAULT_DB_ALIAS
+from django.utils.module_loading import autodiscover_modules, import_string
+
+from actors import cli
+from actors._errors import InvalidSetting
+from actors.app import App
+from actors.app._framework import Framework
+from actors.app._imports import APPS
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from actors.app import Job
+
+JOB_PREFIX: Final = "django."
+QUEUE_DEFAULTS: Final[dict[str, Any]] = {"retries": 0, "keep_result": timedelta(days=7)}
+_QUEUE_OPTIONS: Final = (
+    *QUEUE_DEFAULTS,
+    "backoff",
+    "timeout",
+    "process",
+    "concurrency",
+    "global_concurrency",
+    "capacity",
+)
+
+_lock: Final = threading.Lock()
+_jobs: Final[WeakKeyDictionary[App, dict[str, tuple[dict[str, Any], Job[..., Any]]]]] = WeakKeyDictionary()
+"""The options and the job of each queue."""
+
+
+class Binding(NamedTuple):
+    """What an entry of `TASKS` stands for."""
+
+    app: App
+    target: str
+    """The app as `MODULE:APP`."""
+    jobs: dict[str, Job[..., Any]]
+    """By the name of their queue."""
+
+
+def bind(alias: str, params: Mapping[str, Any]) -> Binding:
+    """Import the app of an entry of `TASKS`, and register its queues once. Raises `ImproperlyConfigured`."""
+    entry, queues, options = f"TASKS[{alias!r}]", params.get("QUEUES", ["default"]), params.get("OPTIONS", {})
+    if not queues or isinstance(queues, str):
+        raise ImproperlyConfigured(f"QUEUES of {entry} must list the queues, as in ['default'] (got {queues!r})")
+    _check_keys(f"OPTIONS of {entry}", options, ("app", "queues"))
+    _check_keys(f"The option 'queues' of {entry}", by_queue := options.get("queues", {}), queues)
+    path = options.get("app", "actors.django._default.app")
+    try:
+        app = import_string(path := path.replace(":", ".")) if isinstance(path, str) else None
+    except ImportError as error:
+        raise ImproperlyConfigured(f"Cannot import {path!r}, the option 'app' of {entry}: {error}") from error
+    if not isinstance(app, App):
+        raise ImproperlyConfigured(
+            f"The option 'app' of {entry} must name an App, as in 'shop.jobs.app' (got {path!r})"
+        )
+    jobs = {queue: _job(app, f"Queue {queue!r} of {entry}", queue, by_queue.get(queue, {})) for queue in queues}
+    return Binding(app, ":".join(path.rsplit(".", 1)), jobs)
+
+
+def _check_keys(what: str, value: Any, valid: Any) -> None:
+    if not hasattr(value, "keys") or any(key not in valid for key in value):
+        raise ImproperlyConfigured(f"{what} must be a dict with keys from {sorted(valid)} (got {value!r})")
+
+
+def _job(app: App, what: str, queue: str, given: Any) -> Job[..., Any]:
+    from ._tasks import run_task
+
+    _check_keys(what, given, _QUEUE_OPTIONS)
+    options = {**QUEUE_DEFAULTS, **given}
+    with _lock:
+        known = _jobs.setdefault(app, {})
+        if queue in known and known[queue][0] != options:
+            if not Framework.current.is_testing():
+                raise ImproperlyConfigured(f"{what} has other options in another entry. Give it another name.")
+            del known[queue], app.registry_.jobs[JOB_PREFIX + queue]  # as by `override_settings`
+        if queue not in known:
+            try:
+                known[queue] = options, app.job(name=f"{JOB_PREFIX}{queue}", **options)(run_task)
+            except InvalidSetting as error:
+                raise ImproperlyConfigured(f"{what} is invalid: {error}") from None
+        return known[queue][1]
+
+
+def configured_apps() -> dict[str, Binding]:
+    """Bind each entry of `TASKS` that has Tenure's backend or a subclass, and return them by alias."""
+    found: dict[str, Binding] = {}
+    for alias, params in getattr(settings, "TASKS", {}).items():
+        try:
+            backend = import_string(params.get("BACKEND", ""))
+        except ImportError:  # Django reports it.
+            continue
+        if issubclass(backend, getattr(sys.modules.get("actors.django._backend"), "TaskBackend", ())):
+            found[alias] = bind(alias, params)
+    return found
+
+
+def discover() -> None:
+    """Import the modules `tasks` and `jobs` of each installed application."""
+    autodiscover_modules("tasks", "jobs")
+
+
+def module_apps() -> list[Binding]:
+    """Return the apps that are global variables of imported modules, and have something to run."""
+    found: list[Binding] = []
+    for (module, _), app in [*APPS.items()]:
+        names = [name for name, value in getattr(sys.modules.get(module), "__dict__", {}).items() if value is app]
+        if names and (app.registry_.jobs or app.registry_.actors or app.registry_.entities):
+            found.append(Binding(app, f"{module}:{names[0]}", {}))
+    return found
+
+
+def create_tables(*, using: str, verbosity: int = 1, stdout: Any = None, **_: object) -> None:
+    """After `migrate`, create or upgrade the tables of the apps whose store is Django's."""
+    framework = Framework.current
+    if using != DEFAULT_DB_ALIAS or framework.is_testing() or (url := framework.store()) is None:
+        return
+    discover()
+    for target in {each.target for each in (*configured_apps().values(), *module_apps()) if each.app.store_() == url}:
+        with redirect_stdout(io.StringIO()) as output:
+            if cli.main(["migrate", target]):
+                raise CommandError("Cannot create or upgrade Tenure's tables; see the error above.")
+        if verbosity:
+            (stdout or sys.stdout).write(f"Tenure: {output.getvalue().partition(' Entities')[0]}\n")

@@ -1,0 +1,157 @@
+"""A Django task as a job: the function that runs it, whose parameters are its stored form, and its `TaskResult`."""
+
+from __future__ import annotations
+
+import json
+import os
+import socket
+from contextlib import suppress
+from dataclasses import replace
+from datetime import UTC, datetime
+from traceback import format_exception
+from typing import TYPE_CHECKING, Any, Final
+
+from django.conf import settings
+from django.utils import timezone
+from django.utils.module_loading import import_string
+
+from actors import DoNotRetry
+from actors._workers._failures import is_permanent
+from actors.app import Retry, current_job
+from actors.app._retry import is_snooze
+from leases import LeasesError
+from lifecycle._util._logs import get_logger
+
+from ._api import base, exceptions, normalize_json, signals
+from ._project import JOB_PREFIX
+
+if TYPE_CHECKING:
+    from actors.app import JobInfo
+
+    Task = base.Task[..., Any]
+    TaskResult = base.TaskResult[Any]
+
+DEPLOY_TIME: Final = 600.0
+"""Seconds after it is due for which a task that a worker cannot import is left for one with newer code."""
+
+_STATUSES: Final = {"running": "RUNNING", "succeeded": "SUCCESSFUL", "failed": "FAILED", "cancelled": "FAILED"}
+
+_log: Final = get_logger("tenure.app")
+
+
+def run_task(
+    task: str,
+    args: list[Any],
+    kwargs: dict[str, Any],
+    enqueued_at: datetime,
+    backend: str = "default",
+    priority: int = 0,
+    run_after: datetime | None = None,
+) -> Any:
+    """Run one attempt of the task with the dotted path `task`."""
+    job = current_job()
+    try:
+        result = stored_result(job.id, job.name, task, args, kwargs, enqueued_at, backend, priority, run_after)
+    except ImportError as error:
+        if (age := (datetime.now(UTC) - job.scheduled_at).total_seconds()) > DEPLOY_TIME:
+            raise DoNotRetry(f"No worker could import the task {task} within {DEPLOY_TIME:g} s: {error}") from error
+        _log.warning("Leaving task %s %s for a worker with other code: %s", task, job.id, error)
+        raise Retry(after=max(1.0, age / 2), counts=False) from None
+    sender = type(result.task.get_backend())
+    _start(result, job.attempt)
+    try:
+        signals.task_started.send_robust(sender, task_result=result)
+        context = [base.TaskContext(task_result=result)] if result.task.takes_context else []
+        value = as_json(result.task.call(*context, *args, **kwargs))
+    except BaseException as error:
+        if not (is_snooze(error) or isinstance(error, KeyboardInterrupt)) and (job.is_last or is_permanent(error)):
+            path = f"{type(error).__module__}.{type(error).__qualname__}"
+            result.errors.append(base.TaskError(exception_class_path=path, traceback="".join(format_exception(error))))
+            _update(result, status=base.TaskResultStatus.FAILED, finished_at=timezone.now())
+            signals.task_finished.send_robust(sender, task_result=result)  # Receivers read `sys.exc_info()`.
+        raise
+    _update(result, status=base.TaskResultStatus.SUCCESSFUL, finished_at=timezone.now(), _return_value=value)
+    signals.task_finished.send_robust(sender, task_result=result)
+    return value
+
+
+def _start(result: TaskResult, attempt: int) -> None:
+    now = timezone.now()
+    _update(result, status=base.TaskResultStatus.RUNNING, started_at=now, last_attempted_at=now)
+    if attempt > 1:  # Only the store knows the earlier attempts, and its outage must not fail this one.
+        with suppress(LeasesError, RuntimeError, exceptions.TaskResultDoesNotExist):
+            result.refresh()
+    # `TaskContext.attempt` is the length of this list. The store keeps only ten attempts, and also lists crashes.
+    workers = [*[""] * attempt, *result.worker_ids[:-1], f"{socket.gethostname()}:{os.getpid()}"]
+    _update(result, worker_ids=workers[-attempt:])
+
+
+def as_json(value: object) -> Any:
+    """Return a value as it is after a round trip through JSON. Raises `TypeError` or `ValueError`, as Django does."""
+    return json.loads(json.dumps(normalize_json(value)))
+
+
+def find_task(path: str) -> Task:
+    """Raises `ImportError`, also for anything but a task, so that a stored path can call no other function."""
+    found: Task = import_string(path)
+    if not issubclass(type(found), base.Task):
+        raise ImportError(f"{path} is not a task")  # noqa: TRY004
+    return found
+
+
+def new_result(task: Task, id: str, args: list[Any], kwargs: dict[str, Any], enqueued_at: datetime) -> TaskResult:
+    """Describe a task that has not started."""
+    return base.TaskResult(
+        task=task,
+        id=id,
+        status=base.TaskResultStatus.READY,
+        enqueued_at=_for_django(enqueued_at),
+        started_at=None,
+        finished_at=None,
+        last_attempted_at=None,
+        args=args,
+        kwargs=kwargs,
+        backend=task.backend,
+        errors=[],
+        worker_ids=[],
+    )
+
+
+def stored_result(
+    id: str, job: str, /, task: str, args: list[Any], kwargs: dict[str, Any], enqueued_at: datetime,
+    backend: str = "default", priority: int = 0, run_after: datetime | None = None,
+) -> TaskResult:  # fmt: skip
+    """Like `new_result`, from the name of a job and the arguments of `run_task`. Raises `ImportError`."""
+    queue, after = job.removeprefix(JOB_PREFIX), _for_django(run_after)
+    found = replace(find_task(task), backend=backend, queue_name=queue, priority=priority, run_after=after)
+    return new_result(found, id, args, kwargs, enqueued_at)
+
+
+def result_of(info: JobInfo, value: object) -> TaskResult:
+    """Describe a stored job that has its arguments. Raises `ImportError`."""
+    arguments: dict[str, Any] = info.arguments
+    result = stored_result(info.id, info.name, **arguments)
+    for attempt in info.attempts:
+        started_at = _for_django(attempt.started_at)
+        _update(result, started_at=result.started_at or started_at, last_attempted_at=started_at)
+        result.worker_ids.append(attempt.worker)
+        if attempt.error is not None:
+            result.errors.append(_error(attempt.error_type, attempt.traceback or f"RuntimeError: {attempt.error}"))
+    if info.state == "cancelled" and not result.errors:  # Applications read the last error of each failed task.
+        result.errors.append(_error(None, "RuntimeError: The task was cancelled"))
+    status = base.TaskResultStatus[_STATUSES.get(info.state, "READY")]
+    _update(result, status=status, finished_at=_for_django(info.finished_at), _return_value=value)
+    return result
+
+
+def _error(path: str | None, traceback: str) -> base.TaskError:
+    return base.TaskError(exception_class_path=path or "builtins.RuntimeError", traceback=f"{traceback.rstrip()}\n")
+
+
+def _update(result: TaskResult, **fields: object) -> None:
+    for name, value in fields.items():  # It is frozen, and Django's own backends change it in this way.
+        object.__setattr__(result, name, value)
+
+
+def _for_django(time: datetime | None) -> datetime | None:
+    return time if time is None or settings.USE_TZ else timezone.make_naive(time, timezone.get_default_timezone())

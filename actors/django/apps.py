@@ -1,0 +1,31 @@
+"""The configuration that Django loads for `"actors.django"` in `INSTALLED_APPS`."""
+
+from __future__ import annotations
+
+from django.apps import AppConfig
+from django.db.models.signals import post_migrate
+
+__all__: list[str] = []
+
+
+class TenureConfig(AppConfig):
+    """Connects the apps of this process with Django. It opens no connection."""
+
+    name: str = "actors.django"
+    label: str = "tenure"
+
+    def import_models(self) -> None:
+        """Install the defaults before any application's `ready` can use an app."""
+        from actors.app._framework import Framework
+
+        from ._framework import Django
+
+        super().import_models()
+        Framework.current = Django()
+
+    def ready(self) -> None:
+        """Register the queues, which is impossible once an app runs."""
+        from ._project import configured_apps, create_tables
+
+        configured_apps()
+        post_migrate.connect(create_tables, sender=self)

@@ -1,0 +1,58 @@
+"""`manage.py tenure_worker`."""
+
+from __future__ import annotations
+
+import os
+from typing import TYPE_CHECKING, Any, ClassVar
+
+from django.core.management import CommandError
+from django.db import connections
+
+from actors.django._command import AppCommand
+from actors.django._project import JOB_PREFIX, configured_apps, module_apps
+from actors.django._reload import IN_CHILD, run_with_reload
+
+if TYPE_CHECKING:
+    from argparse import ArgumentParser
+
+    from actors.app import App
+
+__all__: list[str] = []
+
+
+class Command(AppCommand):
+    """Runs the project's app, as `tenure run` does."""
+
+    help: str = "Runs tasks, jobs and cron schedules from the `tasks` and `jobs` modules of the installed applications."
+    subcommand: ClassVar[str] = "run"
+
+    def add_arguments(self, parser: ArgumentParser) -> None:
+        add = parser.add_argument
+        add("--queues", nargs="+", metavar="QUEUE", help="Serve only these queues, the schedules, and any --jobs.")
+        add("--reload", action="store_true", help="Restart when the code changes, for development.")
+        super().add_arguments(parser)
+
+    def handle(self, *args: Any, **options: Any) -> None:
+        app, target, _ = self.find_app(options["backend"])
+        if options["queues"] is not None:
+            options["jobs"] = _selection(app, options["queues"], options["jobs"])
+        connections.close_all()  # The checks may have opened one in this thread, which runs no job.
+        if options["reload"] and not os.environ.pop(IN_CHILD, ""):
+            raise SystemExit(run_with_reload(self.stderr.write))
+        served = {app, *(each.app for each in configured_apps().values())}
+        for other in module_apps():
+            if other.app not in served:
+                option = f'"OPTIONS": {{"app": "{other.target.replace(":", ".")}"}}'
+                self.stderr.write(f"This worker does not run {other.target}. To run it, add {option} in TASKS.")
+        self.forward(target, options)
+
+
+def _selection(app: App, given: str | list[str], jobs: str | None) -> str:
+    """Return the value of `--jobs` that also has these queues."""
+    queues = (given if isinstance(given, str) else " ".join(given)).replace(",", " ").split()
+    known = [name.removeprefix(JOB_PREFIX) for name in app.registry_.jobs if name.startswith(JOB_PREFIX)]
+    if not queues or not {*queues} <= {*known}:
+        raise CommandError(f"--queues takes names from {known} (got {queues})", returncode=2)
+    if (word := (jobs or "none").strip().lower()) == "all":
+        jobs = ",".join(name for name in app.registry_.jobs if not name.startswith(JOB_PREFIX))
+    return ",".join([*(JOB_PREFIX + queue for queue in queues), *([jobs] if jobs and word != "none" else [])])

@@ -1,0 +1,1 @@
+"""Django sends `post_migrate` only for an application that has this module. The job tables have no models."""

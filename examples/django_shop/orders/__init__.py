@@ -1,0 +1,1 @@
+"""Orders that are shipped in the background."""

@@ -1,0 +1,10 @@
+"""The shop's table."""
+
+from __future__ import annotations
+
+from django.db import models
+
+
+class Order(models.Model):
+    item: models.TextField[str, str] = models.TextField()
+    is_shipped: models.BooleanField[bool, bool] = models.BooleanField(default=False)

@@ -1,0 +1,25 @@
+"""Settings for development. The database is PostgreSQL if `PGDATABASE` is set."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+SECRET_KEY = "only for this example"
+DEBUG = True
+ROOT_URLCONF = "orders.urls"
+DEFAULT_AUTO_FIELD = "django.db.models.BigAutoField"
+
+if "PGDATABASE" in os.environ:
+    _database = {"ENGINE": "django.db.backends.postgresql", "NAME": os.environ["PGDATABASE"]}
+else:
+    _database = {"ENGINE": "django.db.backends.sqlite3", "NAME": str(Path(__file__).parents[1] / "db.sqlite3")}
+DATABASES = {"default": _database}
+
+INSTALLED_APPS = ["orders", "actors.django"]
+TASKS = {
+    "default": {
+        "BACKEND": "actors.django.TaskBackend",
+        "OPTIONS": {"app": "orders.jobs.app", "queues": {"default": {"retries": 9}}},
+    }
+}

@@ -1,0 +1,56 @@
+from __future__ import annotations
+
+import builtins
+import os
+import time
+from importlib import import_module
+
+import django
+from django.apps import apps
+from django.contrib.contenttypes.models import ContentType
+
+PACKAGE = "django_tasks" if django.VERSION < (6,) or apps.is_installed("django_tasks") else "django.tasks"
+task = import_module(PACKAGE).task
+
+
+@task
+def echo(*args, **kwargs):
+    return args, kwargs
+
+
+@task
+async def echo_async(*args, **kwargs):
+    return args, kwargs
+
+
+@task
+def fail(name):
+    raise getattr(builtins, name)("as requested")
+
+
+@task
+def return_a_set():
+    return {1}
+
+
+@task(takes_context=True)
+def succeed_on(context, attempt):
+    assert context.attempt == attempt
+    return context.task_result.id, context.task_result.status, len(context.task_result.errors)
+
+
+@task
+def count():
+    return ContentType.objects.filter(app_label="test").count()
+
+
+@task
+async def count_async():
+    return await ContentType.objects.filter(app_label="test").acount()
+
+
+@task
+def say(text, until=None):
+    print("said", text, ContentType.objects.count(), os.getpid(), flush=True)
+    while until and not os.path.exists(until):
+        time.sleep(0.01)

@@ -1,0 +1,173 @@
+"""`actors.django` in a real project. The smoke tests run this on Django 6 too."""
+
+from __future__ import annotations
+
+import signal
+import time
+
+import django
+import pytest
+
+from actors.django._framework import postgres_url, sqlite_url
+from leases.postgres._url import PostgresUrl
+from tests._postgres import sql
+from tests._subprocess import TIMEOUT
+
+from .conftest import database_settings
+
+on_sqlite = pytest.mark.parametrize("project", ["sqlite"], indirect=True)
+on_postgres = pytest.mark.parametrize("project", ["postgresql"], indirect=True)
+
+
+def wait_for_error(child, text):
+    deadline = time.monotonic() + TIMEOUT
+    while text not in "".join(child.errors):
+        assert time.monotonic() < deadline, child.errors
+        time.sleep(0.02)
+
+
+def test_the_backend_keeps_its_contract_and_tests_reach_no_real_store(project):
+    project.variables["TENURE_STORE"] = "sqlite:variable.tenure.db"
+    project.manage("test", "shop.contract")
+    assert [*project.folder.glob("*.tenure.*")] == []
+    assert not project.url or not sql(project.url, "SELECT tablename FROM pg_tables WHERE schemaname = 'public'")
+
+
+@on_sqlite
+@pytest.mark.system
+def test_the_backport_is_used_if_it_is_installed_and_tests_can_run_in_parallel(project):
+    pytest.importorskip("django_tasks", reason=f"Django {django.__version__} needs no backport")
+    project.settings["INSTALLED_APPS"] = ["django.contrib.contenttypes", "shop", "actors.django", "django_tasks"]
+    project.manage("test", "shop.contract", "--parallel", "2")
+    assert [*project.folder.glob("*.tenure.*")] == []
+
+
+TRANSACTIONS = """
+    with transaction.atomic():
+        kept = tasks.echo.enqueue()
+        kept.refresh()
+        with transaction.atomic():
+            tasks.echo.enqueue()
+            jobs.query.enqueue_sync()
+            transaction.set_rollback(True)
+        print(len(jobs.query.list_sync()), end=" ")
+        jobs.query.enqueue_sync()
+    kept.refresh()
+    print(len(jobs.query.list_sync()))
+"""
+
+
+@on_postgres
+@pytest.mark.parametrize(
+    "setup",
+    ["default", "pooler", *(pytest.param(each, marks=pytest.mark.system) for each in ("options", "pool", "psycopg2"))],
+)
+def test_tasks_and_jobs_join_the_transaction(project, postgres, setup):
+    options = {"options": {"isolation_level": 4, "server_side_binding": True, "assume_role": "tenure"}}
+    project.database["OPTIONS"] = {**options, "pool": {"pool": True}}.get(setup, {})
+    if setup == "psycopg2":  # Django prefers psycopg 3, which Tenure's own connections need.
+        with (project.folder / "shop/settings.py").open("a") as file:
+            module = "django.db.backends.postgresql.base"
+            file.write(f"import sys; sys.modules['psycopg'] = None; import {module}; del sys.modules['psycopg']\n")
+    with postgres.pooler() as endpoint:
+        if setup == "pooler":
+            project.database |= database_settings(project.url.replace(postgres.endpoint, endpoint))
+            project.variables["TENURE_STORE"] = project.url
+        explicit = "    jobs.query_async.options(connection=connection).enqueue_sync()"
+        assert project.shell(TRANSACTIONS + explicit) == "0 1\n"
+    queues = sql(project.url, "SELECT queue FROM tenure_jobs ORDER BY at")
+    assert queues == [("django.default",), ("query",), ("query_async",)]
+
+
+def test_another_store_commits_at_once(project, request):
+    if project.url:
+        project.variables["TENURE_STORE"] = request.getfixturevalue("postgres").create_database()
+    assert project.shell(TRANSACTIONS) == "1 2\n"
+
+
+@on_postgres
+@pytest.mark.parametrize("max_age", [None, pytest.param(0, marks=pytest.mark.system)])
+def test_no_job_fails_for_a_connection_that_was_lost_or_that_another_job_has_spoiled(project, max_age):
+    project.database["CONN_MAX_AGE"] = max_age
+    project.manage("migrate")
+    assert sql(project.url, "SELECT count(*) FROM tenure_jobs") == [(0,)]
+    with project.start("tenure_worker"):
+        output = project.shell("""
+            for leak in False, False, True, False:
+                calls = [(jobs.query, jobs.query.enqueue_sync(leak)) for _ in range(8)]
+                calls.append((jobs.query_async, jobs.query_async.enqueue_sync()))
+                print(sum([job.result_sync(id, 60) == 0 for job, id in calls]))
+                connection.cursor().execute(
+                    "SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity "
+                    "WHERE datname = current_database() AND application_name = '' AND pid <> pg_backend_pid()")
+        """)
+    assert output == "9\n" * 4
+
+
+@on_sqlite
+def test_a_worker_serves_the_selected_queues_of_the_default_app_also_in_a_child_process(project):
+    queues = {"QUEUES": ["default", "heavy"], "OPTIONS": {"queues": {"heavy": {"process": True}}}}
+    project.settings["TASKS"] = {"default": {"BACKEND": "actors.django.TaskBackend", **queues}}
+    project.manage("migrate")
+    assert (project.folder / "db.tenure.sqlite3").exists()
+    left = project.shell("print(tasks.say.enqueue('left').id); tasks.say.using(queue_name='heavy').enqueue('ran')")
+    with project.start("tenure_worker", "--queues", "heavy", "--within", "1m") as worker:
+        _, text, _, pid = worker.read_line().split()
+        assert (text, int(pid) != worker.process.pid) == ("ran", True)
+        worker.signal(signal.SIGTERM)
+        status, output, errors = worker.finish()
+    assert (status, output, "does not run shop.jobs:app" in errors) == (0, "", True)
+    project.manage("tenure_jobs", "django.default", "--cancel", left.strip())
+    code = f"result = tasks.say.get_result({left!r}); print(result.status, result.errors[-1].traceback)"
+    assert project.shell(code).strip() == "FAILED RuntimeError: The task was cancelled"
+
+
+@on_sqlite
+@pytest.mark.system
+def test_mistakes_are_named(project):
+    assert "['default', 'retried']" in project.manage("tenure_worker", "--queues", "mail", status=2)
+    assert "--within" in project.manage("tenure_worker", "--within", "soon", status=2)
+    project.settings["INSTALLED_APPS"] = ["django.contrib.contenttypes", "shop", "django_tasks"]
+    assert "Add 'actors.django'" in project.manage("check", status=1)
+
+
+@on_sqlite
+@pytest.mark.system
+def test_a_reload_lets_jobs_finish_and_survives_a_syntax_error(project):
+    project.manage("migrate")
+    source = (file := project.folder / "shop/tasks.py").read_text()
+    with project.start("tenure_worker", "--reload") as worker:
+        try:
+            project.shell("tasks.say.enqueue('first', until='done')")
+            assert worker.read_line().startswith("said first")
+            file.write_text("def (")
+            wait_for_error(worker, "tasks.py changed")
+            (project.folder / "done").touch()
+            wait_for_error(worker, "It restarts when a file changes")
+            file.write_text(source.replace('"said"', '"shouted"'))
+            project.shell("tasks.say.enqueue('second')")
+            assert worker.read_line().startswith("shouted second")
+        finally:
+            worker.signal(signal.SIGINT)
+            status, output, _ = worker.finish()
+    assert (status, output) == (0, "")
+
+
+@pytest.mark.parametrize("host", ["db.example.com", "/run/postgresql", "::1", "a,b"])
+def test_the_store_has_the_parameters_of_the_database(host):
+    text, options = "a@b:c/d?e&f %20+é", {"sslmode": "require", "pool": True, "options": "-c search_path=a,b"}
+    settings = {"NAME": text, "USER": text, "PASSWORD": text, "HOST": host, "PORT": 5433, "OPTIONS": options}
+    assert PostgresUrl.parse(postgres_url(settings)).parameters_blocking() == {
+        **dict.fromkeys(["dbname", "user", "password"], text),
+        "host": host,
+        "port": "5433",
+        "sslmode": "require",
+        "options": options["options"],
+        "client_encoding": "UTF8",
+    }
+
+
+def test_the_store_is_beside_the_sqlite_file():
+    names = "/a/db.sqlite3", "/a/db", "file:/a/b%20c.db?mode=rwc", ":memory:"
+    urls = ["sqlite:/a/db.tenure.sqlite3", "sqlite:/a/db.tenure", "sqlite:/a/b c.tenure.db", None]
+    assert [sqlite_url({"NAME": name}) for name in names] == urls
