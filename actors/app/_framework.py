@@ -25,6 +25,10 @@ class Framework:
         """Return the connection for a blocking enqueue without `connection=`, or None."""
         return None
 
+    def command(self, name: str, target: str) -> list[str]:
+        """Return the words with which an operator runs `tenure jobs` or `tenure run` on the app `target`."""
+        return ["tenure", name, target]
+
     def child_imports(self) -> list[str]:
         """Return the modules that set the framework up in the child process of a job."""
         return []

@@ -189,7 +189,7 @@ class Job(Generic[P, R_co]):
 
         Keys are compared as text, and need PostgreSQL, SQLite or `embedded:`. Raises `InvalidSetting`.
         """
-        job: Job[P, R_co] = object.__new__(Job)  # The constructor would inspect the function again.
+        job = object.__new__(type(self))  # The constructor would inspect the function again.
         job.__dict__.update(self._initial, _initial=self._initial)
         job._options = self._options.changed(delay, priority, at, unique, lock, connection)
         return job

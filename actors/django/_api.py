@@ -7,7 +7,7 @@ from importlib.util import find_spec
 from typing import TYPE_CHECKING
 
 import django
-from django.conf import settings
+from django import conf
 from django.core.exceptions import ImproperlyConfigured
 
 if TYPE_CHECKING:
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
     InvalidTask = InvalidTaskError
 else:
-    _installed = [each.partition(".")[0] for each in settings.INSTALLED_APPS] if settings.configured else []
+    _installed = [each.partition(".")[0] for each in conf.settings.INSTALLED_APPS] if conf.settings.configured else []
     _is_backport = django.VERSION < (6,) or "django_tasks" in _installed
     _package = "django_tasks" if _is_backport else "django.tasks"
     if find_spec(_package) is None:

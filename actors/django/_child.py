@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import os
+
 import django
 
 from ._project import discover
 
-django.setup()
-discover()
+if os.environ.get("DJANGO_SETTINGS_MODULE"):  # Otherwise a module of the app configures Django.
+    django.setup()
+    discover()

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import re
 import sys
 from pathlib import Path
@@ -16,6 +15,8 @@ from actors.app._route import store_url
 from actors.app._sender import inserter_of
 from leases._jobs._control import run_blocking
 from lifecycle._util._parse import is_postgres_url
+
+from ._project import configured_apps
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -57,8 +58,15 @@ class Django(Framework):
             self._is_shared[urls] = is_postgres_url(url) and run_blocking(inserter_of(app).is_reached_by(connection))
         return connection if url == own or self._is_shared[urls] else None
 
+    def command(self, name: str, target: str) -> list[str]:
+        if "tenure_jobs" not in sys.argv:
+            return super().command(name, target)
+        aliases = {each.target: alias for alias, each in configured_apps().items()}
+        backend = ["--backend", aliases[target]] if len(aliases) > 1 else []
+        return ["python", sys.argv[0], "tenure_worker" if name == "run" else "tenure_jobs", *backend]
+
     def child_imports(self) -> list[str]:
-        return ["actors.django._child"] if os.environ.get("DJANGO_SETTINGS_MODULE") else []
+        return ["actors.django._child"]
 
 
 def postgres_url(settings: Mapping[str, Any]) -> str:

@@ -10,7 +10,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from weakref import WeakKeyDictionary
 
-from django.conf import settings
+from django import conf
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management import CommandError
 from django.db import DEFAULT_DB_ALIAS
@@ -101,7 +101,7 @@ def _job(app: App, what: str, queue: str, given: Any) -> Job[..., Any]:
 def configured_apps() -> dict[str, Binding]:
     """Bind each entry of `TASKS` that has Tenure's backend or a subclass, and return them by alias."""
     found: dict[str, Binding] = {}
-    for alias, params in getattr(settings, "TASKS", {}).items():
+    for alias, params in getattr(conf.settings, "TASKS", {}).items():
         try:
             backend = import_string(params.get("BACKEND", ""))
         except ImportError:  # Django reports it.

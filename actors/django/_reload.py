@@ -51,4 +51,4 @@ def run_with_reload(say: Callable[[str], None]) -> int:
                     worker.terminate()
                     forwarded += 1
         if signals:
-            return max(0, worker.returncode)
+            return max(0, worker.wait())

@@ -9,9 +9,9 @@ from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 from traceback import format_exception
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
-from django.conf import settings
+from django import conf
 from django.utils import timezone
 from django.utils.module_loading import import_string
 
@@ -57,12 +57,13 @@ def run_task(
             raise DoNotRetry(f"No worker could import the task {task} within {DEPLOY_TIME:g} s: {error}") from error
         _log.warning("Leaving task %s %s for a worker with other code: %s", task, job.id, error)
         raise Retry(after=max(1.0, age / 2), counts=False) from None
-    sender = type(result.task.get_backend())
+    found: Task = cast("Any", result).task
+    sender = type(found.get_backend())
     _start(result, job.attempt)
     try:
         signals.task_started.send_robust(sender, task_result=result)
-        context = [base.TaskContext(task_result=result)] if result.task.takes_context else []
-        value = as_json(result.task.call(*context, *args, **kwargs))
+        context = [base.TaskContext(task_result=result)] if found.takes_context else []
+        value = as_json(found.call(*context, *args, **kwargs))
     except BaseException as error:
         if not (is_snooze(error) or isinstance(error, KeyboardInterrupt)) and (job.is_last or is_permanent(error)):
             path = f"{type(error).__module__}.{type(error).__qualname__}"
@@ -94,7 +95,7 @@ def as_json(value: object) -> Any:
 def find_task(path: str) -> Task:
     """Raises `ImportError`, also for anything but a task, so that a stored path can call no other function."""
     found: Task = import_string(path)
-    if not issubclass(type(found), base.Task):
+    if not isinstance(found, base.Task):  # pyright: ignore[reportUnnecessaryIsInstance]
         raise ImportError(f"{path} is not a task")  # noqa: TRY004
     return found
 
@@ -154,4 +155,4 @@ def _update(result: TaskResult, **fields: object) -> None:
 
 
 def _for_django(time: datetime | None) -> datetime | None:
-    return time if time is None or settings.USE_TZ else timezone.make_naive(time, timezone.get_default_timezone())
+    return time if time is None or conf.settings.USE_TZ else timezone.make_naive(time, timezone.get_default_timezone())

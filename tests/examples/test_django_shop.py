@@ -102,6 +102,6 @@ def test_under_kills_and_a_database_restart_exactly_the_committed_orders_have_a_
         assert [each.result() for each in clients] == [None] * len(clients)
         wait_for(lambda: not orders("NOT is_shipped"), PATIENCE)
         tasks = json.loads(manage("tenure_jobs", "django.default", "--list", "all", "--limit", "100000", "--json"))
-        assert sorted(each["arguments"]["args"][0] for each in tasks) == orders()
+        assert sorted(each["arguments"]["args"][0] for each in tasks["jobs"]) == orders()
         assert {id for ids in accepted.values() for id in ids} <= {*orders()}
         assert (len(refused) > 10, orders("item = 'coal'")) == (True, [])

@@ -35,6 +35,7 @@ from benchmarks.page import __main__ as page
 from benchmarks.tubes import __main__ as tubes, _cases as _tubes_cases
 from benchmarks.tubes._clients import Client, cycles
 from benchmarks.tubes._server import ServerProcess
+from tests._subprocess import Child
 
 FIGURE_KEYS = {
     "tell_vs_channel",
@@ -603,6 +604,16 @@ def test_the_command_for_jobs_measures_the_selected_keys(tmp_path: Path, capsys:
     assert found["latency_ms"]["sqlite.latency"] > 0
     assert "postgres" in left_out or found["cpu"]["postgres.1"] > 0
     assert found["sqlite_latency_vs_huey"] or any(name.startswith("huey") for name in left_out)
+
+
+@pytest.mark.system
+@pytest.mark.usefixtures("postgres")
+def test_the_command_for_jobs_measures_each_driver(tmp_path: Path) -> None:
+    arguments = "--quick", "--scale", "0.01", "--only", "connection_*", "--json", tmp_path / "figures.json"
+    with Child("-m", "benchmarks.jobs", *arguments) as child:  # It configures Django.
+        assert child.finish(300)[0] == 0
+    found = json.loads(arguments[-1].read_text())
+    assert [value > 0 for key, value in found.items() if key.startswith("connection_")] == [True] * 6
 
 
 @pytest.mark.system

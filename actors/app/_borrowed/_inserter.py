@@ -82,7 +82,7 @@ class Inserter:
             try:
                 location = await self._reserve(requests, is_async)
             except LeasesError as error:
-                if (reply := await insert(location, 0.0)) in (NEEDS_ROOM, OTHER_TABLES):
+                if (reply := await insert(location, 0.0)) in (NEEDS_ROOM, OTHER_TABLES):  # noqa: ASYNC120 (handled)
                     raise requests[0].failure(str(error)) from error
             else:
                 if (reply := await insert(location, None)) == OTHER_TABLES:

@@ -84,7 +84,7 @@ class JobWorker(QueueWorkerBase[Claim]):
         message: object
         try:
             async with trio.open_nursery() as nursery:
-                self._slots.start = partial(template_context().run, nursery.start_soon, self._serve, run)
+                self._slots.start = partial(template_context().run, lambda: nursery.start_soon(self._serve, run))
                 self._fetcher.wake()
                 try:
                     async for message in inbox:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final, final
 
 import attrs
 
+from actors.app._framework import Framework
 from actors.app._info import stored_id
 from actors.app._listing import JobBrowser, JobView
 from actors.app._status import FailedJob, JobMonitor, JobStatus
@@ -105,7 +106,7 @@ class JobsCommand:
         """Return the command line that applies `options` to the same jobs and store."""
         shown = redact(self.url) if self.store == self.url else self.store  # MODULE:APP needs no redaction.
         name, store = [self.name] if self.name else [], ["--store", shown] if shown else []
-        return printable(shlex.join(["tenure", "jobs", self.target, *name, *store, *options]))
+        return printable(shlex.join([*Framework.current.command("jobs", self.target), *name, *store, *options]))
 
     # ---------------------------------------------------------------- reading
 
@@ -163,7 +164,8 @@ class JobsCommand:
         problem = f"Warning: no process serves {job.name}, which has a backlog of {job.backlog:,}."
         if job.is_defined:
             store = f"TENURE_STORE={shlex.quote(redact(self.url))} " if self.store else ""
-            return f"{problem} Start one: {store}tenure run {self.target} --jobs {job.name}"
+            worker = shlex.join(Framework.current.command("run", self.target))
+            return f"{problem} Start one: {store}{worker} --jobs {job.name}"
         delete = shlex.join(["tenure", "channels", redact(self.url), job.channel, "--cluster", self.app.name])
         return (
             f"{problem} {self.target} does not define it. Restore the job (after a rename, pass the old name as "

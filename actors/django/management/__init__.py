@@ -1,1 +1,5 @@
 """Django looks for commands in this package."""
+
+from __future__ import annotations
+
+__all__: list[str] = []

@@ -55,7 +55,7 @@ class Cleaner:
         self._jobs = jobs
         self._pool = session.pool
         self._count_at = -inf
-        self._surplus = 0.0, 0.0  # the times of the succeeded jobs that can go once they are old enough
+        self._surplus: tuple[float, float] = 0.0, 0.0  # the times of the succeeded jobs that can go when old enough
         self._has_more = False
         self._vacuums = 0
         self._changes = 0  # of the table, at the last look before its last vacuum

@@ -1,4 +1,4 @@
-"""The content of `tests/formats/jobs-1.1`. `python -m tests.actors.app._job_table FOLDER` wrote it.
+"""The content of `tests/formats/jobs-1.1` and `jobs-1.2`. `python -m tests.actors.app._job_table FOLDER` wrote it.
 
 There is a job in each state. The worker of the running one has ended without leaving. `jobs-1` lacks the app
 "reports", and the indexes for listings.

@@ -167,6 +167,7 @@ async def test_an_entity_can_use_locks_but_not_unique_keys_or_batches(simulation
 
     async with app.open():
         assert "cannot enqueue work with unique=" in await app.ref(Account, "3").ask(Pay("unique"))
+        assert "cannot enqueue work with connection=" in await app.ref(Account, "3").ask(Pay("connection"))
         assert "not part of an entity's turn" in await app.ref(Account, "3").ask(Pay("batch"))
         await app.ref(Account, "3").ask(Pay("lock"))
         await until(lambda: len(runs) == 4)

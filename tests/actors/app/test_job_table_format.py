@@ -1,4 +1,4 @@
-"""Version 1 of the job table, in `tests/formats/jobs-1` and `jobs-1.1`, as a file and restored from dumps."""
+"""Version 1 of the job table, in `tests/formats/jobs-1*`, as a file and restored from dumps."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from ._job_table import FAILURE, JOBS, PAST, shop, stored_job, write
 from ._support import Order, until
 
 
-@pytest.fixture(params=["jobs-1", "jobs-1.1"])
+@pytest.fixture(params=["jobs-1", "jobs-1.1", "jobs-1.2"])
 def folder(request):
     return ROOT / "tests/formats" / request.param
 
@@ -93,7 +93,7 @@ def schema(url):
     return sorted(sql(url, query))
 
 
-@pytest.mark.parametrize("folder", ["jobs-1.1"], indirect=True)
+@pytest.mark.parametrize("folder", ["jobs-1.2"], indirect=True)
 @pytest.mark.parametrize("restored", ["copy", "postgresql"], indirect=True)
 def test_the_tables_change_only_with_their_format(restored, request, tmp_path):
     is_sqlite = restored.startswith("sqlite:")

@@ -117,6 +117,7 @@ def test_a_worker_serves_the_selected_queues_of_the_default_app_also_in_a_child_
         worker.signal(signal.SIGTERM)
         status, output, errors = worker.finish()
     assert (status, output, "does not run shop.jobs:app" in errors) == (0, "", True)
+    assert "Start one: python manage.py tenure_worker --jobs django.default" in project.manage("tenure_jobs")
     project.manage("tenure_jobs", "django.default", "--cancel", left.strip())
     code = f"result = tasks.say.get_result({left!r}); print(result.status, result.errors[-1].traceback)"
     assert project.shell(code).strip() == "FAILED RuntimeError: The task was cancelled"

@@ -13,6 +13,7 @@ import trio
 import trio.testing
 
 from leases import NewerFormat, OutcomeUnknown, PermissionRefused, StoreUnavailable, open_store
+from leases._jobs import _values
 from leases._jobs._postgres import _cleanup, _floors
 from leases._jobs._postgres._blocking import BlockingPostgres
 from leases._jobs._postgres._hints import WINDOW
@@ -348,6 +349,19 @@ async def test_cleanup_works_in_steps_and_passes_locked_rows(table, other, monke
         locked = other.execute("SELECT id FROM tenure_jobs LIMIT 1 FOR UPDATE").fetchall()
         assert [(await table.jobs.clean_up()).has_more for _ in range(3)] == [True, True, False]
     assert await table.sql("SELECT id FROM tenure_jobs") == locked
+
+
+async def test_cleanup_goes_on_deleting_the_surplus_between_counts(table, monkeypatch):
+    monkeypatch.setattr(_cleanup, "STEP", 3)
+    monkeypatch.setattr(_cleanup, "_PAUSE_PER_ENTRY", HOUR)
+    monkeypatch.setattr(_values, "MAX_FINISHED", 4)
+    await finish(table, 1)
+    await table.age(HOUR / 2)
+    await finish(table, 6)
+    for min_keep, left in (HOUR / 4, 6), (0.0, 4):
+        monkeypatch.setattr(_values, "MIN_KEEP_FINISHED", min_keep)
+        await table.jobs.clean_up()
+        assert await table.sql("SELECT count(*) FROM tenure_jobs") == [(left,)]
 
 
 async def test_cleanup_works_with_the_largest_max_failed(table):
