@@ -117,7 +117,7 @@ def job_handler(job: JobDefinition, call_of: Callable[[J], Call]) -> JobHandler[
     def call(stored: J) -> object:
         if isinstance(prepared := call_of(stored), Exception):
             raise prepared
-        result = prepared() if job.is_async else call_with_connections(prepared)
+        result = prepared() if job.is_async else call_with_connections(job.name, prepared)
         return _await(job, result, await_elsewhere) if isawaitable(result) else result
 
     handler = handler_type(call, job.timeout)

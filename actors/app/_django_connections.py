@@ -11,12 +11,16 @@ import threading
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, TypeVar, final
 
+from lifecycle._util._logs import get_logger
+
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
 T = TypeVar("T")
 
 _thread: Final = threading.local()
+_closing: Final[set[object]] = set()  # asyncio keeps only weak references to tasks
+_log: Final = get_logger("tenure.app")
 
 
 def django_connections() -> Any:
@@ -25,13 +29,13 @@ def django_connections() -> Any:
     return connections if connections is not None and sys.modules["django.conf"].settings.configured else None
 
 
-def call_with_connections(attempt: Callable[[], T]) -> T:
+def call_with_connections(job: str, attempt: Callable[[], T]) -> T:
     """Call a `def` job with its hooks."""
-    _release(must_check=True)
+    _release(None)
     try:
         return attempt()
     finally:
-        _release()
+        _release(job)
 
 
 async def with_connections(attempt: Awaitable[object]) -> None:
@@ -39,26 +43,41 @@ async def with_connections(attempt: Awaitable[object]) -> None:
     if (connections := django_connections()) is None:
         await attempt
         return
+    import asyncio
+
     from asgiref.sync import ThreadSensitiveContext, sync_to_async
 
-    async with ThreadSensitiveContext():
-        try:
-            await attempt
-        finally:
-            with suppress(Exception):  # It must not decide the result of the job.
-                await sync_to_async(connections.close_all)()  # noqa: ASYNC102 (this is asyncio)
+    def close() -> None:
+        with suppress(Exception):  # It must not decide the result of the job.
+            connections.close_all()
+
+    thread: Any = ThreadSensitiveContext()
+    await thread.__aenter__()
+    try:
+        await attempt
+    finally:
+        _closing.add(closing := asyncio.ensure_future(sync_to_async(close)()))
+        closing.add_done_callback(_closing.discard)
+        # A cancelled job must not wait for a call that still has the thread, which then ends when it is unreferenced.
+        if (task := asyncio.current_task()) is not None and not task.cancelling():
+            await asyncio.wait([closing])  # noqa: ASYNC102 (this is asyncio)
+            await thread.__aexit__(None, None, None)  # noqa: ASYNC102
 
 
-def _release(*, must_check: bool = False) -> None:
+def _release(ended: str | None) -> None:
+    """Close the connections that must not be reused, after the job `ended`, or with None before an attempt."""
     if (connections := django_connections()) is None:
         return
     kept: _Kept = _thread.__dict__.setdefault("kept", _Kept())
     kept.connections = []
     for each in connections.all(initialized_only=True):
         each.queries_log.clear()
+        if ended and each.connection is not None and not each.autocommit and each.settings_dict["AUTOCOMMIT"]:
+            text = "Job %s ended inside a transaction on Django's database %r, so any uncommitted changes are lost."
+            _log.warning(text, ended, each.alias)
         with suppress(Exception):  # It must not decide the result of the job.
             each.close_if_unusable_or_obsolete()
-            if must_check and each.connection is not None and not each.is_usable():
+            if ended is None and each.connection is not None and not each.is_usable():
                 each.close()
         if each.connection is None or each.in_atomic_block:
             del connections[each.alias]  # with whatever a job has left on it, such as a tenant or an open block

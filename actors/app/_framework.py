@@ -1,4 +1,4 @@
-"""What a web framework decides for all apps of its process."""
+"""The defaults that a web framework supplies to all apps of its process."""
 
 from __future__ import annotations
 

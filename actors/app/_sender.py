@@ -1,6 +1,6 @@
 """Take jobs from a caller to the store: on its connection, through the running app, or else with blocking calls.
 
-The last way is that of a Django worker or a script. A *batch* is stored in a transaction of its own, as a whole or
+The last way is that of a web process or a script. A *batch* is stored in a transaction of its own, as a whole or
 not at all. A job with a unique key is one too, because it may have to wait for another transaction.
 """
 
@@ -22,6 +22,7 @@ from lifecycle._util._environment import id_random, simulated_environment
 from lifecycle._util._parse import is_postgres_url
 from lifecycle._util._redact import redact
 
+from ._borrowed._drivers import check_in_test
 from ._framework import Framework
 from ._queues import ENQUEUE_TIMEOUT, EnqueueOutcome, refusal_on_etcd
 from ._route import is_under_test, running_app, running_elsewhere, store_on_demand, store_url
@@ -40,8 +41,10 @@ async def store_jobs(
     app: App, requests: Sequence[JobRequest], connection: object = None, *, is_batch: bool = False
 ) -> list[str]:
     """Store one job or a batch, from Trio or asyncio, and return the ids. Raises like `Job.enqueue`."""
-    if connection is not None and not is_under_test(app):
-        return await inserter_of(app).store(requests, connection, is_async=True)
+    if connection is not None:
+        if not is_under_test(app):
+            return await inserter_of(app).store(requests, connection, is_async=True)
+        check_in_test(connection, is_async=True)
     if (running := running_app(app)) is not None:
         try:
             return await running.bridge.call(partial(_enqueue, running.queues, requests, is_batch))
@@ -59,7 +62,9 @@ def store_jobs_blocking(
 ) -> list[str]:
     """Like `store_jobs`, but block. `method` is the name of the caller's async twin."""
     running = running_elsewhere(app, method)
-    if not is_under_test(app):
+    if is_under_test(app):
+        check_in_test(connection, is_async=False)
+    else:
         try:
             connection = Framework.current.transaction(app) if connection is None else connection
         except StoreError as error:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from django.apps import apps
 from django.core import checks
+from django.core.exceptions import ImproperlyConfigured
 from django.utils import timezone
 
 from actors.app import _commands
@@ -50,6 +51,8 @@ class TaskBackend(BaseTaskBackend):
     @cached_property
     def _binding(self) -> Binding:
         """Not part of the constructor, which `@task` calls while the app's module may be half imported."""
+        if problems := TaskBackend.check(self):
+            raise ImproperlyConfigured(f"{problems[0].msg} {problems[0].hint}")
         return bind(self.alias, self._params)
 
     @property
@@ -83,7 +86,8 @@ class TaskBackend(BaseTaskBackend):
     def get_result(self, result_id: str) -> TaskResult:
         """Return the current state of a task. A cancelled one is `FAILED`, and one that awaits a retry `READY`.
 
-        Raises `TaskResultDoesNotExist` if it is unknown, has expired or cannot be imported, and the store's errors.
+        Raises `TaskResultDoesNotExist` if it is unknown or has expired, `ImportError` if this code lacks its function,
+        and the store's errors.
         """
         found = self._find(stored_id(str(result_id)))
         if found is None or not found.job.arguments or not found.job.queue.startswith(JOB_PREFIX):
@@ -92,10 +96,7 @@ class TaskBackend(BaseTaskBackend):
             raise exceptions.TaskResultDoesNotExist(result_id)
         has_value = found.state == "succeeded" and found.result
         value = job.result.codec.decode(found.result) if has_value and job.result is not None else None
-        try:
-            return result_of(job_info(job, found), value)
-        except ImportError as error:
-            raise exceptions.TaskResultDoesNotExist(result_id) from error
+        return result_of(job_info(job, found), value)
 
     def _find(self, id: str) -> JobDetails | None:
         app = self.app

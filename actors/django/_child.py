@@ -6,8 +6,10 @@ import os
 
 import django
 
+from ._framework import replace_pools
 from ._project import discover
 
 if os.environ.get("DJANGO_SETTINGS_MODULE"):  # Otherwise a module of the app configures Django.
     django.setup()
     discover()
+    replace_pools()

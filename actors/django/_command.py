@@ -25,9 +25,8 @@ class AppCommand(BaseCommand):
 
     @cached_property
     def _actions(self) -> list[Action]:
-        actions: list[Action]
-        _help, _app, *actions = import_module(f"actors.cli._commands._{self.subcommand}").parser().actions
-        return actions
+        actions: tuple[Action, ...] = import_module(f"actors.cli._commands._{self.subcommand}").parser().actions
+        return [*actions[2:]]  # without the help and the app
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         parser.add_argument("--backend", metavar="ALIAS", help="The entry of TASKS, if they name different apps.")

@@ -23,6 +23,9 @@ if TYPE_CHECKING:
 
     from actors.app import App
 
+CONNECTION_AGE: Final = 600
+"""Seconds for which a worker keeps a connection that would have been pooled."""
+
 _NOT_FOR_LIBPQ: Final = ("assume_role", "isolation_level", "pool", "prepare_threshold", "server_side_binding")
 
 
@@ -43,7 +46,9 @@ class Django(Framework):
         return url
 
     def is_testing(self) -> bool:
-        # `setup_test_environment` sets this, also for pytest-django. Its public effects can occur outside of tests.
+        if "pytest_django.plugin" in sys.modules:  # It imports the tests before it sets up their environment.
+            return True
+        # `setup_test_environment` sets this. Its public effects can also occur outside of tests.
         return hasattr(getattr(sys.modules.get("django.test.utils"), "_TestState", None), "saved_data")
 
     def transaction(self, app: App) -> object:
@@ -67,6 +72,21 @@ class Django(Framework):
 
     def child_imports(self) -> list[str]:
         return ["actors.django._child"]
+
+
+def replace_pools() -> None:
+    """Give each thread of a worker a persistent connection instead of one from Django's pool.
+
+    A pool is sized for short requests, so long jobs would make the others time out. One with callbacks is kept.
+    """
+    connections.close_all()
+    for alias, settings in connections.settings.items():
+        connection: Any = connections[alias]
+        if connection.vendor == "postgresql" and (pool := settings["OPTIONS"].get("pool")):
+            connection.close_pool()
+            settings["CONN_HEALTH_CHECKS"] = True
+            if pool is True or not any(map(callable, pool.values())):
+                settings.update(OPTIONS={**settings["OPTIONS"], "pool": False}, CONN_MAX_AGE=CONNECTION_AGE)
 
 
 def postgres_url(settings: Mapping[str, Any]) -> str:

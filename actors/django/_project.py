@@ -45,7 +45,7 @@ _jobs: Final[WeakKeyDictionary[App, dict[str, tuple[dict[str, Any], Job[..., Any
 
 
 class Binding(NamedTuple):
-    """What an entry of `TASKS` stands for."""
+    """The app and the jobs of an entry of `TASKS`."""
 
     app: App
     target: str

@@ -31,7 +31,7 @@ _EPOCH: Final = 1
 
 @final
 class ManualStore:
-    """A `BlockingStore`, and the `Executor` of `jobs`. Its only worker is whoever calls `claim` and `settle`."""
+    """A `BlockingStore`, and the `Executor` of `jobs`. Its only worker is the caller of `claim` and `settle`."""
 
     uid: str = "embedded:"
     beat_interval: float = BEAT_INTERVAL

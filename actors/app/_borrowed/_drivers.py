@@ -37,6 +37,12 @@ def query_for(connection: object, *, is_async: bool) -> Query:
     raise TypeError(f"connection is blocking (got {name}). Use enqueue_sync(...) or enqueue_many_sync(...).")
 
 
+def check_in_test(connection: object, *, is_async: bool) -> None:
+    """Raise the `TypeError` that production would for an object of these libraries. Others may be test doubles."""
+    if connection.__class__.__module__.startswith(("psycopg", "asyncpg", "django.", "sqlalchemy.")):
+        query_for(connection, is_async=is_async)
+
+
 def sqlstate_of(error: BaseException | None) -> str | None:
     """Return PostgreSQL's code for the error of a driver, which Django or SQLAlchemy may have wrapped."""
     if error is None:

@@ -188,7 +188,7 @@ def attempt(
                 return Outcome(lacks=", ".join(map(repr, error.paths)))
             if isinstance(call, Exception):
                 raise call
-            result = call_with_connections(call)
+            result = call_with_connections(name, call)
         finally:
             _State.running = None
         if inspect.isawaitable(result) or inspect.isgenerator(result) or inspect.isasyncgen(result):

@@ -1,4 +1,4 @@
-"""What an attempt reads from its job's row, and what its failure writes there. Sans-I/O."""
+"""Decode the arguments in a job's row, and convert a failed attempt to its settlement. Sans-I/O."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def failure_of(error: BaseException) -> Failure:
 
 
 def settlement_after(error: BaseException, definition: JobDefinition, job: ClaimedJob, random: Random) -> Settlement:
-    """Return whether a job whose attempt has raised `error` fails for good, or else when it runs again."""
+    """Return whether a job whose attempt has raised `error` fails permanently, or else when it runs again."""
     failure = None if is_snooze(error) else failure_of(error)
     if failure is not None and (job.failures >= definition.retries or is_permanent(error)):
         return Settlement(job.id, job.runs, "failed", failure=failure)

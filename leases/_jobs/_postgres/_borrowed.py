@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 
 
 class Location(NamedTuple):
-    """Where the job tables are. An empty `schema` or `tables_id` accepts those that the connection finds."""
+    """The place of the job tables. An empty `schema` or `tables_id` accepts those that the connection finds."""
 
     database: str
     schema: str = ""

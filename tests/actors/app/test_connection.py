@@ -255,6 +255,8 @@ def test_other_stores_and_other_objects_are_refused(url, make_job, tmp_path):
     engine = sqlalchemy.create_engine("sqlite://", poolclass=sqlalchemy.NullPool)
     with pytest.raises(TypeError, match="pass the connection that has the transaction"):
         make_job().options(connection=engine).enqueue_sync("a")
+    with (job := make_job()).app.testing(), pytest.raises(TypeError, match="pass the connection"):
+        job.options(connection=engine).enqueue_sync("a")
     with engine.connect() as connection, pytest.raises(InvalidSetting, match="got one to sqlite"):
         make_job().options(connection=connection).enqueue_sync("a")
 

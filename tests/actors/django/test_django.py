@@ -42,6 +42,14 @@ def test_the_backport_is_used_if_it_is_installed_and_tests_can_run_in_parallel(p
     assert [*project.folder.glob("*.tenure.*")] == []
 
 
+@on_sqlite
+@pytest.mark.system
+def test_the_store_is_replaced_while_pytest_django_collects(project):
+    """The real plugin would change every test of this suite."""
+    project.shell("import sys; sys.modules['pytest_django.plugin'] = sys; tasks.echo.enqueue().refresh()")
+    assert [*project.folder.glob("*.tenure.*")] == []
+
+
 TRANSACTIONS = """
     with transaction.atomic():
         kept = tasks.echo.enqueue()
@@ -86,12 +94,19 @@ def test_another_store_commits_at_once(project, request):
 
 
 @on_postgres
-@pytest.mark.parametrize("max_age", [None, pytest.param(0, marks=pytest.mark.system)])
-def test_no_job_fails_for_a_connection_that_was_lost_or_that_another_job_has_spoiled(project, max_age):
-    project.database["CONN_MAX_AGE"] = max_age
+@pytest.mark.parametrize(
+    "database",
+    [
+        {"CONN_MAX_AGE": None},
+        pytest.param({}, marks=pytest.mark.system),
+        pytest.param({"OPTIONS": {"pool": True}}, marks=pytest.mark.system),
+    ],
+)
+def test_no_job_fails_for_a_connection_that_was_lost_or_that_another_job_has_spoiled(project, database):
+    project.database |= database
     project.manage("migrate")
     assert sql(project.url, "SELECT count(*) FROM tenure_jobs") == [(0,)]
-    with project.start("tenure_worker"):
+    with project.start("tenure_worker") as worker:
         output = project.shell("""
             for leak in False, False, True, False:
                 calls = [(jobs.query, jobs.query.enqueue_sync(leak)) for _ in range(8)]
@@ -102,6 +117,25 @@ def test_no_job_fails_for_a_connection_that_was_lost_or_that_another_job_has_spo
                     "WHERE datname = current_database() AND application_name = '' AND pid <> pg_backend_pid()")
         """)
     assert output == "9\n" * 4
+    assert "".join(worker.errors).count("Job query ended inside a transaction") == 8
+
+
+@on_postgres
+@pytest.mark.system
+def test_long_tasks_do_not_exhaust_a_pool_and_a_blocked_thread_delays_no_timeout(project):
+    project.database["OPTIONS"] = {"pool": True}
+    project.manage("migrate")
+    with project.start("tenure_worker", "--log-level", "warning") as worker:
+        project.shell("""
+            import pytest
+            for _ in range(8):
+                tasks.say.enqueue("long", until="never")
+            with pytest.raises(Exception, match="did not finish within"):
+                jobs.hang.result_sync(jobs.hang.enqueue_sync(), 60)
+            assert jobs.query_async.result_sync(jobs.query_async.enqueue_sync(), 60) == 0
+        """)
+        assert "".join(worker.read_line() for _ in range(8)).count("said") == 8
+    assert "state=RUNNING" not in "".join(worker.errors)
 
 
 @on_sqlite

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import logging
 import os
 from typing import TYPE_CHECKING, Any, ClassVar
 
+from django import conf
 from django.core.management import CommandError
-from django.db import connections
 
 from actors.django._command import AppCommand
+from actors.django._framework import replace_pools
 from actors.django._project import JOB_PREFIX, configured_apps, module_apps
 from actors.django._reload import IN_CHILD, run_with_reload
 
@@ -36,7 +38,7 @@ class Command(AppCommand):
         app, target, _ = self.find_app(options["backend"])
         if options["queues"] is not None:
             options["jobs"] = _selection(app, options["queues"], options["jobs"])
-        connections.close_all()  # The checks may have opened one in this thread, which runs no job.
+        replace_pools()
         if options["reload"] and not os.environ.pop(IN_CHILD, ""):
             raise SystemExit(run_with_reload(self.stderr.write))
         served = {app, *(each.app for each in configured_apps().values())}
@@ -44,6 +46,10 @@ class Command(AppCommand):
             if other.app not in served:
                 option = f'"OPTIONS": {{"app": "{other.target.replace(":", ".")}"}}'
                 self.stderr.write(f"This worker does not run {other.target}. To run it, add {option} in TASKS.")
+        if not conf.settings.LOGGING:  # Django's defaults would ignore --log-level, and print each line twice.
+            logger = logging.getLogger("django")
+            logger.setLevel(logging.NOTSET)
+            logger.handlers[:] = [each for each in logger.handlers if each.name != "console"]
         self.forward(target, options)
 
 
