@@ -105,9 +105,9 @@ def _raise(error: Exception) -> None:
     raise error
 
 
-def job_handler(job: JobDefinition, call_of: Callable[[J], Call]) -> JobHandler[J]:
-    """Return the handler that makes the calls from `prepare`."""
-
+def job_handler(job: JobDefinition, call_of: Callable[[J], Call], *, on_loop: bool = False) -> JobHandler[J]:
+    """Return the handler that makes the calls from `prepare`. With `on_loop`, even a `def` job gets no thread."""
+    on_loop = on_loop or job.is_async
     handler_type, await_elsewhere = JobHandler[J], None
     if job.loop == "asyncio":
         from ._asyncio_jobs import AsyncioHandler, await_on_asyncio
@@ -117,13 +117,13 @@ def job_handler(job: JobDefinition, call_of: Callable[[J], Call]) -> JobHandler[
     def call(stored: J) -> object:
         if isinstance(prepared := call_of(stored), Exception):
             raise prepared
-        result = prepared() if job.is_async else call_with_connections(job.name, prepared)
+        result = prepared() if on_loop else call_with_connections(job.name, prepared)
         return _await(job, result, await_elsewhere) if isawaitable(result) else result
 
     handler = handler_type(call, job.timeout)
     handler.name = job.name
     handler.on_overdue = lambda stored: flag_cancelled(call_of(stored))
-    handler.declare(is_async=job.is_async)
+    handler.declare(is_async=on_loop)
     return handler
 
 

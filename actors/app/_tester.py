@@ -205,9 +205,8 @@ class JobTester:
 
 async def _handle(job: JobDefinition, call: Callable[[], object]) -> BaseException | None:
     """Await an attempt as a worker does, and return its error."""
-    handler: JobHandler[None] = job_handler(job, lambda _: call)
+    handler: JobHandler[None] = job_handler(job, lambda _: call, on_loop=True)
     attempt = Attempt()
-    handler.declare(is_async=True)
     await handler.run(attempt, None, lambda _cause, _text: None)
     return attempt.error
 
