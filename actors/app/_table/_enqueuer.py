@@ -39,9 +39,10 @@ FULL_BACKOFF: Final = Backoff(0.01, max=0.5, jitter=0.2)
 class _Entry:
     """One caller's job. `result` is whether it was stored, or the error of the insert."""
 
-    __slots__ = ("outcome", "result", "row")
+    __slots__ = ("deadline", "outcome", "result", "row")
 
-    def __init__(self, row: NewJob, outcome: EnqueueOutcome) -> None:
+    def __init__(self, row: NewJob, outcome: EnqueueOutcome, deadline: float) -> None:
+        self.deadline = deadline
         self.row = row
         self.outcome = outcome
         self.result: bool | LeasesError | None = None
@@ -61,6 +62,7 @@ class Enqueuer(JobQueues):
         self._uid = client.stores.control.uid
         self._pending: dict[_Entry, None] = {}
         self._sending: trio.Event | None = None
+        self._sender_deadline = 0.0
         self._has_company = False
         self._turns = defaultdict[str, trio.Lock](trio.Lock)
         """Only one caller at a time polls a full queue, and later ones wait behind it."""
@@ -68,11 +70,18 @@ class Enqueuer(JobQueues):
     async def enqueue(self, request: JobRequest, within: float = ENQUEUE_TIMEOUT) -> None:
         outcome, counts = EnqueueOutcome(request, self._uid), self._counters.of(request.channel)
         row = request.row(self._registry, self._stores.clock.now() if request.delay else 0.0)
-        entry, turn = _Entry(row, outcome), self._turns[request.channel]
+        entry, turn = _Entry(row, outcome, trio.current_time() + within), self._turns[request.channel]
         counts.enqueueing += 1
         try:
-            with trio.move_on_after(within):
-                if turn.locked():
+            if not (is_behind := turn.locked()):
+                # A sender that times out first wakes this caller in time, which saves it a cancel scope of its own.
+                self._pending[entry] = None
+                while entry.result is None and self._sending is not None and self._sender_deadline <= entry.deadline:
+                    await self._sending.wait()
+                if entry.result is True:
+                    return
+            with trio.move_on_at(entry.deadline):
+                if is_behind:
                     outcome.refused()
                 elif await self._store(request, entry):
                     return
@@ -82,6 +91,7 @@ class Enqueuer(JobQueues):
                             return
                         await trio.sleep(FULL_BACKOFF.delay(tries, self._stores.random))
         finally:
+            self._pending.pop(entry, None)
             counts.enqueueing -= 1
         raise outcome.timed_out() from outcome.error
 
@@ -158,6 +168,7 @@ class Enqueuer(JobQueues):
                     await self._sending.wait()
                     continue
                 self._sending = sending = trio.Event()
+                self._sender_deadline = entry.deadline
                 try:
                     if self._has_company:  # The callers of the last batch may be about to add more.
                         await trio.lowlevel.checkpoint()

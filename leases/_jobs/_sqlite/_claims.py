@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from math import inf
 from typing import TYPE_CHECKING, Final, NamedTuple
+from zlib import crc32
 
 from leases._jobs._values import AttemptRecord, ClaimedJob
 
@@ -40,6 +41,11 @@ _SUSPECT_QUEUES: Final = _QUEUES_IN_STATE.format(state=SUSPECT)
 _SUCCEED: Final = f"UPDATE OR FAIL tenure_jobs SET state = {SUCCEEDED}, at = ?, owner = NULL"
 _WITHOUT_RESULT: Final = "arguments = x'', result = NULL"
 _SUCCEED_UNLOCKED: Final = f"{_SUCCEED}, {_WITHOUT_RESULT} WHERE {_IS_OWN_CLAIM} AND NOT holds"
+
+# A row that loses its arguments leaves its page nearly empty, and SQLite merges such a page with its neighbors only
+# when a row is deleted. This deletes one and inserts it again. A page has several rows, so a sample of them is enough.
+_MERGE_PAGES: Final = "UPDATE OR FAIL tenure_jobs SET rowid = rowid WHERE app = ? AND id = ?"
+_MERGE_EVERY: Final = 6
 
 
 class Findings(NamedTuple):
@@ -102,6 +108,8 @@ def exchange(
     for settlement in settlements:
         if settlement.outcome != "succeeded" or settlement.keep is not None or not is_complete:
             _settle(tx, worker, settlement)
+    if sample := [(app, id) for _, app, id, _, _ in successes if crc32(id.encode()) % _MERGE_EVERY == 0]:
+        tx.connection.executemany(_MERGE_PAGES, sample)
     claimed = [job for queue, count in wanted for job in _claim(tx, worker, queue, READY, count)]
     if suspect is not None:
         claimed += _claim(tx, worker, suspect, SUSPECT, 1)

@@ -17,15 +17,16 @@ if TYPE_CHECKING:
 
     from ._transaction import JobTransaction
 
-# Without room, the queue is NULL, and the row is ignored like a repeat. A SELECT would need a temporary table.
+# Without room, the queue is NULL, and the row is ignored like a repeat. A SELECT would need a temporary table, and a
+# function such as nullif a statement journal.
 _TEMPLATE: Final = f"""
     INSERT OR IGNORE INTO tenure_jobs (
         app, lock_key, enqueued_at, queue, id, rank, at, scheduled_at, secret, module, trace, unique_key, arguments,
         state, holds)
-    VALUES (?1, nullif(?2, ''), ?3, (
+    VALUES (?1, CASE WHEN ?2 != '' THEN ?2 END, ?3, (
         SELECT id FROM tenure_job_queues WHERE app = ?1 AND name = ?4 AND waiting + scheduled + running < capacity
             AND (SELECT format FROM tenure_job_meta) = {FORMAT}
-    ), ?5, ?6, ?7, ?8, ?9, ?10, ?11, nullif(?12, ''), ?13, {{}}, {{}})"""
+    ), ?5, ?6, ?7, ?8, ?9, ?10, ?11, CASE WHEN ?12 != '' THEN ?12 END, ?13, {{}}, {{}})"""
 _INSERT_READY: Final = _TEMPLATE.format(READY, 0)
 _INSERT_DELAYED: Final = _TEMPLATE.format(SCHEDULED, 0)
 _INSERT_LOCKED: Final = _TEMPLATE.format(f"CASE WHEN {MUST_WAIT} THEN {BLOCKED} ELSE {READY} END", f"NOT {MUST_WAIT}")

@@ -35,6 +35,19 @@ def table_url(path):
     return f"sqlite:{path}?timeout=60"
 
 
+@pytest.mark.parametrize("batch", [2, 60])
+async def test_succeeded_jobs_free_the_space_of_their_arguments(table, batch):
+    async def size():
+        query = "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size"
+        return await table.store.run_sql_("test", lambda db: db.execute(query).fetchone()[0])
+
+    worker, before = await table.worker(), await size()
+    for first in range(0, 900, batch):
+        await table.jobs.insert([new(str(first + n))._replace(arguments=bytes(1000)) for n in range(batch)])
+        await worker.settle(await worker.claim(), "succeeded")
+    assert await size() - before < 900 * 600
+
+
 async def test_only_the_writes_of_workers_skip_the_fsync(table):
     modes = []
 
