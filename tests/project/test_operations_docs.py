@@ -97,7 +97,7 @@ async def test_a_stuck_thread() -> None:
 
     async with open_runtime() as context:
         with pytest.raises(LaneTaskTimedOut) as late:
-            await context.lanes.storage_io.run(read_disk, task_timeout=0.01)
+            await context.lanes.storage_io.run(read_disk, task_timeout=0.5)
         release.set()
     assert_quoted(late.value)
 

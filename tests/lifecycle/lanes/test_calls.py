@@ -67,7 +67,7 @@ async def test_abandoned_call_releases_arguments_then_slot_then_record(gate: Blo
         # Runs in the worker thread when the last reference is dropped.
         weakref.finalize(value, lambda: seen.append((lane.snapshot().lane_running, len(lane.snapshot().tasks))))
         with pytest.raises(LaneTaskTimedOut):
-            await lane.run(gate, value, task_timeout=0.01, name="late")
+            await lane.run(gate, value, task_timeout=0.5, name="late")
         del value
         await gate.until_began()
         assert seen == []
@@ -108,7 +108,7 @@ async def test_abandoned_call_that_fails_is_logged_and_released(
     async with runtime() as (context, _):
         lane = context.lanes.storage_io
         with pytest.raises(LaneTaskTimedOut):
-            await lane.run(fail, Value(), task_timeout=0.01)
+            await lane.run(fail, Value(), task_timeout=0.5)
         gate.go.set()
         await eventually(lambda: lane.snapshot().lane_running == 0, within=LONG)
         messages = [record.getMessage() for record in caplog.records]
@@ -120,7 +120,7 @@ async def test_abandoned_call_that_fails_is_logged_and_released(
             gone = weakref.ref(value)
             gate.go.clear()
             with pytest.raises(LaneTaskTimedOut):
-                await lane.run(fail, value, task_timeout=0.01)
+                await lane.run(fail, value, task_timeout=0.5)
             del value
             gate.go.set()
             await eventually(lambda: lane.snapshot().lane_running == 0, within=LONG)
@@ -147,7 +147,7 @@ async def test_report_includes_the_stack_of_a_stuck_call(gate: BlockedCall) -> N
     async with runtime() as (context, _):
         lanes = context.lanes.shared
         with pytest.raises(LaneTaskTimedOut) as caught:
-            await context.lanes.cpu.run(gate, name="stuck", task_timeout=0.01)
+            await context.lanes.cpu.run(gate, name="stuck", task_timeout=0.5)
         assert caught.value.still_running
         await gate.until_began()
         (call,) = lanes.blocking()
@@ -173,7 +173,7 @@ async def test_call_into_the_threading_module_is_not_hidden_as_an_internal_frame
     go = threading.Event()
     async with runtime() as (context, _):
         with pytest.raises(LaneTaskTimedOut):
-            await context.lanes.cpu.run(go.wait, LONG, task_timeout=0.01)
+            await context.lanes.cpu.run(go.wait, LONG, task_timeout=0.5)
         await eventually(lambda: "Event.wait" in str(context.lanes.shared.running_closures()[0].stack), within=LONG)
         go.set()
 
@@ -210,7 +210,7 @@ async def test_call_that_outlives_the_trio_run_is_tracked_until_it_returns(gate:
         left.append(shared)
         async with open_runtime(CONFIG) as context:
             with pytest.raises(LaneTaskTimedOut):
-                await shared.bind(context.group).storage_io.run(gate, task_timeout=0.01, name="stuck")
+                await shared.bind(context.group).storage_io.run(gate, task_timeout=0.5, name="stuck")
 
     await trio.to_thread.run_sync(trio.run, program)
     await gate.until_began()
@@ -596,7 +596,7 @@ async def test_isolated_lane_stops_with_its_scope_and_appears_in_the_report(gate
         lane = owner.lanes.isolated("own", ONE)
         other = lane.bind(user.group)
         with pytest.raises(LaneTaskTimedOut):
-            await other.run(gate, name="stuck", task_timeout=0.01)
+            await other.run(gate, name="stuck", task_timeout=0.5)
         shared = context.lanes.shared
         assert [call.name for call in shared.running_closures()] == ["stuck"]
         assert [shot.lane for shot in shared.snapshot().isolated] == ["own"]

@@ -280,7 +280,7 @@ async def test_timed_out_call_holds_its_slot_until_the_thread_returns() -> None:
     async with lanes(gates, settings()) as (context, nursery):
         lane = context.lanes.storage_io
         with pytest.raises(LaneTaskTimedOut) as caught:
-            await lane.run(gates.closure("stuck"), name="stuck", task_timeout=0.01)
+            await lane.run(gates.closure("stuck"), name="stuck", task_timeout=0.5)
         assert caught.value.still_running
         await gates.until("stuck")
         now = lane.snapshot()
