@@ -429,14 +429,14 @@ class App:
     def disconnect(self) -> None:
         """Close the connections that this process has opened on demand, as before dropping a test database.
 
-        The next call connects again. Calls in other threads finish first. A running app keeps its own connections.
+        The next call connects again. Calls in other threads are not interrupted. A running app keeps its connections.
         """
         disconnect(self)
 
     def testing(self) -> AbstractContextManager[JobTester]:
         """Give this process an empty in-memory store for a `with` block, and return the `JobTester` that runs its jobs.
 
-        No job runs by itself, and no schedule ticks, even if the block opens the app. `connection=` is ignored, so a
+        No job runs by itself, and no schedule ticks, even if the block opens the app. `connection=` is not used, so a
         rollback removes no job.
         """
         from ._tester import testing

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import sys
 from pathlib import Path
@@ -46,7 +47,8 @@ class Django(Framework):
         return url
 
     def is_testing(self) -> bool:
-        if "pytest_django.plugin" in sys.modules:  # It imports the tests before it sets up their environment.
+        # pytest-django imports the tests before it sets up their environment. Only a running pytest sets the variable.
+        if "pytest_django.plugin" in sys.modules and "PYTEST_VERSION" in os.environ:
             return True
         # `setup_test_environment` sets this. Its public effects can also occur outside of tests.
         return hasattr(getattr(sys.modules.get("django.test.utils"), "_TestState", None), "saved_data")

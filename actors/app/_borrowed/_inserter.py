@@ -32,6 +32,7 @@ from leases._jobs._postgres._encoding import Reader
 from leases._jobs._postgres._insert import RECOUNT_FREELY, inserted
 from leases._jobs._values import COUNT_EVERY
 from leases.postgres._url import PostgresUrl
+from lifecycle._util._logs import get_logger
 
 from ._drivers import query_for, sqlstate_of
 
@@ -47,6 +48,8 @@ PAUSE_AFTER_ERROR: Final = 30.0
 """Seconds for which callers do without Tenure's own connection, if they can, after it has failed."""
 
 _NO_TABLES: Final = ("3F000", "42883", "42P01")  # an undefined schema, function or table
+
+_log: Final = get_logger("tenure.app")
 
 
 @final
@@ -134,6 +137,7 @@ class Inserter:
         try:
             location, full = await _commands.run(*call) if is_async else _commands.run_sync(*call)
         except LeasesError as error:
+            _log.warning("App %s cannot check its queues for an enqueue in a transaction: %s", self._app.name, error)
             if isinstance(error, NotAStore) or not isinstance(error, PERMANENT_ERRORS):  # A full pooler is silent.
                 self._paused_until = time.monotonic() + PAUSE_AFTER_ERROR
             raise

@@ -230,7 +230,9 @@ def test_the_store_can_be_in_a_schema_outside_the_search_path(url, make_job, sch
 
 
 @pytest.mark.parametrize("pool_size", [1, 5])
-def test_it_works_through_a_pooler_even_if_the_caller_has_its_last_connection(postgres, url, make_job, pool_size):
+def test_it_works_through_a_pooler_even_if_the_caller_has_its_last_connection(
+    postgres, url, make_job, pool_size, caplog
+):
     (direct := make_job(capacity=50)).enqueue_sync("0")
     with postgres.pooler(default_pool_size=pool_size) as endpoint:
         pooled = url.replace(postgres.endpoint, endpoint)
@@ -240,6 +242,7 @@ def test_it_works_through_a_pooler_even_if_the_caller_has_its_last_connection(po
             for value in "123":
                 job.options(connection=connection).enqueue_sync(value)
     assert stored(direct) == [*"0123"]
+    assert pool_size > 1 or "cannot check its queues" in caplog.text
 
 
 def test_an_error_of_the_driver_passes_through(url, make_job):

@@ -46,8 +46,11 @@ def test_the_backport_is_used_if_it_is_installed_and_tests_can_run_in_parallel(p
 @pytest.mark.system
 def test_the_store_is_replaced_while_pytest_django_collects(project):
     """The real plugin would change every test of this suite."""
-    project.shell("import sys; sys.modules['pytest_django.plugin'] = sys; tasks.echo.enqueue().refresh()")
+    code = "import sys; sys.modules['pytest_django.plugin'] = sys; tasks.echo.enqueue().refresh()"
+    project.shell(code)
     assert [*project.folder.glob("*.tenure.*")] == []
+    project.shell(f"import os; del os.environ['PYTEST_VERSION']; {code}")  # A program has only imported the plugin.
+    assert (project.folder / "db.tenure.sqlite3").exists()
 
 
 TRANSACTIONS = """

@@ -1,4 +1,4 @@
-"""What Django requires of a task backend, and `app.testing` in its `TestCase`. `manage.py test` runs this."""
+"""Django's requirements for a task backend, and `app.testing` in its `TestCase`. `manage.py test` runs this."""
 
 from __future__ import annotations
 
