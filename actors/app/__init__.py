@@ -2,7 +2,7 @@
 
 Start with `App`. A job is a row of the job table (`_table`), or on etcd a channel message (`_channels`). `_attempts`
 calls its function. A schedule enqueues its ticks as jobs (`_scheduler`), and a singleton holds a distributed lock.
-`_running` composes the tree.
+`_entities` connects entities to jobs, subscribers and other processes. `_running` composes the tree.
 """
 
 from __future__ import annotations
@@ -11,6 +11,8 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from ._app import App as App
+    from ._entities._job_ended import JobEnded as JobEnded
+    from ._entities._topic import AppTopic as AppTopic
     from ._info import AttemptInfo as AttemptInfo, JobFailed as JobFailed, JobInfo as JobInfo, JobState as JobState
     from ._job import Job as Job, JobAttempt as JobAttempt, JobCall as JobCall, current_job as current_job
     from ._queues import EnqueueFailed as EnqueueFailed

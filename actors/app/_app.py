@@ -15,6 +15,7 @@ from actors._errors import InvalidSetting
 from actors._supervision._backoff import Backoff
 from actors._supervision._child import Child
 from actors._workers._base import DEFAULT_BACKOFF
+from leases._jobs._blocking import no_fork
 from lifecycle._util._callables import call_target, name_of
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._environment import PerProcess
@@ -47,6 +48,7 @@ if TYPE_CHECKING:
     from lifecycle import ServiceContext
 
     from ._borrowed._inserter import Inserter
+    from ._entities._topic import AppTopic
     from ._job import JobAttempt, JobCall
     from ._queues import JobRequest
     from ._running import RunningApp
@@ -67,27 +69,26 @@ class App:
     """A service's background jobs, cron schedules, entities and actors, on one store.
 
     Register them at import time. Then run the app with `tenure run MODULE:app`, `FastAPI(lifespan=app.lifespan)` or
-    `async with app.open()`, in any number of processes. An environment variable overrides the argument of its name.
+    `async with app.open()`, in any number of processes.
 
     Example::
 
         app = App("shop", "sqlite:shop.db")
-        send, receive = trio.open_memory_channel(1)
 
         @app.job(retries=5)
-        async def send_receipt(order: int) -> None:
-            await send.send(f"Receipt for order {order}")
+        def send_receipt(order: int) -> None:
+            print(f"Receipt for order {order}")
 
         async with app.open():
-            await send_receipt.enqueue(42)
-            assert await receive.receive() == "Receipt for order 42"
+            job_id = await send_receipt.enqueue(42)
+            await send_receipt.result(job_id)  # waits until any process has run it
 
     Args:
         name: The namespace of its jobs and locks in the store. Changing it leaves the stored jobs behind.
         store: `sqlite:PATH`, `postgresql://...`, or `embedded:` (in memory) for tests. `TENURE_STORE` overrides it.
             With `actors.django`, it defaults to Django's database.
-        jobs: The jobs that a process serves: `"all"`, `"none"`, or names, in a list or separated by commas. With none,
-            it runs no schedules or singletons either. `TENURE_JOBS` overrides it.
+        jobs: The jobs that a process serves: `"all"`, `"none"`, or names, in a list or separated by commas. Unless it
+            serves none, it also runs every schedule and singleton. `TENURE_JOBS` overrides it.
         loop: The event loop of `async def` jobs, unless a job names its own. Actors and entities always run on Trio.
         threads: The most `def` jobs that a process runs at a time, apart from schedules. By default it is 16, or the
             highest `concurrency` of such a job, and a job with nothing running may exceed that, up to twice as many.
@@ -100,7 +101,7 @@ class App:
         token: The cluster's shared secret of at least 16 bytes, needed with `address`. `TENURE_TOKEN` overrides it.
         tls_server, tls_client, insecure: As for `actors.node.NodeSettings`. Beyond loopback, `address` needs the two
             contexts or `insecure=True`.
-        admin: The value of `admin`, for setting its access rules.
+        admin: The dashboard that `App.admin` returns. Pass an `AdminApp` to choose who may see and retry jobs.
         entity_settings: The limits and timeouts of entities.
         tracer: What traces jobs, entities and actors, or None. By default it is an `actors.tracing.OpenTelemetryTracer`
             once the application has set OpenTelemetry's global tracer provider.
@@ -170,7 +171,7 @@ class App:
     @overload
     def job(
         self, /, *, name: str | None = None, retries: int = 9, timeout: float | timedelta | None = None,
-        backoff: Backoff = DEFAULT_BACKOFF, concurrency: int = DEFAULT_CONCURRENCY, capacity: int = DEFAULT_CAPACITY,
+        backoff: Backoff = DEFAULT_BACKOFF, concurrency: int = 8, capacity: int = 1_000_000,
         loop: Literal["trio", "asyncio"] | None = None, global_concurrency: int | None = None, process: bool = False,
         keep_result: float | timedelta | None = None,
     ) -> Callable[[Callable[P, R]], Job[P, R]]: ...  # fmt: skip
@@ -183,12 +184,13 @@ class App:
     ) -> Job[P, R] | Callable[[Callable[P, R]], Job[P, R]]:  # fmt: skip
         """Register a function as a background job: `@app.job` or `@app.job(retries=5)`. A `def` runs in a thread.
 
-        A parameter without an annotation takes JSON data; see `transport.wire.Messages` for types. A deploy can change
-        every option but `name`.
+        A parameter without an annotation takes JSON data; see :doc:`/reference/serialization` for the other types. A
+        deploy can change every option but `name`.
 
         Args:
             name: The name of its queue. Defaults to the function's; keep the old one here when renaming that.
-            retries: Further attempts after the first has raised. Then, or after `DoNotRetry`, it is kept as failed.
+            retries: How often a job that has raised runs again. After the last attempt, or after `DoNotRetry`, it is
+                kept as a failed job.
             timeout: Seconds after which an async attempt is cancelled and fails. A thread cannot be, so it logs a
                 warning and sets `JobAttempt.is_cancelled`. For a hard limit, add `process`.
             backoff: The delay before each retry. By default it doubles from 1 s to 300 s.
@@ -284,6 +286,25 @@ class App:
         self.registry_.entities[cls] = partial(entity_type, *args, **kwargs)
         return entity_type
 
+    @overload
+    def topic(self, name: str, message_type: type[M], /) -> AppTopic[M]: ...
+    @overload
+    def topic(self, name: str, message_type: object, /) -> AppTopic[Any]: ...
+    def topic(self, name: str, message_type: object, /) -> AppTopic[Any]:
+        """Register a topic, through which entities push messages to subscribers in any of the app's processes.
+
+        `message_type` is a serializable type, or a union of them. Raises `InvalidSetting` for another type, and if the
+        name is invalid or in use.
+        """
+        from ._entities._topic import AppTopic
+
+        topic = AppTopic[Any](self, name, message_type)
+        if name in self.registry_.topics:
+            raise InvalidSetting(f"App {self.name!r} already has a topic named {name!r}. Import it from its module.")
+        self._check_stopped(name)
+        self.registry_.topics.append(name)
+        return topic
+
     def actor(self, body: B, /, *args: object, singleton: bool = False, name: str | None = None, **kwargs: object) -> B:
         """Register an actor class or function with its arguments, and return it, so this can be a decorator.
 
@@ -349,17 +370,19 @@ class App:
         Its `ask` and `send` can be awaited on Trio and on asyncio. If an actor was registered several times, pass its
         name as `key`.
 
-        Raises `RuntimeError` if the app is not running, `InvalidSetting` for a singleton or something that was not
-        registered, and the errors of `Entities.ref`.
+        An entity's ref needs no running app. Its requests then go through the store to any process that runs the app.
+
+        Raises `RuntimeError` for an actor if the app is not running, `InvalidSetting` for a singleton or something that
+        was not registered, and the errors of `Entities.ref`.
         """
-        running = self._require_running("ref()")
-        if target in self.registry_.entities and running.entities is not None:
-            return running.entities.ref(target, key)
+        if target in self.registry_.entities:
+            return self._entity_ref(target, key)
         actors = self.registry_.actors
         names = [name for name, each in actors.items() if call_target(each.body) is target or each.body == target]
         found = [name for name in names if key in (None, name)]
         if not names:
             raise InvalidSetting(f"{name_of(target)} is not part of app {self.name!r}. Pass it to entity() or actor().")
+        running = self.require_running_("ref()")
         if len(found) != 1:
             raise InvalidSetting(f"Pass one of the names {names} to select an actor {name_of(target)} (got {key!r})")
         if actors[found[0]].is_singleton:
@@ -370,10 +393,19 @@ class App:
             raise InvalidSetting(f"Actor {found[0]} has not started yet. Register it before the actors that use it.")
         return running.actors[found[0]]
 
+    def _entity_ref(self, cls: Any, key: str) -> EntityRef[Any]:
+        running = self.running_() if self.tester_ is None else self.tester_.start_app_()
+        if running is not None and running.entities is not None:
+            return running.entities.ref(cls, key)
+        with no_fork:
+            from ._entities._on_demand import OnDemandRef
+
+        return OnDemandRef(self, cls, key)
+
     @property
     def system(self) -> System:
         """The actor system of the running app, for the lower layers. Raises `RuntimeError` if it is not running."""
-        return self._require_running("system").system
+        return self.require_running_("system").system
 
     @property
     def admin(self) -> aio.AdminApp:
@@ -393,7 +425,8 @@ class App:
         cell = current_cell()
         return next((each for each in running if cell is not None and each.system is cell.system), running[-1])
 
-    def _require_running(self, member: str) -> RunningApp:
+    def require_running_(self, member: str) -> RunningApp:
+        """Return the running app, which a test's block starts on demand. Raises `RuntimeError`."""
         if self.tester_ is not None:
             return self.tester_.start_app_()
         if (running := self.running_()) is None:
@@ -542,7 +575,10 @@ class App:
 
     def partitions_(self) -> int | None:
         """Return the partition count that the app requires of its entity store, or None if it requires none."""
+        return self.entity_settings_().partitions if self._settings.entities or self.registry_.entities else None
+
+    def entity_settings_(self) -> EntitySettings:
+        """Return the constructor's argument, or the defaults."""
         from actors.entities import EntitySettings
 
-        settings = self._settings.entities
-        return (settings or EntitySettings()).partitions if settings or self.registry_.entities else None
+        return self._settings.entities or EntitySettings()

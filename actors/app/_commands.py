@@ -22,7 +22,7 @@ from lifecycle._util._validation import is_integer, is_number
 
 from ._info import JobFailed, JobInfo, job_info, stored_id
 from ._queues import PERMANENT_ERRORS, needs_table
-from ._route import running_app, running_elsewhere, store_on_demand
+from ._route import in_thread, running_app, running_elsewhere, sleep_blocking, store_on_demand
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -57,12 +57,7 @@ async def run(app: App, method: str, command: Command[T]) -> T:
     """Await a command from Trio or asyncio. `method` names the caller for errors."""
     if (running := running_app(app)) is not None:
         return await running.bridge.call(partial(command, _control_of(running, method)))
-    call = partial(_run_without_app, app, method, command)
-    if trio.lowlevel.in_trio_task():
-        return await trio.to_thread.run_sync(call, abandon_on_cancel=True)
-    import asyncio
-
-    return await asyncio.to_thread(call)
+    return await in_thread(partial(_run_without_app, app, method, command))
 
 
 def run_sync(app: App, method: str, command: Command[T]) -> T:
@@ -168,10 +163,7 @@ def result_sync(app: App, job: JobDefinition, id: str, within: float | timedelta
     async def call(command: Command[T], _: float) -> T:
         return _run_without_app(app, method, command)
 
-    async def sleep(seconds: float) -> None:
-        time.sleep(seconds)  # noqa: ASYNC251 (`run_blocking` drives it)
-
-    return run_blocking(_wait(app, job, id, within, call, sleep, time.monotonic))
+    return run_blocking(_wait(app, job, id, within, call, sleep_blocking, time.monotonic))
 
 
 async def _wait(
@@ -186,11 +178,7 @@ async def _wait(
     seconds = to_optional_seconds(within)
     if seconds is not None and not is_number(seconds, 0, allow_inf=True):
         raise InvalidSetting(f"timeout must be a timedelta, seconds or None (got {within!r})")
-    if job.result is None and not job.returns_none:
-        raise InvalidSetting(
-            f"Job {job.name} keeps no result. Pass keep_result= to its decorator, or annotate it with `-> None` to "
-            "wait only for its end."
-        )
+    job.require_result()
     began, with_arguments = clock(), False
     deadline = inf if seconds is None else began + seconds
     while True:
@@ -206,7 +194,7 @@ async def _wait(
                 raise LookupError(f"Job {job.name} has no call with the id {id!r}. It is unknown or has expired.")
             situation = f"it is {'unknown' if found is None else found.state}"
             if found is not None and found.state == "succeeded":
-                return _value_of(job, found)
+                return job.decode_result(found.job.id, found.result)
             if found is not None and found.state in ("failed", "cancelled"):
                 if with_arguments:
                     raise JobFailed(job_info(job, found))
@@ -221,17 +209,3 @@ def _may_be_in_outbox(app: App, id: str) -> bool:
     if not (app.registry_.entities and re.fullmatch("[0-9a-f]{24}", id)):
         return False
     return abs(wall_time() - int(id[:11], 16) / 1000) < OUTBOX_TIME  # An id begins with its time.
-
-
-def _value_of(job: JobDefinition, found: JobDetails) -> Any:
-    if job.returns_none:
-        return None
-    if job.result is None or not found.result:
-        raise LookupError(
-            f"Job {job.name} {found.job.id} has succeeded without a result. Its worker ran code without keep_result, "
-            "or a hook suppressed its error."
-        )
-    try:
-        return job.result.codec.decode(found.result)
-    except ValueError as error:
-        raise ValueError(f"The result of job {job.name} {found.job.id} does not match its type: {error}") from None

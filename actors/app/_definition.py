@@ -26,7 +26,7 @@ from transport.wire._values import UnknownFields, ValueCodec, shown_value
 from ._hooks import Hooks
 from ._options import MAX_DELAY
 from ._origin import origin_of
-from ._results import ResultCodec
+from ._results import MAX_RESULT_BYTES, ResultCodec
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -38,6 +38,9 @@ Loop: TypeAlias = Literal["trio", "asyncio"]
 
 CRON_PREFIX: Final = "cron:"
 """A schedule's queue has other limits than a job's, so a function that changes between the two needs a new one."""
+
+ENTITY_PREFIX: Final = "entity:"
+"""Begins the name of the job that carries the requests to an entity type from processes that do not run the app."""
 
 DEFAULT_CAPACITY: Final = 1_000_000
 DEFAULT_CONCURRENCY: Final = 8
@@ -81,13 +84,16 @@ class JobDefinition:
     """Those of its app."""
     global_concurrency: int | None = None
     keep_result: float | None = attrs.field(default=None, converter=to_optional_seconds)
+    is_request: bool = False
+    """Whether it is one of those with `ENTITY_PREFIX`, which no app registers."""
     origin: str = attrs.field(init=False)
     result: ResultCodec | None = attrs.field(init=False)
     arguments: ArgumentCodec = attrs.field(init=False)
     is_async: bool = attrs.field(init=False)
 
     def __attrs_post_init__(self) -> None:
-        check_name("job", self.name)
+        if not self.is_request:
+            check_name("job", self.name)
         check_loop(self.loop)
         for setting, least in (("retries", 0), ("concurrency", 1), ("capacity", 1)):
             self._require(is_integer(getattr(self, setting), least, 10**9), setting, f"an integer from {least} to 1e9")
@@ -122,7 +128,31 @@ class JobDefinition:
         annotation = _signature(self.function).return_annotation
         if annotation is inspect.Signature.empty:
             raise InvalidSetting(f"Job {self.name} has keep_result, so it needs a return annotation, as in `-> str`")
-        return ResultCodec(self.name, _evaluate(annotation, self.function, f"Invalid result of job {self.name}"))
+        kind = _evaluate(annotation, self.function, f"Invalid result of job {self.name}")
+        # The result of a request wraps a reply, which has a limit of its own.
+        return ResultCodec(self.name, kind, MAX_ARGUMENT_BYTES if self.is_request else MAX_RESULT_BYTES)
+
+    def require_result(self) -> None:
+        """Raise `InvalidSetting` if it discards a value that a caller could want."""
+        if self.result is None and not self.returns_none:
+            raise InvalidSetting(
+                f"Job {self.name} keeps no result. Pass keep_result= to its decorator, or annotate it with `-> None` "
+                "to wait only for its end."
+            )
+
+    def decode_result(self, id: str, data: bytes) -> Any:
+        """Return the value of a call that has succeeded. Raises `LookupError` and `ValueError`."""
+        if self.returns_none:
+            return None
+        if self.result is None or not data:
+            raise LookupError(
+                f"Job {self.name} {id} has succeeded without a result. Its worker ran code without keep_result, or a "
+                "hook suppressed its error."
+            )
+        try:
+            return self.result.codec.decode(data)
+        except ValueError as error:
+            raise ValueError(f"The result of job {self.name} {id} does not match its type: {error}") from None
 
     @property
     def returns_none(self) -> bool:
@@ -162,6 +192,8 @@ class Registry:
         self.name: str = check_name("app", name)
         self.outbox: str = f"{name} jobs"
         """The name under which entities store jobs in their outbox."""
+        self.topic_outbox: str = f"{name} topics"
+        self.topics: list[str] = []
         self.jobs: dict[str, JobDefinition] = {}
         self.actors: dict[str, ActorDefinition] = {}
         self.entities: dict[type[object], Callable[[], Any]] = {}

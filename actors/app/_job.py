@@ -18,7 +18,7 @@ from lifecycle._util._environment import id_random, wall_time
 
 from . import _commands
 from ._options import EnqueueOptions
-from ._queues import FORMAT_WITH_LOCK, JobRequest
+from ._queues import EXTENDED_FORMAT, JobRequest
 from ._sender import store_jobs, store_jobs_blocking
 
 if TYPE_CHECKING:
@@ -158,7 +158,7 @@ class Job(Generic[P, R_co]):
     def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R_co:
         """Run the function. Unless another job calls it, `current_job` describes a first attempt with a new id."""
         now = datetime.fromtimestamp(wall_time(), UTC)
-        attempt = CURRENT.get() or JobAttempt(_new_id(), self.name, 1, now, is_last=True)
+        attempt = CURRENT.get() or JobAttempt(new_job_id(), self.name, 1, now, is_last=True)
         result: R_co = call_as(attempt, partial(self._definition.function, *args, **kwargs))
         return result
 
@@ -326,8 +326,10 @@ class Job(Generic[P, R_co]):
         """The name of its app's outbox."""
         return self._app.registry_.outbox
 
-    def for_outbox_(self, args: tuple[Any, ...], kwargs: dict[str, Any], now: float) -> tuple[str, bytes, bytes]:
-        """Return a new job's id, and its key and data in the outbox."""
+    def for_outbox_(
+        self, args: tuple[Any, ...], kwargs: dict[str, Any], now: float, entity: str
+    ) -> tuple[str, bytes, bytes]:
+        """Return a new job's id, and its key and data in the outbox. `entity` is as in `NewJob`."""
         if self._options.connection is not None:
             raise InvalidSetting(f"An entity cannot enqueue {self.name} with connection=. It commits with the turn.")
         if self._options.unique:
@@ -337,7 +339,8 @@ class Job(Generic[P, R_co]):
             )
         request = self.request_(self._definition.arguments.encode(args, kwargs))
         request.at = now + request.delay if request.at is None else request.at
-        request.format = FORMAT_WITH_LOCK if request.lock else request.format
+        request.entity = entity or msgspec.UNSET
+        request.format = EXTENDED_FORMAT if request.lock or entity else request.format
         return request.id, request.channel.encode(), msgspec.msgpack.encode(request)
 
     def _direct_request(self, args: tuple[Any, ...], kwargs: dict[str, Any], method: str) -> JobRequest:
@@ -352,7 +355,7 @@ class Job(Generic[P, R_co]):
             delay = max(0.0, at - wall_time())
         return JobRequest(
             channel=job.channel,
-            id=(id := _new_id()),
+            id=(id := new_job_id()),
             headers=job.hooks.tracing.enqueued(job.name, id),
             arguments=arguments,
             priority=priority,
@@ -363,6 +366,11 @@ class Job(Generic[P, R_co]):
             lock=lock or msgspec.UNSET,
             unique=unique or msgspec.UNSET,
         )
+
+    @property
+    def definition_(self) -> JobDefinition:
+        """Its function and options."""
+        return self._definition
 
     @property
     def connection_(self) -> object:
@@ -438,6 +446,6 @@ def refuse_in_turn(method: str, job: str) -> None:
             )
 
 
-def _new_id() -> str:
+def new_job_id() -> str:
     """Return 24 hexadecimal digits. They begin with the time, so that inserts touch few pages of the index."""
     return f"{int(wall_time() * 1000) & (2**44 - 1):011x}{id_random().getrandbits(52):013x}"

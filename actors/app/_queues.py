@@ -37,8 +37,8 @@ if TYPE_CHECKING:
 
 ENQUEUE_TIMEOUT: Final = 30.0
 
-FORMAT_WITH_LOCK: Final = 2
-"""The format of a job in the outbox that has a lock key. A release that would ignore the key refuses it."""
+EXTENDED_FORMAT: Final = 2
+"""The format of a job in the outbox that has a lock key or an entity. A release that would ignore those refuses it."""
 
 PERMANENT_ERRORS: Final = (
     LoginRefused, PermissionRefused, CertificateRefused, NotAStore, LeaseContractViolation, NewerFormat,
@@ -90,6 +90,8 @@ class JobRequest(Struct, kw_only=True):
     """The trace context of its enqueue."""
     lock: str | msgspec.UnsetType = msgspec.UNSET
     unique: str | msgspec.UnsetType = msgspec.UNSET
+    entity: str | msgspec.UnsetType = msgspec.UNSET
+    """As in `NewJob`."""
 
     def failure(self, problem: str, *, may_be_stored: bool = False) -> EnqueueFailed:
         """Return the error for its caller."""
@@ -114,6 +116,7 @@ class JobRequest(Struct, kw_only=True):
             json.dumps(self.headers) if self.headers else "",
             self.lock or "",
             self.unique or "",
+            self.entity or "",
         )
 
 
@@ -192,7 +195,7 @@ def failover_time(store: CoordinationStore) -> int:
 
 
 class JobQueues(ABC):
-    """The queues of a running app. The outbox of the entities uses this as a `Producer`."""
+    """The queues of a running app. This is the `OutboxTarget` of its entities."""
 
     def __init__(self, client: ChannelClient) -> None:
         self.client: ChannelClient = client
@@ -217,6 +220,6 @@ class JobQueues(ABC):
             request = msgspec.msgpack.decode(data, type=JobRequest)
         except msgspec.MsgspecError as error:
             raise PayloadDamaged(f"it is not a job ({error})") from error
-        if request.format not in (1, FORMAT_WITH_LOCK):
+        if request.format not in (1, EXTENDED_FORMAT):
             raise PayloadDamaged(f"the job has format {request.format}, which needs a newer Tenure", request.format)
         return request

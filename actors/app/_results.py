@@ -18,11 +18,11 @@ MAX_RESULT_BYTES: Final = 1_000_000
 class ResultCodec:
     """The codec of one job's result. The constructor raises `InvalidSetting`."""
 
-    def __init__(self, name: str, annotation: object) -> None:
+    def __init__(self, name: str, annotation: object, max_bytes: int) -> None:
         self._name = name
         prefix = f"Job {name} has keep_result, but its return type"
         try:
-            self.codec: ValueCodec = ValueCodec(annotation, MAX_RESULT_BYTES)
+            self.codec: ValueCodec = ValueCodec(annotation, max_bytes)
         except ValueError as error:
             raise InvalidSetting(f"{prefix} cannot be serialized: {error}") from None
         if omitted := self.codec.omitted_fields:

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+import time
+from typing import TYPE_CHECKING, Final, TypeVar
 from weakref import WeakKeyDictionary
+
+import trio
 
 from leases._jobs._blocking import blocking_store
 from lifecycle._util._environment import simulated_environment
@@ -12,10 +15,14 @@ from lifecycle._util._parse import is_postgres_url, normalize_url
 from ._framework import Framework
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from leases._jobs._blocking import BlockingStore
 
     from ._app import App
     from ._running import RunningApp
+
+T = TypeVar("T")
 
 _unattended: Final[WeakKeyDictionary[App, BlockingStore]] = WeakKeyDictionary()
 """The stores of a framework's tests outside `App.testing`. Their jobs never run."""
@@ -41,6 +48,20 @@ def running_elsewhere(app: App, method: str) -> RunningApp | None:
     if (running := running_app(app)) is not None and running.bridge.is_own_thread:
         raise RuntimeError(f"{method}_sync() would block the app's event loop. Use `await {method}(...)`.")
     return running
+
+
+async def in_thread(function: Callable[[], T]) -> T:
+    """Await a blocking call from Trio or asyncio. A cancellation abandons it."""
+    if trio.lowlevel.in_trio_task():
+        return await trio.to_thread.run_sync(function, abandon_on_cancel=True)
+    import asyncio
+
+    return await asyncio.to_thread(function)
+
+
+async def sleep_blocking(seconds: float) -> None:
+    """Sleep in a coroutine that `run_blocking` drives."""
+    time.sleep(seconds)  # noqa: ASYNC251
 
 
 def store_on_demand(app: App, problem: str) -> BlockingStore | None:

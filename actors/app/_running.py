@@ -1,7 +1,6 @@
 """Compose the actor tree of an app in one process.
 
-Actors start first and stop last, because jobs, schedules and singletons may use them. A `Singleton` runs its child only
-while it holds a distributed lock.
+Actors start first and stop last, because jobs, schedules and singletons may use them.
 """
 
 from __future__ import annotations
@@ -10,56 +9,49 @@ import socket
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Any, Final, Never, cast, final
+from typing import TYPE_CHECKING, Any
 
 import attrs
 import trio
 
-from actors._core._inbox import Inbox
-from actors._core._recovery import record_crash
 from actors._core._ref import Ref
-from actors._errors import ActorStopped, StartFailed, SystemStopped
-from actors._supervision._backoff import Backoff
+from actors._errors import ActorStopped, SystemStopped
 from actors._supervision._child import Child
 from actors._supervision._policy import one_for_one
+from actors.aio._bridge import Bridge, BridgedRef
 from actors.mq import open_channels
-from leases import Leases, LeasesError
+from leases import InstantStore, Leases, PermissionRefused
 from leases._jobs._protocol import open_job_store
 from lifecycle._metrics._discovery import observed
 from lifecycle._util._address import split_host_port
 from lifecycle._util._environment import id_random, simulated_environment
 from lifecycle._util._logs import get_logger
-from lifecycle._util._rate_limited_log import RateLimitedLog
 
 from ._around_run import holding
-from ._bridge import Bridge, BridgedRef
-from ._queues import JobQueues, failover_time, needs_table
+from ._queues import JobQueues, needs_table
 from ._scheduler import Scheduler
+from ._singleton import KEEP_RESTARTING, Singleton
 from ._status import JobMonitor
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable, Iterator
+    from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
     from contextlib import AbstractContextManager
 
-    from actors import ActorContext, System
+    from actors import System
     from actors.entities import Entities
-    from actors.mq import ChannelClient, Producer
+    from actors.mq import ChannelClient
     from actors.node import Cluster
     from leases._jobs._manual import ManualStore
     from leases._jobs._protocol import JobStore
 
     from ._children._pool import ChildPool
     from ._definition import JobDefinition, Registry
+    from ._entities._topic_feed import TopicFeed
     from ._import._importer import Importer
     from ._settings import AppSettings
+    from ._table._engine import Engine
 
 _log = get_logger("tenure.app")
-
-KEEP_RESTARTING: Final = one_for_one(max_restarts=1_000_000, within=5.0, backoff=Backoff(0.1, max=30.0, jitter=0.2))
-"""The strategy of an app. An actor that keeps crashing must not take the jobs and the web server down with it."""
-
-_RETRY: Final = Backoff(0.1, max=5.0, jitter=0.2)
-_STABLE_AFTER: Final = 30.0
 
 
 @attrs.define(eq=False)
@@ -73,6 +65,7 @@ class RunningApp:
     jobs: JobStore | None
     """The job table, or None if jobs are channel messages."""
     entities: Entities | None = None
+    feeds: dict[str, TopicFeed] = attrs.field(factory=dict[str, "TopicFeed"])
     actors: dict[str, Ref[Any]] = attrs.field(factory=dict[str, Ref[Any]])
 
 
@@ -99,8 +92,8 @@ async def serve(
         entries = [await stack.enter_async_context(holding(system, hook, hooks.loop)) for hook in hooks.around_run]
         client = await stack.enter_async_context(open_channels(url, cluster=registry.name, system=system))
         leases = Leases(client.stores.control, client.stores.manager, client.stores.hub)
-        if test_store is None:  # An app without jobs creates no tables, which its role may not be allowed to do.
-            jobs = await open_job_store(client.stores.control, registry.name, create=bool(registry.jobs))
+        if test_store is None:
+            jobs = await _open_table(client, registry)
         else:
             jobs = test_store.jobs
             client.stores.clock.set_ahead(test_store.ahead)
@@ -110,8 +103,13 @@ async def serve(
             from ._children._pool import ChildPool
 
             pool = ChildPool(system, registry, settings.imports, url, settings.recycle_after)
-        queues, worker_of, importer = await _start_engine(
-            stack, system, client, jobs, registry, served, settings.threads
+        requests: list[JobDefinition] = []
+        if registry.entities and jobs is not None and not isinstance(client.stores.control, InstantStore):
+            from ._entities._request_jobs import request_jobs
+
+            requests = request_jobs(registry, lambda: app)
+        queues, worker_of, engine = await _start_engine(
+            stack, system, client, jobs, registry, [*requests, *registry.served_jobs(served)], settings.threads
         )
         app = RunningApp(system, Bridge(system.name), queues, url, jobs)
         stack.enter_context(announce(app))
@@ -131,39 +129,69 @@ async def serve(
         cluster = None
         if settings.address:
             cluster = _cluster(registry.name, settings.address, settings, leases)
-            # The channel client already runs the first two children, which renew leases and follow watches.
-            membership = await system.supervise(one_for_one(), *cluster.children()[2:], name=f"{registry.name} cluster")
+            children = cluster.member_children_()  # The channel client renews the leases and follows the watches.
+            membership = await system.supervise(one_for_one(), *children, name=f"{registry.name} cluster")
             stack.push_async_callback(_end, membership.ref.stop)
         if registry.entities:
-            from actors.entities import open_entities
+            app.entities = await stack.enter_async_context(_hosting_entities(app, registry, settings, cluster, engine))
+        if registry.topics:
+            from ._entities._topic_feed import TopicFeed
 
-            entities = open_entities(
-                system,
-                *registry.entities.values(),
-                store=url,
-                cluster=cluster,
-                channels={registry.outbox: cast("Producer", app.queues)},
-                settings=settings.entities,
-            )
-            app.entities = await stack.enter_async_context(entities)
-            app.entities.serve_app_(app.bridge.call)
+            app.feeds = {name: TopicFeed(name, app, registry) for name in registry.topics}
         supervision = await system.supervise(KEEP_RESTARTING, name="app")
         stack.push_async_callback(_end, supervision.ref.kill)  # After an error, before the stores close.
         try:
             if pool is not None:
                 await supervision.start(Child(pool, name="child processes", shutdown=system.within_))
                 await pool.check(in_children)
+            for name, feed in app.feeds.items():
+                await supervision.start(Child(feed, name=f"{name} topic"))
             for name, actor in registry.actors.items():
                 if not actor.is_singleton:
                     app.actors[name] = BridgedRef(await supervision.start(actor.child), app.bridge)
             # They stop in reverse order, so a long job does not delay a singleton's handover. Each may take the whole
             # shutdown timeout, and not only its share, before the actors that it uses stop.
-            for name, body in _background_actors(registry, served, worker, queues, leases, importer):
+            importer = None if engine is None else engine.importer
+            for name, body in _background_actors(registry, served, requests, worker, queues, leases, importer):
                 await supervision.start(Child(body, name=name, shutdown=system.within_))
         except (ActorStopped, SystemStopped):
             if not system.stopping.is_set():  # After a signal, the jobs that have started must be able to finish.
                 raise
         yield
+
+
+async def _open_table(client: ChannelClient, registry: Registry) -> JobStore | None:
+    """Return the job table. An app without jobs also runs under a role that may not create it."""
+    try:
+        return await open_job_store(
+            client.stores.control, registry.name, create=any((registry.jobs, registry.entities))
+        )
+    except PermissionRefused as error:
+        if registry.jobs:
+            raise
+        if registry.entities:
+            _log.warning("Only processes that run app %r can call its entities: %s", registry.name, error)
+        return None
+
+
+@asynccontextmanager
+async def _hosting_entities(
+    app: RunningApp, registry: Registry, settings: AppSettings, cluster: Cluster | None, engine: Engine | None
+) -> AsyncGenerator[Entities, None]:
+    """Run the app's entities, connected to its jobs and topics."""
+    from actors.entities._app_services import AppServices
+    from actors.entities._open import host_entities
+
+    from ._entities._topic_relay import TopicRelay
+
+    relays = {registry.topic_outbox: TopicRelay(app.queues.client.stores)} if registry.topics else {}
+    services, types = AppServices(app.bridge, {registry.outbox: app.queues}, relays), registry.entities.values()
+    async with host_entities(app.system, types, app.url, cluster, {}, settings.entities, services) as entities:
+        if app.jobs is not None:
+            app.jobs.report_ends_to(partial(app.bridge.call_soon, entities.add_job_end_))
+        if engine is not None and engine.fetcher is not None:
+            engine.fetcher.on_ended = entities.notice_job_ends_
+        yield entities
 
 
 def _has_virtual_time() -> bool:
@@ -179,16 +207,16 @@ async def _start_engine(
     client: ChannelClient,
     jobs: JobStore | None,
     registry: Registry,
-    served: frozenset[str] | None,
+    served: Sequence[JobDefinition],
     threads: int | None,
-) -> tuple[JobQueues, Callable[[ChildPool | None, JobDefinition], Any], Importer | None]:
-    """Return the app's queues, a function that returns the body of a job's worker, and the importer if one runs."""
+) -> tuple[JobQueues, Callable[[ChildPool | None, JobDefinition], Any], Engine | None]:
+    """Return the app's queues, a function that returns the body of a job's worker, and the job table's engine."""
     if jobs is not None:
         from ._table._engine import Engine
 
         engine = Engine(system, client, jobs, registry)
-        await stack.enter_async_context(engine.running(registry.served_jobs(served), threads))
-        return engine.queues, engine.worker, engine.importer
+        await stack.enter_async_context(engine.running(served, threads))
+        return engine.queues, engine.worker, engine
     if threads is not None and registry.jobs:
         raise needs_table(f"threads={threads}", ", or remove threads and TENURE_THREADS and set each job's concurrency")
     for job in registry.jobs.values():
@@ -207,6 +235,7 @@ async def _start_engine(
 def _background_actors(
     registry: Registry,
     served: frozenset[str] | None,
+    requests: Sequence[JobDefinition],
     worker_of: Callable[[JobDefinition], Any],
     queues: JobQueues,
     leases: Leases,
@@ -214,7 +243,7 @@ def _background_actors(
 ) -> Iterator[tuple[str, Any]]:
     """Yield the name and the body of each worker, scheduler and singleton, in start order."""
     jobs = registry.served_jobs(served)
-    for job in jobs:
+    for job in (*requests, *jobs):
         yield job.name, worker_of(job)
     for job in jobs:
         if job.cron is not None:
@@ -240,56 +269,3 @@ def _cluster(app: str, address: str, settings: AppSettings, leases: Leases) -> C
 async def _end(stop: Callable[[], Any]) -> None:
     with trio.CancelScope(shield=True):  # The shutdown deadline bounds it.
         await stop()
-
-
-@final
-class Singleton:
-    """An actor body that waits for a distributed lock, and supervises `child` while it holds it."""
-
-    def __init__(self, child: Child[Any], leases: Leases, app: str) -> None:
-        self._child = child
-        self._claim = leases.claim(f"apps/{app}/singletons/{child.name}", ttl=failover_time(leases.store))
-        self._warnings = RateLimitedLog("tenure.app", singleton=child.name)
-        self._stopping = trio.Event()
-        self._is_holding = False
-
-    async def __call__(self, inbox: Inbox[Never], /) -> None:
-        self._stopping = trio.Event()
-        message: object
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._compete, inbox.context)
-            async for message in inbox:
-                inbox.refuse(message)
-            self._stopping.set()
-            if not self._is_holding:
-                nursery.cancel_scope.cancel()
-
-    async def _compete(self, context: ActorContext[Never]) -> None:
-        failures = 0
-        while not self._stopping.is_set():
-            began = trio.current_time()
-            try:
-                async with self._claim.hold():
-                    await self._run_child(context)
-            except (SystemStopped, ActorStopped):
-                return
-            except (LeasesError, StartFailed) as error:  # The lock is free again, so another process can try.
-                text = "Singleton %s is not running in this process, which will try again: %s"
-                cause = error.__cause__ if isinstance(error, StartFailed) else None
-                self._warnings.warning(type(error).__name__, text, self._child.name, error, exc_info=cause)
-                record_crash(context.cell_, error if cause is None else cause)
-                failures = 1 if trio.current_time() - began > _STABLE_AFTER else failures + 1
-                with trio.move_on_after(_RETRY.delay(failures, context.system.random)):
-                    await self._stopping.wait()
-
-    async def _run_child(self, context: ActorContext[Never]) -> None:
-        """Return when the child has terminated. It is killed if the lock is lost, which cancels this call."""
-        supervision = await context.supervise(KEEP_RESTARTING, self._child, name="active")
-        self._is_holding = True
-        try:
-            await self._stopping.wait()
-            await supervision.stop()
-        finally:
-            self._is_holding = False
-            with context.cleanup():
-                await supervision.ref.kill()  # noqa: ASYNC102 (shielded)

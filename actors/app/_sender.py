@@ -11,8 +11,6 @@ import time
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-import trio
-
 from actors._errors import InvalidSetting, SystemStopped
 from actors._supervision._backoff import Backoff
 from leases import LeasesError, StoreError, StoreUrlInvalid
@@ -25,7 +23,7 @@ from lifecycle._util._redact import redact
 from ._borrowed._drivers import check_in_test
 from ._framework import Framework
 from ._queues import ENQUEUE_TIMEOUT, EnqueueOutcome, refusal_on_etcd
-from ._route import is_under_test, running_app, running_elsewhere, store_on_demand, store_url
+from ._route import in_thread, is_under_test, running_app, running_elsewhere, store_on_demand, store_url
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -50,11 +48,7 @@ async def store_jobs(
             return await running.bridge.call(partial(_enqueue, running.queues, requests, is_batch))
         except SystemStopped as error:
             raise requests[0].failure("the app has stopped", may_be_stored=True) from error
-    if trio.lowlevel.in_trio_task():
-        return await trio.to_thread.run_sync(_store_without_app, app, requests, is_batch, abandon_on_cancel=True)
-    import asyncio
-
-    return await asyncio.to_thread(_store_without_app, app, requests, is_batch)
+    return await in_thread(partial(_store_without_app, app, requests, is_batch))
 
 
 def store_jobs_blocking(

@@ -21,7 +21,7 @@ from leases._jobs._protocol import ignore_step, open_job_store
 from leases._jobs._values import StoredJob
 from lifecycle._metrics._histogram import Durations
 
-from ._definition import CRON_PREFIX
+from ._definition import CRON_PREFIX, ENTITY_PREFIX
 from ._info import shown_argument
 from ._ticks import MAX_LATENESS, first_open_tick, read_records, zone_name
 
@@ -80,6 +80,11 @@ class JobStatus:
     def has_rows(self) -> bool:
         """Whether it has a queue in the job table, whose jobs can be listed."""
         return self.queue is not None
+
+    @property
+    def is_requests(self) -> bool:
+        """Whether its jobs are the requests to an entity type, which every process of the app serves."""
+        return self.channel.startswith(ENTITY_PREFIX)
 
     @property
     def has_missed_tick(self) -> bool:
@@ -183,7 +188,7 @@ class JobMonitor:
             if snapshot.messages or snapshot.dead_letters.messages or snapshot.consumers:
                 name = channel.removeprefix(CRON_PREFIX)
                 name = channel if name in self._definitions or name in snapshots else name
-                status = JobStatus(name=name, channel=channel, is_defined=False)
+                status = JobStatus(name=name, channel=channel, is_defined=channel.startswith(ENTITY_PREFIX))
                 found.append(_with_counts(status, snapshot, queues.get(channel)))
         return sorted(found, key=lambda each: each.name)
 

@@ -15,23 +15,39 @@ from actors._core._reply import check_timeout
 from actors._errors import ActorStopped, AskCycle, WrongThread
 from actors._telemetry._tracing import TracedMessage
 from actors.node import DeliveryUnknown
+from leases._jobs._ends import EndMessage, Recipient
 
 from ._call_chain import waiting_turn
 from ._errors import path_of
-from ._partition_map import MAX_KEY_BYTES, MAX_NAME_BYTES, decode_text, encode_text, partition_of
+from ._partition_map import (
+    CHANNEL_PREFIX,
+    GENERATED_ID_PREFIX,
+    MAX_KEY_BYTES,
+    MAX_NAME_BYTES,
+    decode_text,
+    encode_text,
+    partition_of,
+    partitions_of,
+)
 from ._runtime._activation import EntityActor
 from ._runtime._call import Call
+from ._stores._memory import MemoryEntityClient
+from ._stores._protocol import IMMEDIATELY
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from actors._core._cell import Cell
     from actors._core._message import Asked
 
     from ._entity import Entity
-    from ._entity_type import EntityType
+    from ._entity_type import EntityType, MessageType
+    from ._hosts._protocol import StoredRequest
     from ._runtime._activation import Activation
-    from ._runtime._context import Bridge, EntityContext
+    from ._runtime._context import EntityContext
     from ._runtime._router import Router
     from ._snapshot import EntitiesSnapshot
+    from ._stores._protocol import EntityId, StoredMessage
 
 M = TypeVar("M")
 M_contra = TypeVar("M_contra", contravariant=True)
@@ -42,6 +58,22 @@ def is_in_turn() -> bool:
     """Return whether the caller is an entity's handler, or a task or thread that one has started."""
     cell = current_cell()
     return cell is not None and isinstance(cell.target, EntityActor)
+
+
+def encode_request_id(request_id: str) -> bytes:
+    """Return an application's request ID as it is stored. Raises `TypeError` or `ValueError`."""
+    if not (encoded := encode_text("request_id", request_id, MAX_NAME_BYTES)):
+        # A missing header must not turn different requests into duplicates.
+        raise ValueError("request_id must not be empty; pass None for a request without one")
+    return encoded
+
+
+def decode_reply(entity: EntityId, message_type: MessageType, reply: bytes) -> Any:
+    """Deserialize a reply. Raises `DeliveryUnknown`."""
+    try:
+        return message_type.reply_codec.decode(reply)
+    except ValueError as error:
+        raise DeliveryUnknown(path_of(entity), f"it was applied, but its reply is unreadable: {error}") from error
 
 
 @final
@@ -81,9 +113,39 @@ class Entities:
         encoded = encode_text("An entity key", key, MAX_KEY_BYTES)
         return EntityRef(self._context, self._router, self._context.type_of(entity_type), encoded)
 
-    def serve_app_(self, bridge: Bridge) -> None:
-        """Pass the requests of asyncio and of other threads to `bridge`, and serve jobs nearly to their deadline."""
-        self._context.bridge, self._context.drain_time = bridge, 1.0
+    def add_job_end_(self, end: EndMessage) -> None:
+        """Take a message from a job table in memory."""
+        if isinstance(store := self._context.store, MemoryEntityClient):
+            store.add_job_end(end)
+
+    def notice_job_ends_(self, entities: Iterable[str]) -> None:
+        """Make the owners of entities, given as in `NewJob.entity`, look for messages now and not at the next poll."""
+        partitions = self._context.settings.partitions
+        self._context.wake_owners([Recipient.decode(each).partition(partitions) for each in entities])
+
+    async def unsent_(self, outbox: str, skipped: Iterable[bytes], limit: int) -> list[StoredMessage]:
+        """Return the first messages in an outbox, without those of the `skipped` keys. Raises `StoreError`."""
+        kind, context = CHANNEL_PREFIX + outbox, self._context
+        partitions = partitions_of(kind, context.settings.partitions)
+        return (await context.store.due(partitions, IMMEDIATELY, limit, [(kind, key) for key in skipped]))[0]
+
+    async def serve_(self, request: StoredRequest, deadline: float, *, may_be_applied: bool) -> bytes:
+        """Route the request of a process that hosts no entities, and return the reply. Raises like `EntityRef.ask`."""
+        entity, settings = (request.kind, request.key), self._context.settings
+        if self._router.is_draining:
+            raise ActorStopped(path_of(entity))
+        call = Call(
+            entity,
+            partition_of(*entity, settings.partitions),
+            request.message_type,
+            request.data,
+            self._router,
+            deadline,
+            request_id=request.request_id,
+            has_generated_id=request.request_id.startswith(GENERATED_ID_PREFIX),
+            may_be_applied=may_be_applied,
+        )
+        return await self._router.request(call)
 
     async def deliver_due_(self) -> None:
         """Wait until no reminder or outbox message is due. This process must be the only one on its store."""
@@ -97,7 +159,6 @@ class Entities:
         return self._context.snapshot(self._router.in_flight)
 
 
-@final
 class EntityRef(Generic[M_contra]):
     """A reference to an entity, valid wherever the entity runs. Refs to the same entity compare equal.
 
@@ -132,7 +193,11 @@ class EntityRef(Generic[M_contra]):
         return f"<EntityRef {path_of(self._entity)}>"
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, EntityRef) and (self._context, self._entity) == (other._context, other._entity)
+        return isinstance(other, EntityRef) and (self._scope(), self._entity) == (other._scope(), other._entity)
+
+    def _scope(self) -> object:
+        """Return what tells the entities of one store from those of another."""
+        return self._context.entities
 
     def __hash__(self) -> int:
         return hash(self._entity)
@@ -188,11 +253,42 @@ class EntityRef(Generic[M_contra]):
         """Send any message, and wait until its turn has committed. Otherwise like `ask`."""
         await self._request(msg, request_id, timeout)
 
+    def ask_sync(
+        self, msg: Asked[M_contra, R], /, *, request_id: str | None = None, timeout: float | timedelta | None = None
+    ) -> R:
+        """Like `ask`, but block. Call it from any thread, such as that of a `def` endpoint or job.
+
+        A ref from `App.ref` also works in a process that does not run the app, such as Django, Flask or a script.
+
+        Also raises `RuntimeError` in the thread that runs the entities, which it would block.
+        """
+        reply: R = self._request_blocking("ask", msg, request_id, timeout)
+        return reply
+
+    def send_sync(
+        self, msg: M_contra, /, *, request_id: str | None = None, timeout: float | timedelta | None = None
+    ) -> None:
+        """Like `send`, but block, as `ask_sync` does."""
+        self._request_blocking("send", msg, request_id, timeout)
+
+    def _request_blocking(
+        self, method: str, msg: object, request_id: str | None, timeout: float | timedelta | None
+    ) -> Any:
+        context, request = self._context, partial(self._request, msg, request_id, timeout)
+        if context.system.slice.thread == get_ident():
+            raise RuntimeError(f"{method}_sync() would block the entities' event loop. Use `await ref.{method}(...)`.")
+        if context.bridge is not None:
+            return context.bridge.call_blocking(request)
+        try:
+            return trio.from_thread.run(request, trio_token=context.token)
+        except trio.RunFinishedError:
+            raise ActorStopped(path_of(self._entity)) from None
+
     async def _request(self, msg: object, request_id: str | None, timeout: float | timedelta | None) -> Any:  # noqa: ASYNC109
         system, entity = self._context.system, self._entity
         if system.slice.thread != get_ident() or not trio.lowlevel.in_trio_task():
             if (bridge := self._context.bridge) is not None:
-                return await bridge(partial(self._request, msg, request_id, timeout))
+                return await bridge.call(partial(self._request, msg, request_id, timeout))
             if system.slice.thread != get_ident():
                 raise WrongThread(path_of(entity))
             raise RuntimeError("From asyncio, use actors.aio.ask(ref, msg) or actors.aio.call(ref.send(msg)).")
@@ -200,9 +296,7 @@ class EntityRef(Generic[M_contra]):
         message_type, data = self._type.encode_message(entity[1], msg)
         call = Call(entity, self._partition, message_type.name, data, self._router, self._deadline(timeout), msg)
         if request_id is not None:
-            call.request_id = encode_text("request_id", request_id, MAX_NAME_BYTES)
-            if not request_id:  # A missing header must not turn different requests into duplicates.
-                raise ValueError("request_id must not be empty; pass None for a request without one")
+            call.request_id = encode_request_id(request_id)
         asker = current_cell()
         if asker is not None:
             with TrackedWait(partial(self._router.wait_edges, call)):
@@ -211,10 +305,7 @@ class EntityRef(Generic[M_contra]):
             raise ActorStopped(path_of(entity))
         else:
             reply = await self._route(call, None)
-        try:
-            return message_type.reply_codec.decode(reply)
-        except ValueError as error:
-            raise DeliveryUnknown(path_of(entity), f"it was applied, but its reply is unreadable: {error}") from error
+        return decode_reply(entity, message_type, reply)
 
     async def _route_from_actor(self, call: Call, asker: Cell) -> bytes:
         if (turn := waiting_turn(asker)) is None:

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from datetime import datetime, timedelta
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Any, ClassVar, Generic, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, ParamSpec, TypeVar, overload
+
+from actors._errors import InvalidSetting
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from actors.app import Job
+    from actors.app import AppTopic, Job
     from actors.mq import Payload
 
     from ._entities import Entities
@@ -106,19 +108,36 @@ class Entity(Generic[M_contra, S]):
         """
         self._turn().tell(entity_type, key, msg)
 
-    def publish(self, channel: str, payload: Payload, /) -> None:
-        """Put `payload` into one of the `channels` of `open_entities` at least once, after this turn commits.
+    @overload
+    def publish(self, channel: str, payload: Payload, /) -> None: ...
+    @overload
+    def publish(self, channel: AppTopic[M], payload: M, /, *, key: str | None = None) -> None: ...
+    def publish(self, channel: Any, payload: Any, /, *, key: str | None = None) -> None:
+        """Publish `payload` after this turn commits, to a topic of this entity's `App` or to a channel.
 
-        All copies have the same `message_id` header. Raises `InvalidSetting` for an unknown channel, `PayloadRefused`,
-        and `ValueError` above 1 MB or the per-turn limits of `tell`.
+        A topic passes it to the current subscribers of `key`, which defaults to the entity's own. One of the `channels`
+        of `open_entities`, given by its name, gets it at least once, always with the same `message_id` header.
+
+        Raises:
+            InvalidSetting: The channel is unknown, or the topic belongs to another app.
+            TypeError: The payload does not match the topic's type.
+            actors.mq.PayloadRefused: The channel does not take the payload.
+            ValueError: It exceeds 64 KB for a topic, 1 MB for a channel, or the per-turn limits of `tell`.
         """
-        self._turn().publish(channel, payload)
+        if hasattr(channel, "outbox_"):
+            self._turn().publish_to_topic(channel, payload, key)
+        elif key is not None:
+            raise InvalidSetting(f"key= needs a topic from app.topic() (got {channel!r})")
+        else:
+            self._turn().publish(channel, payload)
 
     def enqueue(self, job: Job[P, Any], /, *args: P.args, **kwargs: P.kwargs) -> str:
         """Enqueue a job of this entity's `App` if and when this turn commits, and return the job's id.
 
-        A crash right after the commit can enqueue it twice, with the same id. Raises `TypeError` for invalid arguments,
-        `InvalidSetting` for a job of another app, and `ValueError` above 1 MB or the per-turn limits of `tell`.
+        If this entity handles `actors.app.JobEnded`, it gets that message when the job ends.
+
+        Raises `TypeError` for invalid arguments, `InvalidSetting` for a job of another app, and `ValueError` above 1 MB
+        or the per-turn limits of `tell`.
         """
         return self._turn().enqueue(job, args, kwargs)
 

@@ -12,6 +12,7 @@ import msgspec
 from actors._core._handlers import check_complete, compile_handlers, message_annotations, message_classes
 from actors._core._message import Request
 from actors._errors import InvalidSetting, MessageRefused, NameInvalid, NotABody
+from leases._jobs._ends import MESSAGE_TYPE as JOB_ENDED
 from lifecycle import LifecycleError
 from lifecycle._util._annotations import base_arguments, evaluate, expand
 from lifecycle._util._callables import call_target, is_async, layers, name_of, synchronous
@@ -42,6 +43,7 @@ class MessageType:
     is_async: bool
     codec: ValueCodec
     reply_codec: ValueCodec
+    decode: Callable[[bytes], object]
 
 
 @final
@@ -87,6 +89,9 @@ class EntityType:
         self.messages: dict[str, MessageType] = {message.name: message for message in self._by_class.values()}
         if len(self.messages) < len(self._by_class):
             raise InvalidSetting(f"Two message classes of {cls.__name__} have the same name. Set stored_name on one.")
+        for message, message_type in self._by_class.items():
+            if "from_job_table_" in vars(message):  # `JobEnded` has a second stored form, which SQL can build.
+                self.messages[JOB_ENDED] = attrs.evolve(message_type, decode=vars(message)["from_job_table_"])
 
     def new_state(self) -> Any:
         """Return the default state as it would be loaded, so that a `defaultdict` cannot work only until a restart."""
@@ -161,6 +166,11 @@ class EntityType:
         return data
 
 
+def stored_name_of(factory: Callable[[], object]) -> str:
+    """Return the name of the entity type that `factory` instantiates. Raises `InvalidSetting`."""
+    return _stored_name(_class_of(factory))
+
+
 def _without_schema(data: bytes) -> bytes:
     return msgspec.msgpack.encode(plain_value(data))
 
@@ -205,8 +215,9 @@ def _message_types(cls: type[object], protocol: object) -> dict[type[object], Me
             _stored_name(message),
             (table.async_handlers if awaits else table.sync_handlers)[message],
             awaits,
-            _codec(f"the message {message.__name__}", kind),
+            codec := _codec(f"the message {message.__name__}", kind),
             _codec(f"the reply to {message.__name__}", reply),
+            codec.decode,
         )
     return found
 

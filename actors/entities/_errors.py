@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import attrs
+import trio
 
 from actors._errors import ActorCrashed, ActorError, MailboxFull, raised_at
 from actors.node import NotDelivered, NotSerializable, RemoteFailure
@@ -85,6 +86,10 @@ class TooManyRequests(MailboxFull):
         )
 
 
+class RequestExpired(NotDelivered, trio.TooSlowError):
+    """A request has timed out before any host took it, so both base classes apply."""
+
+
 def rejected_by_store(entity: EntityId, cause: Exception) -> NotDelivered:
     """Return the error for a request that failed because of a store error that retrying will not fix."""
     error = NotDelivered(path_of(entity), str(cause))
@@ -92,4 +97,6 @@ def rejected_by_store(entity: EntityId, cause: Exception) -> NotDelivered:
     return error
 
 
-export_errors("actors.entities", private=(TurnFailed, OwnersLost, UnserializableMessage, TooManyRequests))
+export_errors(
+    "actors.entities", private=(TurnFailed, OwnersLost, UnserializableMessage, TooManyRequests, RequestExpired)
+)

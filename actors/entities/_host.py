@@ -26,6 +26,8 @@ from ._runtime._maintenance import maintain
 from ._runtime._partitions import PartitionTable
 
 if TYPE_CHECKING:
+    from collections.abc import Collection
+
     from actors._core._inbox import Inbox
     from actors._core._message import Exit
     from actors._core._ref import AnyRef
@@ -86,7 +88,13 @@ class EntityHost(Actor[Never]):
         nursery.start_soon(_require, supervision.ref)
         local = ActivationTable(shared, self._partitions, Loader(shared), self._committer, supervision)
         dispatcher, peers = Dispatcher(local), Peers(local, router, links, nursery)
-        shared.wake_dispatcher = dispatcher.wake
+
+        def wake_owners(partitions: Collection[str]) -> None:
+            peers.wake(partitions)
+            if not self._partitions.open.keys().isdisjoint(partitions):
+                dispatcher.wake()
+
+        shared.wake_dispatcher, shared.wake_owners = dispatcher.wake, wake_owners
         self._committer.on_messages += [dispatcher.notice, peers.notice]
         await nursery.start(links.run)
         ownership = Ownership(links.record, local, router, peers, dispatcher.wake)

@@ -27,13 +27,14 @@ from ._settings import EntitySettings
 from ._stores._open import open_entity_store
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
+    from collections.abc import AsyncGenerator, Callable, Iterable, Mapping, Sequence
 
     from actors._core._system import System
     from actors._supervision._handle import Supervision
     from actors.mq import Producer
     from actors.node import Cluster
 
+    from ._app_services import AppServices
     from ._entity import Entity
     from ._stores._memory import MemoryEntityStore
 
@@ -90,11 +91,26 @@ async def open_entities(
         StoreError: The store cannot be opened.
     """
     require_trio("open_entities")
-    settings, channels = settings or EntitySettings(), dict(channels or {})
+    async with host_entities(system, types, store, cluster, dict(channels or {}), settings, None) as entities:
+        yield entities
+
+
+@asynccontextmanager
+async def host_entities(
+    system: System,
+    types: Iterable[Callable[[], Entity[Any, Any]]],
+    store: str | MemoryEntityStore,
+    cluster: Cluster | None,
+    channels: Mapping[str, Producer],
+    settings: EntitySettings | None,
+    app: AppServices | None,
+) -> AsyncGenerator[Entities, None]:
+    """Do what `open_entities` does, possibly for an `App`."""
+    settings = settings or EntitySettings()
     registered = [EntityType(factory, settings.max_state_bytes) for factory in types]
     _check(registered, channels, cluster)
     async with open_entity_store(store, settings.partitions) as opened:
-        context = EntityContext(system, opened, registered, channels, settings)
+        context = EntityContext(system, opened, registered, channels, settings, app)
         router = Router(context)
         context.entities = Entities(context, router)
         host = Child[Any](EntityHost, context, router, cluster, name="host", shutdown=system.within_)

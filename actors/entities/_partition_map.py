@@ -17,10 +17,14 @@ MAX_KEY_BYTES: Final = 1024
 MAX_NAME_BYTES: Final = 256
 """The limit for request IDs, reminder names and entity type names."""
 
+GENERATED_ID_PREFIX: Final = b"\xff"
+"""Invalid in UTF-8, so that a generated request ID cannot collide with an application's."""
+
 CHANNEL_PREFIX: Final = "channel:"
 """Messages for the channel `orders` are addressed to the type `channel:orders` and the empty key.
 
-A channel has one partition. The jobs of an `App` share one such type, and have their queue's name as the key."""
+A channel has one partition. The jobs of an `App` share one such type, and have their queue's name as the key. Its
+topics share another."""
 
 
 def partition_of(kind: str, key: bytes, partitions: int) -> str:
@@ -28,6 +32,11 @@ def partition_of(kind: str, key: bytes, partitions: int) -> str:
     if kind.startswith(CHANNEL_PREFIX):
         key = b""
     return f"{kind}/{xxh3_64_intdigest(key, SEED) % partitions}"
+
+
+def hash_of(key: bytes) -> int:
+    """Return the number that `partition_of` divides by the number of partitions."""
+    return xxh3_64_intdigest(key, SEED)
 
 
 def partitions_of(kind: str, partitions: int) -> list[str]:

@@ -176,14 +176,18 @@ class Cluster:
         child.
         """
         from actors.keepalive import LeaseKeepalive, WatchFollower
-        from actors.node._keeper import NodeActor
 
         return (
             Child[Any](LeaseKeepalive, self.leases.manager, True, name="leases"),
             Child[Any](WatchFollower, self.leases.hub, True, name="watches"),
-            Child[Any](NodeActor, self.node, name="node"),
-            Child[Any](ClusterActor, self, name="cluster"),
+            *self.member_children_(),
         )
+
+    def member_children_(self) -> tuple[Child[Any], ...]:
+        """Return the children `node` and `cluster`, for a caller that runs the lease manager and the watch hub."""
+        from actors.node._keeper import NodeActor
+
+        return Child[Any](NodeActor, self.node, name="node"), Child[Any](ClusterActor, self, name="cluster")
 
     # -- lifecycle
 

@@ -40,10 +40,10 @@ class ManualStore:
     def __init__(self, app: str) -> None:
         self.ahead: float = 0.0
         """Seconds by which its clock is ahead of the system's."""
-        self.jobs: JobStore = SqliteJobStore(self)
+        self._tables = MemoryTables(self.uid)
+        self.jobs: JobStore = SqliteJobStore(self, self._tables)
         self.control: JobControl = self.jobs.control
         self._app = app
-        self._tables = MemoryTables(self.uid)
         self._lock = threading.RLock()
         self._run("join", _workers.join, _WORKER, "", _EPOCH, dict[str, int]())
 

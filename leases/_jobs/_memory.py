@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from leases.memory._network import SimulatedNetwork
     from lifecycle._util._environment import StoreConnection
 
+    from ._ends import EndMessage
     from ._protocol import JobStore
     from ._sqlite._transaction import Presence
     from ._values import NewJob
@@ -52,7 +53,7 @@ async def open_memory_jobs(
     if not await network.call(SimulatedRequest("status", open_tables)):
         return None
     assert server.jobs is not None
-    return SqliteJobStore(_MemoryExecutor(server.jobs, network, connection, app))
+    return SqliteJobStore(_MemoryExecutor(server.jobs, network, connection, app), server.jobs)
 
 
 @final
@@ -63,6 +64,7 @@ class MemoryTables:
         self.listeners: list[tuple[str, Callable[[str | None], None]]] = []
         self.presences: set[str] = set()
         self.presences_created: int = 0
+        self.on_end: Callable[[EndMessage], None] = lambda _: None
         self._uid = uid
         self._now: float = 0.0
         self._next_at: float = 0.0
@@ -77,7 +79,7 @@ class MemoryTables:
         create_tables(self.connection, self._uid)
 
     def run(self, operation: str, transaction: JobTransaction, function: Callable[[JobTransaction], T]) -> T:
-        """Call a function in a transaction, and deliver its hints."""
+        """Call a function in a transaction, and deliver its messages and hints."""
         # A virtual clock stands still between calls, whose jobs must keep their order all the same.
         if transaction.now >= self._now:
             transaction.next_at = max(transaction.now, self._next_at)
@@ -88,6 +90,8 @@ class MemoryTables:
         except (sqlite3.Error, OverflowError, UnicodeError) as error:
             raise ServerError(self._uid, operation, None, str(error)) from error
         self._now, self._next_at = transaction.now, transaction.next_at
+        for message in transaction.ends:
+            self.on_end(message)
         self.send(transaction.app, transaction.hints)
         return result
 

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from leases._store._protocol import CoordinationStore
 
     from ._control import JobControl
+    from ._ends import EndMessage
     from ._values import (
         Beat,
         ClaimedJob,
@@ -66,6 +67,10 @@ class JobStore(Protocol):
     @property
     def control(self) -> JobControl:
         """The calls that inspect and control single jobs."""
+        ...
+
+    def report_ends_to(self, add: Callable[[EndMessage], None]) -> None:
+        """Connect a table in memory to its entity store. `add` runs at each commit that ends a job, in its thread."""
         ...
 
     # ---------------------------------------------------------------- producers and workers

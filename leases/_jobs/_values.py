@@ -94,6 +94,8 @@ class NewJob(NamedTuple):
     """Any text of up to `MAX_KEY_BYTES`, or empty. See "Lock keys" in `_protocol.py`."""
     unique_key: str = ""
     """Likewise. Only `insert_all` takes a job that has one."""
+    entity: str = ""
+    """The `Recipient` to tell of its end, or empty. See `_ends.py`."""
 
 
 class Inserted(NamedTuple):
@@ -118,6 +120,7 @@ class ClaimedJob(Struct, frozen=True, gc=False):
     module: str = ""
     headers: str = ""
     has_lock: bool = False
+    entity: str = ""
 
 
 class Failure(Struct, frozen=True, kw_only=True):
@@ -279,6 +282,7 @@ class StoredJob(Struct, frozen=True, kw_only=True):
     """Empty from its first claim. A copy that `restore` or `hold` stores loses it if another job has it."""
     holds: bool = False
     """Whether it has its lock key. A copy that had it comes first among the copies with that key."""
+    entity: str = ""
 
 
 class HeldJob(NamedTuple):

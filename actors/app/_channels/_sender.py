@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final, final
 
 import trio
 
-from actors.app._bridge import Bridge
+from actors.aio._bridge import Bridge
 from actors.app._queues import ENQUEUE_TIMEOUT, PERMANENT_ERRORS
 from actors.mq import open_channels
 from leases import LeasesError, StoreUrlInvalid

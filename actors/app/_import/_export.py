@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from itertools import product
 from typing import TYPE_CHECKING, Final
 
 import attrs
@@ -10,12 +11,13 @@ import trio
 
 from actors._errors import ActorError
 from actors.app._channels._queues import channel_options
+from actors.app._definition import ENTITY_PREFIX
 from actors.mq import ChannelSettings, open_channels
 from actors.mq._jobs._conversion import unfinished
 from actors.mq._jobs._transfers import sources
 from actors.mq._transfer import LockLost, hold_transfer_lock
 from leases._jobs._protocol import open_job_store
-from leases._jobs._values import WORKER_TTL
+from leases._jobs._values import UNFINISHED, WORKER_TTL
 
 from ._settings import exported_settings, import_settings
 from ._transfer import Transfer
@@ -26,12 +28,13 @@ if TYPE_CHECKING:
     from actors.mq import ChannelClient
     from leases import CoordinationStore
     from leases._jobs._protocol import JobStore
-    from leases._jobs._values import QueueRecord
+    from leases._jobs._values import QueueRecord, StoredJob
 
 LOCK_TIMEOUT: Final = 60.0
 """Seconds to wait for a channel's lock, which a killed process keeps until its lease ends."""
 
 _POLL_INTERVAL: Final = 0.5
+_PAGE: Final = 1000
 
 
 class ExportRefused(ActorError):
@@ -61,7 +64,8 @@ async def export_jobs(store: CoordinationStore, app: str | None) -> list[Exporte
     found = {name: await open_job_store(store, name, create=False) for name in apps if app in (None, name)}
     tables = {name: table for name, table in found.items() if table is not None}
     for name, table in tables.items():
-        _refuse_workers(name, await table.queues())
+        _refuse_workers(name, queues := await table.queues())
+        await _refuse_awaited_jobs(name, table, queues)
     exported: list[ExportedQueue] = []
     for name, table in tables.items():
         async with open_channels(store, cluster=name) as client:
@@ -81,7 +85,20 @@ async def export_jobs(store: CoordinationStore, app: str | None) -> list[Exporte
 
 
 def _has_jobs(queue: QueueRecord) -> bool:
-    return bool(unfinished(queue) or queue.failed)
+    """Requests to entities stay behind, and expire."""
+    return bool(unfinished(queue) or queue.failed) and not queue.name.startswith(ENTITY_PREFIX)
+
+
+async def _refuse_awaited_jobs(app: str, table: JobStore, queues: Iterable[QueueRecord]) -> None:
+    """In a channel, a job would never send its `JobEnded`. A failed one has sent it already."""
+    for queue, state in product(queues, UNFINISHED):
+        page: list[StoredJob] = []
+        while page := await table.page(queue.name, state, _PAGE, page[-1] if page else None):
+            if ids := [job.id for job in page if job.entity]:
+                raise ExportRefused(
+                    f"Entities of app {app!r} are waiting for the JobEnded of unfinished {queue.name} jobs, such as "
+                    f"{', '.join(ids[:3])}, which 0.2.0 cannot send. Let those jobs end, or cancel them."
+                )
 
 
 def _refuse_workers(app: str, queues: Iterable[QueueRecord]) -> None:

@@ -119,11 +119,13 @@ class Engine:
         for name in names:
             self._counters.add_consumer(name)
         heartbeat = Heartbeat(self._stores, self._jobs, session, fetcher, self._counters)
-        self.importer = Importer(self._client, self._jobs, served, fetcher)
-        await self._call_at_start("look for jobs of an earlier release", self.importer.load)
-        within = self._system.within_
+        within, children = self._system.within_, list[Child[Never]]()
+        if imported := [job for job in served if not job.is_request]:
+            self.importer = Importer(self._client, self._jobs, imported, fetcher)
+            await self._call_at_start("look for jobs of an earlier release", self.importer.load)
+            children.append(Child(self.importer, name="importer", shutdown=within))
         return [
-            Child(self.importer, name="importer", shutdown=within),
+            *children,
             Child(heartbeat, name="heartbeat", shutdown=within),
             Child(fetcher, name="fetcher", shutdown=within),
         ]

@@ -29,7 +29,7 @@ from ._retry import CallRetry
 from ._slots import Claim, allot
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Callable, Iterable, Sequence
 
     from actors import System
     from actors.mq._channel._client_context import ClientContext
@@ -74,6 +74,8 @@ class Fetcher:
         self.queues: dict[str, Slots] = {each.queue: each for each in queues}
         self.had_error: bool = False
         """Whether a call has failed since the heartbeat last reset this."""
+        self.on_ended: Callable[[Iterable[str]], None] = lambda _: None
+        """Gets the entities whose jobs an exchange has settled."""
         self.stopping: trio.Event = system.stopping
         self._stores = stores
         self._session = session
@@ -192,10 +194,12 @@ class Fetcher:
             self._settle_at = min(self._settle_at, now + SETTLE_DELAY)
             self._wake_at(self._settle_at)
         self._settlements.append(settlement)
-        if claim.slots.has_shared_limit or claim.job.has_lock:  # The next job may be waiting only for this one.
+        frees_a_job = claim.slots.has_shared_limit or claim.job.has_lock
+        if frees_a_job or claim.job.entity or claim.slots.is_awaited:  # Something may be waiting only for this write.
             self._settle_at = min(self._settle_at, self._pause_until)
             self._wake_at(self._settle_at)
-            self.hint(claim.slots.queue)
+            if frees_a_job:
+                self.hint(claim.slots.queue)
 
     def put_back(self, claim: Claim) -> None:
         """Return a job to its place in the queue, without counting an attempt."""
@@ -385,8 +389,8 @@ class Fetcher:
                 self._process.release_isolation()
         if claimed is None:
             return
-        for settlement in settlements:
-            self._forget(settlement.id)
+        if entities := [entity for each in settlements if (entity := self._forget(each.id).job.entity)]:
+            self.on_ended(entities)
         now = trio.current_time()
         self._start_before = min(now + MAX_SILENCE, self._first_unwritten + MAX_UNWRITTEN if self._settlements else inf)
         if not self._settlements:

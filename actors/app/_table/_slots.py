@@ -62,6 +62,7 @@ class Slots:
         self.queue: str = job.channel
         self.concurrency: int = job.concurrency
         self.has_shared_limit: bool = job.max_running is not None
+        self.is_awaited: bool = job.is_request
         self.runs_in_thread: bool = not wraps_async(job.function)
         self.is_limited: bool = self.runs_in_thread and job.cron is None
         """Whether its attempts count toward `threads`."""

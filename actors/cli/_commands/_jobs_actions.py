@@ -165,7 +165,7 @@ class JobsCommand:
         if job.is_defined:
             store = f"TENURE_STORE={shlex.quote(redact(self.url))} " if self.store else ""
             worker = shlex.join(Framework.current.command("run", self.target))
-            return f"{problem} Start one: {store}{worker} --jobs {job.name}"
+            return f"{problem} Start one: {store}{worker}" + ("" if job.is_requests else f" --jobs {job.name}")
         delete = shlex.join(["tenure", "channels", redact(self.url), job.channel, "--cluster", self.app.name])
         return (
             f"{problem} {self.target} does not define it. Restore the job (after a rename, pass the old name as "

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import json
+from contextlib import suppress
 from datetime import UTC, datetime
 from math import isfinite
 from typing import TYPE_CHECKING, Any, Final
@@ -13,6 +14,7 @@ import msgspec
 from actors.entities._partition_map import CHANNEL_PREFIX, decode_text
 from actors.entities._stores._common import MESSAGE_COLUMNS
 from actors.entities._stores._protocol import IMMEDIATELY, StoredMessage
+from leases._jobs._ends import MESSAGE_TYPE as JOB_ENDED, decode_end
 from transport.wire._values import MASK, shown_value
 
 from ._session import AdminError, open_spool, open_transaction, readable
@@ -90,12 +92,20 @@ def _describe(message: StoredMessage) -> dict[str, object]:
         "id": message.id.hex(),
         "reminder": None if message.reminder is None else decode_text(message.reminder),
         "message_type": message.message_type,
-        "message": _outgoing(message.data) if message.kind.startswith(CHANNEL_PREFIX) else _decode(message.data),
+        "message": _content(message),
         "due": None if message.due is None else _format_due(message.due),
         "every": _to_json(message.every),
         "attempts": message.attempts,
         "error": message.error,
     }
+
+
+def _content(message: StoredMessage) -> object:
+    if message.message_type == JOB_ENDED:
+        with suppress(ValueError, msgspec.DecodeError):
+            end = decode_end(message.data)  # Without the return type, it is unknown whether the result is a secret.
+            return {"id": end.id, "name": end.queue, "state": end.state.name.lower(), "error": end.error or None}
+    return _outgoing(message.data) if message.kind.startswith(CHANNEL_PREFIX) else _decode(message.data)
 
 
 def _outgoing(data: bytes) -> object:

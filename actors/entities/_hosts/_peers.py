@@ -12,12 +12,13 @@ from actors._core._actor import Actor
 from actors._core._reply import Ask
 from actors._errors import ActorError
 from actors.entities._errors import path_of
+from actors.entities._partition_map import GENERATED_ID_PREFIX
 from actors.node import NotDelivered, NotSerializable
 
 from ._protocol import AtStake, Invoke, MessagesDue, PartitionsMoved, Response, decode_result
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Iterable, Mapping, Sequence
 
     from actors._core._cell import Cell
     from actors._core._ref import Ref
@@ -39,8 +40,6 @@ LINK_TIMEOUT: Final = 1.0
 """Seconds without a link after which a host counts as unreachable."""
 LAST_REPLY_TIMEOUT: Final = 0.5
 """Seconds for which replies may still arrive from a host that is no longer in the store."""
-GENERATED_ID_PREFIX: Final = b"\xff"
-"""Invalid in UTF-8, so that a generated request ID cannot collide with an application's."""
 
 
 @final
@@ -109,7 +108,12 @@ class Peers:
 
     def notice(self, messages: Sequence[StoredMessage]) -> None:
         """Notify the hosts that have new messages."""
-        for peer in dict.fromkeys(self._by_partition.get(each.partition) for each in messages) if self._peers else ():
+        if self._peers:
+            self.wake(each.partition for each in messages)
+
+    def wake(self, partitions: Iterable[str]) -> None:
+        """Tell the other hosts that own these partitions to look for messages."""
+        for peer in dict.fromkeys(map(self._by_partition.get, partitions)):
             if peer is not None:
                 peer.tell(MessagesDue())
 

@@ -16,6 +16,7 @@ from lifecycle._util._text import encodable
 
 if TYPE_CHECKING:
     from actors.entities._runtime._call import Call, Result
+    from actors.entities._stores._protocol import EntityId
     from transport.wire import Messages
 
 MAX_TEXT_LENGTH: Final = 2000
@@ -63,6 +64,21 @@ class Invoke(Request[Response], _HostMessage):
 
 
 @attrs.frozen
+class StoredRequest:
+    """The request of a process that hosts no entities, as the argument of a job whose result is a `Response`."""
+
+    kind: str
+    key: bytes
+    message_type: str
+    data: bytes
+    request_id: bytes
+    timeout: float
+    """Seconds from the insert of the job."""
+    is_repeat: bool = False
+    """Whether it replaces a job whose process has stopped responding."""
+
+
+@attrs.frozen
 class AtStake(Request[None], _HostMessage):
     """Tells the sender of an `Invoke` with `blame` what the loss of this owner would add. An empty one is a ping."""
 
@@ -94,10 +110,14 @@ def encode_result(call: Call, result: Result | str) -> Response:
     """Encode the result of a forwarded call, or the reason to retry it."""
     if isinstance(result, bytes):
         return Response(result)
-    code, *details = _encode_error(result)
-    texts = tuple(encodable(text, MAX_TEXT_LENGTH) for text in details)
     may_be_applied = call.may_be_applied or isinstance(result, DeliveryUnknown | trio.TooSlowError)
-    return Response(b"", code, texts, may_be_applied, call.blame)
+    return attrs.evolve(error_response(result), may_be_applied=may_be_applied, blame=call.blame)
+
+
+def error_response(error: Exception | str) -> Response:
+    """Encode an error. One that the protocol has no code for becomes a reason to retry."""
+    code, *details = _encode_error(error)
+    return Response(b"", code, tuple(encodable(text, MAX_TEXT_LENGTH) for text in details))
 
 
 def _encode_error(error: Exception | str) -> tuple[str, ...]:
@@ -125,18 +145,23 @@ def decode_result(call: Call, response: Response) -> Result | str:
     """Return the result of a forwarded call, or the reason to retry it."""
     if response.code == "ok":
         return response.data
-    path = path_of(call.entity)
+    return decode_error(response, call.entity, call.message, call.message_type)
+
+
+def decode_error(response: Response, entity: EntityId, message: object, message_type: str) -> Exception | str:
+    """Reverse `error_response`."""
+    path = path_of(entity)
     match response.code, response.details:
         case "retry", (reason, *_):
             return reason
         case "failed", (kind, text, trace, *_):
-            return TurnFailed(path, call.message, RemoteFailure(kind, text, trace))
+            return TurnFailed(path, message, RemoteFailure(kind, text, trace))
         case "invalid_state", (problem, *_):
             return InvalidState(path, problem)
         case "owners_lost", _:
-            return owners_lost(call.entity, call.message, call.message_type)
+            return owners_lost(entity, message, message_type)
         case "refused", _:
-            return MessageRefused(path, type(call.message))
+            return MessageRefused(path, type(message))
         case "full", (limit, *_) if limit.isdecimal():
             return TooManyRequests(path, int(limit), int(limit))
         case "rejected", (reason, *_):

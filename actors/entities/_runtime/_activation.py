@@ -398,7 +398,7 @@ class Activation:
         message_type = self._type.messages.get(call.message_type)
         if message_type is None:  # It comes from another version of the application.
             raise _Rejected(MessageRefused(path_of(self.entity), type(call.message_type, (), {})))
-        message = message_type.codec.decode(call.data)
+        message = message_type.decode(call.data)
         instance = self._instance
         if instance is None:
             instance = self._restore()

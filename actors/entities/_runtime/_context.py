@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from itertools import count
-from typing import TYPE_CHECKING, Any, Final, TypeAlias, final
+from typing import TYPE_CHECKING, Final, final
 
 import attrs
 import trio
@@ -18,18 +18,16 @@ from lifecycle._util._rate_limited_log import RateLimitedLog
 from lifecycle._util._wall_clock import WallClock
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+    from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
     from actors._core._system import System
+    from actors.entities._app_services import AppServices, Bridge, OutboxTarget, Relay
     from actors.entities._entities import Entities
     from actors.entities._entity_type import EntityType
     from actors.entities._settings import EntitySettings
     from actors.entities._stores._protocol import EntityStore
     from actors.mq import Producer
     from leases import StoreError
-
-Bridge: TypeAlias = "Callable[[Callable[[], Awaitable[Any]]], Awaitable[Any]]"
-"""Runs an async function in the system's Trio run, for a caller outside it."""
 
 LOGGER: Final = "tenure.actors.entities"
 
@@ -73,9 +71,6 @@ class EntityContext:
     """The state shared by all components of the entity runtime."""
 
     entities: Entities
-    bridge: Bridge | None = None
-    drain_time: float = 5.0
-    """The seconds before the shutdown deadline at which requests are refused, even if other actors still need them."""
 
     def __init__(
         self,
@@ -84,14 +79,25 @@ class EntityContext:
         types: Sequence[EntityType],
         channels: Mapping[str, Producer],
         settings: EntitySettings,
+        app: AppServices | None,
     ) -> None:
+        self.token: trio.lowlevel.TrioToken = trio.lowlevel.current_trio_token()
+        self.bridge: Bridge | None = None if app is None else app.bridge
+        self.drain_time: float = 5.0 if app is None else 1.0
+        """The seconds before the shutdown deadline at which requests are refused, even if other actors still need
+        them. An app serves its jobs nearly to their deadline."""
         self.system = system
         self.store = store
         self.settings = settings
         self.types: dict[str, EntityType] = {each.name: each for each in types}
         self._by_class: dict[object, EntityType] = {each.cls: each for each in types}
         self.channels: dict[str, Producer] = {CHANNEL_PREFIX + name: producer for name, producer in channels.items()}
-        self.kinds: tuple[str, ...] = (*self.types, *self.channels)
+        self.targets: dict[str, OutboxTarget] = {**self.channels}
+        self.relays: dict[str, Relay] = {}
+        if app is not None:
+            self.targets |= {CHANNEL_PREFIX + name: target for name, target in app.targets.items()}
+            self.relays |= {CHANNEL_PREFIX + name: relay for name, relay in app.relays.items()}
+        self.kinds: tuple[str, ...] = (*self.types, *self.targets, *self.relays)
         self.partition_names: dict[str, str] = {
             name: kind for kind in self.kinds for name in partitions_of(kind, settings.partitions)
         }
@@ -105,6 +111,8 @@ class EntityContext:
         self.store_error: StoreError | None = None
         """The reason why this process cannot own partitions, if waiting will not help."""
         self.wake_dispatcher: Callable[[], None] = lambda: None
+        self.wake_owners: Callable[[Collection[str]], None] = lambda _: None
+        """Tells the owners of partitions about messages that no turn has added."""
         self.forwarded: int = 0
         """The calls of other hosts that are in flight here."""
         self.commit_numbers: Iterator[int] = count(1)

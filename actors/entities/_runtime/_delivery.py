@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from contextlib import contextmanager
+from functools import partial
 from itertools import takewhile
 from math import inf
 from typing import TYPE_CHECKING, Final, final
@@ -58,7 +59,10 @@ class Deliveries:
         context, first = self._context, messages[0]
         if not self._may_start(partition):
             return False
-        if first.kind in context.channels:
+        if first.kind in context.relays:
+            with self._holding(partition):
+                return await context.relays[first.kind](messages, partial(self._committer.write, partition))
+        if first.kind in context.targets:
             with self._holding(partition):
                 # A write confirms that a standby has the messages, so a failover cannot undo the turn that sent them.
                 if not await self._committer.write(partition, updated=[first]):
@@ -140,7 +144,7 @@ async def relay(
     context: EntityContext, messages: Sequence[StoredMessage], must_stop: Callable[[], bool]
 ) -> tuple[list[StoredMessage], list[bytes]]:
     """Put the messages of one channel. Return those that it rejected, and the IDs of those that it accepted."""
-    producer, rejected, accepted = context.channels[messages[0].kind], list["StoredMessage"](), list[bytes]()
+    producer, rejected, accepted = context.targets[messages[0].kind], list["StoredMessage"](), list[bytes]()
 
     async def put(group: Sequence[StoredMessage]) -> None:
         try:

@@ -13,9 +13,11 @@ from actors.entities._partition_map import (
     MAX_NAME_BYTES,
     MAX_VALUE_BYTES,
     encode_text,
+    hash_of,
     partition_of,
 )
 from actors.entities._stores._protocol import IMMEDIATELY, StoredMessage
+from leases._jobs._ends import MESSAGE_TYPE as JOB_ENDED, Recipient
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._struct import Struct, replace
 
@@ -25,7 +27,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
     from datetime import timedelta
 
-    from actors.app import Job
+    from actors.app import AppTopic, Job
     from actors.entities._entity_type import EntityType
     from actors.mq import Payload
 
@@ -102,18 +104,29 @@ class TurnEffects(Struct):
         kind = f"{CHANNEL_PREFIX}{channel}"
         producer = self.context.channels.get(kind)
         if producer is None:
-            raise InvalidSetting(f"Unknown channel {channel!r}. Pass its producer in open_entities(channels=...).")
+            advice = "Pass its producer in open_entities(channels=...), or publish to what app.topic() returns."
+            raise InvalidSetting(f"Unknown channel {channel!r}. {advice}")
         data = producer.serialize_(payload)
         if len(data) > MAX_VALUE_BYTES:
             raise ValueError(f"A published payload must be at most {MAX_VALUE_BYTES} bytes (got {len(data)})")
         self._add(self._message(kind, b"", type(payload).__name__, data))
 
+    def publish_to_topic(self, topic: AppTopic[Any], msg: object, key: str | None) -> None:
+        kind = f"{CHANNEL_PREFIX}{topic.outbox_}"
+        if kind not in self.context.relays:
+            name = self.entity_type.cls.__name__
+            raise InvalidSetting(f"{name} cannot publish to {topic!r}. Register it with entity() of that topic's App.")
+        encoded = self.key if key is None else encode_text("A topic key", key, MAX_KEY_BYTES)
+        self._add(self._message(kind, topic.name.encode(), type(msg).__name__, topic.for_outbox_(encoded, msg)))
+
     def enqueue(self, job: Job[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any]) -> str:
         kind = f"{CHANNEL_PREFIX}{job.outbox_}"
-        if kind not in self.context.channels:
+        if kind not in self.context.targets:
             name = self.entity_type.cls.__name__
             raise InvalidSetting(f"{name} cannot enqueue {job.name}. Register it with entity() of that job's App.")
-        job_id, key, data = job.for_outbox_(args, kwargs, self.context.clock.now())
+        is_told = JOB_ENDED in self.entity_type.messages
+        entity = Recipient(hash_of(self.key), self.entity_type.name, self.key).encode() if is_told else ""
+        job_id, key, data = job.for_outbox_(args, kwargs, self.context.clock.now(), entity)
         if len(data) > MAX_VALUE_BYTES:
             raise ValueError(f"In a turn, a job's arguments must be at most {MAX_VALUE_BYTES} bytes (got {len(data)})")
         self._add(self._message(kind, key, job.name, data))

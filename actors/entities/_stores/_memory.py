@@ -17,18 +17,19 @@ from typing import TYPE_CHECKING, TypeVar, final
 import trio
 
 from leases import OutcomeUnknown, StoreClosed, StoreUnavailable
+from leases._jobs._ends import MESSAGE_TYPE as JOB_ENDED, EndMessage
 from lifecycle._util._struct import replace
 
 from ._common import is_empty
 from ._metadata import check_metadata, new_metadata_row
-from ._protocol import IMMEDIATELY, Owners, StoredEntity
+from ._protocol import IMMEDIATELY, Owners, StoredEntity, StoredMessage, WriteBatch
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
     from lifecycle._util._environment import EntityStoreConnection
 
-    from ._protocol import EntityId, Renewal, RequestKey, StoredMessage, StoredReply, StoredState, WriteBatch
+    from ._protocol import EntityId, Renewal, RequestKey, StoredReply, StoredState
 
 T = TypeVar("T")
 
@@ -113,6 +114,13 @@ class MemoryEntityClient:
         if self._connection is None and self._host in self._tables.hosts:  # A later run must not wait for its TTL.
             del self._tables.hosts[self._host]
             self.owner_changes.notify()
+
+    def add_job_end(self, end: EndMessage) -> None:
+        """Store a message of the job table at once. In a real database, the two share a transaction."""
+        id, to, data = end
+        message = StoredMessage(id, to.partition(self.partitions), to.kind, to.key, JOB_ENDED, data)
+        self._tables.commit({}, WriteBatch({}, {}, {id: message}, {}, []), 0.0)
+        self._store.changes_.notify()
 
     async def renew(self, renewal: Renewal) -> Owners:
         self._host = renewal.host

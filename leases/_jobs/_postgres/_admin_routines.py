@@ -146,7 +146,7 @@ QUEUES: Final = function(
 DELETE_QUEUE: Final = procedure(
     "delete_queue",
     "queue_ text, ttl float8",
-    f"jobs tid[]; n bigint; most bigint; {KEY_VARIABLES}",
+    f"jobs tid[]; n bigint; most bigint; reported text[]; {KEY_VARIABLES}",
     f"""
     {LOCK_KEYS}
     jobs := ARRAY(SELECT ctid FROM {_HELD_JOBS} AND queue = queue_ {QUEUE_ORDER} FOR UPDATE);
@@ -248,7 +248,7 @@ _UNFINISHED_JOBS: Final = f"""SELECT job FROM generate_series({BLOCKED}, {SCHEDU
 DISCARD: Final = procedure(
     "discard",
     "queue_ text, is_failed boolean, id_ text, started float8, most bigint",
-    f"jobs tid[]; n bigint; {KEY_VARIABLES}",
+    f"jobs tid[]; n bigint; reported text[]; {KEY_VARIABLES}",
     f"""
     IF id_ IS NOT NULL THEN
         DELETE FROM tenure_jobs WHERE {_FIND_FAILED};
@@ -338,7 +338,7 @@ CLEAN_UP: Final = procedure(
 
 _COPIED: Final = (
     "queue, at, enqueued_at, scheduled_at, rank, failures, crashes, secret, message_id, attempts, arguments, module, "
-    "headers, lock_key, unique_key, holds"
+    "headers, lock_key, unique_key, holds, entity"
 )
 
 _IS_STALE: Final = "j.source = source_ AND j.token < token_"
@@ -350,7 +350,7 @@ COPY: Final = procedure(
     """ids text[], queues text[], states bigint[], times float8[], enqueue_times float8[], scheduled_times float8[],
     ranks bigint[], failure_counts bigint[], crash_counts bigint[], secrets text[], message_ids text[], records text[],
     data bytea[], modules text[], header_texts text[], lock_keys text[], unique_keys text[], holders bigint[],
-    capacity_ bigint, source_ text, token_ bigint""",
+    entities bytea[], capacity_ bigint, source_ text, token_ bigint""",
     f"queue_ text; next record; n bigint := 0; has_key boolean; {KEY_VARIABLES}",
     f"""
     FOREACH queue_ IN ARRAY queues LOOP
@@ -361,9 +361,10 @@ COPY: Final = procedure(
         {LOCK_KEYS}
     END IF;
     FOR next IN SELECT * FROM unnest(ids, queues, states, times, enqueue_times, scheduled_times, ranks, failure_counts,
-        crash_counts, secrets, message_ids, records, data, modules, header_texts, lock_keys, unique_keys, holders)
+        crash_counts, secrets, message_ids, records, data, modules, header_texts, lock_keys, unique_keys, holders,
+        entities)
         job (id, queue, state, at, enqueued_at, scheduled_at, rank, failures, crashes, secret, message_id, attempts,
-            arguments, module, headers, lock_key, unique_key, holds)
+            arguments, module, headers, lock_key, unique_key, holds, entity)
     LOOP
         has_key := next.holds = 1 AND next.lock_key <> '' AND next.state <> {FAILED}
             AND (SELECT holds AND id <> next.id {first_in_line("next.lock_key")}) IS NOT TRUE;
@@ -375,7 +376,7 @@ COPY: Final = procedure(
             next.queue, next.at, next.enqueued_at, next.scheduled_at, next.rank, next.failures, next.crashes,
             next.secret, nullif(next.message_id, ''), ARRAY(SELECT json_array_elements(next.attempts::json)),
             next.arguments, nullif(next.module, ''), nullif(next.headers, ''), nullif(next.lock_key, ''),
-            NULL, has_key)
+            NULL, has_key, next.entity)
         ON CONFLICT (app, id) DO UPDATE
         SET (state, source, token, is_held_failed, {_COPIED}) = (excluded.state, excluded.source, excluded.token,
             excluded.is_held_failed, excluded.{_COPIED.replace(", ", ", excluded.")}),

@@ -166,7 +166,7 @@ def insert_arguments(
     lines: list[tuple[str, str, int, str]] = []
     start = 1
     for place, job in enumerate(jobs):
-        id, queue, arguments, _, priority, delay, scheduled_at, secret, module, headers, lock_key, unique_key = job
+        id, queue, arguments, _, priority, delay, scheduled_at, secret, module, headers, lock_key, unique_key, _ = job
         if headers or lock_key or unique_key:
             headers, lock_key, unique_key = map(_escaped, (headers, lock_key, unique_key))
         state = SCHEDULED if delay > 0 else INCOMING if lock_key else READY

@@ -6,6 +6,7 @@ from typing import Final
 
 from .._control import DECLINED, DELAY_CAUSE, DURATION_SAMPLE, RECENT, RETRYING
 from .._values import MAX_PAGE_BYTES
+from ._ends import REPORT_ENDS, WITH_ENTITY
 from ._floors import MIN_RANK
 from ._insert import RECOUNT_FREELY
 from ._locks import KEY_VARIABLES, LOCK_KEYS, PASS_ON, first_in_line
@@ -132,7 +133,7 @@ CANCEL: Final = procedure(
     "cancel",
     "queue_ text, ids text[]",
     f"""id_ text; next record; ended text[]; rest text[]; n bigint := 0; has_passed boolean := false;
-    {KEY_VARIABLES}""",
+    reported text[]; {KEY_VARIABLES}""",
     f"""
     WHILE ids <> '{{}}' LOOP
         {LOCK_KEYS}
@@ -141,8 +142,9 @@ CANCEL: Final = procedure(
                 SELECT job FROM unnest(ids) wanted (id), LATERAL (SELECT ctid AS job FROM {_JOBS} AND id = wanted.id
                     AND queue = queue_ AND state + 0 < {HELD} AND state + 0 <> {RUNNING}
                     FOR UPDATE SKIP LOCKED) locked))
-            RETURNING id, lock_key)
-        SELECT array_agg(id), array_agg(DISTINCT lock_key) INTO ended, keys FROM cancelled;
+            RETURNING id, lock_key, entity)
+        SELECT array_agg(id), array_agg(DISTINCT lock_key), {WITH_ENTITY} INTO ended, keys, reported FROM cancelled;
+        {REPORT_ENDS}
         {PASS_ON}
         has_passed := has_passed OR holder_ids IS NOT NULL;
         IF ended IS NOT NULL THEN

@@ -74,6 +74,7 @@ def job_columns(jobs: Sequence[StoredJob]) -> list[bytes]:
         texts(job.lock_key for job in jobs),
         texts(job.unique_key for job in jobs),
         bigint_array([job.holds for job in jobs]),
+        bytea_array([job.entity.encode() or None for job in jobs]),
     ]
 
 
@@ -175,6 +176,7 @@ class Reader:
             lock_key=self.text(),
             unique_key=self.text(),
             attempts=tuple(_attempt(each) for each in json.loads(self.take(self.number())) if not _is_success(each)),
+            entity=self.text(),
             arguments=self.take(self.number()),
             state=State(state),
             at=at,

@@ -40,9 +40,9 @@ RECOUNT_FREELY: Final = 10_000
 _PAUSE_PER_JOB: Final = 3e-6
 """A full queue with more jobs than `RECOUNT_FREELY` is not counted again for these seconds for each of them."""
 
-_NAMES: Final = "id, queue, rank, delay, scheduled_at, secret, arguments, module, headers, lock_key"
-_TYPES: Final = ("text", "text", "bigint", "float8", "float8", "text", "bytea", "text", "text", "text")
-_ARRAYS: Final = "ids, queues, ranks, delays, times, secrets, data, modules, header_texts, lock_keys"
+_NAMES: Final = "id, queue, rank, delay, scheduled_at, secret, arguments, module, headers, lock_key, entity"
+_TYPES: Final = ("text", "text", "bigint", "float8", "float8", "text", "bytea", "text", "text", "text", "bytea")
+_ARRAYS: Final = "ids, queues, ranks, delays, times, secrets, data, modules, header_texts, lock_keys, entities"
 _PARAMETERS: Final = ", ".join(f"{name} {kind}[]" for name, kind in zip(_ARRAYS.split(", "), _TYPES, strict=True))
 _NEXT: Final = f"(VALUES (next.{_NAMES.replace(', ', ', next.')}, next.place))"
 
@@ -50,11 +50,11 @@ _NEXT: Final = f"(VALUES (next.{_NAMES.replace(', ', ', next.')}, next.place))"
 def insert_sql(app: str, jobs: str, now: str, condition: str, unique_key: str = "NULL") -> str:
     """Return an INSERT of the rows of `jobs` that meet `condition`. They have the columns `_NAMES` and `place`."""
     return f"""INSERT INTO tenure_jobs (app, id, queue, state, rank, at, enqueued_at, scheduled_at, secret, arguments,
-            module, headers, lock_key, unique_key)
+            module, headers, lock_key, entity, unique_key)
         SELECT {app}, id, queue,
             CASE WHEN delay > 0 THEN {SCHEDULED} WHEN lock_key IS NULL THEN {READY} ELSE {INCOMING} END, rank,
             {now} + delay + (place - 1) * {TICK}, {now}, coalesce(scheduled_at, {now} + delay), secret, arguments,
-            module, headers, lock_key, {unique_key}
+            module, headers, lock_key, entity, {unique_key}
         FROM {jobs} job ({_NAMES}, place) WHERE {condition}
         ON CONFLICT {"(app, id) " if unique_key == "NULL" else ""}DO NOTHING"""
 
@@ -76,7 +76,7 @@ def _plain(jobs: str, suffix: str) -> tuple[str, str]:
     parameters = ", ".join(f"${number}::{name}{suffix}" for number, name in enumerate(_TYPES, 4))
     condition = f"{_SETTINGS} AND {has_room('$1::text', '$2::float8')}"
     sql = insert_sql("$1::text", jobs.format(parameters), "date_part('epoch', statement_timestamp())", condition)
-    return sql, f"{sql} RETURNING pg_notify('{JOB_CHANNEL}', $14::text)"  # The server drops repeated notifications.
+    return sql, f"{sql} RETURNING pg_notify('{JOB_CHANNEL}', $15::text)"  # The server drops repeated notifications.
 
 
 _ONE: Final = _plain("(VALUES ({}, 1))", "")
@@ -219,6 +219,7 @@ def plain_insert(
         parameters += text(job.id), text(job.queue), bigint(-job.priority), double(job.delay), scheduled_at
         parameters += text(job.secret), job.arguments, text(job.module) if job.module else None
         parameters += text(job.headers) if job.headers else None, text(job.lock_key) if job.lock_key else None
+        parameters.append(job.entity.encode() if job.entity else None)
     else:
         statements = _MANY
         parameters += _columns(jobs)
@@ -248,6 +249,7 @@ def inserted(jobs: Sequence[NewJob], reply: Reader) -> Inserted:
 
 
 def _columns(jobs: Sequence[NewJob]) -> list[bytes]:
+    entities = [job.entity for job in jobs]
     return [
         texts([job.id for job in jobs]),
         texts([job.queue for job in jobs]),
@@ -259,4 +261,5 @@ def _columns(jobs: Sequence[NewJob]) -> list[bytes]:
         optional_texts([job.module for job in jobs]),
         optional_texts([job.headers for job in jobs]),
         optional_texts([job.lock_key for job in jobs]),
+        bytea_array([each.encode() or None for each in entities] if any(entities) else []),  # `unnest` adds NULLs.
     ]

@@ -18,6 +18,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from ._ends import REPORT_ENDS, WITH_ENTITY
 from ._sql import BLOCKED, DUE_STATE, HELD, INCOMING, SCHEDULED, TIME_ORDER, lock
 
 LOCK_KEYS: Final = lock("tenure_job_workers", "hashtext(app_)")
@@ -47,8 +48,13 @@ KEY_VARIABLES: Final = (
 
 
 def delete_jobs(condition: str) -> str:
-    """Return statements that delete jobs, count them in `n`, and pass their keys on. They need `LOCK_KEYS`."""
-    return f"""WITH deleted AS (DELETE FROM tenure_jobs WHERE {condition} RETURNING lock_key)
+    """Return statements that delete jobs, count them in `n`, and pass their keys on.
+
+    They need `LOCK_KEYS`, locks on the jobs, and the variable of `REPORT_ENDS`.
+    """
+    return f"""SELECT {WITH_ENTITY} INTO reported FROM tenure_jobs WHERE {condition};
+        {REPORT_ENDS}
+        WITH deleted AS (DELETE FROM tenure_jobs WHERE {condition} RETURNING lock_key)
         SELECT count(*), array_agg(DISTINCT lock_key) INTO n, keys FROM deleted;
         {PASS_ON}"""
 

@@ -37,7 +37,7 @@ DUE_STATE: Final = f"CASE WHEN crashes >= {ISOLATE_AFTER} THEN {SUSPECT} ELSE {R
 
 AS_CANCELLED: Final = f"""state = {CANCELLED}, at = clock, expires_at = clock + {KEEP_CANCELLED}, is_cancelled = true,
             owner = NULL, holds = false, unique_key = NULL"""
-"""The assignments that end a job. The caller must pass its lock key on."""
+"""The assignments that end a job. The caller must pass its lock key on, and report its end."""
 
 LIVE_WORKERS: Final = """ARRAY(SELECT json_build_array(id, name, joined_at::numeric, beat_at::numeric, queues)
         FROM tenure_job_workers WHERE app = app_ AND beat_at > clock - ttl ORDER BY joined_at, id)"""
@@ -113,6 +113,7 @@ def encoded_job(state: str = "j.state") -> str:
             || int4send(j.crashes) || int2send(({state})::smallint) || int2send(j.rank) || boolsend(j.holds)
             || {sized("j.id")} || {sized("j.queue")} || {sized("j.secret")}
             || {" || ".join(sized(f"coalesce(j.{name}, '')") for name in optional)} || {sized(attempts)}
+            || int8send(coalesce(octet_length(j.entity), 0)) || coalesce(j.entity, '')
             || int8send(octet_length(j.arguments)) || j.arguments"""
 
 

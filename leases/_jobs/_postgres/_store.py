@@ -37,11 +37,12 @@ from ._schema import CREATION, HAS_ROUTINES, HAS_TABLES, MISSING_PRIVILEGES, SEL
 from ._worker import PostgresWorker
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Collection, Sequence
+    from collections.abc import AsyncGenerator, Callable, Collection, Sequence
 
     from leases.postgres._pool import CallKind, ConnectionPool
     from leases.postgres._session import Session
 
+    from .._ends import EndMessage
     from .._protocol import JobStore, OnStep, WorkerSession
     from .._values import Cleanup, NewJob, QueueDeclaration, State, StoredJob, WorkerDeclaration
 
@@ -122,6 +123,9 @@ class PostgresJobs:
     ) -> Reader:
         """Call a function."""
         return Reader.of(await self._session.rows(operation, sql, (self._encoded_app, *arguments), kind, extra_time))
+
+    def report_ends_to(self, add: Callable[[EndMessage], None]) -> None:
+        """Do nothing, because the entities are in the same database."""
 
     # ---------------------------------------------------------------- hints
 

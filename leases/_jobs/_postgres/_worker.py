@@ -346,11 +346,11 @@ def _read_claims(reply: Reader, queue: str, ranges: int) -> tuple[list[tuple[int
         for _ in range(count):
             rank, at, scheduled_at, runs, failures, crashes, holds, names_size, size = reply.fields(_CLAIM)
             names = reply.take(names_size)  # Escaped text has no line break, and seldom an escape.
-            job_id, module, headers = (
+            job_id, module, headers, entity = (
                 map(unescape, names.split(b"\n")) if b"\\" in names else names.decode().split("\n")
             )
             job = ClaimedJob(
-                job_id, queue, runs, failures, crashes, scheduled_at, reply.take(size), module, headers, holds
+                job_id, queue, runs, failures, crashes, scheduled_at, reply.take(size), module, headers, holds, entity
             )
             found.append((rank, at, job))
     found.sort(key=lambda claim: (claim[0], claim[1], claim[2].id))

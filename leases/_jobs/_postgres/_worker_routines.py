@@ -17,6 +17,7 @@ from __future__ import annotations
 from typing import Final
 
 from .._values import ISOLATE_AFTER, KEEP_CANCELLED, MAX_ATTEMPT_RECORDS, MAX_SUSPECT_DELAY
+from ._ends import REPORT_ENDS, WITH_ENTITY
 from ._locks import ADMIT, ADMIT_VARIABLES, INCOMING_JOBS, KEY_VARIABLES, LOCK_KEYS, PASS_ON
 from ._sql import (
     AS_CANCELLED,
@@ -48,6 +49,7 @@ CRASH: Final = "crash"
 _LOCK_WORKER: Final = f"""
     PERFORM pg_advisory_xact_lock(me);
     clock := {CLOCK};"""
+_END_VARIABLES: Final = f"reported text[]; {KEY_VARIABLES}"
 _ME: Final = "app = app_ AND id = me"
 _HAS_JOINED_HERE: Final = "(w.server_started = pg_postmaster_start_time() AND w.table_id = w.tableoid)"
 
@@ -77,11 +79,12 @@ def _record_attempt(start: str, worker: str, crashed: str) -> str:
 
 
 def _end_cancelled(jobs: str, attempts: str = "attempts") -> str:
-    """Return a statement that ends the flagged ones among running `jobs`, and adds their lock keys to `keys`."""
+    """Return statements that end the flagged ones among running `jobs`, and add their lock keys to `keys`."""
     return f"""WITH ended AS (
             UPDATE tenure_jobs SET {AS_CANCELLED}, attempts = {attempts}
-            WHERE {jobs} AND is_cancelled RETURNING lock_key)
-        SELECT keys || array_agg(lock_key) INTO keys FROM ended;"""
+            WHERE {jobs} AND is_cancelled RETURNING id, lock_key, entity)
+        SELECT keys || array_agg(lock_key), {WITH_ENTITY} INTO keys, reported FROM ended;
+        {REPORT_ENDS}"""
 
 
 def _range_header(claimed: str) -> str:
@@ -108,7 +111,7 @@ JOIN: Final = procedure(
     "join",
     """me bigint, epoch_ bigint, name_ text, queues_ text[], threads_ bigint, ids text[], tokens bigint[],
     ttl float8, own_connections bigint""",
-    f"returned bigint := 0; lost bytea; i integer; queue_ text; most bigint; room bigint; {KEY_VARIABLES}",
+    f"returned bigint := 0; lost bytea; i integer; queue_ text; most bigint; room bigint; {_END_VARIABLES}",
     f"""{_LOCK_WORKER}
     INSERT INTO tenure_job_workers AS w
     VALUES (app_, me, epoch_, clock, clock, clock, pg_postmaster_start_time(), 'tenure_job_workers'::regclass,
@@ -158,7 +161,7 @@ EXCHANGE: Final = procedure(
     other_keeps float8[],
     queues text[], states bigint[], rooms bigint[], lows bigint[], highs bigint[], floors float8[]""",
     f"""worker json; ended record; room bigint; is_paused boolean; most bigint; n bigint; budget bigint;
-    freed text; success json; {KEY_VARIABLES}""",
+    freed text; is_reported boolean; success json; {_END_VARIABLES}""",
     f"""{_LOCK_WORKER}
     SELECT name INTO worker FROM tenure_job_workers w WHERE {_ME} AND epoch = epoch_ AND {_HAS_JOINED_HERE};
     IF NOT FOUND THEN{REFUSE_STANDBY}
@@ -173,8 +176,9 @@ EXCHANGE: Final = procedure(
         FROM (SELECT place, (SELECT ctid FROM tenure_jobs WHERE app = app_ AND id = claim.id AND runs = claim.runs)
             FROM unnest(ids, tokens) WITH ORDINALITY claim (id, runs, place) OFFSET 0) settled (place, version)
         WHERE ctid = version
-        AND owner = me AND state + 0 = {RUNNING} RETURNING lock_key)
-        SELECT array_agg(lock_key) INTO keys FROM done WHERE lock_key IS NOT NULL;
+        AND owner = me AND state + 0 = {RUNNING} RETURNING id, lock_key, entity)
+        SELECT array_agg(lock_key) FILTER (WHERE lock_key IS NOT NULL), {WITH_ENTITY} INTO keys, reported
+        FROM done WHERE lock_key IS NOT NULL OR entity IS NOT NULL;
     END IF;
     IF other_ids IS NOT NULL THEN
         FOR ended IN SELECT *, delay = 0 AND failure = '' AS is_returned, (failure = '{CRASH}')::integer AS crash
@@ -195,12 +199,17 @@ EXCHANGE: Final = procedure(
                     WHEN ended.crash = 1 THEN {_record_attempt("'{'", "worker", "true")}
                     ELSE {_record_attempt("left(ended.failure, -1) || ', '", "worker", "false")} END
             WHERE app = app_ AND id = ended.id AND owner = me AND runs = ended.runs AND state + 0 = {RUNNING}
-            RETURNING CASE WHEN NOT holds THEN lock_key END INTO freed;
+            RETURNING CASE WHEN NOT holds THEN lock_key END, entity IS NOT NULL AND state >= {FAILED}
+            INTO freed, is_reported;
+            IF is_reported THEN
+                reported := reported || ended.id;
+            END IF;
             IF freed IS NOT NULL THEN
                 keys := keys || freed;
             END IF;
         END LOOP;
     END IF;
+    {REPORT_ENDS}
     IF keys IS NOT NULL THEN
         {LOCK_KEYS}
         clock := {CLOCK};
@@ -234,7 +243,8 @@ EXCHANGE: Final = procedure(
                         {QUEUE_ORDER} LIMIT room FOR UPDATE SKIP LOCKED) locked) sized
                     WHERE before < budget))
                 RETURNING rank, at, scheduled_at, runs, failures, crashes, holds, arguments,
-                    id || E'\\n' || coalesce(module, '') || E'\\n' || coalesce(headers, '') AS names)
+                    id || E'\\n' || coalesce(module, '') || E'\\n' || coalesce(headers, '')
+                        || E'\\n' || coalesce(encode(entity, 'escape'), '') AS names)
             SELECT room - count(*), reply || {_range_header("count(*)")} || coalesce(string_agg(
                 int2send(rank) || float8send(at) || float8send(scheduled_at) || int4send(runs)
                 || int4send(failures) || int4send(crashes) || boolsend(holds) || int4send(octet_length(names))
@@ -318,7 +328,7 @@ SURVEY: Final = procedure(
 BEAT: Final = procedure(
     "beat",
     "me bigint, had_error boolean, max_gap float8, ttl float8, finished_queues text[], amounts bigint[]",
-    f"since float8; is_member boolean; dead record; n bigint; rescued bigint := 0; {KEY_VARIABLES}",
+    f"since float8; is_member boolean; dead record; n bigint; rescued bigint := 0; {_END_VARIABLES}",
     f"""
     UPDATE tenure_job_workers w SET beat_at = clock, healthy_since = CASE
         WHEN had_error OR clock - beat_at NOT BETWEEN 0 AND max_gap OR NOT {_HAS_JOINED_HERE}
@@ -350,7 +360,7 @@ BEAT: Final = procedure(
 LEAVE: Final = procedure(
     "leave",
     "me bigint, finished_queues text[], amounts bigint[]",
-    f"returned bigint; {KEY_VARIABLES}",
+    f"returned bigint; {_END_VARIABLES}",
     f"""{_LOCK_WORKER}
     DELETE FROM tenure_job_workers WHERE {_ME};
     {_end_cancelled(_running_jobs("me"))}

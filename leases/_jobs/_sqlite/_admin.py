@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 from leases._jobs import _values
 from leases._jobs._values import Cleanup, QueueRecord
 
+from ._ends import report_ends
 from ._locks import admit, pass_on
 from ._rows import JOB_COLUMNS, page_of, stored_job
 from ._schema import BLOCKED, FAILED, HELD, INCOMING, IS_ACTIVE, READY, RUNNING, SCHEDULED, SUCCEEDED, SUSPECT
@@ -221,6 +222,7 @@ def _delete_active(tx: JobTransaction, queue: int | None, states: Sequence[int])
     for state in states:
         query = f"SELECT rowid, lock_key FROM tenure_jobs WHERE {IS_ACTIVE} AND state = {state} AND queue = ? LIMIT ?"
         rows += tx.connection.execute(query, (queue, STEP - len(rows)))
+    report_ends(tx, [rowid for rowid, _ in rows])
     tx.connection.executemany("DELETE FROM tenure_jobs WHERE rowid = ?", [row[:1] for row in rows])
     pass_on(tx, [key for _, key in rows])
     return len(rows)

@@ -8,6 +8,7 @@ from zlib import crc32
 
 from leases._jobs._values import AttemptRecord, ClaimedJob
 
+from ._ends import report_ends
 from ._locks import NEWLY_DUE_STATE, admit, end_as_cancelled, pass_on
 from ._rows import add_crash, decode_attempts, encode_attempts, waiting_state
 from ._schema import FAILED, IS_ACTIVE, READY, RUNNING, SCHEDULED, SUCCEEDED, SUSPECT
@@ -40,7 +41,7 @@ _SUSPECT_QUEUES: Final = _QUEUES_IN_STATE.format(state=SUSPECT)
 # With OR FAIL, SQLite does not copy each page to a statement journal. An error rolls the whole call back anyway.
 _SUCCEED: Final = f"UPDATE OR FAIL tenure_jobs SET state = {SUCCEEDED}, at = ?, owner = NULL"
 _WITHOUT_RESULT: Final = "arguments = x'', result = NULL"
-_SUCCEED_UNLOCKED: Final = f"{_SUCCEED}, {_WITHOUT_RESULT} WHERE {_IS_OWN_CLAIM} AND NOT holds"
+_SUCCEED_PLAIN: Final = f"{_SUCCEED}, {_WITHOUT_RESULT} WHERE {_IS_OWN_CLAIM} AND NOT holds AND notify IS NULL"
 
 # A row that loses its arguments leaves its page nearly empty, and SQLite merges such a page with its neighbors only
 # when a row is deleted. This deletes one and inserts it again. A page has several rows, so a sample of them is enough.
@@ -104,7 +105,7 @@ def exchange(
         for one in settlements
         if one.outcome == "succeeded" and one.keep is None
     ]
-    is_complete = tx.connection.executemany(_SUCCEED_UNLOCKED, successes).rowcount == len(successes)
+    is_complete = tx.connection.executemany(_SUCCEED_PLAIN, successes).rowcount == len(successes)
     for settlement in settlements:
         if settlement.outcome != "succeeded" or settlement.keep is not None or not is_complete:
             _settle(tx, worker, settlement)
@@ -129,12 +130,12 @@ def _at_limit(tx: JobTransaction) -> list[tuple[int]]:
 def _settle(tx: JobTransaction, worker: WorkerDeclaration, settlement: Settlement) -> None:
     execute, failure, outcome = tx.connection.execute, settlement.failure, settlement.outcome
     query = f"""
-        SELECT rowid, at, crashes, lock_key, started_at, is_cancelled, attempts
+        SELECT rowid, at, crashes, lock_key, started_at, is_cancelled, notify, attempts
         FROM tenure_jobs WHERE {_IS_OWN_CLAIM}"""
     row = execute(query, (tx.app, settlement.id, worker.id, settlement.runs)).fetchone()
     if row is None:
         return
-    rowid, at, crashes, lock_key, started_at, is_cancelled, attempts = row
+    rowid, at, crashes, lock_key, started_at, is_cancelled, entity, attempts = row
     if failure is not None:
         record = AttemptRecord(
             error_type=failure.error_type,
@@ -157,6 +158,7 @@ def _settle(tx: JobTransaction, worker: WorkerDeclaration, settlement: Settlemen
         execute(f"{_SUCCEED}, {_WITHOUT_RESULT}, holds = 0 WHERE rowid = ?", (tx.take_at(), rowid))
     elif is_cancelled:
         end_as_cancelled(tx, [rowid])
+        return
     elif outcome == "failed":
         changes = f"state = {FAILED}, at = ?, owner = NULL, holds = 0, result = NULL"
         execute(f"UPDATE tenure_jobs SET {changes} WHERE rowid = ?", (tx.take_at(), rowid))
@@ -170,6 +172,8 @@ def _settle(tx: JobTransaction, worker: WorkerDeclaration, settlement: Settlemen
         tx.hint()
         return
     pass_on(tx, [lock_key])
+    if entity:
+        report_ends(tx, [rowid])
 
 
 def _claim(tx: JobTransaction, worker: WorkerDeclaration, queue: str, state: int, count: int) -> list[ClaimedJob]:
@@ -181,7 +185,8 @@ def _claim(tx: JobTransaction, worker: WorkerDeclaration, queue: str, state: int
     if count <= 0:
         return []
     query = f"""
-        SELECT rowid, id, runs + 1, failures, crashes, scheduled_at, arguments, module, trace, holds, unique_key
+        SELECT rowid, id, runs + 1, failures, crashes, scheduled_at, arguments, module, trace, holds, unique_key,
+            notify
         FROM tenure_jobs WHERE {IS_ACTIVE} AND state = {state} AND queue = ? ORDER BY rank, at, id LIMIT ?"""
     rows = execute(query, (id, count)).fetchall()
     statement = f"""
@@ -191,6 +196,6 @@ def _claim(tx: JobTransaction, worker: WorkerDeclaration, queue: str, state: int
     if unique := [row[:1] for row in rows if row[10]]:  # In the statement above, every job would pay for the index.
         tx.connection.executemany("UPDATE tenure_jobs SET unique_key = NULL WHERE rowid = ?", unique)
     return [
-        ClaimedJob(id, queue, runs, failures, crashes, scheduled_at, arguments, module, trace, holds == 1)
-        for _, id, runs, failures, crashes, scheduled_at, arguments, module, trace, holds, _ in rows
+        ClaimedJob(id, queue, runs, failures, crashes, scheduled_at, arguments, module, trace, holds == 1, entity or "")
+        for _, id, runs, failures, crashes, scheduled_at, arguments, module, trace, holds, _, entity in rows
     ]

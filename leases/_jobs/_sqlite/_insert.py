@@ -22,11 +22,12 @@ if TYPE_CHECKING:
 _TEMPLATE: Final = f"""
     INSERT OR IGNORE INTO tenure_jobs (
         app, lock_key, enqueued_at, queue, id, rank, at, scheduled_at, secret, module, trace, unique_key, arguments,
-        state, holds)
+        notify, state, holds)
     VALUES (?1, CASE WHEN ?2 != '' THEN ?2 END, ?3, (
         SELECT id FROM tenure_job_queues WHERE app = ?1 AND name = ?4 AND waiting + scheduled + running < capacity
             AND (SELECT format FROM tenure_job_meta) = {FORMAT}
-    ), ?5, ?6, ?7, ?8, ?9, ?10, ?11, CASE WHEN ?12 != '' THEN ?12 END, ?13, {{}}, {{}})"""
+    ), ?5, ?6, ?7, ?8, ?9, ?10, ?11, CASE WHEN ?12 != '' THEN ?12 END, ?13, CASE WHEN ?14 != '' THEN ?14 END,
+        {{}}, {{}})"""
 _INSERT_READY: Final = _TEMPLATE.format(READY, 0)
 _INSERT_DELAYED: Final = _TEMPLATE.format(SCHEDULED, 0)
 _INSERT_LOCKED: Final = _TEMPLATE.format(f"CASE WHEN {MUST_WAIT} THEN {BLOCKED} ELSE {READY} END", f"NOT {MUST_WAIT}")
@@ -36,7 +37,7 @@ _EXISTS: Final = "SELECT 1 FROM tenure_jobs WHERE app = ? AND id = ?"
 
 def insert_statement(app: str, job: NewJob, now: float, at: float) -> tuple[str, tuple[object, ...]]:
     """Return a statement that inserts one job by itself, and its parameters. It changes no row if anything is amiss."""
-    id, queue, arguments, _, priority, delay, scheduled_at, secret, module, headers, lock_key, unique_key = job
+    id, queue, arguments, _, priority, delay, scheduled_at, secret, module, headers, lock_key, unique_key, entity = job
     if delay > 0:
         statement = _INSERT_DELAYED
     else:
@@ -56,6 +57,7 @@ def insert_statement(app: str, job: NewJob, now: float, at: float) -> tuple[str,
         headers,
         unique_key,
         arguments,
+        entity,
     )
 
 

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from leases._jobs._values import KEEP_CANCELLED
 
+from ._ends import report_ends
 from ._schema import BLOCKED, CANCELLED, DUE_STATE, INCOMING, IS_ACTIVE, SCHEDULED, SUSPECT
 
 if TYPE_CHECKING:
@@ -59,11 +60,12 @@ def holder_of(tx: JobTransaction, key: str) -> str:
 
 
 def end_as_cancelled(tx: JobTransaction, rowids: Sequence[int]) -> None:
-    """Make unfinished jobs `CANCELLED`, and pass their keys on."""
+    """Make unfinished jobs `CANCELLED`, tell their entities, and pass their keys on."""
     statement = f"""
         UPDATE tenure_jobs SET state = {CANCELLED}, at = ?, result_expires_at = ?, is_cancelled = 1, owner = NULL,
             holds = 0, unique_key = NULL
         WHERE rowid = ?"""
     tx.connection.executemany(statement, [(tx.take_at(), tx.now + KEEP_CANCELLED, rowid) for rowid in rowids])
+    report_ends(tx, rowids)
     query = "SELECT lock_key FROM tenure_jobs WHERE rowid = ?"
     pass_on(tx, [tx.connection.execute(query, (rowid,)).fetchone()[0] for rowid in rowids])

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 JOB_COLUMNS: Final = """
     id, state, at, enqueued_at, scheduled_at, rank, secret, failures, crashes, message_id,
-    module, trace, lock_key, unique_key, holds, attempts, arguments"""
+    module, trace, lock_key, unique_key, holds, notify, attempts, arguments"""
 
 _ATTEMPT_FIELDS: Final = ("worker", "started_at", "ended_at", "crashed", "error_type", "error", "location", "traceback")
 
@@ -20,7 +20,7 @@ _ATTEMPT_FIELDS: Final = ("worker", "started_at", "ended_at", "crashed", "error_
 def stored_job(queue: str, row: Sequence[Any]) -> StoredJob:
     """Convert a row of `JOB_COLUMNS`."""
     id, state, at, enqueued_at, scheduled_at, rank, secret, failures, crashes, message_id = row[:10]
-    module, headers, lock_key, unique_key, holds, attempts, arguments = row[10:]
+    module, headers, lock_key, unique_key, holds, entity, attempts, arguments = row[10:]
     return StoredJob(
         id=id,
         queue=queue,
@@ -40,6 +40,7 @@ def stored_job(queue: str, row: Sequence[Any]) -> StoredJob:
         lock_key=lock_key or "",
         unique_key=unique_key or "",
         holds=bool(holds),
+        entity=entity or "",
     )
 
 

@@ -18,6 +18,8 @@ from ._transaction import STEP
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Collection, Mapping, Sequence
 
+    from leases._jobs._ends import EndMessage
+    from leases._jobs._memory import MemoryTables
     from leases._jobs._protocol import OnStep, WorkerSession
     from leases._jobs._values import (
         Beat,
@@ -47,9 +49,14 @@ _MAX_HINT_PAUSE: Final = 0.05
 class SqliteJobStore:
     """A `JobStore`, whose docstrings apply."""
 
-    def __init__(self, executor: Executor) -> None:
+    def __init__(self, executor: Executor, tables: MemoryTables | None = None) -> None:
         self.control: SqliteControl = SqliteControl(executor)
         self._executor = executor
+        self._tables = tables
+
+    def report_ends_to(self, add: Callable[[EndMessage], None]) -> None:
+        if self._tables is not None:
+            self._tables.on_end = add
 
     async def declare(self, queues: Sequence[QueueDeclaration]) -> None:
         if differing := await self._executor.read("declare", _insert.differing, [*queues]):

@@ -9,6 +9,7 @@ if TYPE_CHECKING:
     from contextlib import AbstractContextManager
     from sqlite3 import Connection
 
+    from leases._jobs._ends import EndMessage
     from leases._jobs._values import NewJob
 
 T = TypeVar("T")
@@ -28,7 +29,7 @@ _TICK: Final = 2**-21
 class JobTransaction:
     """An open transaction on the jobs of one app, with the store's clocks at its start."""
 
-    __slots__ = ("app", "boot_id", "connection", "hints", "next_at", "now", "uptime")
+    __slots__ = ("app", "boot_id", "connection", "ends", "hints", "next_at", "now", "uptime")
 
     def __init__(self, connection: Connection, app: str, now: float, uptime: float, boot_id: str) -> None:
         self.connection: Connection = connection
@@ -41,6 +42,8 @@ class JobTransaction:
         self.next_at: float = now
         self.hints: dict[str | None, None] = {}
         """What to report to `WorkerSession.listen` after the commit."""
+        self.ends: tuple[EndMessage, ...] = ()
+        """The messages for entities that are not in this database."""
 
     def take_at(self) -> float:
         """Return the present as a value for the column `at`. Each one is later, so that jobs keep their order."""

@@ -140,7 +140,7 @@ def _store(tx: JobTransaction, job: StoredJob, capacity: int, state: State) -> i
     is_unique = job.unique_key and is_unfinished and find_unique(tx, job.queue, job.unique_key) is None
     state = _awaiting_key(state, lacks_key=bool(job.lock_key) and not holds)
     statement = f"""
-        INSERT INTO tenure_jobs (app, queue, {JOB_COLUMNS}) VALUES (?{", ?" * 18}) ON CONFLICT (app, id) DO NOTHING"""
+        INSERT INTO tenure_jobs (app, queue, {JOB_COLUMNS}) VALUES (?{", ?" * 19}) ON CONFLICT (app, id) DO NOTHING"""
     row = (
         tx.app,
         ensure_queue(tx, job.queue, capacity),
@@ -159,6 +159,7 @@ def _store(tx: JobTransaction, job: StoredJob, capacity: int, state: State) -> i
         job.lock_key or None,
         job.unique_key if is_unique else None,
         holds,
+        job.entity or None,
         encode_attempts(job.attempts),
         job.arguments,
     )

@@ -17,3 +17,11 @@ def url(request, tmp_path):
     if request.param == "sqlite":
         return f"sqlite:{tmp_path}/app.db"
     return request.getfixturevalue("postgres").create_database()
+
+
+@pytest.fixture(params=["embedded", "sqlite", "postgresql"])
+def any_url(request, tmp_path):
+    """A new store of each kind that has the job table."""
+    if request.param == "postgresql":
+        return request.getfixturevalue("postgres").create_database()
+    return "embedded:" if request.param == "embedded" else f"sqlite:{tmp_path}/app.db"

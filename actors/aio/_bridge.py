@@ -7,7 +7,7 @@ from contextlib import suppress
 from contextvars import copy_context
 from functools import partial
 from threading import get_ident
-from typing import TYPE_CHECKING, TypeVar, final
+from typing import TYPE_CHECKING, TypeVar, TypeVarTuple, final
 
 import trio
 
@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 
 M = TypeVar("M")
 T = TypeVar("T")
+Ts = TypeVarTuple("Ts")
 
 
 @final
@@ -66,6 +67,14 @@ class Bridge:
             return future.result()
         finally:
             future.cancel()
+
+    def call_soon(self, function: Callable[[*Ts], object], *args: *Ts) -> None:
+        """Call a function that cannot fail in the run's thread: at once from there, and never if the run has ended."""
+        if self.is_own_thread:
+            function(*args)
+        else:
+            with suppress(trio.RunFinishedError):
+                self._token.run_sync_soon(function, *args)
 
     def _submit(self, function: Callable[[], Awaitable[T]]) -> Future[T]:
         future, scope, context = Future[T](), trio.CancelScope(), copy_context()

@@ -1,0 +1,272 @@
+"""Call an entity from a process that does not run the app: store the request as a job, and poll for its result.
+
+The caller opens no entity store, so it never owns a partition. See `_request_jobs` for the other side.
+"""
+
+from __future__ import annotations
+
+import time
+from contextlib import nullcontext, suppress
+from functools import lru_cache, partial
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar, final
+
+import attrs
+import msgspec
+import trio
+
+from actors._core._reply import check_timeout
+from actors.app._framework import Framework
+from actors.app._job import new_job_id
+from actors.app._queues import PERMANENT_ERRORS, needs_table
+from actors.app._route import in_thread, sleep_blocking, store_on_demand
+from actors.entities._entities import EntityRef, decode_reply, encode_request_id
+from actors.entities._entity_type import EntityType
+from actors.entities._errors import RequestExpired, TooManyRequests, path_of
+from actors.entities._hosts._protocol import Response, StoredRequest, decode_error
+from actors.entities._partition_map import GENERATED_ID_PREFIX, MAX_KEY_BYTES, MAX_VALUE_BYTES, encode_text
+from actors.node import DeliveryUnknown, NotDelivered
+from leases import LeasesError, OutcomeUnknown, StoreUrlInvalid, open_store
+from leases._jobs._control import UNFINISHED_STATES, run_blocking
+from leases._jobs._protocol import open_job_store
+from leases._jobs._values import NewJob
+from lifecycle._util._environment import simulated_environment
+
+from ._request_jobs import request_job
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+    from datetime import timedelta
+
+    from actors.app._app import App
+    from actors.app._commands import Command
+    from actors.app._definition import JobDefinition
+    from leases._jobs._control import JobDetails
+    from leases._jobs._values import WorkerRecord
+
+M = TypeVar("M")
+T = TypeVar("T")
+
+# All in seconds.
+MIN_POLL: Final = 0.002
+MAX_POLL: Final = 0.25
+"""A caller looks again after a tenth of the time that it has waited, within these limits."""
+WATCH_HOST_AFTER: Final = 0.5
+MAX_SILENCE: Final = 7.0
+"""A host whose heartbeat has not changed for this long has missed one. Its request is then stored again, because the
+rescue of its jobs would take most of the default timeout."""
+LAST_CALL_TIME: Final = 1.0
+
+
+class _Table(NamedTuple):
+    """The job table and the clock, as a thread, Trio, asyncio or a simulated host uses them."""
+
+    insert: Callable[[NewJob, float], Awaitable[bool]]
+    run: Callable[[Command[Any]], Awaitable[Any]]
+    sleep: Callable[[float], Awaitable[None]]
+    clock: Callable[[], float]
+
+
+@lru_cache(maxsize=256)
+def _describe(factory: Callable[[], Any]) -> tuple[EntityType, JobDefinition]:
+    entity_type = EntityType(factory, MAX_VALUE_BYTES)
+    return entity_type, request_job(entity_type.name, lambda: None)
+
+
+@final
+class OnDemandRef(EntityRef[M]):
+    """A ref that was made while the app was not running. Each call uses the app if it is running by then."""
+
+    __slots__ = ("_app", "_job")
+
+    def __init__(self, app: App, cls: type[object], key: str, /) -> None:  # pyright: ignore[reportMissingSuperCall]
+        self._app = app
+        self._type, self._job = _describe(app.registry_.entities[cls])
+        self._entity = self._type.name, encode_text("An entity key", key, MAX_KEY_BYTES)
+
+    def _scope(self) -> object:
+        return self._app if (running := self._app.running_()) is None else running.entities
+
+    def _local(self) -> EntityRef[M] | None:
+        app = self._app
+        if app.tester_ is None and app.running_() is None:
+            if Framework.current.is_testing():
+                raise RuntimeError(f"In a test, call {path_of(self._entity)} inside `with app.testing()`")
+            return None
+        if (entities := app.require_running_("ref()").entities) is None:
+            raise RuntimeError(f"The entities of app {app.name!r} have not started yet. Call them from an actor.")
+        return entities.ref(self._type.cls, self.key)
+
+    def _request_blocking(
+        self, method: str, msg: object, request_id: str | None, timeout: float | timedelta | None
+    ) -> Any:
+        if (local := self._local()) is not None:
+            return local._request_blocking(method, msg, request_id, timeout)
+        if simulated_environment() is not None:
+            return trio.from_thread.run(self._request, msg, request_id, timeout)
+
+        async def directly(function: Callable[[], T]) -> T:
+            return function()
+
+        return run_blocking(self._call(self._connect(directly, sleep_blocking), msg, request_id, timeout))
+
+    async def _request(self, msg: object, request_id: str | None, timeout: float | timedelta | None) -> Any:  # noqa: ASYNC109
+        if (local := self._local()) is not None:
+            return await local._request(msg, request_id, timeout)
+        if simulated_environment() is not None:
+            table = _Table(self._insert_simulated, self._run_simulated, trio.sleep, trio.current_time)
+        elif trio.lowlevel.in_trio_task():
+            table = self._connect(in_thread, trio.sleep)
+        else:
+            import asyncio
+
+            table = self._connect(in_thread, asyncio.sleep)
+        return await self._call(table, msg, request_id, timeout)
+
+    def _connect(
+        self, call: Callable[[Callable[[], Any]], Awaitable[Any]], sleep: Callable[[float], Awaitable[None]]
+    ) -> _Table:
+        if (store := store_on_demand(self._app, f"Cannot reach {path_of(self._entity)} in")) is None:
+            raise needs_table("Calling an entity")
+        return _Table(
+            lambda row, deadline: call(partial(store.insert, row, deadline)),
+            lambda command: call(lambda: run_blocking(command(store.control))),
+            sleep,
+            time.monotonic,
+        )
+
+    async def _insert_simulated(self, row: NewJob, _: float) -> bool:
+        async with open_store(self._app.store_()) as store:
+            return (jobs := await open_job_store(store, self._app.name)) is not None and not await jobs.insert([row])
+
+    async def _run_simulated(self, command: Command[T]) -> T:
+        async with open_store(self._app.store_()) as store:
+            jobs = await open_job_store(store, self._app.name)
+            assert jobs is not None
+            return await command(jobs.control)
+
+    async def _call(self, table: _Table, msg: object, request_id: str | None, within: float | timedelta | None) -> Any:
+        entity, settings = self._entity, self._app.entity_settings_()
+        message_type, data = self._type.encode_message(entity[1], msg)
+        seconds = min(settings.timeout if within is None else check_timeout(within), settings.request_window)
+        encoded = GENERATED_ID_PREFIX + new_job_id().encode() if request_id is None else encode_request_id(request_id)
+        request = StoredRequest(*entity, message_type.name, data, encoded, seconds)
+        response = await _PendingRequest(table, self._app.name, self._job, request).wait()
+        if response.code == "ok":
+            return decode_reply(entity, message_type, response.data)
+        error = decode_error(response, entity, msg, message_type.name)
+        raise DeliveryUnknown(path_of(entity), error) if isinstance(error, str) else error
+
+
+@final
+class _PendingRequest:
+    """One request, from its insert to its response."""
+
+    def __init__(self, table: _Table, app: str, job: JobDefinition, request: StoredRequest) -> None:
+        self._table = table
+        self._app = app
+        self._job = job
+        self._request = request
+        self._path = path_of((request.kind, request.key))
+        self._id = new_job_id()
+        self._began = table.clock()
+        self._deadline = self._began + request.timeout
+        self._is_stored = self._may_be_stored = False
+        self._heartbeats: dict[WorkerRecord, float] = {}
+        """When the current heartbeat of its host was first seen. A restarted container can have two records."""
+
+    async def wait(self) -> Response:
+        """Return the response, waiting out outages. Raises the errors of `EntityRef.ask` that no host reports."""
+        table, status = self._table, "no reply yet"
+        try:
+            while (now := table.clock()) < self._deadline:
+                try:
+                    if (response := await self._step(now)) is not None:
+                        return response
+                    status = "no reply yet"
+                except StoreUrlInvalid:
+                    raise
+                except PERMANENT_ERRORS as error:
+                    raise (DeliveryUnknown if self._may_be_stored else NotDelivered)(self._path, str(error)) from error
+                except LeasesError as error:
+                    status, self._heartbeats = str(error), {}
+                await table.sleep(min(self._deadline - now, MAX_POLL, max(MIN_POLL, (now - self._began) / 10)))
+        except (Exception, GeneratorExit):
+            raise
+        except BaseException:  # The caller was cancelled or interrupted.
+            shield = trio.move_on_after(LAST_CALL_TIME, shield=True) if trio.lowlevel.in_trio_task() else nullcontext()
+            with shield, suppress(LeasesError):
+                await self._cancel()  # noqa: ASYNC102 (shielded on Trio)
+            raise
+        return await self._expire(status)
+
+    async def _step(self, now: float) -> Response | None:
+        if not self._is_stored:
+            await self._store(self._deadline - now)
+            return None
+        found = await self._find()
+        if found is None or found.state not in UNFINISHED_STATES:
+            return self._response(found) if self._table.clock() < self._deadline else None
+        if found.state == "running" and now > self._began + WATCH_HOST_AFTER and not self._request.is_repeat:
+            hosts = [each for each in await self._hosts() if each.name == found.worker]
+            self._heartbeats = {each: self._heartbeats.get(each, self._table.clock()) for each in hosts}
+            if not hosts or now - min(self._heartbeats.values()) > MAX_SILENCE:
+                with suppress(LeasesError):
+                    await self._cancel()
+                self._request = attrs.evolve(self._request, is_repeat=True)
+                self._id, self._is_stored = new_job_id(), False
+        return None
+
+    async def _store(self, seconds: float) -> None:
+        job, doubt = self._job, self._may_be_stored
+        arguments = job.arguments.encode((attrs.evolve(self._request, timeout=seconds),), {})
+        row = NewJob(self._id, job.channel, msgspec.msgpack.encode(arguments), job.capacity, secret="request")
+        try:
+            self._may_be_stored = True
+            self._is_stored = await self._table.insert(row, self._deadline)
+        except LeasesError as error:
+            self._may_be_stored = doubt or isinstance(error, OutcomeUnknown)
+            raise
+        if not (self._is_stored or doubt):
+            raise TooManyRequests(self._path, job.capacity, job.capacity)
+
+    def _response(self, found: JobDetails | None) -> Response:
+        if found is None or found.state != "succeeded":
+            reason = f"its job {self._id} is {'gone' if found is None else found.state}"
+            raise (NotDelivered if self._never_ran(found) else DeliveryUnknown)(self._path, reason)
+        response: Response = self._job.decode_result(self._id, found.result)
+        return response
+
+    def _never_ran(self, found: JobDetails | None) -> bool:
+        is_withdrawn = found is not None and found.state == "cancelled" and found.started_at is None
+        return is_withdrawn and not self._request.is_repeat
+
+    async def _expire(self, status: str) -> Response:
+        """Withdraw the request, and raise the error that says whether it can have been applied."""
+        is_unsent = not self._may_be_stored
+        if not is_unsent:
+            with suppress(LeasesError):
+                await self._cancel()
+                found = await self._find()
+                if found and found.state == "succeeded" and (response := self._response(found)).code != "retry":
+                    return response
+                if is_unsent := self._never_ran(found):
+                    status = f"no host has taken it from the queue {self._job.name}; its hosts may be dead or blocked"
+                if not await self._hosts():
+                    start = " ".join(Framework.current.command("run", "MODULE:APP"))
+                    status = f"no process of app {self._app!r} hosts {self._request.kind}; start one with `{start}`"
+        if is_unsent:
+            raise RequestExpired(self._path, f"it timed out after {self._request.timeout:g} s: {status}")
+        raise trio.TooSlowError(
+            f"Request to entity {self._path} timed out and may have been applied. Last status: {status}"
+        )
+
+    async def _find(self) -> JobDetails | None:
+        found: JobDetails | None = await self._table.run(lambda control: control.find(self._id, with_arguments=False))
+        return found
+
+    async def _hosts(self) -> list[WorkerRecord]:
+        queues = await self._table.run(lambda control: control.overview(self._job.channel, with_counts=False))
+        return [worker for queue in queues for worker in queue.workers]
+
+    async def _cancel(self) -> None:
+        await self._table.run(lambda control: control.cancel(self._job.channel, [self._id]))

@@ -1,0 +1,79 @@
+"""Run an actor in one of an app's processes at a time, under a distributed lock."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final, Never, final
+
+import trio
+
+from actors._core._inbox import Inbox
+from actors._core._recovery import record_crash
+from actors._errors import ActorStopped, StartFailed, SystemStopped
+from actors._supervision._backoff import Backoff
+from actors._supervision._policy import one_for_one
+from leases import Leases, LeasesError
+from lifecycle._util._rate_limited_log import RateLimitedLog
+
+from ._queues import failover_time
+
+if TYPE_CHECKING:
+    from actors import ActorContext, Child
+
+KEEP_RESTARTING: Final = one_for_one(max_restarts=1_000_000, within=5.0, backoff=Backoff(0.1, max=30.0, jitter=0.2))
+"""The strategy of an app. An actor that keeps crashing must not take the jobs and the web server down with it."""
+
+_RETRY: Final = Backoff(0.1, max=5.0, jitter=0.2)
+_STABLE_AFTER: Final = 30.0
+
+
+@final
+class Singleton:
+    """An actor body that waits for a distributed lock, and supervises `child` while it holds it."""
+
+    def __init__(self, child: Child[Any], leases: Leases, app: str) -> None:
+        self._child = child
+        self._claim = leases.claim(f"apps/{app}/singletons/{child.name}", ttl=failover_time(leases.store))
+        self._warnings = RateLimitedLog("tenure.app", singleton=child.name)
+        self._stopping = trio.Event()
+        self._is_holding = False
+
+    async def __call__(self, inbox: Inbox[Never], /) -> None:
+        self._stopping = trio.Event()
+        message: object
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._compete, inbox.context)
+            async for message in inbox:
+                inbox.refuse(message)
+            self._stopping.set()
+            if not self._is_holding:
+                nursery.cancel_scope.cancel()
+
+    async def _compete(self, context: ActorContext[Never]) -> None:
+        failures = 0
+        while not self._stopping.is_set():
+            began = trio.current_time()
+            try:
+                async with self._claim.hold():
+                    await self._run_child(context)
+            except (SystemStopped, ActorStopped):
+                return
+            except (LeasesError, StartFailed) as error:  # The lock is free again, so another process can try.
+                text = "Singleton %s is not running in this process, which will try again: %s"
+                cause = error.__cause__ if isinstance(error, StartFailed) else None
+                self._warnings.warning(type(error).__name__, text, self._child.name, error, exc_info=cause)
+                record_crash(context.cell_, error if cause is None else cause)
+                failures = 1 if trio.current_time() - began > _STABLE_AFTER else failures + 1
+                with trio.move_on_after(_RETRY.delay(failures, context.system.random)):
+                    await self._stopping.wait()
+
+    async def _run_child(self, context: ActorContext[Never]) -> None:
+        """Return when the child has terminated. It is killed if the lock is lost, which cancels this call."""
+        supervision = await context.supervise(KEEP_RESTARTING, self._child, name="active")
+        self._is_holding = True
+        try:
+            await self._stopping.wait()
+            await supervision.stop()
+        finally:
+            self._is_holding = False
+            with context.cleanup():
+                await supervision.ref.kill()  # noqa: ASYNC102 (shielded)

@@ -1,0 +1,148 @@
+"""`ask_sync` and `send_sync`, and the calls of a process that does not run the app."""
+
+from __future__ import annotations
+
+import asyncio
+from functools import partial
+
+import pytest
+import trio
+from trio.to_thread import run_sync
+
+from actors import ActorCrashed, MessageRefused, handles, open_system
+from actors.app import App
+from actors.entities import Entity, open_entities
+from actors.node import DeliveryUnknown, NotDelivered
+from actors.testing import run_simulation
+from tests.leases.jobs._table import open_table
+
+from ._accounts import Add, Echo, Line, accounts, eventually
+from ._support import SIMULATED, start
+
+
+@pytest.fixture
+def caller(url):
+    """An app that never runs."""
+    made = accounts(url)
+    yield made
+    made.app.disconnect()
+
+
+async def test_threads_of_a_running_app_use_a_ref_that_was_made_before(any_url):
+    bank = accounts(any_url)
+    ref = bank.ref()
+    job = bank.app.job(name="count")(lambda: ref.send_sync(Add(5)))
+    async with bank.app.open():
+        assert ref == bank.ref() != bank.ref("b")
+        assert await run_sync(ref.ask_sync, Add()) == 1
+        await job.enqueue()
+        await eventually(lambda: ref.ask(Add(0)), lambda total: total == 6)
+        with pytest.raises(RuntimeError, match=r"send_sync\(\) would block .* `await ref.send"):
+            ref.send_sync(Add())
+
+
+async def test_a_thread_can_ask_entities_without_an_app():
+    cls = accounts("embedded:").Account
+    async with open_system() as system, open_entities(system, cls, store="embedded:") as entities:
+        assert await run_sync(entities.ref(cls, "a").ask_sync, Echo(b"x")) == b"x"
+
+
+async def test_a_process_without_the_app_gets_replies_and_errors_and_owns_nothing(url, caller):
+    host, ref = accounts(url, jobs="none"), caller.ref("\0 \ud800")
+    async with host.app.open(), open_table(url) as table:
+        assert [await run_sync(partial(ref.ask_sync, Add(), request_id=id)) for id in ("x", "x", None)] == [1, 1, 2]
+        assert await run_sync(ref.send_sync, Add()) is None
+        assert await ref.ask(Add()) == 4
+        assert await run_sync(lambda: asyncio.run(ref.ask(Add()))) == 5
+        assert await host.ref(ref.key).ask(Add(), request_id="x") == 1
+        assert len(await ref.ask(Echo(b"x" * 999_980))) == 999_980
+        with pytest.raises(ActorCrashed, match="raised KeyError: 'planned'"):
+            await ref.ask(Add(fails=True))
+        with pytest.raises(ValueError, match="already used for Add"):
+            await ref.ask(Echo(b""), request_id="x")
+        with pytest.raises(MessageRefused):
+            await ref.send(Line(1))
+        with pytest.raises(trio.TooSlowError):
+            await ref.ask(Add(sleep=3600), timeout=0.3)
+        assert await ref.ask(Add(0)) == 5
+        assert await table.sql("SELECT count(*) FROM tenure_entity_hosts") == [(1,)]
+    assert sum(each.fails for each in host.turns) == 1
+
+
+async def test_without_a_host_the_error_says_so_and_the_request_never_applies(url, caller):
+    await caller.mail.get("creates the tables")
+    with pytest.raises(NotDelivered, match="no process of app 'bank' hosts Konto / é; start one with") as raised:
+        await run_sync(partial(caller.ref().ask_sync, Add(), timeout=1))
+    assert isinstance(raised.value, trio.TooSlowError)
+    async with accounts(url).app.open():
+        assert await caller.ref().ask(Add(10)) == 10
+
+
+async def test_an_app_with_only_entities_serves_requests(url):
+    class Counter(Entity[Add, int]):
+        @handles(Add)
+        def add(self, msg):
+            return msg.count
+
+    host, client = App("plain", url), App("plain", url)
+    host.entity(Counter), client.entity(Counter)
+    async with host.open():
+        assert await client.ref(Counter, "a").ask(Add(3)) == 3
+    client.disconnect()
+
+
+def test_a_store_in_memory_needs_the_running_app():
+    with pytest.raises(RuntimeError, match=r"Cannot reach .* `with app.testing\(\)`"):
+        accounts("embedded:").ref().ask_sync(Add())
+
+
+async def ask_from_another_host(simulation, msg, *, name="caller", patience=3600, **options):
+    """Return the host, and a list that gets the reply or the error and the seconds that it took."""
+    outcome = []
+
+    async def main():
+        began = trio.current_time()
+        try:
+            with trio.move_on_after(patience):
+                outcome.append(await accounts(SIMULATED).ref().ask(msg, **options))
+        except Exception as error:
+            outcome.append(error)
+        outcome.append(trio.current_time() - began)
+
+    return await simulation.start_host(name, main), outcome
+
+
+@pytest.mark.parametrize("ending", ["dies", "is cancelled"])
+def test_a_request_never_applies_after_its_caller_has_gone(ending):
+    async def scenario(simulation):
+        caller, _ = await ask_from_another_host(simulation, Add(), patience=2, timeout=10 if ending == "dies" else 100)
+        await trio.sleep(1)
+        if ending == "dies":
+            caller.crash()
+        await trio.sleep(10)
+        await start(simulation, "host", accounts(SIMULATED).app)
+        _, outcome = await ask_from_another_host(simulation, Add(10), name="next")
+        await trio.sleep(10)
+        assert outcome[0] == 10
+
+    run_simulation(scenario, seeds=[0], check_replay=False)
+
+
+@pytest.mark.parametrize("deaths", [1, 2])
+def test_a_request_survives_one_dead_host_promptly_and_is_not_run_on_a_third(deaths):
+    async def scenario(simulation):
+        banks = [accounts(SIMULATED) for _ in range(deaths + 1)]
+        _, outcome = await ask_from_another_host(simulation, Add(sleep=1), timeout=100)
+        for number, bank in enumerate(banks):
+            host = await start(simulation, f"host-{number}", bank.app)
+            while not (outcome or (bank.turns and number < deaths)):  # noqa: ASYNC110
+                await trio.sleep(0.1)
+            host.crash()
+        if deaths == 1:
+            assert outcome[0] == 1
+            assert outcome[1] < 12
+        else:
+            assert isinstance(outcome[0], DeliveryUnknown)
+            assert [len(each.turns) for each in banks] == [1, 1, 0]
+
+    run_simulation(scenario, seeds=[0], check_replay=False)
