@@ -20,13 +20,13 @@ VENV := .venv
 BIN := $(VENV)/bin
 PYTEST := $(BIN)/python -m pytest --timeout=400
 SCENARIOS := tests/acceptance/test_scenarios.py
-# Not wanted: a guaranteed checkpoint in every function (9xx; the docstrings say which are), no async function without an
-# await (124; a handler may be one), a list of the functions that take a task_status (114), what is about asyncio (300),
-# and what Ruff looks for too (100).
+# Disabled rules: 9xx requires a checkpoint in every function, but the docstrings say which functions have one. 124 forbids
+# an async function without an await, which a handler may be. 114 needs a list of the functions that take a task_status.
+# 300 applies to asyncio, and Ruff already checks 100.
 FLAKE8 := $(BIN)/flake8 --isolated --select=ASYNC --disable=ASYNC9,ASYNC100,ASYNC114,ASYNC124,ASYNC300,ASYNC401
 PIP := $(BIN)/python -m pip --disable-pip-version-check --no-cache-dir -qq
-# Where flake8-async can find something. It takes minutes for all of them, so it reads only what has changed since, and
-# leaves the tests, which are most of the lines, to Ruff.
+# flake8-async takes minutes for all sources, so it reads only the files that have changed since its last run. It leaves
+# the tests, which are most of the lines, to Ruff.
 SOURCES := lifecycle leases transport actors _tenure examples benchmarks
 # pip compiles on one core only. Some packages ship files that do not compile, which pip ignores too.
 COMPILE := { $(BIN)/python -W ignore -m compileall -qq -j 0 $(VENV)/lib $(SOURCES) || true; }
@@ -41,7 +41,7 @@ help:
 	@echo "make test-system  run the acceptance, browser, network namespace and long real-time tests"
 	@echo "make test-all     run both sets of tests, with all seeds, examples and sweep points"
 	@echo "make coverage     measure the branch coverage of make test, with all parameter sets"
-	@echo "make check        run the linters, the type checkers and the import rules"
+	@echo "make check        run the linters, the type checkers, the import rules and the conformance check"
 	@echo "make bench        run the benchmarks"
 	@echo "make soak         run the long fault-injection, failover and scale tests"
 	@echo "make docs         build the documentation in build/docs"
@@ -77,7 +77,7 @@ check: $(VENV)/.dev $(VENV)/.linted
 	$(BIN)/mypy
 	$(BIN)/basedpyright --pythonpath $(BIN)/python
 	$(BIN)/lint-imports
-	$(BIN)/python -m tools.conformance --check
+	$(BIN)/python -m tools.conformance
 
 bench: $(VENV)/.test servers
 	$(BIN)/python -m benchmarks.actors $(ARGS)
@@ -109,7 +109,6 @@ soak: $(VENV)/.test servers
 	$(BIN)/python -m tests.acceptance $(ARGS)
 
 docs: $(VENV)/.test
-	$(BIN)/python -m tools.conformance
 	$(BIN)/python -m tools.metrics_docs
 	$(BIN)/sphinx-build -q -j 2 -W --keep-going -d build/doctrees docs build/docs $(ARGS)
 	@echo "open build/docs/index.html"

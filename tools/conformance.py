@@ -1,7 +1,8 @@
-"""Generate docs/contributing/conformance.md, which maps each conformance requirement to its tests.
+"""Generate build/conformance.md, which maps each conformance requirement to its tests.
 
-`python -m tools.conformance` writes the page, and `--check` verifies that it is current. A test declares each row that
-it covers with `@pytest.mark.row("suite:ID")`. The requirements and deliberate differences are in conformance.toml.
+A test declares each row that it covers with `@pytest.mark.row("suite:ID")`. `python -m tools.conformance` checks those
+marks and writes the page, and `--check` only checks them. The requirements and deliberate differences are in
+conformance.toml.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).resolve().parent.parent
-PAGE = ROOT / "docs" / "contributing" / "conformance.md"
+PAGE = ROOT / "build" / "conformance.md"
 
 REQUIREMENTS = tomllib.loads(Path(__file__).with_suffix(".toml").read_text(encoding="utf-8"))
 SUITES: dict[str, dict[str, str]] = {name: suite["rows"] for name, suite in REQUIREMENTS.items()}
@@ -118,7 +119,7 @@ def render(page: Page) -> str:
         "# Conformance",
         "",
         "Each row states a requirement and lists its tests. Where Tenure deliberately differs, the row gives the",
-        "reason, and its tests check Tenure's behavior. `make docs` generates this page from `tools/conformance.toml`",
+        "reason, and its tests check Tenure's behavior. `make check` generates this page from `tools/conformance.toml`",
         "and the tests' `row` marks.",
     ]
     for suite, rows in page.items():
@@ -141,21 +142,17 @@ def render(page: Page) -> str:
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tools.conformance", description="Write the conformance page.")
-    parser.add_argument("--check", action="store_true", help="write nothing; fail if the page is not up to date")
+    parser.add_argument("--check", action="store_true", help="check the row marks, and write nothing")
     options = parser.parse_args()
     try:
         text = render(arrange(collect()))
     except NotConformant as error:
         print(error, file=sys.stderr)
         return 1
-    shown = PAGE.relative_to(ROOT)
     if not options.check:
         PAGE.parent.mkdir(parents=True, exist_ok=True)
         PAGE.write_text(text, encoding="utf-8")
-        print(f"Wrote {shown}")
-    elif not PAGE.exists() or PAGE.read_text(encoding="utf-8") != text:
-        print(f"{shown} is not up to date: run `make docs`", file=sys.stderr)
-        return 1
+        print(f"Wrote {PAGE.relative_to(ROOT)}")
     return 0
 
 

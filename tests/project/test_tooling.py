@@ -195,16 +195,14 @@ def test_an_unknown_mark_is_refused(tmp_path: Path) -> None:
 
 def test_the_conformance_page_shows_each_row_with_its_tests(tmp_path: Path) -> None:
     place = with_test(tmp_path, "row('tubes:G')\n@pytest.mark.row('runtime:R135')")
-    stale = conformance(place, "--check")
-    assert stale.returncode == 1
-    assert "run `make docs`" in stale.stderr
+    assert conformance(place, "--check").returncode == 0
+    assert not (place / "build" / "conformance.md").exists()
     assert conformance(place).returncode == 0
-    page = (place / "docs" / "contributing" / "conformance.md").read_text()
+    page = (place / "build" / "conformance.md").read_text()
     assert f"| R135 | {SUITES['runtime']['R135']} | `tests/test_planted.py::test_it` |" in page
     assert f"| G | {SUITES['tubes']['G']} | `tests/test_planted.py::test_it` |" in page
     assert f"| A7 | {SUITES['channels']['A7']}<br>**Deliberate difference:** " in page
     assert "1 of 135 rows have tests" in page
-    assert conformance(place, "--check").returncode == 0
 
 
 @pytest.mark.parametrize(
