@@ -1,7 +1,9 @@
-"""Generate the metric tables and the Grafana dashboard in docs/: `python -m tools.metrics_docs`."""
+"""Generate the metric lists, their CSV catalog and the Grafana dashboard in docs/: `python -m tools.metrics_docs`."""
 
 from __future__ import annotations
 
+import csv
+import io
 import json
 import sys
 from typing import Final
@@ -20,6 +22,7 @@ from tools.grafana_dashboard import dashboard
 
 PAGE: Final = ROOT / "docs/operations/metrics.md"
 DASHBOARD: Final = ROOT / "docs" / "grafana" / "tenure.json"
+CATALOG: Final = ROOT / "docs" / "prometheus" / "metrics.csv"
 BEGIN: Final = "<!-- The tables are written by `make docs`. -->\n"
 END: Final = "<!-- End of the tables. -->\n"
 
@@ -36,11 +39,14 @@ METRICS_BY_COLLECTOR: Final[dict[str, tuple[Metric, ...]]] = {
 
 
 def tables() -> str:
-    """Render one Markdown table per collector."""
+    """Render a Markdown table of an app's metrics, and the names of each other collector's metrics."""
     lines: list[str] = []
     for collector, metrics in METRICS_BY_COLLECTOR.items():
-        lines += [f"### `{collector}`", "", "| Metric | Labels | Description |", "|---|---|---|"]
-        lines += [_row(metric) for metric in metrics]
+        lines += [f"### `{collector}`", ""]
+        if metrics is JOBS:
+            lines += ["| Metric | Labels | Description |", "|---|---|---|", *map(_row, metrics)]
+        else:
+            lines.append(",\n".join(f"`{metric.shown}`" for metric in metrics))
         lines.append("")
     return "\n".join(lines)
 
@@ -61,6 +67,18 @@ def page(text: str) -> str:
     return f"{before}{BEGIN}\n{tables()}\n{END}{after}"
 
 
+def catalog_text() -> str:
+    """Render every metric as a row of CSV."""
+    output = io.StringIO()
+    writer = csv.writer(output, lineterminator="\n")
+    writer.writerow(["metric", "description", "type", "labels", "collector"])
+    for collector, metrics in METRICS_BY_COLLECTOR.items():
+        for metric in metrics:
+            labels = (f"{label}: {' '.join(values)}" if values else label for label, values in metric.labels.items())
+            writer.writerow([metric.shown, metric.text, metric.kind, "; ".join(labels), collector])
+    return output.getvalue()
+
+
 def dashboard_text() -> str:
     """Serialize the Grafana dashboard."""
     return json.dumps(dashboard(), indent=2) + "\n"
@@ -70,7 +88,8 @@ def main() -> int:
     PAGE.write_text(page(PAGE.read_text(encoding="utf-8")), encoding="utf-8")
     DASHBOARD.parent.mkdir(exist_ok=True)
     DASHBOARD.write_text(dashboard_text(), encoding="utf-8")
-    print(f"Wrote {PAGE.relative_to(ROOT)} and {DASHBOARD.relative_to(ROOT)}")
+    CATALOG.write_text(catalog_text(), encoding="utf-8")
+    print(f"Wrote {PAGE.relative_to(ROOT)}, {CATALOG.relative_to(ROOT)} and {DASHBOARD.relative_to(ROOT)}")
     return 0
 
 

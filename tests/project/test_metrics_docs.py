@@ -11,8 +11,8 @@ import yaml
 from prometheus_client.metrics_core import METRIC_TYPES
 
 from lifecycle._metrics._metric import Metric
-from tests.project.tutorial_runner import marked_blocks
-from tools.metrics_docs import DASHBOARD, METRICS_BY_COLLECTOR, PAGE, dashboard_text, page
+from tools.conformance import ROOT
+from tools.metrics_docs import CATALOG, DASHBOARD, METRICS_BY_COLLECTOR, PAGE, catalog_text, dashboard_text, page
 
 METRICS = [metric for metrics in METRICS_BY_COLLECTOR.values() for metric in metrics]
 SAMPLES = {
@@ -30,6 +30,7 @@ PANELS = [panel for panel in json.loads(DASHBOARD.read_text())["panels"] if pane
 def test_the_pages_are_up_to_date() -> None:
     text = PAGE.read_text(encoding="utf-8")
     assert page(text) == text, "run `make docs`"
+    assert CATALOG.read_text(encoding="utf-8") == catalog_text(), "run `make docs`"
     assert DASHBOARD.read_text(encoding="utf-8") == dashboard_text(), "run `make docs`"
 
 
@@ -93,8 +94,9 @@ def test_panel_is_described_and_queries_existing_metrics(panel: dict[str, Any]) 
 
 
 def test_alerts_query_existing_metrics() -> None:
-    (block,) = marked_blocks("test_alerts_query_existing_metrics")
-    (group,) = yaml.safe_load(block)["groups"]
+    (group,) = yaml.safe_load((ROOT / "docs/prometheus/alerts.yml").read_text())["groups"]
+    described = set(re.findall(r"^\| `(Job\w+)` \|", PAGE.read_text(), re.MULTILINE))
+    assert described == {rule["alert"] for rule in group["rules"] if "by (app" in rule["expr"]}
     assert len({rule["alert"] for rule in group["rules"]}) == len(group["rules"]) >= 8
     for rule in group["rules"]:
         assert rule.keys() <= {"alert", "expr", "for"}

@@ -17,7 +17,6 @@ from actors.mq import KvClient
 from tests._prometheus import numbers_of
 from tests._subprocess import ROOT
 from tests.actors.aio.test_admin_access import client_of
-from tests.project.tutorial_runner import marked_blocks
 
 MINUTES = 15
 
@@ -141,7 +140,7 @@ async def test_only_an_incident_raises_its_alert(
             for name, value in re.findall(r"(?m)^(tenure_(?:jobs|channels)_\S+) (\S+)$", (await scrape()).decode()):
                 series.setdefault(name, ["_"] * (MINUTES + 1))[minute] = f"{float(value):f}"
             await trio.sleep(60)
-    (rules,) = marked_blocks("test_alerts_query_existing_metrics")
+    rules = (ROOT / "docs/prometheus/alerts.yml").read_text()
     alerts = [rule["alert"] for rule in yaml.safe_load(rules)["groups"][0]["rules"]]
     checks = [
         {

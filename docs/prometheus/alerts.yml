@@ -1,0 +1,76 @@
+# Alert rules for Tenure. Add this file to `rule_files` in the configuration of Prometheus.
+groups:
+  - name: tenure
+    rules:
+      - alert: NotReady
+        expr: tenure_runtime_ready == 0
+        for: 5m
+      - alert: ActorsCrash # JobWorker counts the failed attempts of all jobs
+        expr: sum by (component, actor) (rate(tenure_actors_crashes_total[5m])) > 0.1
+        for: 10m
+      - alert: MailboxesGrow # a long queue that has grown over 15 minutes
+        expr: >-
+          sum by (component, actor) (tenure_actors_queued_messages) > 1000
+          and sum by (component, actor) (deriv(tenure_actors_queued_messages[15m])) > 0
+        for: 15m
+      - alert: MessagesAreLost
+        expr: sum by (component, reason) (rate(tenure_actors_dead_letters_total{reason!="stopped"}[5m])) > 0
+        for: 10m
+      - alert: BlockingCallsHang
+        expr: tenure_blocking_timed_out_still_running > 0
+        for: 10m
+      - alert: BudgetNearlyFull
+        expr: tenure_budget_held / tenure_budget_limit > 0.9
+      - alert: MetadataWriteUnknown
+        expr: tenure_metadata_fenced > 0
+      - alert: TicksMissed
+        expr: rate(tenure_schedule_ticks_missed_total[5m]) > 0
+        for: 15m
+      - alert: EntityRequestsFail
+        expr: rate(tenure_entities_timeouts_total[5m]) + rate(tenure_entities_rejected_requests_total[5m]) > 0
+        for: 10m
+      - alert: EntityStoreErrors
+        expr: rate(tenure_entities_store_errors_total[1m]) > 0
+        for: 5m
+      - alert: EntityPartitionsUnowned # requires that every process is scraped
+        expr: sum by (job, entity) (tenure_entities_owned_partitions) < max by (job, entity) (tenure_entities_partitions)
+        for: 2m
+      - alert: EntityOwnersFenced # a process stalls, or the database keeps restarting
+        expr: rate(tenure_entities_fenced_total[5m]) > 0
+        for: 10m
+      - alert: EntityOutboxBacklog
+        expr: max by (store) (tenure_entities_due_messages) > 1000
+        for: 10m
+      - alert: EntityDeadLetters
+        expr: max by (store) (tenure_entities_dead_letters) > 0
+      - alert: JobsNotServed # jobs are due, and no process serves them
+        expr: >-
+          max by (app, name) (tenure_jobs_wait_seconds) > 0
+          and max by (app, name) (tenure_jobs_processes) == 0
+          unless max by (app, name) (tenure_jobs_paused) == 1
+        for: 2m
+      - alert: JobsFallBehind
+        expr: >-
+          max by (app, name) (tenure_jobs_wait_seconds) > 600
+          unless max by (app, name) (tenure_jobs_paused) == 1
+      - alert: JobsFailed # until they are retried or discarded
+        expr: max by (app, name) (tenure_jobs_stored{state="failed"}) > 0
+      - alert: JobTickMissed # no process runs the schedule
+        expr: min by (app, name) (tenure_jobs_tick_overdue_seconds) > 120
+      - alert: JobStoreUnreadable # the other alerts on jobs are then silent
+        expr: max by (app) (tenure_jobs_up) == 0
+        for: 2m
+      - alert: ChannelFallsBehind # except the queues of jobs, which may be paused or run for long
+        expr: >-
+          max by (channel) (tenure_channels_oldest_seconds{channel!~"cron:.*"}) > 600
+          unless on (channel) label_replace(tenure_jobs_processes, "channel", "$1", "name", "(.*)")
+      - alert: TubeServerDown
+        expr: tenure_tubes_up == 0
+        for: 1m
+      - alert: JobsBuried
+        expr: sum by (server, tube) (tenure_tubes_jobs{state="buried"}) > 0
+        for: 1h
+      - alert: LeaseNearlyLost # or lost
+        expr: tenure_leases_first_loss_seconds < 5 or increase(tenure_leases_lost_total[5m]) > 0
+      - alert: LinkFlaps
+        expr: increase(tenure_links_opened_total[15m]) > 5
