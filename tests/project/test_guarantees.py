@@ -12,7 +12,7 @@ from tests.project.test_aliases import ALIASES
 from tools.conformance import ROOT
 
 GUARANTEES = (ROOT / "docs/guarantees.md").read_text()
-INDEX = (ROOT / "docs/contributing/tests.md").read_text()
+INDEX = (ROOT / "tests/README.md").read_text()
 UPGRADING = (ROOT / "docs/upgrading.md").read_text()
 
 
@@ -46,7 +46,7 @@ def test_paths_from_the_root_exist(text: str) -> None:
 
 
 def test_every_path_in_the_index_exists() -> None:
-    sections = INDEX.split("\n## ")[1:]
+    sections = INDEX.partition("\n## Format fixtures")[0].split("\n## ")[1:]
     assert sections
     for section in sections:
         (folder,) = re.findall(r"Paths are under `(.+?)`", section)

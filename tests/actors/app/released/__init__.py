@@ -1,5 +1,5 @@
 """The stores in `tests/formats/app-89f4a21d`, which an `App` of that release wrote.
 
 `_shop` has the app and lists every stored job. `_stores` loads a fixture into a new store, and `_write` is the script
-that wrote them. docs/contributing/storage.md describes the files.
+that wrote them. tests/README.md describes the files.
 """
