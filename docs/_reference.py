@@ -1,8 +1,11 @@
 """Sphinx extension that generates the API reference from each package's `__all__`.
 
-A line `{names of PACKAGE}` expands to the package's public names: the everyday ones, which `reference/index.md` lists,
-the advanced ones, by the folder or module prefix that defines them, and the errors.
-`{names elsewhere}` expands to all public modules that no page mentions.
+In the repository, the reference pages link to API.md. The build replaces each line that has such a link:
+
+* "[Names in `PACKAGE`](...)" expands to the package's public names: the everyday ones, which `reference/index.md`
+  lists, the advanced ones, by the folder or module prefix that defines them, and the errors.
+* "[Other modules](...)" expands to all public modules that no page mentions.
+* Any other line is removed.
 """
 
 from __future__ import annotations
@@ -11,10 +14,8 @@ import inspect
 import re
 import types
 from collections import defaultdict
-from functools import cache
 from importlib import import_module
 from pathlib import Path
-from pkgutil import walk_packages
 from typing import TYPE_CHECKING, Any
 
 from docutils import nodes
@@ -25,6 +26,7 @@ from sphinx.ext.napoleon.docstring import GoogleDocstring
 from sphinx.util.logging import getLogger
 
 from lifecycle._util._error_classes import defining_module
+from tools.api_index import EVERYDAY_ROW, aliases, everyday_names, public_modules
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -34,23 +36,17 @@ if TYPE_CHECKING:
 
 _log = getLogger(__name__)
 
-PACKAGES = ("actors", "leases", "lifecycle", "transport")
-PROGRAMS = ("actors.cli", "actors.demo", "actors.django.")
 NAME = re.compile(r"[A-Za-z_][\w.]*(\(\))?")
 PLURAL = re.compile(r"(`[^`\n]+`)(\w?)")
 FUNCTION = re.compile(r"<(?:built-in )?(?:function|class|method) '?(?:[\w.]+\.)?(\w+)'?[^>]*>")
-SECTIONS = Config(napoleon_use_ivar=True)
-PLACEHOLDER = re.compile(r"^\{names of ([\w.]+)\}$", re.MULTILINE)
-ELSEWHERE = "{names elsewhere}"
+# With `napoleon_use_param`, the text of "a, b: ..." would be repeated for each argument.
+SECTIONS = Config(napoleon_use_ivar=True, napoleon_use_param=False)
+PLACEHOLDER = re.compile(r"^\[Names in `([\w.]+)`\]\(\.\./\.\./API\.md#\w+\)$", re.MULTILINE)
+ELSEWHERE = "[Other modules](../../API.md)"
+REPOSITORY_ONLY = re.compile(r"^.*\]\(\.\./\.\./API\.md\).*$", re.MULTILINE)
 PAGES = Path(__file__).parent / "reference"
 MIN_NAMES_FOR_SECTIONS = 12
 """Packages with fewer names than this are not split into sections."""
-EVERYDAY_ROW = re.compile(r"^(\| [^|]+ \| `([\w.]+)` \| )(`.*`)(?= \|$)", re.MULTILINE)
-EVERYDAY = {
-    f"{package}.{name}"
-    for _, package, names in EVERYDAY_ROW.findall((PAGES / "index.md").read_text())
-    for name in re.findall(r"\w+", names)
-}
 MEMBERS = """\
 :members:
 :inherited-members: object, BaseException, Exception, Enum, dict, list, tuple, int, str, Actor, Request"""
@@ -68,8 +64,8 @@ class Code(PyXRefRole):
 
 
 def setup(app: Sphinx) -> dict[str, Any]:
-    for package in _modules():
-        for released, standard in _aliases(package).items():
+    for package in public_modules():
+        for released, standard in aliases(package).items():
             # Otherwise Sphinx would document the class, and show it in signatures, under its released name.
             value = getattr(import_module(package), released)
             value.__name__ = value.__qualname__ = standard
@@ -85,8 +81,10 @@ def setup(app: Sphinx) -> dict[str, Any]:
 
 
 def _expand_placeholders(app: Sphinx, page: str, source: list[str]) -> None:
+    if not page.startswith("reference/"):
+        return
     text = PLACEHOLDER.sub(lambda match: "\n".join(_sections(match[1], _level(match))), source[0])
-    source[0] = text.replace(ELSEWHERE, "\n".join(_elsewhere())) if page.startswith("reference/") else text
+    source[0] = text = REPOSITORY_ONLY.sub("", text.replace(ELSEWHERE, "\n".join(_elsewhere())))
     if page == "reference/index":  # Its source has no roles, so that it is readable without a build.
         source[0] = EVERYDAY_ROW.sub(
             lambda row: row[1] + re.sub(r"`(\w+)`", rf"{{py:obj}}`~{row[2]}.\1`", row[3]), text
@@ -98,42 +96,13 @@ def _level(place: re.Match[str]) -> int:
     return 3 if "\n## " in place.string[: place.start()] else 2
 
 
-@cache
-def _modules() -> tuple[str, ...]:
-    """Return all public modules, top-level packages first."""
-    inner = [
-        module.name
-        for package in PACKAGES
-        for module in walk_packages(import_module(package).__path__, f"{package}.")
-        if "._" not in module.name and not module.name.startswith(PROGRAMS)
-    ]
-    return (*PACKAGES, *inner)
-
-
 def _elsewhere() -> Iterator[str]:
     """Yield sections for the public modules that have no placeholder."""
     placed = {name for page in PAGES.glob("*.md") for name in PLACEHOLDER.findall(page.read_text())}
-    for name in _modules():
+    for name in public_modules():
         if name not in placed:
             yield f"## {name}\n"
             yield from _sections(name, 3)
-
-
-@cache
-def _aliases(package: str) -> dict[str, str]:
-    """Map each released name in a package that has a standard name to the latter."""
-    module = import_module(package)
-    names: defaultdict[object, list[str]] = defaultdict(list)
-    for name in module.__all__:
-        if inspect.isclass(value := getattr(module, name)) or inspect.isfunction(value):
-            names[value].append(name)
-    found = {}
-    for value, both in names.items():
-        if len(both) == 2 and value.__name__ in both:
-            own, other = sorted(both, key=lambda name: name != value.__name__)
-            released, standard = (own, other) if inspect.isclass(value) else (other, own)
-            found[released] = standard
-    return found
 
 
 def _sections(package: str, level: int = 2) -> Iterator[str]:
@@ -148,11 +117,11 @@ def _sections(package: str, level: int = 2) -> Iterator[str]:
     homes: defaultdict[str, set[str]] = defaultdict(set)
     for name in names:
         value = getattr(module, name)
-        if name in _aliases(package):
+        if name in aliases(package):
             released.append(name)
         elif isinstance(value, type) and issubclass(value, BaseException):
             errors.append(name)
-        elif f"{package}.{name}" in EVERYDAY:
+        elif f"{package}.{name}" in everyday_names():
             everyday.append(name)
         else:
             home = _section_of(package, value)
@@ -201,7 +170,7 @@ def _section_of(package: str, value: object) -> str:
 
 
 def _entry(package: str, name: str, value: object) -> Iterator[str]:
-    if standard := _aliases(package).get(name):
+    if standard := aliases(package).get(name):
         yield f".. py:data:: {package}.{name}\n\n   The same as `{package}.{standard}`."
     elif inspect.isclass(value) and not isinstance(value, types.GenericAlias):
         kind = "autoexception" if issubclass(value, BaseException) else "autoclass"
@@ -249,7 +218,7 @@ def _find(app: Sphinx, env: BuildEnvironment, node: pending_xref, content: nodes
         return None
     target = str(node.get("reftarget", "")).partition("[")[0].strip("()")
     python = env.domains["py"]
-    for place in (f"{module}.{target}" for module in _modules()):
+    for place in (f"{module}.{target}" for module in public_modules()):
         if place in python.objects:
             return python.resolve_xref(env, node["refdoc"], app.builder, "obj", place, node, content)
     return None
@@ -258,7 +227,7 @@ def _find(app: Sphinx, env: BuildEnvironment, node: pending_xref, content: nodes
 def _check(app: Sphinx, env: BuildEnvironment) -> None:
     """Warn about public names that the reference omits."""
     documented = env.domains["py"].objects
-    for package in _modules():
+    for package in public_modules():
         module = import_module(package)
         for name in module.__all__:
             if _is_documented_here(package, name, getattr(module, name)) and f"{package}.{name}" not in documented:

@@ -1,0 +1,152 @@
+"""Generate API.md, an index of the public names that is readable without Sphinx: `python -m tools.api_index`."""
+
+from __future__ import annotations
+
+import ast
+import inspect
+import re
+import sys
+from collections import defaultdict
+from functools import cache
+from importlib import import_module
+from importlib.util import resolve_name
+from itertools import pairwise
+from pathlib import Path
+from pkgutil import walk_packages
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+ROOT: Final = Path(__file__).resolve().parents[1]
+PAGE: Final = ROOT / "API.md"
+PACKAGES: Final = ("actors", "leases", "lifecycle", "transport")
+PROGRAMS: Final = ("actors.cli", "actors.demo", "actors.django.")
+EVERYDAY_ROW: Final = re.compile(r"^(\| [^|]+ \| `([\w.]+)` \| )(`.*`)(?= \|$)", re.MULTILINE)
+INTRODUCTION: Final = """\
+# API index
+
+<!-- Generated from the docstrings by `python -m tools.api_index`. Do not edit. -->
+
+This page lists every public name, with the [everyday modules and names](docs/reference/index.md) first. Each name links
+to its source file, where the full docstring gives the arguments and errors. Python's `help()` shows the same text.
+"""
+
+
+@cache
+def public_modules() -> tuple[str, ...]:
+    """Return all public modules, top-level packages first."""
+    inner = [
+        module.name
+        for package in PACKAGES
+        for module in walk_packages(import_module(package).__path__, f"{package}.")
+        if "._" not in module.name and not module.name.startswith(PROGRAMS)
+    ]
+    return (*PACKAGES, *inner)
+
+
+@cache
+def everyday_names() -> tuple[str, ...]:
+    """Return the qualified names in the manual's table of everyday names, in order."""
+    rows = EVERYDAY_ROW.findall((ROOT / "docs/reference/index.md").read_text(encoding="utf-8"))
+    return tuple(f"{package}.{name}" for _, package, names in rows for name in re.findall(r"\w+", names))
+
+
+@cache
+def aliases(package: str) -> dict[str, str]:
+    """Map each released name in a package that has a standard name to the latter."""
+    module = import_module(package)
+    names: defaultdict[object, list[str]] = defaultdict(list)
+    for name in module.__all__:
+        if inspect.isclass(value := getattr(module, name)) or inspect.isfunction(value):
+            names[value].append(name)
+    found: dict[str, str] = {}
+    for both in names.values():
+        value = getattr(module, both[0])
+        if len(both) == 2 and value.__name__ in both:
+            own, other = both if both[0] == value.__name__ else both[::-1]
+            released, standard = (own, other) if inspect.isclass(value) else (other, own)
+            found[released] = standard
+    return found
+
+
+@cache
+def _source(module: str) -> tuple[Path, ast.Module]:
+    path = Path(*module.split("."))
+    path = path / "__init__.py" if (ROOT / path).is_dir() else path.with_suffix(".py")
+    return path, ast.parse((ROOT / path).read_text(encoding="utf-8"))
+
+
+def _statements(body: list[ast.stmt]) -> Iterator[ast.stmt]:
+    for node in body:
+        yield from _statements(node.body + node.orelse) if isinstance(node, ast.If) else [node]
+
+
+def _definition(module: str, name: str) -> tuple[Path, str]:
+    """Return the file that defines a name, and its docstring.
+
+    This follows the imports in the source, because a constant or a type alias records neither at run time.
+    """
+    path, tree = _source(module)
+    for node, following in pairwise([*_statements(tree.body), None]):
+        match node:
+            case ast.ImportFrom():
+                for alias in node.names:
+                    if (alias.asname or alias.name) == name:
+                        origin = resolve_name("." * node.level + (node.module or ""), ".".join(path.parent.parts))
+                        return _definition(origin, alias.name)
+            case ast.ClassDef() | ast.FunctionDef() | ast.AsyncFunctionDef() if node.name == name:
+                if text := ast.get_docstring(node):  # An overload has none.
+                    return path, text
+            case ast.Assign(targets=[ast.Name(id=target)]) | ast.AnnAssign(target=ast.Name(id=target)) if (
+                target == name
+            ):
+                if isinstance(node.value, ast.Name) and (original := _definition(module, node.value.id))[1]:
+                    return original
+                if isinstance(following, ast.Expr) and isinstance(following.value, ast.Constant):
+                    return path, str(following.value.value)
+                return path, f"`{ast.unparse(node.value or node)}`"
+            case _:
+                pass
+    return path, ""
+
+
+def _summary(docstring: str) -> str:
+    return " ".join(docstring.partition("\n\n")[0].split())
+
+
+def _section(package: str) -> Iterator[str]:
+    module = import_module(package)
+    yield f"## {package}\n\n{_summary(module.__doc__ or '')}\n"
+    groups: dict[str, list[str]] = {"Everyday names": [], "Names": [], "Errors": [], "Aliases": []}
+    for name in sorted(module.__all__, key=lambda name: (name.casefold(), name)):
+        path, text = _definition(package, name)
+        value = getattr(module, name)
+        if name in aliases(package):
+            group, text = "Aliases", f"The same as `{aliases(package)[name]}`."
+        elif f"{package}.{name}" in everyday_names():
+            group = "Everyday names"
+        else:
+            group = "Errors" if isinstance(value, type) and issubclass(value, BaseException) else "Names"
+        summary = _summary(text).replace("|", r"\|")
+        groups[group].append(f"| [`{name}`]({path.as_posix()}) | {summary} |")
+    for title, rows in groups.items():
+        if rows:
+            yield "\n".join([f"| {title} | Summary |", "|---|---|", *rows, ""])
+
+
+def page() -> str:
+    """Render API.md."""
+    modules = dict.fromkeys([*(name.rpartition(".")[0] for name in everyday_names()), *sorted(public_modules())])
+    contents = "".join(f"* [`{name}`](#{name.replace('.', '')})\n" for name in modules)
+    return "\n".join([INTRODUCTION, contents, *(part for name in modules for part in _section(name))])
+
+
+def main() -> int:
+    PAGE.write_text(page(), encoding="utf-8")
+    print(f"Wrote {PAGE.relative_to(ROOT)}")
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
