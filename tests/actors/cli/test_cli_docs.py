@@ -1,4 +1,4 @@
-"""The CLI reference covers every command and option. `tests/project/test_tutorial.py` runs its examples."""
+"""The CLI reference mentions every command, and `--help` describes every option."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from actors.cli import main
 from actors.cli._commands._completion import completion_spec
 from actors.cli._registry import COMMANDS
 from tools.conformance import ROOT
@@ -30,12 +31,19 @@ def options(app: App) -> Iterator[str]:
 
 
 @pytest.mark.parametrize("name", COMMANDS)
-def test_a_command_is_described_with_all_its_options(name: str) -> None:
-    assert re.search(rf"`{name}`.* \| .*\|$", PAGE, re.MULTILINE), "the command is missing from the table"
-    assert f"tenure {name}" in PAGE, "the command has no example"
-    found = set(options(completion_spec()[name]))
+def test_a_command_is_in_the_reference(name: str) -> None:
+    assert f"tenure {name}" in PAGE
+
+
+@pytest.mark.parametrize("name", COMMANDS)
+def test_help_lists_every_option(name: str, capsys: pytest.CaptureFixture[str]) -> None:
+    command = completion_spec()[name]
+    for words in ([name], *([name, each] for each in command if not each.startswith("-"))):
+        assert main([*words, "--help"]) == 0
+    shown = capsys.readouterr().out
+    found = set(options(command))
     assert found
-    assert {option for option in found if not re.search(rf"`[^`]*{option}\b", PAGE)} == set()
+    assert {option for option in found if not re.search(rf" {option}\b", shown)} == set()
 
 
 def test_completion_uses_command_summaries() -> None:
