@@ -11,13 +11,17 @@ import socket
 import subprocess
 import sys
 from contextlib import contextmanager, suppress
+from datetime import timedelta
 from pathlib import Path
 
 import greenstalk
 import httpx2
 import pytest
+import time_machine
 import yaml
 
+from actors import Backoff, DoNotRetry
+from actors.app import App
 from tests._ports import free_port
 from tests._subprocess import TIMEOUT, environment
 from tests.examples.programs import is_listening, until
@@ -116,3 +120,21 @@ def test_the_readme_of_the_shop_prints_the_documented_output(tmp_path):
     shutil.copytree(ROOT / "examples/shop", tmp_path / "shop")
     ports = {port: str(free_port()) for port in PORTS}
     follow(tmp_path / "shop/README.md", tmp_path, ports, PROGRAMS, ends=False)
+
+
+def test_the_celery_recipe_expires_calls_and_retries_only_some_errors() -> None:
+    (recipe,) = marked_blocks("test_the_celery_recipe_expires_calls_and_retries_only_some_errors")
+    app = App("shop", "embedded:")
+    exec(recipe, {"app": app})
+
+    @app.job(backoff=Backoff(60, max=60))
+    def fail(is_temporary: bool) -> None:
+        raise ConnectionError if is_temporary else KeyError
+
+    with app.testing() as jobs:
+        temporary, permanent = fail.enqueue_sync(True), fail.enqueue_sync(False)
+        jobs.run(raises=False)
+        assert (fail.get_sync(temporary).state, fail.get_sync(permanent).state) == ("retrying", "failed")
+        with time_machine.travel(timedelta(hours=2)), pytest.raises(DoNotRetry, match="expired"):
+            jobs.run(advance=7200)
+        assert fail.get_sync(temporary).state == "failed"

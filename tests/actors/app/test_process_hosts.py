@@ -252,7 +252,7 @@ RECIPE
 def fail(how: str) -> None:
     if how == "exit":
         os._exit(3)
-    raise Retry if how == "retry" else KeyError
+    raise {"retry": Retry, "raise": KeyError, "sys.exit": SystemExit}[how]
 """
 
 
@@ -272,10 +272,11 @@ def test_the_hook_of_the_manual_reports_each_failure_once_and_a_death_has_a_span
     page = (ROOT / "docs/howto/job-hooks.md").read_text()
     recipe = page.rpartition("```python\n")[2].partition("```")[0].replace("sentry_sdk.init(", "init(")
     Path("reported.py").write_text(JOBS + TELEMETRY + REPORTING.replace("RECIPE", recipe))
-    enqueue("reported", "app.enqueue_many_sync(map(reported.fail.prepare, ['exit', 'raise', 'retry']))")
+    enqueue("reported", "app.enqueue_many_sync(map(reported.fail.prepare, ['exit', 'raise', 'retry', 'sys.exit']))")
     with worker("reported:app") as process:
-        wait_for(lambda: "".join(process.errors).count("kept as a failed job") == 3)
+        wait_for(lambda: "".join(process.errors).count("kept as a failed job") == 4)
         process.signal(signal.SIGTERM)
         process.finish()
-    assert sorted(each[1] for each in notes() if each[0] == "event") == ["ChildProcessError", "KeyError", "Retry"]
-    assert [each[1] for each in notes() if each[0] == "span"] == ["CONSUMER"] * 3
+    events = sorted(each[1] for each in notes() if each[0] == "event")
+    assert events == ["ChildProcessError", "KeyError", "Retry", "SystemExit"]
+    assert [each[1] for each in notes() if each[0] == "span"] == ["CONSUMER"] * 4
