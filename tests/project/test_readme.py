@@ -2,45 +2,55 @@
 
 from __future__ import annotations
 
+import os
 import re
 import shlex
 import shutil
-from collections.abc import Iterator
+import sys
+from pathlib import Path
 
 import pytest
 
+from tests._ports import free_port
 from tests.examples.programs import python, run
+from tests.project.tutorial_runner import PORTS, File, follow, steps
 from tools.conformance import ROOT
 
 README = (ROOT / "README.md").read_text()
 BLOCKS = re.findall(r"^```(\w*)\n(.*?)^```$", README, re.MULTILINE | re.DOTALL)
 COMMANDS = [line for language, block in BLOCKS if language == "sh" for line in block.splitlines() if "make" in line]
-JOB_ID = re.compile(r"\b[0-9a-f]{24}\b")
 
 
-def programs() -> Iterator[tuple[str, str]]:
-    """Yield each run of Python blocks as one program, with the `text` block after it as its output."""
-    program = ""
-    for language, block in BLOCKS:
-        if language == "python":
-            program += block
-        elif language == "text":
-            yield program, block
-            program = ""
-    assert program == "", "a block of Python that is followed by no output"
+def test_every_block_is_of_a_kind_that_a_test_runs() -> None:
+    languages = [language for language, _ in BLOCKS]
+    files = [step for step in steps(ROOT / "README.md") if isinstance(step, File)]
+    assert [each for each in languages if each != "console"] == ["python", "text", "sh", *["python"] * len(files)]
 
 
-def test_every_block_is_of_a_known_kind() -> None:
-    assert {language for language, _ in BLOCKS} == {"python", "text", "sh"}
+def test_first_program_prints_the_documented_output(tmp_path) -> None:
+    (_, program), (_, output) = BLOCKS[:2]
+    (file := tmp_path / "program.py").write_text(program)
+    assert python(file, folder=tmp_path) == (0, output, "")
 
 
-@pytest.mark.parametrize(("program", "output"), list(programs()), ids=["hello", "mail"])
-def test_readme_program_prints_the_documented_output(program, output, tmp_path) -> None:
-    file = tmp_path / "program.py"
-    file.write_text(program)
-    status, shown, errors = python(file, folder=tmp_path)
-    assert (status, JOB_ID.sub("ID", shown)) == (0, JOB_ID.sub("ID", output))
-    assert errors == ""
+def follow_with_free_ports(page, folder, programs, **options):
+    follow(page, folder, {port: str(free_port()) for port in PORTS}, programs, **options)
+
+
+def test_examples_print_the_documented_output(tmp_path) -> None:
+    follow_with_free_ports(ROOT / "README.md", tmp_path, Path(sys.executable).parent)
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+@pytest.mark.skipif(not os.environ.get("CI"), reason="downloads packages; set CI=true to run it")
+def test_install_command_is_enough_for_the_examples(tmp_path, monkeypatch) -> None:
+    monkeypatch.setenv("PIP_COMPILE", "false")
+    monkeypatch.delenv("PYTHONPATH", raising=False)
+    commands = BLOCKS[2][1].replace("'.[", "'path/to/tenure[").splitlines()
+    install = "".join(f"$ {line}\n" for line in commands if line not in COMMANDS)
+    (page := tmp_path / "page.md").write_text(f"```console\n{install}```\n\n{README}")
+    follow_with_free_ports(page, tmp_path, tmp_path / ".venv/bin", installs=True)
 
 
 def test_readme_actor_fits_in_ten_lines() -> None:
