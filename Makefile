@@ -110,6 +110,7 @@ soak: $(VENV)/.test servers
 
 docs: $(VENV)/.test
 	$(BIN)/python -m tools.metrics_docs
+	$(BIN)/python -m tools.api_index
 	$(BIN)/sphinx-build -q -j 2 -W --keep-going -d build/doctrees docs build/docs $(ARGS)
 	@echo "open build/docs/index.html"
 

@@ -367,8 +367,8 @@ class App:
     def ref(self, target: Any, key: Any = None, /) -> EntityRef[Any] | Ref[Any]:
         """Return a ref to the entity with `key`, or to this process's instance of an actor. Does no I/O.
 
-        Its `ask` and `send` can be awaited on Trio and on asyncio. If an actor was registered several times, pass its
-        name as `key`.
+        Its `ask` and `send` can be awaited on Trio and on asyncio, and an actor's `tell` works from any thread. If an
+        actor was registered several times, pass its name as `key`.
 
         An entity's ref needs no running app. Its requests then go through the store to any process that runs the app.
 

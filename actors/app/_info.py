@@ -23,8 +23,6 @@ if TYPE_CHECKING:
 
     from ._definition import ArgumentCodec, JobDefinition
 
-CRASH_TEXT: Final = "Its process died, or was taken for dead"
-
 _decode_arguments: Final = msgspec.msgpack.Decoder(dict[str, bytes]).decode
 
 
@@ -127,7 +125,7 @@ def _attempt_info(record: AttemptRecord) -> AttemptInfo:
         worker=record.worker,
         started_at=None if record.started_at is None else utc_time(record.started_at),
         error_type=record.error_type or None,
-        error=error_of(record) or None,
+        error=record.problem or None,
         traceback=record.traceback or None,
     )
 
@@ -138,11 +136,6 @@ def attempts_of(details: JobDetails) -> tuple[AttemptRecord, ...]:
         return details.job.attempts
     ended_at = None if details.state == "running" else details.job.at
     return *details.job.attempts, AttemptRecord(worker=details.worker, started_at=details.started_at, ended_at=ended_at)
-
-
-def error_of(record: AttemptRecord) -> str:
-    """Return why an attempt has failed, or an empty string."""
-    return record.error or (CRASH_TEXT if record.crashed else "")
 
 
 def stored_arguments(job: StoredJob) -> dict[str, bytes]:

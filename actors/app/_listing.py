@@ -12,7 +12,7 @@ from leases._jobs._values import AttemptRecord, State
 from transport.wire._values import MASK
 
 from ._definition import DEFAULT_CAPACITY
-from ._info import attempts_of, error_of, shown_argument, stored_arguments, stored_id
+from ._info import attempts_of, shown_argument, stored_arguments, stored_id
 from ._queues import needs_table
 
 if TYPE_CHECKING:
@@ -74,7 +74,7 @@ class JobView:
     @property
     def error(self) -> str:
         """The error of its last failed attempt, unless it has succeeded since."""
-        errors = [error for each in self.attempts if (error := error_of(each))]
+        errors = [error for each in self.attempts if (error := each.problem)]
         return errors[-1] if errors and self.state != "succeeded" else ""
 
     @property
@@ -222,18 +222,3 @@ def _failed_view(job: JobStatus, failed: FailedJob) -> JobView:
         attempts=(attempt,),
         failures=failed.attempts,
     )
-
-
-def position_text(position: Position) -> str:
-    """Return a position as a value for a URL."""
-    return f"{position.time!r}_{position.at!r}_{position.id}"
-
-
-def parse_position(text: str) -> Position:
-    """Reverse `position_text`. An empty text is the start. Raises `ValueError`."""
-    if not text:
-        return START
-    time, at, id = text.split("_", 2)
-    if not (id.isprintable() and abs(float(time)) + abs(float(at)) < float("inf")):
-        raise ValueError(text)
-    return Position(float(time), float(at), id)

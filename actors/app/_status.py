@@ -33,6 +33,8 @@ if TYPE_CHECKING:
     from leases._jobs._protocol import OnStep
 
     from ._definition import ArgumentCodec, JobDefinition
+    from ._listing import JobBrowser
+    from ._metrics import JobMetrics
     from ._ticks import TickRecord
 
 _PAGE: Final = 200
@@ -135,6 +137,18 @@ class JobMonitor:
         """By job name, a function that returns the stack of a call that runs in this process, given its id."""
         self.has_jobs = bool(definitions)
         self.has_schedules = any(job.cron is not None for job in definitions.values())
+
+    def browser(self) -> JobBrowser:
+        """Return the view of single jobs. The dashboard is a lower layer, so it cannot import that class."""
+        from ._listing import JobBrowser
+
+        return JobBrowser(self)
+
+    def metrics(self) -> JobMetrics:
+        """Return a new collector of the app's metrics."""
+        from ._metrics import JobMetrics
+
+        return JobMetrics(self)
 
     async def control(self, *, create: bool = False) -> JobControl | None:
         """Return the calls of the job table, or None if the store has none."""

@@ -65,14 +65,12 @@ def job_row(job: JobView) -> dict[str, object]:
 
 def job_page(job: JobView, stack: tuple[str, ...], *, redacted: bool) -> dict[str, object]:
     """Return the content of `/jobs/job.json`."""
-    from actors.app._info import error_of
-
     attempts = [
         {
             "worker": public(each.worker) or None,
             "started_at": each.started_at,
             "ended_at": each.ended_at,
-            "error": error_of(each) or None,
+            "error": each.problem or None,
             "location": each.location or None,
             "traceback": _lines(each.traceback.splitlines(), redacted=redacted),
         }

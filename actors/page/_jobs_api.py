@@ -115,9 +115,7 @@ class JobsApi:
         return monitor
 
     def _browser(self, missing: str) -> JobBrowser:
-        from actors.app._listing import JobBrowser
-
-        return JobBrowser(self._monitor(missing))
+        return self._monitor(missing).browser()
 
     async def _named(self, name: str) -> JobStatus:
         if (job := await self._jobs.find(name)) is None:
@@ -139,7 +137,6 @@ class JobsApi:
 
     async def _list(self, query: dict[str, str], _: Presenter) -> dict[str, object]:
         """`GET /jobs/list.json?job=name&state=failed&limit=50&after=position`"""
-        from actors.app._listing import position_text
         from leases._jobs._control import JOB_STATES
 
         name, state, limit = query.get("job", ""), query.get("state"), query.get("limit", str(DEFAULT_LIMIT))
@@ -151,7 +148,7 @@ class JobsApi:
         page = await browser.newest(job, state, int(limit), _position(query.get("after", "")))
         last = page[-1].position if page else None
         has_more = last is not None and bool(await browser.newest(job, state, 1, last))
-        return {"jobs": [*map(job_row, page)], "after": public(position_text(last)) if last and has_more else None}
+        return {"jobs": [*map(job_row, page)], "after": public(last.text()) if last and has_more else None}
 
     async def _job(self, query: dict[str, str], presenter: Presenter) -> dict[str, object]:
         """`GET /jobs/job.json?id=ID`"""
@@ -202,8 +199,6 @@ class JobsApi:
         return {"count": count}
 
     async def _cancel_all(self, job: JobStatus, target: JobAction) -> object:
-        from actors.app._listing import position_text
-
         assert target.state is not None
         browser, total, until = self._browser(target.job), 0, trio.current_time() + PART_TIME
         after: Position | None = _position(target.after or "")
@@ -212,7 +207,7 @@ class JobsApi:
             total += count
             if target.after is not None and trio.current_time() >= until:
                 break
-        return {"count": total} if after is None else {"count": total, "after": position_text(after)}
+        return {"count": total} if after is None else {"count": total, "after": after.text()}
 
 
 async def _change_all(monitor: JobMonitor, action: Action, job: JobStatus, target: JobAction) -> object:
@@ -259,9 +254,9 @@ def _decode(body: bytes, kind: type[T], expected: str) -> T:
 
 
 def _position(text: str) -> Position:
-    from actors.app._listing import parse_position
+    from leases._jobs._control import Position
 
     try:
-        return parse_position(text)
+        return Position.parse(text)
     except ValueError:
         raise _Refused(400, "after must be the value from the previous response") from None

@@ -87,9 +87,7 @@ class _Components:
 
                     stack.enter_context(self.merged.including(EntityMetrics(component)))
                 case "jobs":
-                    from actors.app._metrics import JobMetrics
-
-                    self.apps.append(app := JobMetrics(component))
+                    self.apps.append(app := component.metrics())
                     stack.callback(self.apps.remove, app)
                     with suppress(GroupClosed, GroupPoisoned):  # The app starts during a shutdown.
                         stack.callback(self._context.group.spawn_cancellable(app.run, name="job metrics").cancel)

@@ -15,6 +15,7 @@ from actors.app import EnqueueFailed
 from actors.node import DeliveryUnknown, NotDelivered
 
 from .app import AddItem, Cart, Checkout, Contents, GetReceipt, Order, OrderStatus, Receipt, View, app, fulfill
+from .workflow import Begin, GetProgress, Progress, Purchase
 
 api = FastAPI(lifespan=app.lifespan)
 api.mount("/admin", app.admin)
@@ -67,6 +68,21 @@ async def get_receipt(order_id: UUID) -> Receipt:
     if receipt is None:
         raise HTTPException(404, "The order is unknown or not fulfilled yet")
     return receipt
+
+
+@api.post("/purchases", status_code=202)
+async def begin_purchase(order: Order) -> Progress:
+    """Start an order's workflow, unless it has one."""
+    return await app.ref(Purchase, str(order.id)).ask(Begin(order))
+
+
+@api.get("/purchases/{order_id}")
+def get_purchase(order_id: UUID) -> Progress:
+    """Return the progress of a workflow. FastAPI runs a `def` endpoint in a thread, which uses the blocking call."""
+    progress = app.ref(Purchase, str(order_id)).ask_sync(GetProgress())
+    if progress.status == "new":
+        raise HTTPException(404, "The order is unknown")
+    return progress
 
 
 @api.exception_handler(trio.TooSlowError)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import importlib
 import os
 import random
 from dataclasses import dataclass, field
@@ -144,3 +145,6 @@ class Cart(Entity[AddItem | View | Checkout | Expire, Contents]):
     @handles(Expire)
     def expire(self, msg: Expire) -> None:
         self.delete()
+
+
+importlib.import_module(".workflow", __package__)  # Last, because it imports `app` to register its jobs and entity.

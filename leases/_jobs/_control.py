@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 JobState: TypeAlias = Literal["waiting", "scheduled", "retrying", "running", "succeeded", "failed", "cancelled"]
+"""The state of a stored job; see `JobInfo.state`."""
 JOB_STATES: Final[tuple[JobState, ...]] = get_args(JobState)
 UNFINISHED_STATES: Final = JOB_STATES[:4]
 
@@ -57,6 +58,20 @@ class Position(NamedTuple):
     def limit_for_at(self) -> tuple[float, str]:
         """Return the `at` and `id` below which a job that is sorted by `at` comes later in the listing."""
         return (self.time, self.id) if self.at <= self.time else (nextafter(self.time, inf), "")
+
+    def text(self) -> str:
+        """Return it as a value for a URL."""
+        return f"{self.time!r}_{self.at!r}_{self.id}"
+
+    @staticmethod
+    def parse(text: str) -> Position:
+        """Reverse `text`. An empty string is the start. Raises `ValueError`."""
+        if not text:
+            return START
+        time, at, id = text.split("_", 2)
+        if not (id.isprintable() and abs(float(time)) + abs(float(at)) < inf):
+            raise ValueError(text)
+        return Position(float(time), float(at), id)
 
 
 START: Final = Position(inf, inf, "")

@@ -21,6 +21,7 @@ ISOLATE_AFTER: Final = 2
 MAX_SUSPECT_DELAY: Final = 300.0
 
 MAX_ATTEMPT_RECORDS: Final = 10
+CRASH_TEXT: Final = "Its process died, or was taken for dead"
 
 KEEP_FINISHED: Final = 3600.0
 MAX_FINISHED: Final = 100_000
@@ -142,6 +143,11 @@ class AttemptRecord(Failure, frozen=True, kw_only=True):
     ended_at: float | None = None
     crashed: bool = False
     """Whether its worker died. The fields of `Failure` are then empty."""
+
+    @property
+    def problem(self) -> str:
+        """Why it has failed, or an empty string."""
+        return self.error or (CRASH_TEXT if self.crashed else "")
 
 
 class Settlement(Struct, frozen=True, gc=False):

@@ -30,6 +30,10 @@ def test_hello_greets_and_ends_healthy() -> None:
     assert "greeter-1  drained" in output
 
 
+def test_jobs_retries_and_returns_the_result() -> None:
+    assert python("-m", "examples.jobs") == (0, "resized cat.jpg in attempt 2\n", "")
+
+
 def test_supervision_shows_restarts_choices_and_escalation() -> None:
     status, output, errors = python("-m", "examples.supervision")
     assert status == 0, errors

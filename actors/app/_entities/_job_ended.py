@@ -6,9 +6,8 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, ClassVar, Literal, TypeVar, overload
 
 from actors.app._definition import CRON_PREFIX
-from actors.app._info import CRASH_TEXT
 from leases._jobs._ends import decode_end
-from leases._jobs._values import State
+from leases._jobs._values import CRASH_TEXT, State
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable

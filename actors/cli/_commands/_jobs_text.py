@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Final
 
 import attrs
 
-from actors.app._info import error_of
 from actors.cli._format import columns, duration, plain, printable, shortened, timestamp
 
 if TYPE_CHECKING:
@@ -89,7 +88,7 @@ def details(job: JobView) -> Iterator[str]:
 
 
 def _attempt(attempt: AttemptRecord, previous_traceback: str) -> Iterator[str]:
-    began, ended, error = attempt.started_at, attempt.ended_at, error_of(attempt)
+    began, ended, error = attempt.started_at, attempt.ended_at, attempt.problem
     line = "Attempt" + (f" on {attempt.worker}" if attempt.worker else "")
     if began is not None and ended is not None:
         line += f", from {timestamp(began)} to {timestamp(ended)} ({max(0.0, ended - began):,.2f} s)"
@@ -108,7 +107,7 @@ def view_json(job: JobView) -> object:
         {
             **{name: getattr(each, name) for name in ("worker", "started_at", "ended_at", "crashed")},
             **{name: getattr(each, name) or None for name in ("error_type", "location", "traceback")},
-            "error": error_of(each) or None,
+            "error": each.problem or None,
         }
         for each in job.attempts
     ]
