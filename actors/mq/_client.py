@@ -144,7 +144,8 @@ class ChannelClient:
     async def open_tolerant_producer_(self, channel: str, wanted: ChannelSettings) -> Producer:
         """Open a producer that, like a worker, accepts a channel whose settings differ."""
         publisher = ProducerEngine(self._stores, channel, wanted, weight=1, keep_shared_leases=True)
-        publisher.is_worker = True
+        publisher.accepts_other_settings = True
+        publisher.joins_in_caller = True
         return await self._open_producer(publisher)
 
     async def _open_producer(self, publisher: ProducerEngine) -> Producer:
@@ -355,7 +356,7 @@ class ChannelClient:
         return await _admin.redrive(self._stores, channel, id)
 
     async def _start(self, child: Child[M], engine: EndpointEngine) -> Ref[M]:
-        if not engine.is_worker:
+        if not engine.joins_in_caller:
             return await self._start_actor(child)
         # A worker retries its join as a standby and in an outage. In the actor, each failure would count as a crash.
         await engine.open()
@@ -413,7 +414,7 @@ class ChannelClient:
         if self._system.stopping.is_set():
             await self._wait_for_actors()
             # A worker's handlers run until the deadline, and their messages must not go to another process before.
-            while any(one.has_deliveries and (one.is_worker or self._is_needed()) for one in self._subscribers):  # noqa: ASYNC110
+            while any(one.has_deliveries and (one.delays_shutdown or self._is_needed()) for one in self._subscribers):  # noqa: ASYNC110
                 await trio.sleep(SHUTDOWN_POLL_INTERVAL)
 
     async def _wait_for_actors(self) -> None:

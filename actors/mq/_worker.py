@@ -175,7 +175,19 @@ class ChannelWorker(QueueWorkerBase[Message]):
         consumer, concurrency = None, self._concurrency
         # With one handler, messages stay in order after a crash.
         backoff = partial(self._backoff.delay, rng=run.context.system.random) if concurrency > 1 else None
-        options = ConsumerOptions(prefetch=concurrency, window=2 * concurrency, is_worker=True, backoff=backoff)
+        options = ConsumerOptions(
+            prefetch=concurrency,
+            window=2 * concurrency,
+            has_ack_timeout=False,
+            accepts_other_settings=True,
+            joins_in_caller=True,
+            delays_shutdown=True,
+            makes_last_attempt=True,
+            logs_failures=True,
+            remembers_results=True,
+            waits_for_lagging_commits=True,
+            backoff=backoff,
+        )
         with run.until_stopping():
             consumer = await self._client.open_consumer_(self._channel, self._settings, options)
         if consumer is None:  # pyright: ignore[reportUnnecessaryComparison]  # the scope may have cancelled the open

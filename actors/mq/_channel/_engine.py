@@ -68,8 +68,10 @@ class EndpointEngine(ABC):
         self.is_closed: bool = False
         """Whether it has also left the channel."""
         self.weight: int = 1
-        self.is_worker: bool = False
+        self.accepts_other_settings: bool = False
         """Whether its settings apply to this member alone, instead of having to match the channel's."""
+        self.joins_in_caller: bool = False
+        """Whether the task that opens it joins the channel, so that a failed join is not a crash of its actor."""
         self.traffic: TrafficCounter = _NoActor()
         """Direct calls bypass the mailbox, and are counted here so that they show in the actor tree."""
         self.on_abandoned: Callable[[], None] = lambda: None
@@ -124,7 +126,7 @@ class EndpointEngine(ABC):
             await self._join(self._target, self._settings)
             # Ascending ids make the batches of successive sessions sort in the order in which they were put.
             self._member_ids = itertools.count(self.membership.lease + 1)
-            if self.is_worker and self._role != "producer":
+            if self.accepts_other_settings and self._role != "producer":
                 self._warn_if_capacity_differs()
 
     async def wait_started(self) -> None:
@@ -268,7 +270,7 @@ class EndpointEngine(ABC):
                 self._may_rejoin = True
                 await self._finish_session()
                 await revoke_lease(self._stores.control, old.lease)
-                own = stated(self._settings, WORKER_SETTINGS if self.is_worker else ())
+                own = stated(self._settings, WORKER_SETTINGS if self.accepts_other_settings else ())
                 if self._lost_name is not None and await find_channel(self._stores, self._lost_name) is None:
                     own = attrs.asdict(settings_of(old.stored)) | own
                 await self._join(self._lost_name or old.channel, ChannelSettings(**own))
@@ -313,6 +315,6 @@ class EndpointEngine(ABC):
             weight=self.weight,
             keep_shared_leases=self._keep_shared,
             member_ids=self._member_ids,
-            is_worker=self.is_worker,
+            accepts_other_settings=self.accepts_other_settings,
         )
         self._announced, self._ttl_changed = self._membership.created, trio.Event()

@@ -50,12 +50,13 @@ async def join_channel(
     weight: int = 1,
     keep_shared_leases: bool = True,
     member_ids: Iterator[int] | None = None,
-    is_worker: bool = False,
+    accepts_other_settings: bool = False,
 ) -> ChannelMembership:
     """Join a channel by name (creating it if needed) or by id. None creates a channel without a name.
 
-    `member_ids` supplies the id of the member lease; by default it is random. The settings must match the stored ones,
-    except that a worker's `WORKER_SETTINGS` apply to it alone and its `CAPACITY_SETTINGS` only to a new channel.
+    `member_ids` supplies the id of the member lease; by default it is random. The settings must match the stored ones.
+    With `accepts_other_settings`, the `WORKER_SETTINGS` apply to this member alone, and the `CAPACITY_SETTINGS` only
+    to a new channel.
 
     Raises ChannelNotFound (only by id), ChannelDiffers, ChannelBroken, ConsumerPresent and store errors. After an error
     or a cancellation no lease is renewed, and every key that was written is bound to a lease.
@@ -63,7 +64,7 @@ async def join_channel(
     settings.check_ttl(stores.control.limits)
     settings.check_ttl(stores.payloads.limits)
     for _ in range(_MAX_ATTEMPTS):
-        attempt = _JoinAttempt(stores, role, settings, weight, keep_shared_leases, member_ids, is_worker)
+        attempt = _JoinAttempt(stores, role, settings, weight, keep_shared_leases, member_ids, accepts_other_settings)
         try:
             found = await find_channel(stores, target) if isinstance(target, str) else target
             if found is not None:
@@ -107,14 +108,14 @@ class _JoinAttempt:
         weight: int,
         keep_shared: bool,
         member_ids: Iterator[int] | None,
-        is_worker: bool,
+        accepts_other_settings: bool,
     ) -> None:
         self.is_missing = False
         self._member_ids = member_ids
         self._stores = stores
         self._role: RoleName = role
         self._settings = settings
-        self._is_worker = is_worker
+        self._accepts_other_settings = accepts_other_settings
         self._capacity = stated(settings, CAPACITY_SETTINGS)
         self._keep_shared = keep_shared
         self._record = MemberRecord(
@@ -150,7 +151,7 @@ class _JoinAttempt:
             Put(keys.meta, encode_json(meta), lease=shared.lease_id),
             Put(keys.sub(FIRST_SUB), encode_json(SubChannelRecord()), lease=shared.lease_id),
         ]
-        if self._is_worker and not self._capacity:
+        if self._accepts_other_settings and not self._capacity:
             writes.append(Put(keys.settings, CAPACITY_UNSET, lease=shared.lease_id))
         if name is not None:
             named = name_key(stores.cluster, name)
@@ -197,7 +198,7 @@ class _JoinAttempt:
     async def _check_settings(self, channel: int, keys: ChannelKeys, item: KeyValue, meta: Meta) -> bool:
         """Raise ChannelDiffers if this member must not join. Return whether it is the first to state a capacity."""
         settings, is_first = self._settings, False
-        if self._is_worker:
+        if self._accepts_other_settings:
             settings = ChannelSettings(**stated(settings, FIXED_SETTINGS))
         elif self._capacity and (announced := await self._stores.control.get(keys.settings)) is not None:
             if announced.value == CAPACITY_UNSET:
@@ -229,7 +230,7 @@ class _JoinAttempt:
     ) -> ChannelMembership | None:
         """Write the member's record. Its lease is granted last, so that earlier steps use none of its TTL."""
         lease = 0 if self._member_ids is None else next(self._member_ids)
-        overrides = stated(self._settings, WORKER_SETTINGS) if self._is_worker else {}
+        overrides = stated(self._settings, WORKER_SETTINGS) if self._accepts_other_settings else {}
         ttl = overrides.get("ttl", meta.ttl)
         own = await self._grant(self._stores.control, ttl, f"{self._role} of channel {channel}", lease=lease)
         member = f"{own.lease_id:016x}"

@@ -66,16 +66,16 @@ counts, a message that is nacked with a delay moves to a new batch, so that the 
 class BacklogLimits:
     """Limits on messages in flight (`window`), seconds to settle one, failures, and waiting messages in memory.
 
-    A worker (`is_worker`) always makes a last attempt, so that a dead letter has an error. With `backoff`, which gives
-    the seconds to wait after a number of crashes, later messages overtake an isolated one. `handled` holds the ids of
-    messages whose handler will not run again, because this process knows the result.
+    `handled` holds the ids of messages whose handler will not run again, because this process knows the result.
+    `ConsumerOptions` describes the other fields.
     """
 
     window: int = 256
     ack_within: float = 1800.0
     max_deliveries: int = 10
     resident: int = 1024
-    is_worker: bool = False
+    makes_last_attempt: bool = False
+    logs_failures: bool = False
     backoff: Callable[[int], float] | None = None
     handled: Container[Hashable] = ()
 
@@ -212,7 +212,7 @@ class Backlog:
         if item.crashes > 1 and count >= limits.max_deliveries:
             item.reason, item.is_crashed = f"{_failed(count)}, and the process died during the last", True
             self._done(item)
-        elif item.failures >= limits.max_deliveries and not limits.is_worker:
+        elif item.failures >= limits.max_deliveries and not limits.makes_last_attempt:
             item.reason = _failed(count)
             self._done(item)
         elif item.crashes and limits.backoff is not None and not item.has_backed_off:

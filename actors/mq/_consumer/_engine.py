@@ -58,7 +58,9 @@ class ConsumerEngine(EndpointEngine):
     ) -> None:
         super().__init__(stores, target, role, settings, keep_shared_leases)
         self._options: ConsumerOptions = options
-        self.is_worker: bool = options.is_worker
+        self.accepts_other_settings: bool = options.accepts_other_settings
+        self.joins_in_caller: bool = options.joins_in_caller
+        self.delays_shutdown: bool = options.delays_shutdown
         self.receiver: MessageReceiver = MessageReceiver(stores, options)
         self.is_draining: bool = False
         """Whether delivery was stopped on request, so that `async for` ends without an error."""

@@ -324,21 +324,21 @@ class OffsetWriter:
         self._finished_bundles += [entry.bundle for entry in changes.entries if entry.bundle]
         keys, member = self._membership.keys, self._membership.member
         self._dead_limit.written += [keys.batch(DEAD, member, self._dead.pop(item)) for item in changes.dead]
-        self._dead_limit.logs_drops = backlog.limits.is_worker
+        self._dead_limit.logs_drops = backlog.limits.logs_failures
         for item in changes.dead:
-            self._log_dead_letter(item, is_worker=backlog.limits.is_worker)
+            self._log_dead_letter(item, logs_failures=backlog.limits.logs_failures)
         if moves is not None:
             self._moves.committed(moves)
             backlog.settlements.freed.count += moves.freed.count
             backlog.settlements.freed.size += moves.freed.size
         backlog.written(changes)
 
-    def _log_dead_letter(self, item: UnackedMessage, *, is_worker: bool) -> None:
+    def _log_dead_letter(self, item: UnackedMessage, *, logs_failures: bool) -> None:
         """Log a dead letter that a crash made, or that a worker has not logged with its exception."""
         name, text = self._membership.name, "Message %s of channel %s is now a dead letter: %s"
         if item.is_crashed:
             _log.error(text, item.id_in(self._sub), name, item.reason, extra={"channel": self._membership.channel})
-        elif is_worker and not item.error:
+        elif logs_failures and not item.error:
             self._stores.warnings.warning(f"{name} dead letter", text, item.id_in(self._sub), name, item.reason)
 
     def _applied_at(self, transaction: _Transaction, answers: Sequence[Answer]) -> int:

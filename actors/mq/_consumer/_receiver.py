@@ -41,9 +41,9 @@ Delivery = Literal["at-least-once", "at-most-once"]
 
 @attrs.frozen(kw_only=True)
 class ConsumerOptions:
-    """A consumer's validated options; see `ChannelClient.open_consumer`, and `BacklogLimits` for the last two.
+    """A consumer's validated options.
 
-    A worker's messages have no ack timeout.
+    `ChannelClient.open_consumer` describes the public ones. Only `ChannelWorker` sets those that are described here.
     """
 
     prefetch: int = 16
@@ -51,8 +51,24 @@ class ConsumerOptions:
     ack_within: float = attrs.field(default=1800.0, converter=to_seconds)
     delivery: Delivery = "at-least-once"
     stall_after: float = attrs.field(default=1800.0, converter=to_seconds)
-    is_worker: bool = False
+    has_ack_timeout: bool = True
+    """Whether `ack_within` applies."""
+    accepts_other_settings: bool = False
+    """See `EndpointEngine.accepts_other_settings`."""
+    joins_in_caller: bool = False
+    """See `EndpointEngine.joins_in_caller`."""
+    delays_shutdown: bool = False
+    """Whether a shutdown waits for its messages in flight even if nothing else needs the client."""
+    makes_last_attempt: bool = False
+    """Whether a message found at `max_deliveries` failures is still delivered, so that its dead letter has an error."""
+    logs_failures: bool = False
+    """Whether to log messages that crashes have isolated, and dead letters that have no error or are dropped."""
+    remembers_results: bool = False
+    """Whether the process remembers lost acknowledgments, so that it does not handle those messages again."""
+    waits_for_lagging_commits: bool = False
+    """Whether delivery pauses while the commits of the offsets lag behind."""
     backoff: Callable[[int], float] | None = None
+    """Returns the seconds to wait after a number of crashes. With it, later messages overtake an isolated one."""
 
     def __attrs_post_init__(self) -> None:
         for setting, least in (("prefetch", 0), ("window", 1)):
@@ -86,7 +102,7 @@ class MessageReceiver:
         self._cursor: int = 0
         self._calls: int = 0
         self._yield_at: float = 0.0
-        self._ack_within: float = inf if options.is_worker else options.ack_within
+        self._ack_within: float = options.ack_within if options.has_ack_timeout else inf
         self._process: ProcessJobs = process_jobs()
         self._ready: trio.lowlevel.ParkingLot = trio.lowlevel.ParkingLot()
         self._is_waking: bool = False  # whether a getter was unparked and has not run yet
@@ -107,9 +123,10 @@ class MessageReceiver:
             self._ack_within,
             membership.meta.max_deliveries,
             resident,
-            options.is_worker,
-            options.backoff,
-            self._process.attempts if options.is_worker else (),
+            makes_last_attempt=options.makes_last_attempt,
+            logs_failures=options.logs_failures,
+            backoff=options.backoff,
+            handled=self._process.attempts if options.remembers_results else (),
         )
         feed = self.feeds[sub] = SubChannelReader(
             self._stores, membership, sub, token, limits, self._prefetcher, self.wake, self._process
@@ -187,7 +204,7 @@ class MessageReceiver:
         for item in items:
             assert item.acked_by is not None
             self._lost_ack = self._lost_acks[item.acked_by] = item.id_in(feed.sub)
-            if self._options.is_worker:
+            if self._options.remembers_results:
                 self._process.remember(self._lost_ack, Attempt("done"))
         name = feed.membership.name
         message = "Channel %s: %d acknowledgments were not written, so their messages may be redelivered. Cause: %s"
@@ -205,7 +222,7 @@ class MessageReceiver:
             await trio.lowlevel.checkpoint()
             self._yield_at = trio.current_time() + YIELD_AFTER
         while True:
-            if self._options.is_worker and (feed := self._lagging_feed()) is not None:
+            if self._options.waits_for_lagging_commits and (feed := self._lagging_feed()) is not None:
                 await feed.wait_for_commit()  # this bounds the work that a crash repeats, and lets lease renewals run
             elif (message := self.take(wanted)) is None:
                 await self._ready.park()

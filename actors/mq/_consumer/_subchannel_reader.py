@@ -322,7 +322,7 @@ class SubChannelReader:
 
     def _warn(self, cause: str, text: str, item: UnackedMessage) -> None:
         """Log for a worker, whose application has no other way to see what a crash has caused."""
-        if self.backlog.limits.is_worker:
+        if self.backlog.limits.logs_failures:
             name = self.membership.name
             self._stores.warnings.warning(f"{name} {cause}", text, f"message {item.id_in(self.sub)} of channel {name}")
 

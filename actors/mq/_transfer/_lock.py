@@ -41,7 +41,9 @@ async def hold_transfer_lock(
     With `as_consumer`, it also takes the place of the one consumer of an MPSC channel, so that workers stand by.
     Raises LockLost at once if either is taken, the errors of `join_channel`, and store errors.
     """
-    member = await join_channel(stores, channel, "producer", settings, keep_shared_leases=False, is_worker=True)
+    member = await join_channel(
+        stores, channel, "producer", settings, keep_shared_leases=False, accepts_other_settings=True
+    )
     try:
         if stores.peer_monitor is not None:  # No other member may be alive to remove a dead holder.
             await stores.peer_monitor.remove_dead((await stores.control.range(member.keys.roster)).items)
