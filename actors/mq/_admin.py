@@ -41,33 +41,33 @@ _MAX_ATTEMPTS: Final = 8
 _log = get_logger("tenure.mq")
 
 
-async def configure(stores: ClientContext, target: str | int, options: Mapping[str, Any]) -> None:
+async def configure(context: ClientContext, target: str | int, options: Mapping[str, Any]) -> None:
     """Change a channel's stored settings; see `ChannelClient.configure`."""
     settings = ChannelSettings.of(options)
-    settings.check_ttl(stores.control.limits)
-    settings.check_ttl(stores.payloads.limits)
+    settings.check_ttl(context.control.limits)
+    settings.check_ttl(context.payloads.limits)
     changes = stated(settings, (*WORKER_SETTINGS, *CAPACITY_SETTINGS, "retention"))
     if "capacity_bytes" in options:
         changes["capacity_bytes"] = settings.capacity_bytes
     for _ in range(_MAX_ATTEMPTS):
         # Joining completes an earlier migration, and verifies the payload store before a new one begins.
-        async with _joined(stores, target, "producer") as member:
+        async with _joined(context, target, "producer") as member:
             ChannelSettings(**stated(settings, FIXED_SETTINGS)).check(member.name, member.meta)
-            item = await stores.control.get(member.keys.meta)
+            item = await context.control.get(member.keys.meta)
             if item is None or item.mod_revision > member.created:
                 continue
-            new = await change_settings(stores, member.keys, item, member.meta, changes)
+            new = await change_settings(context, member.keys, item, member.meta, changes)
         if new is not None:
             if new.migration is not None:
-                await (await join_channel(stores, member.channel, "producer", ChannelSettings())).leave()
+                await (await join_channel(context, member.channel, "producer", ChannelSettings())).leave()
             return
     raise ChannelBroken(str(target), f"it changed {_MAX_ATTEMPTS} times during the attempt")
 
 
-async def delete(stores: ClientContext, target: str | int) -> None:
+async def delete(context: ClientContext, target: str | int) -> None:
     """Delete a channel; see `ChannelClient.delete`."""
-    control, channel = stores.control, await _id_of(stores, target)
-    keys = ChannelKeys.of(stores.cluster, channel)
+    control, channel = context.control, await _id_of(context, target)
+    keys = ChannelKeys.of(context.cluster, channel)
     item = await control.get(keys.meta)
     if item is None:  # an abandoned migration may have left keys behind
         if not await control.delete_prefix(f"{keys.root}/"):
@@ -75,28 +75,28 @@ async def delete(stores: ClientContext, target: str | int) -> None:
         return
     meta = read(Meta, control.uid, item)
     try:
-        await stores.payloads.time_to_live(meta.payload_lease)
+        await context.payloads.time_to_live(meta.payload_lease)
     except LeaseNotFound:
-        if not meta.knows_address(stores.payloads.uid):
-            if stores.payloads.uid == control.uid:  # the caller forgot to name the payload store
-                raise wrong_payload_store(stores, channel, meta) from None
-            _log.warning("Deleting channel %s, whose payloads were not found in %s", channel, stores.payloads.uid)
-    await revoke_retired_lease(stores, meta)
+        if not meta.knows_address(context.payloads.uid):
+            if context.payloads.uid == control.uid:  # the caller forgot to name the payload store
+                raise wrong_payload_store(context, channel, meta) from None
+            _log.warning("Deleting channel %s, whose payloads were not found in %s", channel, context.payloads.uid)
+    await revoke_retired_lease(context, meta)
     leases: list[Meta | Migration] = [meta] if meta.migration is None else [meta, meta.migration]
     # Once the keys are gone nothing records the lease ids, so the caller could not repeat these steps.
-    retry = StoreRetry(stores, str(channel), "finish deleting the channel")
+    retry = StoreRetry(context, str(channel), "finish deleting the channel")
     try:
         await control.delete_prefix(f"{keys.root}/")
     except OutcomeUnknown:
         await retry.call(partial(control.delete_prefix, f"{keys.root}/"))
     for pair in leases:
         await retry.call(partial(revoke_lease, control, pair.shared_lease))
-        await retry.call(partial(revoke_lease, stores.payloads, pair.payload_lease))
+        await retry.call(partial(revoke_lease, context.payloads, pair.payload_lease))
 
 
-async def purge(stores: ClientContext, target: str | int, *, dead_letters: bool, letter_id: str | None) -> int:
+async def purge(context: ClientContext, target: str | int, *, dead_letters: bool, letter_id: str | None) -> int:
     """Delete a channel's messages or dead letters; see `ChannelClient.purge`."""
-    async with _joined(stores, target, "reader" if dead_letters else "producer") as member:
+    async with _joined(context, target, "reader" if dead_letters else "producer") as member:
         if letter_id is not None:
             await _discard_letter(member, letter_id)
             return 1
@@ -105,15 +105,15 @@ async def purge(stores: ClientContext, target: str | int, *, dead_letters: bool,
         # Take over all sub-channels first. That fences their consumers, so no message moves between them.
         tokens: dict[str, int] = {}
         for sub in await _subs(member):
-            tokens[sub] = await stores.control.put(member.keys.owner(sub), member.member.encode(), lease=member.lease)
+            tokens[sub] = await context.control.put(member.keys.owner(sub), member.member.encode(), lease=member.lease)
         return sum([await _discard(member, sub, token) for sub, token in tokens.items()])
 
 
-async def redrive(stores: ClientContext, target: str | int, letter_id: str | None) -> int:
+async def redrive(context: ClientContext, target: str | int, letter_id: str | None) -> int:
     """Move dead letters back into their channel; see `ChannelClient.redrive`."""
     # The reader role is exclusive. Another reader would delete the payloads of the letters that it sees disappear.
-    async with _joined(stores, target, "reader") as member:
-        mover, scan = _Redrive(member), PrefixScan(stores.control, member.keys.log(DEAD))
+    async with _joined(context, target, "reader") as member:
+        mover, scan = _Redrive(member), PrefixScan(context.control, member.keys.log(DEAD))
         if letter_id is not None:
             await mover.move([await _find_letter(member, letter_id)])
             if not mover.count:
@@ -121,7 +121,7 @@ async def redrive(stores: ClientContext, target: str | int, letter_id: str | Non
             return mover.count
         while scan.has_more and not mover.is_full:
             letters = [item for item in await scan.next() if item.create_revision < member.created]
-            half = attrs.evolve(stores.limits, keys=stores.limits.keys // 2)  # each letter is a delete and a put
+            half = attrs.evolve(context.limits, keys=context.limits.keys // 2)  # each letter is a delete and a put
             for group in half.split(letters, lambda item: len(item.value) + MESSAGE_OVERHEAD):
                 await mover.move(group)
         return mover.count
@@ -138,7 +138,7 @@ class _Redrive:
 
     async def move(self, letters: list[KeyValue]) -> None:
         """Move as many of the letters as fit, in one transaction."""
-        control, retry = self._member.stores.control, self._member.retry("redrive dead letters")
+        control, retry = self._member.context.control, self._member.retry("redrive dead letters")
         while letters and not self.is_full:
             try:
                 await self._commit(letters)
@@ -152,8 +152,8 @@ class _Redrive:
 
     async def _commit(self, letters: list[KeyValue]) -> None:
         member = self._member
-        stores, keys, lease = member.stores, member.keys, member.meta.shared_lease
-        control = stores.control
+        context, keys, lease = member.context, member.keys, member.meta.shared_lease
+        control = context.control
         subs = {
             name: item
             for name, item in (await _subs(member)).items()
@@ -161,7 +161,7 @@ class _Redrive:
         }
         if not subs:
             raise ChannelNotFound(member.name)
-        room = CapacityTracker(control.uid, keys, member.meta, stores.limits, stores.random)
+        room = CapacityTracker(control.uid, keys, member.meta, context.limits, context.random)
         room.learn((await control.range(keys.room)).items)
         sub, reservation, positions = max(subs, key=room.left), CapacityReservation(room), dict(self._positions)
         compares = [
@@ -181,7 +181,7 @@ class _Redrive:
             reservation.add(sub, 1, size_of(body))
             number, before = positions.get((sub, producer), (0, 0))
             positions[sub, producer] = (number + 1, before + size_of(body))
-            origin = Origin(dead_letter_id(control.uid, keys, letter), stores.clock.now())
+            origin = Origin(dead_letter_id(control.uid, keys, letter), context.clock.now())
             batch = encode_packed(Batch(batch_format([body]), origin.at, 1, [body], before=before, origins=[origin]))
             compares.append(Compare.present(letter.key))
             actions += [
@@ -197,7 +197,7 @@ class _Redrive:
 
 async def _find_letter(member: ChannelMembership, letter_id: str) -> KeyValue:
     """Return the dead letter with an id. Raises NoMessage."""
-    control = member.stores.control
+    control = member.context.control
     scan = PrefixScan(control, member.keys.log(DEAD))
     while scan.has_more:
         for letter in await scan.next():
@@ -208,7 +208,7 @@ async def _find_letter(member: ChannelMembership, letter_id: str) -> KeyValue:
 
 async def _discard_letter(member: ChannelMembership, letter_id: str) -> None:
     """Delete one dead letter, which may be corrupt, and its payload."""
-    control, letter = member.stores.control, await _find_letter(member, letter_id)
+    control, letter = member.context.control, await _find_letter(member, letter_id)
     is_reader = Compare.unmodified(member.key, member.created)
     result = await control.transact([is_reader], [Delete(letter.key)])
     if not result.succeeded:
@@ -218,10 +218,10 @@ async def _discard_letter(member: ChannelMembership, letter_id: str) -> None:
 
 async def _discard(member: ChannelMembership, sub: str, token: int) -> int:
     """Settle the messages that a sub-channel held at revision `token`, as its owner."""
-    backlog, writer = Backlog(BacklogLimits(), sub), OffsetWriter(member.stores, member, sub, token)
+    backlog, writer = Backlog(BacklogLimits(), sub), OffsetWriter(member.context, member, sub, token)
     prefix, count = member.keys.log(sub), 0
     await writer.load(backlog)
-    scan = PrefixScan(member.stores.control, prefix)
+    scan = PrefixScan(member.context.control, prefix)
     while scan.has_more:
         for item in await scan.next():
             if item.create_revision < token and (record := decode(member, prefix, item)) is not None:
@@ -236,13 +236,13 @@ async def _discard(member: ChannelMembership, sub: str, token: int) -> int:
 
 async def _subs(member: ChannelMembership) -> dict[str, KeyValue]:
     prefix = member.keys.sub("")
-    items = sorted((await member.stores.control.range(prefix)).items, key=lambda item: sub_order(item.key))
+    items = sorted((await member.context.control.range(prefix)).items, key=lambda item: sub_order(item.key))
     return {item.key.removeprefix(prefix): item for item in items}
 
 
 @asynccontextmanager
-async def _joined(stores: ClientContext, target: str | int, role: RoleName) -> AsyncGenerator[ChannelMembership, None]:
-    member = await join_channel(stores, await _id_of(stores, target), role, ChannelSettings())
+async def _joined(context: ClientContext, target: str | int, role: RoleName) -> AsyncGenerator[ChannelMembership, None]:
+    member = await join_channel(context, await _id_of(context, target), role, ChannelSettings())
     try:
         with member.handles["member"].holding():  # limits retries to one TTL without the store
             yield member
@@ -250,8 +250,8 @@ async def _joined(stores: ClientContext, target: str | int, role: RoleName) -> A
         await member.leave()  # noqa: ASYNC102 (shielded)
 
 
-async def _id_of(stores: ClientContext, target: str | int) -> int:
-    channel = target if isinstance(target, int) else await find_channel(stores, target)
+async def _id_of(context: ClientContext, target: str | int) -> int:
+    channel = target if isinstance(target, int) else await find_channel(context, target)
     if channel is None:
         raise ChannelNotFound(repr(target))
     return channel

@@ -90,24 +90,24 @@ class ChannelClient:
 
     def __init__(self, stores: ClientContext, supervision: Supervision, close_within: float | timedelta) -> None:
         close_within = to_seconds(close_within)
-        self._stores: ClientContext = stores
+        self._context: ClientContext = stores
         self._supervision: Supervision = supervision
         self._close_within: float = close_within
         self._children: EndpointRegistry = EndpointRegistry(stores.instance)
         self.figures: ClientCounters = ClientCounters()
         """The counters of its producers and consumers, for `ChannelMetrics`."""
         self._system = supervision.ref.mailbox_.cell.system
-        self._subscribers: WeakSet[ConsumerEngine] = WeakSet()
+        self._consumer_engines: WeakSet[ConsumerEngine] = WeakSet()
         self.workers_: EndpointRegistry = EndpointRegistry(stores.instance)  # drained before the consumers close
         supervision.before_stop_(self._outlast_users)
 
     def __repr__(self) -> str:
-        return f"<ChannelClient {self._stores.instance} of {self._stores.control.uid}, {self._children.state}>"
+        return f"<ChannelClient {self._context.instance} of {self._context.control.uid}, {self._children.state}>"
 
     @property
     def stores(self) -> ClientContext:
         """The client's stores, lease manager and watch hub."""
-        return self._stores
+        return self._context
 
     @property
     def children(self) -> EndpointRegistry:
@@ -137,21 +137,21 @@ class ChannelClient:
         Raises ChannelNotFound, ChannelDiffers, ChannelBroken, SettingRefused, ClientClosed and store errors. If
         cancelled, it leaves no member behind.
         """
-        wanted, channel = ChannelSettings.of(settings), await self._stores.directory.producer_target(channel)
-        publisher = ProducerEngine(self._stores, channel, wanted, weight=weight, keep_shared_leases=keep_shared_leases)
-        return await self._open_producer(publisher)
+        wanted, channel = ChannelSettings.of(settings), await self._context.directory.producer_target(channel)
+        engine = ProducerEngine(self._context, channel, wanted, weight=weight, keep_shared_leases=keep_shared_leases)
+        return await self._open_producer(engine)
 
     async def open_tolerant_producer_(self, channel: str, wanted: ChannelSettings) -> Producer:
         """Open a producer that, like a worker, accepts a channel whose settings differ."""
-        publisher = ProducerEngine(self._stores, channel, wanted, weight=1, keep_shared_leases=True)
-        publisher.accepts_other_settings = True
-        publisher.joins_in_caller = True
-        return await self._open_producer(publisher)
+        engine = ProducerEngine(self._context, channel, wanted, weight=1, keep_shared_leases=True)
+        engine.accepts_other_settings = True
+        engine.joins_in_caller = True
+        return await self._open_producer(engine)
 
-    async def _open_producer(self, publisher: ProducerEngine) -> Producer:
-        child = Child(ProducerActor, publisher, restart="transient")
-        producer = await Producer(publisher).open_(self._children, lambda: self._start(child, publisher))
-        self.figures.follow(publisher)
+    async def _open_producer(self, engine: ProducerEngine) -> Producer:
+        child = Child(ProducerActor, engine, restart="transient")
+        producer = await Producer(engine).open_(self._children, lambda: self._start(child, engine))
+        self.figures.follow(engine)
         return producer
 
     async def open_consumer(
@@ -195,17 +195,17 @@ class ChannelClient:
         keep_shared_leases: bool = True,
     ) -> Consumer:
         """Open a consumer with options that only `ChannelWorker` can set."""
-        subscriber = ConsumerEngine(
-            self._stores, channel, wanted, options, role=role, keep_shared_leases=keep_shared_leases
+        engine = ConsumerEngine(
+            self._context, channel, wanted, options, role=role, keep_shared_leases=keep_shared_leases
         )
-        await self._stores.directory.check_consumable(channel)
-        child = Child(ConsumerActor, subscriber, restart="transient")
-        consumer = await Consumer(subscriber).open_(self._children, lambda: self._start(child, subscriber))
-        self._subscribers.add(subscriber)
+        await self._context.directory.check_consumable(channel)
+        child = Child(ConsumerActor, engine, restart="transient")
+        consumer = await Consumer(engine).open_(self._children, lambda: self._start(child, engine))
+        self._consumer_engines.add(engine)
         if self._system.stopping.is_set():
             self._stop_deliveries()
         if role != "reader":  # dead letters were already counted
-            self.figures.follow(subscriber)
+            self.figures.follow(engine)
         return consumer
 
     @asynccontextmanager
@@ -262,14 +262,14 @@ class ChannelClient:
         It takes about eight calls per channel, plus one or two per producer and sub-channel with a backlog (up to about
         2 log n for n batches). Only the first and last batches are read.
         """
-        return tuple(await self._stores.directory.channels())
+        return tuple(await self._context.directory.channels())
 
     async def channel(self, channel: str | int) -> ChannelSnapshot:
         """Return the snapshot of one channel, by name or id; see `channels`.
 
         Raises ChannelNotFound and store errors.
         """
-        return await self._stores.directory.channel(channel)
+        return await self._context.directory.channel(channel)
 
     async def dead_letters(
         self, channel: str | int, *, limit: int = 100, after: FailedMessage | None = None
@@ -288,13 +288,13 @@ class ChannelClient:
         check_integer(limit, "limit")
         if after is not None and not isinstance(after, FailedMessage):  # pyright: ignore[reportUnnecessaryIsInstance]
             raise SettingRefused("after", after, "it must be the last FailedMessage of the previous page")
-        directory = self._stores.directory
+        directory = self._context.directory
         if (queue := await directory.queue(channel)) is not None:
-            return await _queue_admin.dead_letters(self._stores, queue, limit, after)
+            return await _queue_admin.dead_letters(self._context, queue, limit, after)
         found = channel if isinstance(channel, int) else await directory.inspector.named(channel)
         if found is None:
             raise ChannelNotFound(repr(channel))
-        return await list_dead_letters(self._stores, found, limit, after)
+        return await list_dead_letters(self._context, found, limit, after)
 
     # ---------------------------------------------------------------- administration
 
@@ -311,10 +311,10 @@ class ChannelClient:
         Raises ChannelNotFound, ChannelDiffers (for `kind` and `scope`), SettingRefused, ChannelBroken and store errors.
         After an error or a cancellation the change may have been made; it is safe to call again.
         """
-        if (queue := await self._stores.directory.queue(channel)) is not None:
-            await _queue_admin.configure(self._stores, queue, settings)
+        if (queue := await self._context.directory.queue(channel)) is not None:
+            await _queue_admin.configure(self._context, queue, settings)
         else:
-            await _admin.configure(self._stores, channel, settings)
+            await _admin.configure(self._context, channel, settings)
 
     async def delete(self, channel: str | int) -> None:
         """Delete a channel with its messages, dead letters and payloads. Its producers and consumers close.
@@ -322,10 +322,10 @@ class ChannelClient:
         Raises ChannelNotFound, ChannelBroken (this client lacks the channel's payload store) and store errors. After an
         error or a cancellation it is safe to call again.
         """
-        if (queue := await self._stores.directory.queue(channel)) is not None:
-            await _queue_admin.delete(self._stores, queue)
+        if (queue := await self._context.directory.queue(channel)) is not None:
+            await _queue_admin.delete(self._context, queue)
         else:
-            await _admin.delete(self._stores, channel)
+            await _admin.delete(self._context, channel)
 
     async def purge(self, channel: str | int, *, dead_letters: bool = False, id: str | None = None) -> int:
         """Delete a channel's unacknowledged messages, or its `dead_letters`, and return how many there were.
@@ -339,9 +339,9 @@ class ChannelClient:
         """
         if id is not None and not dead_letters:
             raise SettingRefused("id", id, "only a dead letter can be deleted by id; pass dead_letters=True")
-        if (queue := await self._stores.directory.queue(channel)) is not None:
-            return await _queue_admin.purge(self._stores, queue, dead_letters=dead_letters, letter_id=id)
-        return await _admin.purge(self._stores, channel, dead_letters=dead_letters, letter_id=id)
+        if (queue := await self._context.directory.queue(channel)) is not None:
+            return await _queue_admin.purge(self._context, queue, dead_letters=dead_letters, letter_id=id)
+        return await _admin.purge(self._context, channel, dead_letters=dead_letters, letter_id=id)
 
     async def redrive(self, channel: str | int, *, id: str | None = None) -> int:
         """Move dead letters back into the channel, as many as its capacity allows, and return how many were moved.
@@ -351,9 +351,9 @@ class ChannelClient:
 
         Raises like `purge`. Each move is atomic, so after an error or a cancellation it is safe to call again.
         """
-        if (queue := await self._stores.directory.queue(channel)) is not None:
-            return await _queue_admin.redrive(self._stores, queue, id)
-        return await _admin.redrive(self._stores, channel, id)
+        if (queue := await self._context.directory.queue(channel)) is not None:
+            return await _queue_admin.redrive(self._context, queue, id)
+        return await _admin.redrive(self._context, channel, id)
 
     async def _start(self, child: Child[M], engine: EndpointEngine) -> Ref[M]:
         if not engine.joins_in_caller:
@@ -371,7 +371,7 @@ class ChannelClient:
         try:
             return await self._supervision.start(child)
         except ActorStopped:
-            raise ClientClosed(self._stores.instance) from None
+            raise ClientClosed(self._context.instance) from None
         except StartFailed as failed:
             if isinstance(failed.cause, Exception):
                 raise failed.cause from None
@@ -398,14 +398,14 @@ class ChannelClient:
                 with scope_until(self._system.deadline, lambda: self._system.deadline.end):
                     await self._wait_for_handlers()
             async with trio.open_nursery() as nursery:
-                for subscriber in sorted(self._subscribers, key=lambda one: one.membership.created):
-                    nursery.start_soon(subscriber.close_deferred)
+                for engine in sorted(self._consumer_engines, key=lambda one: one.membership.created):
+                    nursery.start_soon(engine.close_deferred)
 
     async def _wait_for_handlers(self) -> None:
         """Wait while messages are in flight and an actor is left that may be handling one."""
 
         def has_deliveries() -> bool:
-            return any(one.has_deliveries for one in self._subscribers)
+            return any(one.has_deliveries for one in self._consumer_engines)
 
         await wait_for_other_actors(self._system, has_deliveries, lambda: inf, rank=1)
 
@@ -414,7 +414,8 @@ class ChannelClient:
         if self._system.stopping.is_set():
             await self._wait_for_actors()
             # A worker's handlers run until the deadline, and their messages must not go to another process before.
-            while any(one.has_deliveries and (one.delays_shutdown or self._is_needed()) for one in self._subscribers):  # noqa: ASYNC110
+            engines = self._consumer_engines
+            while any(one.has_deliveries and (one.delays_shutdown or self._is_needed()) for one in engines):  # noqa: ASYNC110
                 await trio.sleep(SHUTDOWN_POLL_INTERVAL)
 
     async def _wait_for_actors(self) -> None:
@@ -423,8 +424,8 @@ class ChannelClient:
         await wait_for_other_actors(self._system, self._is_needed, lambda: self._system.deadline.work, rank=1)
 
     def _stop_deliveries(self) -> None:
-        for subscriber in sorted(self._subscribers, key=lambda one: one.membership.created):
-            subscriber.drain("the actor system is shutting down")
+        for engine in sorted(self._consumer_engines, key=lambda one: one.membership.created):
+            engine.drain("the actor system is shutting down")
 
     def _is_needed(self) -> bool:
         has_time = trio.current_time() < self._system.deadline.work - CLOSE_MARGIN

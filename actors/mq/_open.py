@@ -96,13 +96,13 @@ async def open_channels(
         manager, hub = LeaseManager(name=f"kv {instance}", seed=seed), monitor or WatchHub(store, seed=seed)
         random = new_random(None if seed is None else seed + 1)
         inline = min(inline, TransactionLimits.of(store.limits).size)
-        elsewhere = (
+        has_own_payload_store = (
             not isinstance(store, InstantStore)
             and payloads.uid != store.uid
             and not isinstance(payloads, CoordinatedPayloads)
         )
-        together = INLINE_BATCH if elsewhere else None
-        stores = ClientContext(
+        inline_batch = INLINE_BATCH if has_own_payload_store else None
+        context = ClientContext(
             store,
             payloads,
             manager,
@@ -111,12 +111,12 @@ async def open_channels(
             cluster,
             instance,
             inline,
-            together,
+            inline_batch,
             random=random,
             peer_monitor=monitor,
             ready_lease=ready,
         )
-        async with _client(stores, system, close_within) as client:
+        async with _client(context, system, close_within) as client:
             yield client
 
 
@@ -143,9 +143,9 @@ def _seed(system: System) -> int:
     return _CLIENTS_OPENED.get() << 65 | system.random.getrandbits(64)
 
 
-async def _supervise(stores: ClientContext, system: System) -> Supervision:
-    children = Child(LeaseKeepalive, stores.manager, name="leases"), Child(WatchFollower, stores.hub, name="watches")
-    name, number = f"kv {stores.instance}", 1
+async def _supervise(context: ClientContext, system: System) -> Supervision:
+    children = Child(LeaseKeepalive, context.manager, name="leases"), Child(WatchFollower, context.hub, name="watches")
+    name, number = f"kv {context.instance}", 1
     while True:
         try:
             return await system.supervise(_STRATEGY, *children, name=name if number == 1 else f"{name} ({number})")
@@ -154,9 +154,9 @@ async def _supervise(stores: ClientContext, system: System) -> Supervision:
 
 
 @asynccontextmanager
-async def _client(stores: ClientContext, system: System, close_within: float) -> AsyncGenerator[ChannelClient, None]:
-    supervision = await _supervise(stores, system)
-    client = ChannelClient(stores, supervision, close_within)
+async def _client(context: ClientContext, system: System, close_within: float) -> AsyncGenerator[ChannelClient, None]:
+    supervision = await _supervise(context, system)
+    client = ChannelClient(context, supervision, close_within)
     try:
         with observed("channels", client), system.showing_("channels", client):
             yield client

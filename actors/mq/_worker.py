@@ -165,10 +165,10 @@ class ChannelWorker(QueueWorkerBase[Message]):
     async def _stand_by(self, error: ConsumerPresent, retry: StoreRetry) -> None:
         """Wait until an MPSC channel has no consumer. On SQLite, the view also detects the death of that consumer."""
         await (retry.wait(error) if self._logs_standby else retry.sleep())
-        stores = self._client.stores
-        keys = ChannelKeys.of(stores.cluster, int(error.channel))
+        context = self._client.stores
+        keys = ChannelKeys.of(context.cluster, int(error.channel))
         with suppress(LeasesError):  # the next attempt to join reports it
-            async with stores.hub.view(keys.roster) as view:
+            async with context.hub.view(keys.roster) as view:
                 await view.until(lambda view: keys.owner(FIRST_SUB) not in view.items)
 
     async def _consume(self, run: WorkerRun, retry: StoreRetry) -> None:

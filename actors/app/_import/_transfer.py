@@ -51,7 +51,7 @@ class Transfer:
 
     def __init__(self, table: JobStore, queue: str, lock: TransferLock) -> None:
         self._table, self._queue, self._lock = table, queue, lock
-        self._stores: ClientContext = lock.member.stores
+        self._stores: ClientContext = lock.member.context
         self._key = marker_key(self._stores.cluster, queue)
         self._importing, self._exporting = sources(queue)
         self._skew = 0.0

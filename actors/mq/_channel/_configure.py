@@ -30,7 +30,7 @@ The first producer or consumer that states one then sets it, so the order in whi
 
 
 async def change_settings(
-    stores: ClientContext, keys: ChannelKeys, item: KeyValue, old: Meta, changes: Mapping[str, Any]
+    context: ClientContext, keys: ChannelKeys, item: KeyValue, old: Meta, changes: Mapping[str, Any]
 ) -> Meta | None:
     """Apply `changes`, which are fields of `Meta`, and return the new record, or None if `item` is outdated.
 
@@ -41,11 +41,11 @@ async def change_settings(
         new = replace(new, retention=old.lifetime)
     if new.lifetime != old.lifetime:
         retention = changes.get("retention", new.lifetime)
-        new = await plan_migration(stores, replace(new, retention=old.lifetime), retention)
+        new = await plan_migration(context, replace(new, retention=old.lifetime), retention)
     record = encode_json(new)
     writes = [Put(key, record, lease=old.shared_lease) for key in (keys.meta, keys.settings)]
     try:
-        await stores.control.commit([Compare.unmodified(keys.meta, item.mod_revision)], writes)
+        await context.control.commit([Compare.unmodified(keys.meta, item.mod_revision)], writes)
     except CompareFailed:
         return None
     return new

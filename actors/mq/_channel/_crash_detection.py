@@ -157,7 +157,7 @@ class ReadyLease:
     @asynccontextmanager
     async def announce(self, membership: ChannelMembership, roster: PrefixView) -> AsyncGenerator[None, None]:
         """Keep a consumer's ready key in its member list during the block. Store errors are logged and retried."""
-        key, stores = membership.keys.ready(membership.member), membership.stores
+        key, context = membership.keys.ready(membership.member), membership.context
         retry = membership.retry("mark a consumer as ready")
         is_member = Compare.created_at(membership.key, membership.created)
         written, is_pending = trio.Event(), False
@@ -191,13 +191,13 @@ class ReadyLease:
                     await written.wait()
                 yield
         finally:
-            stores.manager.leftovers.delete(self._store, Compare.present(key), late=is_pending)
+            context.manager.leftovers.delete(self._store, Compare.present(key), late=is_pending)
 
     async def _current(self, membership: ChannelMembership) -> int:
         """Return the lease. If there is none, one caller grants it while the others wait."""
         async with self._granting:
             if not self._lease:
-                lease, retry = membership.stores.new_lease_id, membership.retry("grant the ready lease")
+                lease, retry = membership.context.new_lease_id, membership.retry("grant the ready lease")
                 self._lease = (await retry.call(lambda: self._store.grant(self._ttl, lease_id=lease()))).id
             return self._lease
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import weakref
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any, Literal, Self, final
+from typing import TYPE_CHECKING, Any, Generic, Literal, Self, TypeVar, final
 
 import trio
 
@@ -23,18 +23,20 @@ if TYPE_CHECKING:
     from ._engine import EndpointEngine
 
 
+E = TypeVar("E", bound="EndpointEngine")
+
 RegistryState = Literal["open", "closing", "closed"]
 
 
-class ChannelEndpoint:
+class ChannelEndpoint(Generic[E]):
     """A producer or consumer handle.
 
     The actor tree does not reference the handle. If it is garbage collected without being closed, its actor stops and
     its leases are left to expire.
     """
 
-    def __init__(self, engine: EndpointEngine) -> None:
-        self._engine: EndpointEngine = engine
+    def __init__(self, engine: E) -> None:
+        self._engine: E = engine
         self._actor: Ref[Any] | None = None
         self._registration: EndpointRegistration | None = None
         self._closing: trio.Lock = trio.Lock()

@@ -57,7 +57,7 @@ class EndpointEngine(ABC):
 
     def __init__(
         self,
-        stores: ClientContext,
+        context: ClientContext,
         target: str | int | None,
         role: RoleName,
         settings: ChannelSettings,
@@ -77,7 +77,7 @@ class EndpointEngine(ABC):
         self.on_abandoned: Callable[[], None] = lambda: None
         self.unregister: Callable[[], None] = lambda: None
         self.on_closed: Callable[[], None] = lambda: None
-        self._stores: ClientContext = stores
+        self._context: ClientContext = context
         self._target: str | int | None = target
         self._role: RoleName = role
         self._settings: ChannelSettings = settings
@@ -135,7 +135,7 @@ class EndpointEngine(ABC):
 
     async def run(self) -> None:
         """Run sessions until the engine closes. After a crash it can be called again."""
-        retry = StoreRetry(self._stores, self.membership.name, f"rejoin as a {self._role}")
+        retry = StoreRetry(self._context, self.membership.name, f"rejoin as a {self._role}")
         with trio.CancelScope() as self._running:
             while self.closed is None:
                 # The channel's leases are renewed between sessions too, or payloads would expire while etcd is down.
@@ -197,7 +197,7 @@ class EndpointEngine(ABC):
             membership, self._announced = self.membership, item.mod_revision
             ttl = membership.meta.ttl
             try:
-                membership.adopt(read(Meta, self._stores.control.uid, item))
+                membership.adopt(read(Meta, self._context.control.uid, item))
             except LeasesError as error:
                 membership.retry("read the changed settings").warn(error)
             if membership.meta.ttl != ttl:
@@ -219,7 +219,7 @@ class EndpointEngine(ABC):
             if asked != (found := getattr(membership.meta, setting)):
                 differs = ChannelDiffers(membership.name, setting, asked, found)
                 message = "%s The worker continues with the existing value."
-                self._stores.warnings.warning(f"{membership.name} {setting} differs", message, differs)
+                self._context.warnings.warning(f"{membership.name} {setting} differs", message, differs)
 
     def _membership_problem(self, roster: ChannelMembers, revision: int) -> str:
         """Return why the session must end according to the member list at `revision`, or an empty string."""
@@ -269,9 +269,9 @@ class EndpointEngine(ABC):
                     self._lost_name = old.meta.name if reason == CHANNEL_ENDED else None
                 self._may_rejoin = True
                 await self._finish_session()
-                await revoke_lease(self._stores.control, old.lease)
+                await revoke_lease(self._context.control, old.lease)
                 own = stated(self._settings, WORKER_SETTINGS if self.accepts_other_settings else ())
-                if self._lost_name is not None and await find_channel(self._stores, self._lost_name) is None:
+                if self._lost_name is not None and await find_channel(self._context, self._lost_name) is None:
                     own = attrs.asdict(settings_of(old.stored)) | own
                 await self._join(self._lost_name or old.channel, ChannelSettings(**own))
             except ChannelNotFound:
@@ -284,13 +284,13 @@ class EndpointEngine(ABC):
                 old.release_leases()
                 message = "Channel %s: %s %s rejoined as %s. Cause: %s"
                 arguments = (old.name, self._role, old.member, self.membership.member, self._interruption)
-                self._stores.warnings.warning(f"{old.name} {self._role} rejoined", message, *arguments)
+                self._context.warnings.warning(f"{old.name} {self._role} rejoined", message, *arguments)
                 self._interruption, self._may_rejoin, self._lost_name = "", False, None
                 return
 
     async def _reason_to_close(self) -> str:
         """Ask the store what became of the member. Return why it must not rejoin, or an empty string."""
-        control, membership = self._stores.control, self.membership
+        control, membership = self._context.control, self.membership
         item = await control.get(membership.keys.meta)
         if item is None:
             return CHANNEL_ENDED
@@ -308,7 +308,7 @@ class EndpointEngine(ABC):
 
     async def _join(self, target: str | int | None, settings: ChannelSettings) -> None:
         self._membership = await join_channel(
-            self._stores,
+            self._context,
             target,
             self._role,
             settings,

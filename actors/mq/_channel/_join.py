@@ -42,7 +42,7 @@ _MAX_ATTEMPTS: Final = 8  # a join starts over whenever the channel changes unde
 
 
 async def join_channel(
-    stores: ClientContext,
+    context: ClientContext,
     target: str | int | None,
     role: RoleName,
     settings: ChannelSettings,
@@ -61,12 +61,12 @@ async def join_channel(
     Raises ChannelNotFound (only by id), ChannelDiffers, ChannelBroken, ConsumerPresent and store errors. After an error
     or a cancellation no lease is renewed, and every key that was written is bound to a lease.
     """
-    settings.check_ttl(stores.control.limits)
-    settings.check_ttl(stores.payloads.limits)
+    settings.check_ttl(context.control.limits)
+    settings.check_ttl(context.payloads.limits)
     for _ in range(_MAX_ATTEMPTS):
-        attempt = _JoinAttempt(stores, role, settings, weight, keep_shared_leases, member_ids, accepts_other_settings)
+        attempt = _JoinAttempt(context, role, settings, weight, keep_shared_leases, member_ids, accepts_other_settings)
         try:
-            found = await find_channel(stores, target) if isinstance(target, str) else target
+            found = await find_channel(context, target) if isinstance(target, str) else target
             if found is not None:
                 attached = await attempt.join(found)
                 if attempt.is_missing and isinstance(target, int):
@@ -83,17 +83,17 @@ async def join_channel(
     raise ChannelBroken(str(target), f"it changed {_MAX_ATTEMPTS} times during the attempt")
 
 
-async def find_channel(stores: ClientContext, name: str) -> int | None:
+async def find_channel(context: ClientContext, name: str) -> int | None:
     """Return the id of a named channel, or None. A name whose channel was deleted is removed."""
-    item = await stores.control.get(name_key(stores.cluster, name))
+    item = await context.control.get(name_key(context.cluster, name))
     if item is None:
         return None
     if not item.value.isdigit() or len(item.value) > _MAX_ID_DIGITS:
         raise ChannelBroken(repr(name), f"{item.key!r} does not contain a valid channel id")
     channel = int(item.value)
-    if await stores.control.get(ChannelKeys.of(stores.cluster, channel).meta) is not None:
+    if await context.control.get(ChannelKeys.of(context.cluster, channel).meta) is not None:
         return channel
-    await stores.control.transact([Compare.unmodified(item.key, item.mod_revision)], [Delete(item.key)])
+    await context.control.transact([Compare.unmodified(item.key, item.mod_revision)], [Delete(item.key)])
     return None
 
 
@@ -102,7 +102,7 @@ class _JoinAttempt:
 
     def __init__(
         self,
-        stores: ClientContext,
+        context: ClientContext,
         role: RoleName,
         settings: ChannelSettings,
         weight: int,
@@ -112,14 +112,14 @@ class _JoinAttempt:
     ) -> None:
         self.is_missing = False
         self._member_ids = member_ids
-        self._stores = stores
+        self._context = context
         self._role: RoleName = role
         self._settings = settings
         self._accepts_other_settings = accepts_other_settings
         self._capacity = stated(settings, CAPACITY_SETTINGS)
         self._keep_shared = keep_shared
         self._record = MemberRecord(
-            instance=stores.instance, since=stores.clock.now(), weight=weight, presence=stores.presence_id
+            instance=context.instance, since=context.clock.now(), weight=weight, presence=context.presence_id
         )
         self._handles: list[LeaseHandle] = []
         self._granted: list[tuple[LeaseStore, int]] = []
@@ -129,22 +129,22 @@ class _JoinAttempt:
         for handle in self._handles:
             handle.release()
         for store, lease in self._granted:
-            self._stores.manager.leftovers.revoke(store, lease)
+            self._context.manager.leftovers.revoke(store, lease)
 
     async def make(self, name: str | None) -> ChannelMembership | None:
         """Create a channel and join it. Return None if another client created it first."""
-        stores, control = self._stores, self._stores.control
+        context, control = self._context, self._context.control
         channel = await self._new_id(name)
         if channel is None:
             return None
-        keys = ChannelKeys.of(stores.cluster, channel)
-        least = max(control.limits.min_ttl, stores.payloads.limits.min_ttl)
-        settings = await stores.directory.settings_for_new(name, self._settings)
+        keys = ChannelKeys.of(context.cluster, channel)
+        least = max(control.limits.min_ttl, context.payloads.limits.min_ttl)
+        settings = await context.directory.settings_for_new(name, self._settings)
         wanted = settings.meta(name, 0, 0, "", least)
         shared = await self._grant(control, wanted.ttl, f"channel {channel}", lifetime=wanted.lifetime)
         label = f"payloads of channel {channel}"
-        payload = await self._grant(stores.payloads, wanted.ttl, label, lifetime=wanted.lifetime)
-        meta = settings.meta(name, shared.lease_id, payload.lease_id, stores.payloads.uid, least)
+        payload = await self._grant(context.payloads, wanted.ttl, label, lifetime=wanted.lifetime)
+        meta = settings.meta(name, shared.lease_id, payload.lease_id, context.payloads.uid, least)
         meta = replace(meta, since=self._record.since)
         compares: list[Compare] = []
         writes: list[Action] = [
@@ -154,40 +154,40 @@ class _JoinAttempt:
         if self._accepts_other_settings and not self._capacity:
             writes.append(Put(keys.settings, CAPACITY_UNSET, lease=shared.lease_id))
         if name is not None:
-            named = name_key(stores.cluster, name)
+            named = name_key(context.cluster, name)
             compares.append(Compare.absent(named))
             writes.append(Put(named, b"%d" % channel, lease=shared.lease_id))
         return await self._enter(channel, keys, meta, {"channel": shared, "payloads": payload}, compares, writes)
 
     async def join(self, channel: int) -> ChannelMembership | None:
         """Join an existing channel. Return None if it is missing or has changed, so that the caller starts over."""
-        stores = self._stores
-        keys = ChannelKeys.of(stores.cluster, channel)
-        item = await stores.control.get(keys.meta)
+        context = self._context
+        keys = ChannelKeys.of(context.cluster, channel)
+        item = await context.control.get(keys.meta)
         if item is None:
             self.is_missing = True
             return None
-        meta = read(Meta, stores.control.uid, item)
+        meta = read(Meta, context.control.uid, item)
         sets_capacity = await self._check_settings(channel, keys, item, meta)
-        shared = await self._contribute(stores.control, meta.shared_lease, meta.ttl, f"channel {channel}")
+        shared = await self._contribute(context.control, meta.shared_lease, meta.ttl, f"channel {channel}")
         if shared is None:  # the channel has just expired, or moved to new leases
             await trio.sleep(0.1)
             return None
         label = f"payloads of channel {channel}"
-        payload = await self._contribute(stores.payloads, meta.payload_lease, meta.ttl, label)
+        payload = await self._contribute(context.payloads, meta.payload_lease, meta.ttl, label)
         retention = stored_retention(self._settings)
         if payload is None:
             await self._restore_payloads(channel, keys, item, meta)
         elif meta.migration is not None:
-            await finish_migration(stores, keys, item, meta)
+            await finish_migration(context, keys, item, meta)
         elif retention is not None and retention > meta.lifetime:
-            await begin_migration(stores, item, meta, retention)
+            await begin_migration(context, item, meta, retention)
         elif sets_capacity:
-            await change_settings(stores, keys, item, meta, self._capacity)
+            await change_settings(context, keys, item, meta, self._capacity)
         else:
             writes: list[Action] = []
-            if not meta.knows_address(stores.payloads.uid):
-                meta = replace(meta, payload_aliases=(*meta.payload_aliases, stores.payloads.uid)[-_MAX_ALIASES:])
+            if not meta.knows_address(context.payloads.uid):
+                meta = replace(meta, payload_aliases=(*meta.payload_aliases, context.payloads.uid)[-_MAX_ALIASES:])
                 writes.append(Put(keys.meta, encode_json(meta), lease=meta.shared_lease))
             compares = [Compare.unmodified(keys.meta, item.mod_revision)]
             return await self._enter(channel, keys, meta, {"channel": shared, "payloads": payload}, compares, writes)
@@ -200,7 +200,7 @@ class _JoinAttempt:
         settings, is_first = self._settings, False
         if self._accepts_other_settings:
             settings = ChannelSettings(**stated(settings, FIXED_SETTINGS))
-        elif self._capacity and (announced := await self._stores.control.get(keys.settings)) is not None:
+        elif self._capacity and (announced := await self._context.control.get(keys.settings)) is not None:
             if announced.value == CAPACITY_UNSET:
                 meta, is_first = replace(meta, **self._capacity), True
             elif announced.mod_revision > item.mod_revision:  # `meta` is outdated, so this attempt starts over anyway
@@ -210,7 +210,7 @@ class _JoinAttempt:
 
     async def _new_id(self, name: str | None) -> int | None:
         """Allocate a channel id. Return None if the counter is contended and the name has been created meanwhile."""
-        control, cluster = self._stores.control, self._stores.cluster
+        control, cluster = self._context.control, self._context.cluster
         try:
             return await IdAllocator(control, ids_name(cluster), lease=NO_LEASE, block=1).next()
         except IdsContended as error:
@@ -232,7 +232,7 @@ class _JoinAttempt:
         lease = 0 if self._member_ids is None else next(self._member_ids)
         overrides = stated(self._settings, WORKER_SETTINGS) if self._accepts_other_settings else {}
         ttl = overrides.get("ttl", meta.ttl)
-        own = await self._grant(self._stores.control, ttl, f"{self._role} of channel {channel}", lease=lease)
+        own = await self._grant(self._context.control, ttl, f"{self._role} of channel {channel}", lease=lease)
         member = f"{own.lease_id:016x}"
         key = record_key(keys, self._role, member)
         record = member.encode() if self._role == "reader" else encode_json(self._record)
@@ -250,13 +250,13 @@ class _JoinAttempt:
             handles.popitem()[1].release()
         handles["member"] = own
         return ChannelMembership(
-            self._stores, channel, keys, meta, self._role, member, self._record, revision, handles, overrides
+            self._context, channel, keys, meta, self._role, member, self._record, revision, handles, overrides
         )
 
     async def _write(self, compares: list[Compare], writes: list[Action], key: str) -> int:
         """Commit, and return the revision, or 0 if a compare failed."""
         try:
-            return (await self._stores.control.commit(compares, writes)).revision
+            return (await self._context.control.commit(compares, writes)).revision
         except CompareFailed:
             return 0
         except trio.Cancelled:
@@ -265,7 +265,7 @@ class _JoinAttempt:
         except (OutcomeUnknown, ServerError, StoreFull) as error:  # the commit may have been applied
             self._keep_shared_leases()
             unknown = error
-        item = await self._stores.control.get(key)  # only this attempt writes the key
+        item = await self._context.control.get(key)  # only this attempt writes the key
         if item is None:
             raise unknown
         return item.create_revision
@@ -276,25 +276,29 @@ class _JoinAttempt:
 
     async def _check_consumer(self, channel: int, keys: ChannelKeys, meta: Meta) -> None:
         key = _exclusive_key(keys, meta, self._role)
-        owner = None if key is None else await self._stores.control.get(key)
+        owner = None if key is None else await self._context.control.get(key)
         if owner is not None:
-            monitor = self._stores.peer_monitor  # no other member may be alive to remove a dead owner
-            if monitor is not None and await monitor.remove_dead((await self._stores.control.range(keys.roster)).items):
+            monitor = self._context.peer_monitor  # no other member may be alive to remove a dead owner
+            if monitor is not None and await monitor.remove_dead(
+                (await self._context.control.range(keys.roster)).items
+            ):
                 return
-            item = await self._stores.control.get(keys.consumer(owner.value.decode()))
-            instance = "another client" if item is None else read(MemberRecord, self._stores.control.uid, item).instance
+            item = await self._context.control.get(keys.consumer(owner.value.decode()))
+            instance = (
+                "another client" if item is None else read(MemberRecord, self._context.control.uid, item).instance
+            )
             raise ConsumerPresent(str(channel), instance)
 
     async def _grant(
         self, store: LeaseStore, ttl: int, label: str, *, lifetime: int = 0, lease: int = 0
     ) -> LeaseHandle:
         """Grant a lease that is renewed at the pace of `ttl`, so that a crash uses up little of a longer `lifetime`."""
-        manager = self._stores.manager
+        manager = self._context.manager
         if lifetime <= ttl and not lease:
             handle = await manager.grant(store, ttl, label=label)
             self._granted.append((store, handle.lease_id))
         else:
-            lease, since = lease or self._stores.new_lease_id(), trio.current_time()
+            lease, since = lease or self._context.new_lease_id(), trio.current_time()
             self._granted.append((store, lease))  # first, because the reply may be lost
             await store.grant(max(ttl, lifetime), lease_id=lease)
             handle = await manager.register(lease, ttl, store, probe=False, since=since, label=label)
@@ -302,24 +306,24 @@ class _JoinAttempt:
         return handle
 
     async def _contribute(self, store: LeaseStore, lease: int, ttl: int, label: str) -> LeaseHandle | None:
-        handle = await renew_lease(self._stores, store, lease, ttl, label)
+        handle = await renew_lease(self._context, store, lease, ttl, label)
         if handle is not None:
             self._handles.append(handle)
         return handle
 
     async def _restore_payloads(self, channel: int, keys: ChannelKeys, item: KeyValue, meta: Meta) -> None:
         """Handle a payload store that lacks the channel's lease: either it lost its data or it is the wrong store."""
-        stores = self._stores
-        if meta.knows_address(stores.payloads.uid):
-            await restore_payload_lease(stores, keys, meta)
-        elif await stores.control.get(keys.meta) == item:
-            raise wrong_payload_store(stores, channel, meta)
+        context = self._context
+        if meta.knows_address(context.payloads.uid):
+            await restore_payload_lease(context, keys, meta)
+        elif await context.control.get(keys.meta) == item:
+            raise wrong_payload_store(context, channel, meta)
 
 
-def wrong_payload_store(stores: ClientContext, channel: int, meta: Meta) -> ChannelBroken:
+def wrong_payload_store(context: ClientContext, channel: int, meta: Meta) -> ChannelBroken:
     """Return the error for a client whose payload store is not the channel's."""
     problem = (
-        f"its payloads are in {(meta.migration or meta).payload_store}, but this client uses {stores.payloads.uid}"
+        f"its payloads are in {(meta.migration or meta).payload_store}, but this client uses {context.payloads.uid}"
     )
     return ChannelBroken(str(channel), problem)
 

@@ -50,7 +50,7 @@ class ChannelMembership:
     joined. `handles` are the leases that it renews. `stored` is the channel's record, and `overrides` are the settings
     that apply to this member alone."""
 
-    stores: ClientContext
+    context: ClientContext
     channel: int
     keys: ChannelKeys
     stored: Meta
@@ -98,11 +98,11 @@ class ChannelMembership:
 
     def retry(self, action: str) -> StoreRetry:
         """Return new backoff state for an operation on this channel."""
-        return StoreRetry(self.stores, self.name, action)
+        return StoreRetry(self.context, self.name, action)
 
     async def was_undone(self) -> bool:
         """Return whether the store has skipped the revision of the join, as PostgreSQL does with lost commits."""
-        control = self.stores.control
+        control = self.context.control
         try:
             if (await control.status()).revision > self.created:
                 await control.get(self.key, revision=self.created)
@@ -134,14 +134,14 @@ class ChannelMembership:
         all TTLs after an outage, and retention makes them longer), so it is registered again. `on_attempt` is called
         after each attempt that does not end this call.
         """
-        stores, retry = self.stores, self.retry(f"renew the {name} lease")
-        store = stores.payloads if name == "payloads" else stores.control
+        context, retry = self.context, self.retry(f"renew the {name} lease")
+        store = context.payloads if name == "payloads" else context.control
         while (lost := self.handles.get(name)) is not None:
             await lost.lost.wait()
             try:
                 if name == "payloads" and not await self.restore_payloads():
                     return
-                handle = await renew_lease(stores, store, lost.lease_id, lost.ttl, lost.label)
+                handle = await renew_lease(context, store, lost.lease_id, lost.ttl, lost.label)
                 if handle is None:
                     raise LeaseNotFound(store.uid, lost.lease_id)
             except (StoreClosed, ManagerClosed):
@@ -167,9 +167,9 @@ class ChannelMembership:
     async def restore_payloads(self) -> bool:
         """Make sure that the payload lease exists; see `restore_payload_lease`."""
         lease = self.meta.payload_lease
-        if (await self.stores.payloads.keep_alive([lease])).get(lease):
+        if (await self.context.payloads.keep_alive([lease])).get(lease):
             return True
-        return await restore_payload_lease(self.stores, self.keys, self.meta)
+        return await restore_payload_lease(self.context, self.keys, self.meta)
 
     def release_member_lease(self) -> None:
         """Stop renewing the member lease."""
@@ -193,7 +193,7 @@ class ChannelMembership:
         names, self.orphans = self.orphans, []
         try:
             if names:
-                await self.stores.payloads.delete(self.meta.payload_lease, names)
+                await self.context.payloads.delete(self.meta.payload_lease, names)
                 names = []
         except LeasesError as error:
             self.retry("delete payloads").warn(error)
@@ -207,11 +207,11 @@ class ChannelMembership:
 
         Shielded, and limited to twice `LEAVE_WITHIN`. Failures are logged as one warning; the lease then expires.
         """
-        stores, meta = self.stores, self.meta
+        context, meta = self.context, self.meta
         steps: dict[str, Callable[[], Awaitable[object]]] = {f"remove {self.key!r}": self._revoke}
         if "channel" in self.handles:
-            steps["renew the channel lease"] = partial(stores.control.keep_alive, [meta.shared_lease])
-            steps["renew the payload lease"] = partial(stores.payloads.keep_alive, [meta.payload_lease])
+            steps["renew the channel lease"] = partial(context.control.keep_alive, [meta.shared_lease])
+            steps["renew the payload lease"] = partial(context.payloads.keep_alive, [meta.payload_lease])
         self.release_member_lease()  # or its next renewal would report it as lost
         problems = dict.fromkeys(steps, f"no reply within {LEAVE_WITHIN:g} s")
 
@@ -240,10 +240,10 @@ class ChannelMembership:
             )
 
     async def _revoke(self) -> None:
-        await revoke_lease(self.stores.control, self.lease)
+        await revoke_lease(self.context.control, self.lease)
 
     async def _warn_if_expiring(self) -> None:
-        control, keys = self.stores.control, self.keys
+        control, keys = self.context.control, self.keys
         try:
             if await control.count(keys.producer("")) or await control.count(keys.consumer("")):
                 return
@@ -261,18 +261,18 @@ class ChannelMembership:
         )
 
 
-async def restore_payload_lease(stores: ClientContext, keys: ChannelKeys, meta: Meta) -> bool:
+async def restore_payload_lease(context: ClientContext, keys: ChannelKeys, meta: Meta) -> bool:
     """Grant a lost payload lease again, so that only the messages whose payloads were lost are affected.
 
     Returns False if the channel no longer uses the lease, because it was deleted or migrated.
     """
-    item = await stores.control.get(keys.meta)
-    stored = None if item is None else read(Meta, stores.control.uid, item)
+    item = await context.control.get(keys.meta)
+    stored = None if item is None else read(Meta, context.control.uid, item)
     if stored is None or stored.payload_lease != meta.payload_lease:
         return False
-    if await ensure_lease(stores.payloads, meta.payload_lease, stored):
+    if await ensure_lease(context.payloads, meta.payload_lease, stored):
         message = "%s has lost the payloads of channel %r. Messages that were stored there will become dead letters."
-        stores.warnings.warning(f"{keys.root} payloads lost", message, stores.payloads.uid, meta.name or keys.root)
+        context.warnings.warning(f"{keys.root} payloads lost", message, context.payloads.uid, meta.name or keys.root)
     return True
 
 

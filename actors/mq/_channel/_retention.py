@@ -38,24 +38,24 @@ _MIGRATING: Final = "transit to a longer retention"
 _PAYLOADS_PER_CALL: Final = 16
 
 
-async def plan_migration(stores: ClientContext, meta: Meta, retention: int) -> Meta:
+async def plan_migration(context: ClientContext, meta: Meta, retention: int) -> Meta:
     """Return the record that begins a migration to `retention`."""
-    migration = Migration(retention, stores.new_lease_id(), stores.new_lease_id(), meta.payload_store)
+    migration = Migration(retention, context.new_lease_id(), context.new_lease_id(), meta.payload_store)
     new = replace(meta, retention=retention)
     if new.lifetime < meta.lifetime:  # granted now, so that its absence later means that it has expired
-        await ensure_lease(stores.control, migration.shared_lease, new)
+        await ensure_lease(context.control, migration.shared_lease, new)
     return replace(meta, migration=migration, payload_store=_MIGRATING)
 
 
-async def begin_migration(stores: ClientContext, item: KeyValue, meta: Meta, retention: int) -> None:
+async def begin_migration(context: ClientContext, item: KeyValue, meta: Meta, retention: int) -> None:
     """Record a migration in the channel's `Meta`, unless `item` has changed since it was read."""
-    record = encode_json(await plan_migration(stores, meta, retention))
-    await stores.control.transact([_unchanged(item)], [Put(item.key, record, lease=item.lease)])
+    record = encode_json(await plan_migration(context, meta, retention))
+    await context.control.transact([_unchanged(item)], [Put(item.key, record, lease=item.lease)])
 
 
-async def finish_migration(stores: ClientContext, keys: ChannelKeys, item: KeyValue, old: Meta) -> None:
+async def finish_migration(context: ClientContext, keys: ChannelKeys, item: KeyValue, old: Meta) -> None:
     """Complete the migration recorded in `old`. The caller keeps the old leases alive."""
-    migration, control = old.migration, stores.control
+    migration, control = old.migration, context.control
     assert migration is not None
     new = replace(
         old,
@@ -68,39 +68,39 @@ async def finish_migration(stores: ClientContext, keys: ChannelKeys, item: KeyVa
     )
     if new.lifetime >= old.lifetime:
         await ensure_lease(control, new.shared_lease, new)
-    await ensure_lease(stores.payloads, new.payload_lease, new)
-    await revoke_retired_lease(stores, old)
+    await ensure_lease(context.payloads, new.payload_lease, new)
+    await revoke_retired_lease(context, old)
     with ExitStack() as stack:  # the move may take longer than the new leases last
         label = f"migration of {keys.root}"
-        shared = await renew_lease(stores, control, new.shared_lease, new.ttl, label)
+        shared = await renew_lease(context, control, new.shared_lease, new.ttl, label)
         if shared is None:
             if new.lifetime >= old.lifetime or await control.get(item.key) != item:
                 return  # the lease has not expired: the channel was deleted or migrated, or the store was restored
         else:
             stack.callback(shared.release)
-            payload = await renew_lease(stores, stores.payloads, new.payload_lease, new.ttl, label)
+            payload = await renew_lease(context, context.payloads, new.payload_lease, new.ttl, label)
             if payload is None:
                 return
             stack.callback(payload.release)
-            if not await _move(stores, keys, item, old, new):
+            if not await _move(context, keys, item, old, new):
                 return
     await revoke_lease(control, old.shared_lease)
-    await revoke_lease(stores.payloads, old.payload_lease)
+    await revoke_lease(context.payloads, old.payload_lease)
 
 
-async def _move(stores: ClientContext, keys: ChannelKeys, item: KeyValue, old: Meta, new: Meta) -> bool:
+async def _move(context: ClientContext, keys: ChannelKeys, item: KeyValue, old: Meta, new: Meta) -> bool:
     """Fence the members and move everything to the new leases. Return False if another client finished first."""
-    control = stores.control
+    control = context.control
     roster = (await control.range(keys.roster)).items
     # Later keys belong to members that joined after another client finished this migration.
     members = {one.lease for one in roster if one.create_revision < item.mod_revision}
     for lease in sorted(members - {NO_LEASE, old.shared_lease, new.shared_lease}):
         await revoke_lease(control, lease)
-    await _copy_payloads(stores, old.payload_lease, new.payload_lease)
+    await _copy_payloads(context, old.payload_lease, new.payload_lease)
     try:
-        await _rebind_keys(stores, keys, item, new.shared_lease)
+        await _rebind_keys(context, keys, item, new.shared_lease)
         writes = [Put(item.key, encode_json(new), lease=new.shared_lease)]
-        named = None if old.name is None else await control.get(name_key(stores.cluster, old.name))
+        named = None if old.name is None else await control.get(name_key(context.cluster, old.name))
         if named is not None and named.lease == old.shared_lease:  # otherwise the name belongs to another channel
             writes.append(Put(named.key, named.value, lease=new.shared_lease))
         await control.commit([_unchanged(item)], writes)
@@ -109,13 +109,15 @@ async def _move(stores: ClientContext, keys: ChannelKeys, item: KeyValue, old: M
     return True
 
 
-async def renew_lease(stores: ClientContext, store: LeaseStore, lease: int, ttl: int, label: str) -> LeaseHandle | None:
+async def renew_lease(
+    context: ClientContext, store: LeaseStore, lease: int, ttl: int, label: str
+) -> LeaseHandle | None:
     """Start renewing an existing lease at the pace of `ttl`. Return None if it does not exist."""
     try:
         try:
-            return await stores.manager.register(lease, ttl, store, label=label)
+            return await context.manager.register(lease, ttl, store, label=label)
         except TtlMismatch as error:  # another member of this client joined before `ttl` was changed
-            return await stores.manager.register(lease, error.registered, store, label=label)
+            return await context.manager.register(lease, error.registered, store, label=label)
     except LeaseNotFound:
         return None
 
@@ -138,26 +140,26 @@ async def revoke_lease(store: LeaseStore, lease: int) -> bool:
     return True
 
 
-async def revoke_retired_lease(stores: ClientContext, meta: Meta) -> None:
+async def revoke_retired_lease(context: ClientContext, meta: Meta) -> None:
     """Delete the copy of the payloads that an interrupted migration may have left."""
     if meta.retired_lease:
-        await revoke_lease(stores.payloads, meta.retired_lease)
+        await revoke_lease(context.payloads, meta.retired_lease)
 
 
-async def _copy_payloads(stores: ClientContext, old: int, new: int) -> None:
-    payloads = stores.payloads
+async def _copy_payloads(context: ClientContext, old: int, new: int) -> None:
+    payloads = context.payloads
     names = sorted(set(await payloads.names(old)) - set(await payloads.names(new)))
     for start in range(0, len(names), _PAYLOADS_PER_CALL):
         await payloads.put(new, await payloads.get(old, names[start : start + _PAYLOADS_PER_CALL]))
 
 
-async def _rebind_keys(stores: ClientContext, keys: ChannelKeys, meta: KeyValue, lease: int) -> None:
+async def _rebind_keys(context: ClientContext, keys: ChannelKeys, meta: KeyValue, lease: int) -> None:
     """Bind all keys but `meta` to `lease`. No value can change while `meta` is unchanged: there are no members."""
-    scan = PrefixScan(stores.control, f"{keys.root}/")
+    scan = PrefixScan(context.control, f"{keys.root}/")
     while scan.has_more:
         items = [item for item in await scan.next() if item.lease == meta.lease and item.key != meta.key]
-        for group in stores.limits.split(items, lambda item: len(item.value)):
-            await stores.control.commit([_unchanged(meta)], [Put(one.key, one.value, lease=lease) for one in group])
+        for group in context.limits.split(items, lambda item: len(item.value)):
+            await context.control.commit([_unchanged(meta)], [Put(one.key, one.value, lease=lease) for one in group])
 
 
 def _unchanged(item: KeyValue) -> Compare:

@@ -26,10 +26,10 @@ _BACKOFF: Final = Backoff(0.02, max=2.0, jitter=0.5)
 class StoreRetry:
     """Backoff state for one operation on one channel. `action` completes the sentence "Cannot ..." in the log."""
 
-    __slots__ = ("_action", "_channel", "_failures", "_stores")
+    __slots__ = ("_action", "_channel", "_context", "_failures")
 
-    def __init__(self, stores: ClientContext, channel: str, action: str) -> None:
-        self._stores = stores
+    def __init__(self, context: ClientContext, channel: str, action: str) -> None:
+        self._context = context
         self._channel = channel
         self._action = action
         self._failures = 0
@@ -38,7 +38,7 @@ class StoreRetry:
         """Log the error, unless the same kind was logged recently for this action and channel."""
         kind, action, channel = type(error).__name__, self._action, self._channel
         message = "Channel %s: cannot %s, retrying. %s: %s"
-        self._stores.warnings.warning(f"{channel} {action}: {kind}", message, channel, action, kind, error)
+        self._context.warnings.warning(f"{channel} {action}: {kind}", message, channel, action, kind, error)
 
     async def wait(self, error: Exception) -> None:
         """Log the error and back off."""
@@ -48,7 +48,7 @@ class StoreRetry:
     async def sleep(self) -> None:
         """Back off. The delay grows with each consecutive failure."""
         self._failures += 1
-        await trio.sleep(_BACKOFF.delay(self._failures, self._stores.random))
+        await trio.sleep(_BACKOFF.delay(self._failures, self._context.random))
 
     def reset(self) -> None:
         """Record a success."""

@@ -187,7 +187,7 @@ class Backlog:
         if item.entry.is_gone:
             self._done(item)
             return False
-        if item.traits is not None and 0 < item.traits.expires <= now:
+        if item.options is not None and 0 < item.options.expires <= now:
             self.expired += 1
             self._done(item)
             return False
@@ -264,7 +264,7 @@ class Backlog:
             progress.offsets.due[item.number] = due
             self._queue.postpone(item, due)
         else:
-            item.traits = replace(item.traits or DeliveryOptions(), due=due)
+            item.options = replace(item.options or DeliveryOptions(), due=due)
             self._move(item, self.sub)
 
     def give_away(self, count: int, target: str, now: float) -> None:
@@ -280,7 +280,7 @@ class Backlog:
 
     def pass_on(self, item: UnackedMessage, target: str, due: float) -> None:
         """Move a message in flight to the sub-channel `target`, where it waits until `due`. This is not a failure."""
-        item.traits = replace(item.traits or DeliveryOptions(), due=due)
+        item.options = replace(item.options or DeliveryOptions(), due=due)
         self._end_delivery(item)
         self._move(item, target)
 

@@ -25,16 +25,15 @@ if TYPE_CHECKING:
 
 
 @final
-class Consumer(ChannelEndpoint):
+class Consumer(ChannelEndpoint["ConsumerEngine"]):
     """A reader of a channel: `async for message in consumer`. Open it with `ChannelClient.consumer`.
 
     Settle each message with `ack` or `nack`; unsettled ones are redelivered after the consumer closes. Several tasks
     may read concurrently, and each message goes to one of them.
     """
 
-    def __init__(self, subscriber: ConsumerEngine) -> None:
+    def __init__(self, subscriber: ConsumerEngine) -> None:  # keeps the released parameter name
         super().__init__(subscriber)
-        self._subscriber: ConsumerEngine = subscriber
 
     @property
     def ref(self) -> Ref[GetMessage]:
@@ -44,12 +43,12 @@ class Consumer(ChannelEndpoint):
 
     def snapshot(self) -> ConsumerSnapshot:
         """Return the consumer's counters and backlog. Does no I/O, and works after closing."""
-        return self._subscriber.snapshot()
+        return self._engine.snapshot()
 
     async def get(self) -> Message:
         """Wait for the next message. If cancelled, it takes none. Raises ChannelClosed."""
-        message = await self._subscriber.receiver.get()
-        self._subscriber.traffic.handled += 1
+        message = await self._engine.receiver.get()
+        self._engine.traffic.handled += 1
         return message
 
     def get_nowait(self) -> Message:
@@ -57,16 +56,16 @@ class Consumer(ChannelEndpoint):
 
         Raises NoMessage, ChannelClosed, or SettingRefused with at-most-once delivery, which must wait for the store.
         """
-        message = self._subscriber.receiver.take_nowait()
+        message = self._engine.receiver.take_nowait()
         if message is None:
-            raise NoMessage(self._subscriber.membership.name)
-        self._subscriber.traffic.handled += 1
+            raise NoMessage(self._engine.membership.name)
+        self._engine.traffic.handled += 1
         return message
 
     def take_for_worker_(self) -> Message | None:
         """Return the next message, or None if the caller has to await `get`. Raises ChannelClosed."""
-        message = self._subscriber.receiver.take_for_worker()
-        self._subscriber.traffic.handled += message is not None
+        message = self._engine.receiver.take_for_worker()
+        self._engine.traffic.handled += message is not None
         return message
 
     async def get_many(self, most: int, *, linger: float | timedelta = 0.0) -> list[Message]:
@@ -75,7 +74,7 @@ class Consumer(ChannelEndpoint):
         If cancelled, it takes none. Raises ChannelClosed.
         """
         linger = to_seconds(linger)
-        receiver = self._subscriber.receiver
+        receiver = self._engine.receiver
         while True:
             messages = [await receiver.get(settle=False, wanted=most)]
             try:
@@ -89,7 +88,7 @@ class Consumer(ChannelEndpoint):
                 receiver.put_back(messages)
                 raise
             if messages := list(await receiver.settle(messages)):
-                self._subscriber.traffic.handled += len(messages)
+                self._engine.traffic.handled += len(messages)
                 return messages
 
     async def flush(self) -> None:
@@ -98,7 +97,7 @@ class Consumer(ChannelEndpoint):
         Raises DeliveryEnded if an ack since the last flush could not be written, because the consumer lost its lease or
         its sub-channel. That message may be delivered again.
         """
-        await self._subscriber.receiver.flush()
+        await self._engine.receiver.flush()
 
     def __aiter__(self) -> Self:
         return self
@@ -109,12 +108,12 @@ class Consumer(ChannelEndpoint):
         Raises ChannelClosed if the channel has expired or was deleted, or the consumer was evicted.
         """
         try:
-            message = await self._subscriber.receiver.get()
+            message = await self._engine.receiver.get()
         except ChannelClosed:
-            if not self._subscriber.is_draining:
+            if not self._engine.is_draining:
                 raise
         else:
-            self._subscriber.traffic.handled += 1
+            self._engine.traffic.handled += 1
             return message
         # Supervisors stop their children one by one. An actor that returned before it is stopped would be restarted.
         cell = current_cell()
@@ -126,9 +125,9 @@ class Consumer(ChannelEndpoint):
         # Without this, a message that makes its handler raise would be retried forever.
         error = sys.exception()
         if error is not None and any(_is_failure(one) for one in leaves(error)):
-            self._subscriber.has_failed = True
-        self._subscriber.drain("it was closed")
-        await self._subscriber.close_deferred()
+            self._engine.has_failed = True
+        self._engine.drain("it was closed")
+        await self._engine.close_deferred()
 
 
 def _is_failure(error: BaseException) -> bool:

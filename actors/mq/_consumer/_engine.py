@@ -48,7 +48,7 @@ class ConsumerEngine(EndpointEngine):
 
     def __init__(
         self,
-        stores: ClientContext,
+        context: ClientContext,
         target: str | int | None,
         settings: ChannelSettings,
         options: ConsumerOptions,
@@ -56,12 +56,12 @@ class ConsumerEngine(EndpointEngine):
         role: RoleName = "consumer",
         keep_shared_leases: bool = True,
     ) -> None:
-        super().__init__(stores, target, role, settings, keep_shared_leases)
+        super().__init__(context, target, role, settings, keep_shared_leases)
         self._options: ConsumerOptions = options
         self.accepts_other_settings: bool = options.accepts_other_settings
         self.joins_in_caller: bool = options.joins_in_caller
         self.delays_shutdown: bool = options.delays_shutdown
-        self.receiver: MessageReceiver = MessageReceiver(stores, options)
+        self.receiver: MessageReceiver = MessageReceiver(context, options)
         self.is_draining: bool = False
         """Whether delivery was stopped on request, so that `async for` ends without an error."""
         self.has_failed: bool = False
@@ -73,7 +73,7 @@ class ConsumerEngine(EndpointEngine):
 
     def snapshot(self) -> ConsumerSnapshot:
         """Return the consumer's counters."""
-        return consumer_snapshot(self.membership, self.receiver, self.set_aside, self._stores.clock.now())
+        return consumer_snapshot(self.membership, self.receiver, self.set_aside, self._context.clock.now())
 
     @property
     def has_deliveries(self) -> bool:
@@ -106,21 +106,21 @@ class ConsumerEngine(EndpointEngine):
 
     def _announce(self, view: PrefixView) -> AbstractAsyncContextManager[None]:
         """Return a block during which this consumer has a ready key, if producers have a choice of consumers."""
-        lease, membership = self._stores.ready_lease, self.membership
+        lease, membership = self._context.ready_lease, self.membership
         return nullcontext() if lease is None or membership.only_sub is not None else lease.announce(membership, view)
 
     async def _serve(self) -> None:
-        stores, membership, receiver = self._stores, self.membership, self.receiver
+        context, membership, receiver = self._context, self.membership, self.receiver
         # Delivery must stop before the store gives the sub-channels to other consumers.
         membership.handles["member"].on_lost(partial(self.interrupt, "its member lease was not renewed in time"))
-        if membership.role == "reader" and stores.peer_monitor is not None:  # its owner key cannot name a lock
+        if membership.role == "reader" and context.peer_monitor is not None:  # its owner key cannot name a lock
             key = membership.keys.reader(membership.member)
-            await stores.control.put(key, encode_json(membership.record), lease=membership.lease)
-        async with stores.hub.view(membership.keys.roster) as view, self._announce(view):
-            roster = ChannelMembers(stores.control.uid, membership.keys.roster, view)
-            claims = Rebalancer(stores, membership, roster, receiver)
+            await context.control.put(key, encode_json(membership.record), lease=membership.lease)
+        async with context.hub.view(membership.keys.roster) as view, self._announce(view):
+            roster = ChannelMembers(context.control.uid, membership.keys.roster, view)
+            claims = Rebalancer(context, membership, roster, receiver)
             self.set_aside = claims.set_aside
-            maintenance = ChannelMaintenance(stores, membership, roster, receiver, self._options.stall_after)
+            maintenance = ChannelMaintenance(context, membership, roster, receiver, self._options.stall_after)
 
             def changed() -> None:
                 self._follow_members(roster, view.revision)
@@ -133,7 +133,7 @@ class ConsumerEngine(EndpointEngine):
             tasks = [receiver.run, maintenance.run]
             if membership.only_sub is None:
                 tasks.append(WorkSharing(membership, roster, receiver).run)
-            if stores.cluster != "default" and membership.meta.name is not None:  # An app's cluster has its name.
+            if context.cluster != "default" and membership.meta.name is not None:  # An app's cluster has its name.
                 tasks.append(self._end_at_job_queue)
             async with running(*tasks):
                 self._started.set()
@@ -148,7 +148,7 @@ class ConsumerEngine(EndpointEngine):
             await trio.sleep(QUEUE_CHECK_INTERVAL)
             try:
                 with suppress(LeasesError):  # The other tasks report an outage.
-                    await self._stores.directory.check_consumable(self.membership.meta.name)
+                    await self._context.directory.check_consumable(self.membership.meta.name)
             except SettingRefused as refused:
                 self.receiver.close(ChannelClosed(self.membership.name, "consumer", refused.problem))
 

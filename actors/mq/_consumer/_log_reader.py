@@ -57,8 +57,8 @@ class BatchReader:
         self, membership: ChannelMembership, sub: str, backlog: Backlog, on_change: Callable[[], None]
     ) -> None:
         self._membership = membership
-        self._stores = membership.stores
-        self._store = membership.stores.control
+        self._context = membership.context
+        self._store = membership.context.control
         self._instant = self._store if isinstance(self._store, InstantStore) else None
         self._sub = sub
         self._prefix = membership.keys.log(sub)
@@ -93,7 +93,7 @@ class BatchReader:
                 if needs_scan:
                     if not await self._scan():
                         return
-                    needs_scan, self._audit_at = False, trio.current_time() + self._stores.hub.settings.relist_every
+                    needs_scan, self._audit_at = False, trio.current_time() + self._context.hub.settings.relist_every
                 await self._watch()
             except Compacted:
                 needs_scan = True
@@ -146,7 +146,7 @@ class BatchReader:
         async with self._store.watch(self._prefix, after=self._revision) as stream:
             if (on_batch := getattr(stream, "on_batch", None)) is not None:
                 on_batch(self._apply)  # an embedded store reports changes synchronously
-            if self._stores.hub.is_local_:
+            if self._context.hub.is_local_:
                 with trio.CancelScope() as self._stream_scope:
                     while True:
                         self._apply(await stream.receive())
@@ -161,7 +161,7 @@ class BatchReader:
                     return
 
     async def _receive_until_silent(self, stream: leases.WatchStream) -> None:
-        quiet, revision = self._stores.hub.settings.silence(self._stores.random), -1
+        quiet, revision = self._context.hub.settings.silence(self._context.random), -1
         while revision != self._revision:
             revision = self._revision
             with trio.move_on_after(quiet):
@@ -187,14 +187,14 @@ class BatchReader:
         if item.create_revision > self._revision and (record := decode(self._membership, self._prefix, item)):
             if record.batch.bundle:
                 self._cache.add(item)
-            self._backlog.arrived(*record, self._stores.clock.now())
+            self._backlog.arrived(*record, self._context.clock.now())
 
     # ---------------------------------------------------------------- pages
 
     def _page_wanted(self, nursery: trio.Nursery, page: BacklogPage) -> None:
         records = page.cached or self._read_now(page)
         if records is not None and not any(record.batch.bundle for record in records):
-            self._backlog.pager.loaded(page, records, self._stores.clock.now())
+            self._backlog.pager.loaded(page, records, self._context.clock.now())
         else:
             nursery.start_soon(self._load, page, records)
 
@@ -209,7 +209,7 @@ class BatchReader:
                 records = await self._with_bundles(records)
                 nursery.cancel_scope.cancel()
         assert records is not None
-        self._backlog.pager.loaded(page, records, self._stores.clock.now())
+        self._backlog.pager.loaded(page, records, self._context.clock.now())
         self._on_change()
 
     async def _stop_waiting_for(self, page: BacklogPage) -> None:
@@ -271,7 +271,7 @@ def decode(membership: ChannelMembership, prefix: str, item: KeyValue) -> BatchR
     """Decode a key of the log at `prefix`. A corrupt one is logged, left in the store, and returned as None."""
     producer, _, first = item.key.removeprefix(prefix).rpartition("/")
     try:
-        return BatchRecord(item.key, producer, int(first, 16), read(Batch, membership.stores.control.uid, item))
+        return BatchRecord(item.key, producer, int(first, 16), read(Batch, membership.context.control.uid, item))
     except (StoreError, ValueError) as error:
         _log.error("Skipping unreadable batch %r: %s", item.key, error, extra={"key": item.key})
         return None

@@ -38,13 +38,13 @@ class ChannelMaintenance:
 
     def __init__(
         self,
-        stores: ClientContext,
+        context: ClientContext,
         membership: ChannelMembership,
         roster: ChannelMembers,
         receiver: MessageReceiver,
         stall_after: float,
     ) -> None:
-        self._stores: ClientContext = stores
+        self._context: ClientContext = context
         self._membership: ChannelMembership = membership
         self._roster: ChannelMembers = roster
         self._receiver: MessageReceiver = receiver
@@ -100,7 +100,7 @@ class ChannelMaintenance:
         self._idle = {sub: since for sub, since in self._idle.items() if sub in feeds}
         if written != self._dead_letters:  # `clean_up` only logs a failure to enforce the limit
             if (
-                await self._stores.control.count(self._membership.keys.log(DEAD))
+                await self._context.control.count(self._membership.keys.log(DEAD))
                 > self._membership.meta.max_dead_letters
             ):
                 self._is_due = True
@@ -111,7 +111,7 @@ class ChannelMaintenance:
 
     async def _forget_departed(self, feed: SubChannelReader) -> None:
         """Delete the offsets of finished producers that have left, and of finished moves."""
-        keys, control = self._membership.keys, self._stores.control
+        keys, control = self._membership.keys, self._context.control
         absent = [one for one in feed.backlog.batches.finished_producers() if one not in self._roster.producers]
         # The member list may lag, and a live producer needs its offsets to resolve a lost reply.
         departed = {one for one in absent if one != producer_of(one) or await control.get(keys.producer(one)) is None}
@@ -125,8 +125,8 @@ class ChannelMaintenance:
         await self._membership.delete_orphans()
         present = set(self._roster.producers)
         if self._present is None:  # producers may have left while there was no consumer
-            await revoke_retired_lease(self._stores, self._membership.meta)
-            names = await self._stores.payloads.names(self._membership.meta.payload_lease)
+            await revoke_retired_lease(self._context, self._membership.meta)
+            names = await self._context.payloads.names(self._membership.meta.payload_lease)
             self._present = {name.partition("/")[0] for name in names}
         self._departed |= self._present - present
         self._present = present
@@ -136,7 +136,7 @@ class ChannelMaintenance:
 
     async def _delete_payloads_of(self, producer: str) -> None:
         """Delete a departed producer's payloads that no message refers to."""
-        keys, control, payloads = self._membership.keys, self._stores.control, self._stores.payloads
+        keys, control, payloads = self._membership.keys, self._context.control, self._context.payloads
         if await control.get(keys.producer(producer)) is not None:
             return  # the member list is lagging
         # All logs are read at one revision, because messages move between them.
@@ -170,7 +170,7 @@ class ChannelMaintenance:
         if sub.is_open:
             closing = encode_json(SubChannelRecord(closing=True))
             await feed.commit([same], [Put(keys.sub(feed.sub), closing, lease=meta.shared_lease)])
-        elif not await self._stores.control.count(keys.log(feed.sub)):
+        elif not await self._context.control.count(keys.log(feed.sub)):
             gone: list[Action] = [
                 Delete(keys.sub(feed.sub)),
                 Delete(keys.owner(feed.sub)),
@@ -198,7 +198,7 @@ class ChannelMaintenance:
         if self._membership.only_sub is not None or self._has_backlog():
             self._seen.clear()
             return
-        keys, control, now = self._membership.keys, self._stores.control, trio.current_time()
+        keys, control, now = self._membership.keys, self._context.control, trio.current_time()
         peers = {
             sub: owner
             for sub, owner in self._roster.owners.items()
@@ -221,10 +221,10 @@ class ChannelMaintenance:
 
     async def _wait_for_peer_backlog(self) -> None:
         """Return when another consumer may have a backlog."""
-        control = self._stores.control
+        control = self._context.control
         if not self._peers_empty_at:  # there is none
             await trio.sleep_forever()
-        elif self._stores.hub.is_local_:
+        elif self._context.hub.is_local_:
             with suppress(LeasesError):  # the next round reads the logs, and reports an error that lasts
                 async with control.watch(self._membership.keys.logs, after=self._peers_empty_at) as stream:
                     await stream.receive()
@@ -234,7 +234,7 @@ class ChannelMaintenance:
     async def _replace(self, sub: str, stuck: str, progress: int) -> None:
         keys = self._membership.keys
         try:
-            await self._stores.control.commit(
+            await self._context.control.commit(
                 [Compare.value_is(keys.owner(sub), stuck.encode()), Compare.unmodified(keys.freed(sub), progress)],
                 [Delete(keys.owner(sub)), Delete(keys.consumer(stuck))],
             )

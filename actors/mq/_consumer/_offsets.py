@@ -117,10 +117,10 @@ class _Transaction(NamedTuple):
 class OffsetWriter:
     """Commits the changes of a `Backlog`, for the owner whose claim has the revision `token`."""
 
-    def __init__(self, stores: ClientContext, membership: ChannelMembership, sub: str, token: int) -> None:
+    def __init__(self, context: ClientContext, membership: ChannelMembership, sub: str, token: int) -> None:
         self.lost: str = ""
         """The reason that ownership was lost, or an empty string."""
-        self._stores: ClientContext = stores
+        self._context: ClientContext = context
         self._membership: ChannelMembership = membership
         self._sub: str = sub
         self._owner: str = membership.keys.owner(sub)
@@ -128,16 +128,16 @@ class OffsetWriter:
         self._freed: str = membership.keys.freed(sub)
         self._revision: int = 0  # of the last commit
         self._dead: dict[UnackedMessage, int] = {}  # the numbers of uncommitted dead letters
-        self._dead_limit: DeadLetterLimit = DeadLetterLimit(stores, membership)
+        self._dead_limit: DeadLetterLimit = DeadLetterLimit(context, membership)
         self._moves: MovePlanner = MovePlanner(membership, sub)
         self._unneeded: list[str] = []  # payloads of finished messages
         self._finished_bundles: list[str] = []
-        self._writer: ConditionalWriter = ConditionalWriter(stores.control)
+        self._writer: ConditionalWriter = ConditionalWriter(context.control)
         self._retry = membership.retry("write acknowledgments")
         self._planning: OffsetCommit | None = None  # taken from the backlog, but not yet in `_pending`
         self._pending: _Transaction | None = None
-        self._max_keys: int = min(MAX_WRITES, 2 * stores.limits.keys)
-        self._instant: InstantStore | None = stores.control if isinstance(stores.control, InstantStore) else None
+        self._max_keys: int = min(MAX_WRITES, 2 * context.limits.keys)
+        self._instant: InstantStore | None = context.control if isinstance(context.control, InstantStore) else None
 
     @property
     def is_pending(self) -> bool:
@@ -151,7 +151,7 @@ class OffsetWriter:
 
     async def load(self, backlog: Backlog) -> None:
         """Read the previous owner's offsets, retrying store errors. Raises RecordDamaged or NewerFormat."""
-        store, retry = self._stores.control, self._membership.retry("read offsets")
+        store, retry = self._context.control, self._membership.retry("read offsets")
         freed = await retry.call(partial(store.get, self._freed))
         if freed is not None:
             backlog.settlements.freed, self._revision = read(Total, store.uid, freed), freed.mod_revision
@@ -194,7 +194,7 @@ class OffsetWriter:
         """Write the next transaction synchronously, if the store is embedded. Return whether it was written."""
         if self._instant is None or not self._instant.is_at_hand or self._pending is not None:
             return False
-        changes = backlog.settlements.changes(self._max_keys, self._stores.limits.size)
+        changes = backlog.settlements.changes(self._max_keys, self._context.limits.size)
         if not changes.dead and not changes.moved:  # Those need asynchronous calls before or after the commit.
             transaction = self._transaction(backlog, changes, None)
             try:
@@ -209,7 +209,7 @@ class OffsetWriter:
 
     def prepare(self, backlog: Backlog) -> list[UnackedMessage]:
         """Plan the transaction for `write_prepared`, and return the messages that it settles. None may have moved."""
-        changes = backlog.settlements.changes(self._max_keys, self._stores.limits.size)
+        changes = backlog.settlements.changes(self._max_keys, self._context.limits.size)
         self._pending = self._transaction(backlog, changes, None)
         return changes.items
 
@@ -217,7 +217,7 @@ class OffsetWriter:
         """Commit it once, with further compares and actions, and return its revision. An error ends this writer."""
         pending, self._pending = self._pending, None
         assert pending is not None, "prepare() was called"
-        result = await self._stores.control.commit([*pending.compares, *compares], [*pending.actions, *actions])
+        result = await self._context.control.commit([*pending.compares, *compares], [*pending.actions, *actions])
         self._written(backlog, pending, result.revision)
         await self.clean_up()
         return result.revision
@@ -249,7 +249,7 @@ class OffsetWriter:
         """Run another transaction, fenced by ownership. Return True only if it is known to be applied."""
         owned = Compare.unmodified(self._owner, self._token)
         try:
-            await self._stores.control.commit([owned, *compares], actions, [Get(self._owner)])
+            await self._context.control.commit([owned, *compares], actions, [Get(self._owner)])
         except CompareFailed as error:
             self._check_owner(error.answers[0])
         except LeasesError as error:
@@ -261,7 +261,7 @@ class OffsetWriter:
     # ---------------------------------------------------------------- internals
 
     async def _plan(self, backlog: Backlog) -> _Transaction:
-        changes = self._planning = backlog.settlements.changes(self._max_keys, self._stores.limits.size)
+        changes = self._planning = backlog.settlements.changes(self._max_keys, self._context.limits.size)
         try:
             moves = await self._moves.plan(changes.moved, self._revision) if changes.moved else None
         except BaseException:
@@ -339,7 +339,7 @@ class OffsetWriter:
         if item.is_crashed:
             _log.error(text, item.id_in(self._sub), name, item.reason, extra={"channel": self._membership.channel})
         elif logs_failures and not item.error:
-            self._stores.warnings.warning(f"{name} dead letter", text, item.id_in(self._sub), name, item.reason)
+            self._context.warnings.warning(f"{name} dead letter", text, item.id_in(self._sub), name, item.reason)
 
     def _applied_at(self, transaction: _Transaction, answers: Sequence[Answer]) -> int:
         """After a failed compare, return the revision at which an earlier attempt was applied, or 0."""
@@ -404,14 +404,14 @@ class MovePlanner:
 
     async def _reserve(self, plan: MovePlan, target: str, items: Sequence[UnackedMessage]) -> bool:
         """Add the compares and counters for a move to another sub-channel. Return False if it is closed or full."""
-        stores, keys, meta = self._membership.stores, self._membership.keys, self._membership.meta
-        record = await stores.control.get(keys.sub(target))
-        if record is None or read(SubChannelRecord, stores.control.uid, record).closing:
+        context, keys, meta = self._membership.context, self._membership.keys, self._membership.meta
+        record = await context.control.get(keys.sub(target))
+        if record is None or read(SubChannelRecord, context.control.uid, record).closing:
             return False
         plan.actions.append(Delete(keys.idle(target)))
         if meta.scope == "sub-channel":
-            capacity = CapacityTracker(stores.control.uid, keys, meta, stores.limits, stores.random)
-            capacity.learn((await stores.control.range(keys.room)).items)
+            capacity = CapacityTracker(context.control.uid, keys, meta, context.limits, context.random)
+            capacity.learn((await context.control.range(keys.room)).items)
             count, size = len(items), sum(item.size for item in items)
             free_count, free_size = capacity.left(target)
             if count > free_count or size > free_size:
@@ -435,7 +435,7 @@ class MovePlanner:
             min(origin.at for origin in origins),
             items[0].entry.progress.weight,
             bodies,
-            {index: item.traits for index, item in enumerate(items) if item.traits is not None} or None,
+            {index: item.options for index, item in enumerate(items) if item.options is not None} or None,
             before=before,
             origins=origins,
         )
@@ -447,21 +447,21 @@ class MovePlanner:
 class DeadLetterLimit:
     """Drops and counts surplus dead letters according to the channel's policy."""
 
-    def __init__(self, stores: ClientContext, membership: ChannelMembership) -> None:
+    def __init__(self, context: ClientContext, membership: ChannelMembership) -> None:
         self.written: list[str] = []  # keys of the dead letters added since the limit was last enforced
         self.logs_drops: bool = False
-        self._stores: ClientContext = stores
+        self._context: ClientContext = context
         self._membership: ChannelMembership = membership
         self._prefix: str = membership.keys.log(DEAD)
         self._oldest: list[str] = []  # from the last scan, oldest last
 
     async def enforce(self) -> None:
         """Drop the surplus, if dead letters were `written`. After a store error the next call tries again."""
-        membership, control = self._membership, self._stores.control
+        membership, control = self._membership, self._context.control
         newest, self.written = self.written, []
         try:
             while newest and (surplus := await control.count(self._prefix) - membership.meta.max_dead_letters) > 0:
-                count = min(surplus, MAX_DROPS, self._stores.limits.keys)
+                count = min(surplus, MAX_DROPS, self._context.limits.keys)
                 candidates = newest
                 if membership.meta.dead_letter_policy == "drop_oldest":
                     candidates = self._oldest = self._oldest or await self._find_oldest()
@@ -482,7 +482,7 @@ class DeadLetterLimit:
             self.written[:0] = newest[-MAX_CANDIDATES:]
 
     async def _find_oldest(self) -> list[str]:
-        control, found, more = self._stores.control, list[KeyValue](), True
+        control, found, more = self._context.control, list[KeyValue](), True
         while more:
             page = await control.range(
                 self._prefix, limit=PAGE_SIZE, after=found[-1].key if found else "", keys_only=True
@@ -494,7 +494,7 @@ class DeadLetterLimit:
 
     async def _drop(self, dropped: Sequence[str]) -> list[str]:
         """Delete dead letters and return their payload names. Raises CompareFailed after a concurrent change."""
-        control, counter = self._stores.control, self._membership.keys.dropped
+        control, counter = self._context.control, self._membership.keys.dropped
         item = await control.get(counter)
         revision = 0 if item is None else item.mod_revision
         total = Total(count=len(dropped) + (0 if item is None else count_in(control.uid, item)))

@@ -104,13 +104,13 @@ class ProducerProgress:
         return numbers
 
     def first_due(
-        self, first: int, count: int, at: float, traits: dict[int, DeliveryOptions] | None, now: float
+        self, first: int, count: int, at: float, options: dict[int, DeliveryOptions] | None, now: float
     ) -> float:
         """Return since when an unfinished message of a batch that was put `at` has been due, or infinity."""
         retries = self.offsets.due
-        if traits is None and not retries:
+        if options is None and not retries:
             return at
-        delays = {first + index: each.due for index, each in (traits or {}).items()}
+        delays = {first + index: each.due for index, each in (options or {}).items()}
         times = (max(delays.get(one, 0.0), retries.get(one, 0.0)) for one in self.unfinished(first, count))
         return min((max(at, due) for due in times if due <= now), default=inf)
 
@@ -177,7 +177,7 @@ class StoredBatch(Struct, eq=False):
     dead_letter: DeadLetterInfo | None
     bundle: str = ""  # the payload to delete with it
     is_gone: bool = False  # deleted by another client
-    traits: dict[int, DeliveryOptions] | None = None
+    options: dict[int, DeliveryOptions] | None = None
 
 
 class UnackedMessage(Struct, eq=False):
@@ -187,7 +187,7 @@ class UnackedMessage(Struct, eq=False):
     number: int
     body: bytes | PayloadRef
     size: int  # bytes counted toward the capacity
-    traits: DeliveryOptions | None = None
+    options: DeliveryOptions | None = None
     failures: int = 0  # nacks, ack timeouts and closes that an exception caused
     is_suspect: bool = False  # a crashed consumer may have delivered it, so its start is recorded first
     crashes: int = 0  # recorded starts that were not settled; with any, it is isolated
@@ -224,7 +224,7 @@ class UnackedMessage(Struct, eq=False):
     @property
     def priority(self) -> int:
         """Higher priorities are delivered first."""
-        return 0 if self.traits is None else self.traits.priority
+        return 0 if self.options is None else self.options.priority
 
     @property
     def put_at(self) -> float:
@@ -348,7 +348,7 @@ class BatchIndex:
         if inherited or batch.traits is not None or batch.origins is not None:
             for item in items:
                 index = item.number - first
-                item.traits = None if batch.traits is None else batch.traits.get(index)
+                item.options = None if batch.traits is None else batch.traits.get(index)
                 item.origin = None if batch.origins is None else batch.origins[index]
                 item.recount()
                 is_marked = inherited and item.number < progress.suspect_below
@@ -378,5 +378,5 @@ class BatchIndex:
 
 def page_category(batch: Batch, index: int) -> tuple[int, bool]:
     """Return a message's priority and whether it has a delay. Each page holds one category."""
-    traits = None if batch.traits is None else batch.traits.get(index)
-    return (0, False) if traits is None else (traits.priority, traits.due > 0)
+    options = None if batch.traits is None else batch.traits.get(index)
+    return (0, False) if options is None else (options.priority, options.due > 0)

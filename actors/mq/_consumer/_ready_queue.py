@@ -78,13 +78,13 @@ class ReadyQueue:
 
     def add(self, item: UnackedMessage, now: float) -> None:
         """Append a new message to its producer's queue."""
-        traits, progress = item.traits, item.entry.progress
-        if traits is not None or item.failures:
+        options, progress = item.options, item.entry.progress
+        if options is not None or item.failures:
             due = due_time(item)
             if due > now:
                 self.postpone(item, due)
                 return
-        queue = (progress.queues.get(0) if traits is None else None) or self._queue_of(item)
+        queue = (progress.queues.get(0) if options is None else None) or self._queue_of(item)
         queue.ready.append(item)
         if not queue.is_scheduled:
             queue.schedule()
@@ -214,7 +214,7 @@ class ProducerQueue:
 
 def due_time(item: UnackedMessage) -> float:
     """Return when a message's put delay and nack delay are both over, in seconds since the epoch."""
-    return max(0.0 if item.traits is None else item.traits.due, item.entry.progress.offsets.due.get(item.number, 0.0))
+    return max(0.0 if item.options is None else item.options.due, item.entry.progress.offsets.due.get(item.number, 0.0))
 
 
 def _position(item: UnackedMessage | BacklogPage) -> int:

@@ -104,11 +104,11 @@ class Rebalancer:
     """Maintains a consumer's share of the sub-channels, and runs a reader for each."""
 
     def __init__(
-        self, stores: ClientContext, membership: ChannelMembership, roster: ChannelMembers, receiver: MessageReceiver
+        self, context: ClientContext, membership: ChannelMembership, roster: ChannelMembers, receiver: MessageReceiver
     ) -> None:
         self.set_aside: dict[str, LeasesError] = {}
         """Sub-channels with unreadable offsets, and their errors."""
-        self._stores: ClientContext = stores
+        self._context: ClientContext = context
         self._membership: ChannelMembership = membership
         self._roster: ChannelMembers = roster
         self._receiver: MessageReceiver = receiver
@@ -142,7 +142,7 @@ class Rebalancer:
                 retry.reset()
                 if revision:
                     self._needs_check = True
-                    with trio.move_on_after(self._stores.hub.settings.quiet):  # a restore may have undone the claim
+                    with trio.move_on_after(self._context.hub.settings.quiet):  # a restore may have undone the claim
                         await view.until(partial(_has_reached, revision=revision))
 
     # ---------------------------------------------------------------- internals
@@ -216,7 +216,7 @@ class Rebalancer:
         else:
             compares.append(Compare.present(keys.sub(sub)))
         try:
-            revision = (await self._stores.control.commit(compares, actions, [Get(owner)])).revision
+            revision = (await self._context.control.commit(compares, actions, [Get(owner)])).revision
         except CompareFailed as error:
             revision = self._claimed_before(error.answers)
             if not revision:

@@ -83,7 +83,7 @@ class ConsumerOptions:
 class MessageReceiver:
     """Takes messages from a consumer's feeds in round-robin order."""
 
-    def __init__(self, stores: ClientContext, options: ConsumerOptions) -> None:
+    def __init__(self, context: ClientContext, options: ConsumerOptions) -> None:
         self.feeds: dict[str, SubChannelReader] = {}
         self.closed: ChannelClosed | None = None
         self.activity: trio.Event = trio.Event()
@@ -94,7 +94,7 @@ class MessageReceiver:
         """Set when a get found no message although the prefetch window had space."""
         self.got: int = 0
         self.past: MessageCounts = MessageCounts()  # totals of the feeds that have ended
-        self._stores: ClientContext = stores
+        self._context: ClientContext = context
         self._lost_ack: str = ""  # the id of a message whose ack was lost, until a flush has reported it
         self._lost_acks: WeakKeyDictionary[trio.lowlevel.Task, str] = WeakKeyDictionary()  # the same, by acking task
         self._options: ConsumerOptions = options
@@ -108,7 +108,7 @@ class MessageReceiver:
         self._is_waking: bool = False  # whether a getter was unparked and has not run yet
         self._settled: set[Message] = set()  # at-most-once: acknowledged but not yet delivered
         self._kept: list[Message] = []  # those of them whose getter was cancelled
-        payloads = stores.payloads
+        payloads = context.payloads
         self._instant: InstantPayloads | None = payloads if isinstance(payloads, InstantPayloads) else None
         self._prefetcher: Prefetcher = Prefetcher(options.prefetch, self._ack_within, self._next_item, self.wake)
 
@@ -129,7 +129,7 @@ class MessageReceiver:
             handled=self._process.attempts if options.remembers_results else (),
         )
         feed = self.feeds[sub] = SubChannelReader(
-            self._stores, membership, sub, token, limits, self._prefetcher, self.wake, self._process
+            self._context, membership, sub, token, limits, self._prefetcher, self.wake, self._process
         )
         feed.on_end = self._note_lost_acks
         self._order = list(self.feeds.values())
@@ -208,7 +208,7 @@ class MessageReceiver:
                 self._process.remember(self._lost_ack, Attempt("done"))
         name = feed.membership.name
         message = "Channel %s: %d acknowledgments were not written, so their messages may be redelivered. Cause: %s"
-        self._stores.warnings.warning(f"{name} acks lost", message, name, len(items), feed.lost)
+        self._context.warnings.warning(f"{name} acks lost", message, name, len(items), feed.lost)
 
     # ---------------------------------------------------------------- getting
 
@@ -312,7 +312,7 @@ class MessageReceiver:
 
     def _next_item(self) -> Taken | None:
         """Take a message from the next feed that has one."""
-        now, order = self._stores.clock.now(), self._order
+        now, order = self._context.clock.now(), self._order
         for _ in order:
             self._cursor += 1
             feed = order[self._cursor % len(order)]

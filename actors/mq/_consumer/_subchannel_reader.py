@@ -42,7 +42,7 @@ class SubChannelReader:
 
     def __init__(
         self,
-        stores: ClientContext,
+        context: ClientContext,
         membership: ChannelMembership,
         sub: str,
         token: int,
@@ -65,8 +65,8 @@ class SubChannelReader:
         """A sub-channel of the next consumer in a ring of all, or this one if there is no other."""
         self.on_end: Callable[[SubChannelReader], None] = lambda _: None
         self._settlements: SettlementLog = self.backlog.settlements
-        self._stores: ClientContext = stores
-        self._writer: OffsetWriter = OffsetWriter(stores, membership, sub, token)
+        self._context: ClientContext = context
+        self._writer: OffsetWriter = OffsetWriter(context, membership, sub, token)
         self._prefetcher: Prefetcher = prefetcher
         self._on_ready: Callable[[], None] = on_ready
         self._reader: BatchReader = BatchReader(membership, sub, self.backlog, self._changed)
@@ -162,7 +162,7 @@ class SubChannelReader:
         """Record a failed delivery; see `Backlog.nack`."""
         if delay <= 0:
             self._prefetcher.recall(self, item)
-        self.backlog.nack(item, self._stores.clock.now(), delay, error, is_final=is_final)
+        self.backlog.nack(item, self._context.clock.now(), delay, error, is_final=is_final)
         self._waiting_since = min(self._waiting_since, trio.current_time())
         self._work.unpark_all()
         self._on_ready()
@@ -176,12 +176,12 @@ class SubChannelReader:
     def give_away(self, count: int, target: str) -> None:
         """Move up to `count` undelivered messages to the sub-channel `target`."""
         self._prefetcher.recall(self)
-        self.backlog.give_away(count, target, self._stores.clock.now())
+        self.backlog.give_away(count, target, self._context.clock.now())
         self._changed()
 
     def pass_on(self, item: UnackedMessage, delay: float) -> None:
         """Leave a message in flight to the next consumer, which gets it after `delay` seconds."""
-        self.backlog.pass_on(item, self.successor, self._stores.clock.now() + delay)
+        self.backlog.pass_on(item, self.successor, self._context.clock.now() + delay)
         self.settled()
 
     def dead_letter(self, item: UnackedMessage, reason: str) -> None:
@@ -191,7 +191,7 @@ class SubChannelReader:
 
     def extend(self, item: UnackedMessage) -> None:
         """Restart a message's ack timeout."""
-        self.backlog.extend(item, self._stores.clock.now())
+        self.backlog.extend(item, self._context.clock.now())
 
     async def flush(self) -> bool:
         """Wait until all settlements so far are written. Return False if the sub-channel is lost first."""
@@ -274,7 +274,7 @@ class SubChannelReader:
 
     async def _follow(self) -> None:
         """Write settlements and run timers until the feed ends."""
-        backlog, clock, write_by = self.backlog, self._stores.clock, inf
+        backlog, clock, write_by = self.backlog, self._context.clock, inf
         while not self.is_over and not self.is_leaving and not self._writer.lost:
             if backlog.advance(clock.now()):
                 self._on_ready()
@@ -324,7 +324,7 @@ class SubChannelReader:
         """Log for a worker, whose application has no other way to see what a crash has caused."""
         if self.backlog.limits.logs_failures:
             name = self.membership.name
-            self._stores.warnings.warning(f"{name} {cause}", text, f"message {item.id_in(self.sub)} of channel {name}")
+            self._context.warnings.warning(f"{name} {cause}", text, f"message {item.id_in(self.sub)} of channel {name}")
 
     def _hurry(self) -> None:
         """Have all settlements written without delay."""

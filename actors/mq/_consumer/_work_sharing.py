@@ -77,7 +77,7 @@ class WorkSharing:
             request = Put(
                 membership.keys.idle(min(own, key=sub_order)), membership.member.encode(), lease=membership.lease
             )
-            await membership.stores.control.commit((), [request])
+            await membership.context.control.commit((), [request])
 
     async def _give(self) -> None:
         membership = self._membership
@@ -89,4 +89,4 @@ class WorkSharing:
         await feed.flush()
         own = [sub for sub, member in self._roster.idle.items() if member == membership.member]
         if own:
-            await membership.stores.control.commit((), [Delete(membership.keys.idle(sub)) for sub in own])
+            await membership.context.control.commit((), [Delete(membership.keys.idle(sub)) for sub in own])

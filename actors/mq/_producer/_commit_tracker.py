@@ -49,14 +49,14 @@ class CommitTracker:
     `on_gone` is called with the reason when the session cannot continue, and `on_work` when the send loop has work.
     """
 
-    def __init__(self, stores: ClientContext, membership: ChannelMembership, buffer: SendBuffer) -> None:
+    def __init__(self, context: ClientContext, membership: ChannelMembership, buffer: SendBuffer) -> None:
         self.on_gone: Callable[[str], None] = lambda _: None
         self.on_work: Callable[[], None] = lambda: None
         self.put: int = 0
         self.put_bytes: int = 0
         self.is_in_doubt: bool = False
         """Whether the outcome of the last transaction is unknown."""
-        self._stores: ClientContext = stores
+        self._context: ClientContext = context
         self._membership: ChannelMembership = membership
         self._buffer: SendBuffer = buffer
         self._in_flight: WriteBatch | None = None
@@ -78,7 +78,7 @@ class CommitTracker:
         membership.record = replace(membership.record, weight=weight)
         self._buffer.weight = weight
         try:
-            result = await self._stores.control.commit([self._own()], [self._touch()])
+            result = await self._context.control.commit([self._own()], [self._touch()])
         except (CompareFailed, LeaseNotFound):
             self.on_gone(GONE)
             return
@@ -190,7 +190,7 @@ class CommitTracker:
         retry, reads = self._membership.retry("determine the outcome of a put"), [Get(batch), Get(offsets)]
         while True:
             try:
-                result = await self._stores.control.commit([self._own()], [self._touch(), *reads], reads)
+                result = await self._context.control.commit([self._own()], [self._touch(), *reads], reads)
             except CompareFailed as error:  # the member is gone, which fences the transaction too
                 is_member, (put, done) = False, error.answers
                 break
@@ -217,7 +217,7 @@ class CommitTracker:
 
     def _next_in(self, item: KeyValue) -> int | None:
         try:
-            return read(Offsets, self._stores.control.uid, item).next
+            return read(Offsets, self._context.control.uid, item).next
         except StoreError:
             return None
 

@@ -73,7 +73,7 @@ class ProducerEngine(EndpointEngine):
 
     def __init__(
         self,
-        stores: ClientContext,
+        context: ClientContext,
         target: str | int | None,
         settings: ChannelSettings,
         *,
@@ -81,7 +81,7 @@ class ProducerEngine(EndpointEngine):
         keep_shared_leases: bool,
     ) -> None:
         check_integer(weight, "weight")
-        super().__init__(stores, target, "producer", settings, keep_shared_leases)
+        super().__init__(context, target, "producer", settings, keep_shared_leases)
         self.weight: int = weight
         self._small: int = 0  # bytes up to which a message is inline and cannot exceed the capacity
         self._payload_count: int = 0
@@ -125,7 +125,7 @@ class ProducerEngine(EndpointEngine):
         `persist` is for messages whose sender cannot be given an error. Refused writes are then retried, and so are
         writes whose outcome is unknown, at the risk of a duplicate.
         """
-        now = self._stores.clock.now()
+        now = self._context.clock.now()
         messages = [
             (pack(one.payload, one.headers), one.traits(now)) if isinstance(one, Outgoing) else (pack(one), None)
             for one in outgoing
@@ -146,16 +146,16 @@ class ProducerEngine(EndpointEngine):
         """Put one message, by a shorter path if it is small."""
         content = pack(payload, headers)
         is_plain = ttl is None and delay == 0 and priority == 0
-        traits = None if is_plain else delivery_options(ttl, delay, priority, self._stores.clock.now())
+        options = None if is_plain else delivery_options(ttl, delay, priority, self._context.clock.now())
         if self._sender is not None and not content.buffers and len(content.head) <= self._small:
-            message = PendingMessage(content.head, traits)
+            message = PendingMessage(content.head, options)
             try:
                 await self._sender.send((message,))
                 return
             except ChannelClosed:
                 if not message.is_unsent:
                     raise
-        await self._put([(content, traits)], False)
+        await self._put([(content, options)], False)
 
     async def _put(self, messages: Sequence[tuple[Packed, DeliveryOptions | None]], persist: bool) -> None:
         retry, total = None, len(messages)
@@ -176,7 +176,7 @@ class ProducerEngine(EndpointEngine):
                         raise message.error
                 messages = [one for one, message in zip(messages, pending, strict=True) if message.state != "put"]
             stored: dict[str, Packed] = {}
-            pending = [PendingMessage(self._body(content, stored), traits) for content, traits in messages]
+            pending = [PendingMessage(self._body(content, stored), options) for content, options in messages]
             try:
                 await self._send(sender, pending, stored)
                 return
@@ -237,7 +237,7 @@ class ProducerEngine(EndpointEngine):
                     self.interrupt(CHANNEL_ENDED)
                 if membership.orphans:
                     await membership.delete_orphans()
-                await self._stores.payloads.put(membership.meta.payload_lease, values)
+                await self._context.payloads.put(membership.meta.payload_lease, values)
                 return
             except ValueTooLarge as error:
                 raise PayloadTooLarge(membership.name, error.size, error.limit) from error
@@ -251,7 +251,7 @@ class ProducerEngine(EndpointEngine):
     # ---------------------------------------------------------------- sessions
 
     async def _serve(self) -> None:
-        membership, stores = self.membership, self._stores
+        membership, context = self.membership, self._context
 
         def resume() -> None:
             if self._sender is not None:
@@ -262,13 +262,13 @@ class ProducerEngine(EndpointEngine):
             await membership.keep_alive("member", resume)
             self.interrupt("its member lease has expired")
 
-        async with stores.hub.view(membership.keys.roster) as view, running(keep_member_lease):
-            roster = ChannelMembers(stores.control.uid, membership.keys.roster, view)
+        async with context.hub.view(membership.keys.roster) as view, running(keep_member_lease):
+            roster = ChannelMembers(context.control.uid, membership.keys.roster, view)
             sender = self._new_sender(roster)
 
             def changed() -> None:
                 self._follow_members(roster, view.revision)
-                self._small = min(stores.inline, membership.meta.capacity_bytes or stores.inline)
+                self._small = min(context.inline, membership.meta.capacity_bytes or context.inline)
                 sender.wake()
 
             roster.on_change = changed
@@ -282,10 +282,10 @@ class ProducerEngine(EndpointEngine):
                 raise
 
     def _new_sender(self, roster: ChannelMembers) -> MessageSender:
-        membership, stores = self.membership, self._stores
-        committer = stores.committers.get(membership.meta.shared_lease)
+        membership, context = self.membership, self._context
+        committer = context.committers.get(membership.meta.shared_lease)
         if committer is None or committer.capacity.was_reset:
-            committer = stores.committers[membership.meta.shared_lease] = GroupCommitter(stores, membership)
+            committer = context.committers[membership.meta.shared_lease] = GroupCommitter(context, membership)
         buffer = SendBuffer(
             membership.keys, membership.meta, roster, committer.capacity, membership.member, self.weight
         )
@@ -295,7 +295,7 @@ class ProducerEngine(EndpointEngine):
             committer.capacity.forget()  # the store may have been restored since
             self._past_put += self._sender.put
             self._past_bytes += self._sender.put_bytes
-        self._sender = MessageSender(stores, membership, buffer, committer)
+        self._sender = MessageSender(context, membership, buffer, committer)
         self._sender.on_closed = self.interrupt
         return self._sender
 

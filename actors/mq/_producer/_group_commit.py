@@ -94,15 +94,17 @@ class CommitGroup:
 class GroupCommitter:
     """Commits for the producers that share one capacity view. The holder of `lock` commits for all of them."""
 
-    def __init__(self, stores: ClientContext, membership: ChannelMembership) -> None:
+    def __init__(self, context: ClientContext, membership: ChannelMembership) -> None:
         keys, meta = membership.keys, membership.meta
-        self.capacity: CapacityTracker = CapacityTracker(stores.control.uid, keys, meta, stores.limits, stores.random)
+        self.capacity: CapacityTracker = CapacityTracker(
+            context.control.uid, keys, meta, context.limits, context.random
+        )
         self._retry = membership.retry("put messages")
         self.lock: trio.Lock = trio.Lock()
         self.followers: int = 0
         """The number of senders that are watching the capacity counters."""
-        self._stores: ClientContext = stores
-        self._writer: ConditionalWriter = ConditionalWriter(stores.control)
+        self._context: ClientContext = context
+        self._writer: ConditionalWriter = ConditionalWriter(context.control)
         self._lease: int = meta.payload_lease
         self._prefix: str = keys.room
         self._meta_key: str = keys.meta
@@ -157,7 +159,7 @@ class GroupCommitter:
         return True
 
     def _next_group(self) -> CommitGroup:
-        group, now = CommitGroup(self.capacity), self._stores.clock.now()
+        group, now = CommitGroup(self.capacity), self._context.clock.now()
         for tracker in list(self._ready):
             if not tracker.has_waiting:
                 del self._ready[tracker]
@@ -179,10 +181,10 @@ class GroupCommitter:
         self._has_refreshed = True
         self._next_refresh = trio.current_time() + REFRESH_INTERVAL
         try:
-            page = await self._stores.control.range(self._prefix, limit=1000)
+            page = await self._context.control.range(self._prefix, limit=1000)
             items = [*page.items]
             while page.more:
-                page = await self._stores.control.range(self._prefix, limit=1000, after=items[-1].key)
+                page = await self._context.control.range(self._prefix, limit=1000, after=items[-1].key)
                 items += page.items
         except LeasesError as error:
             self._retry.warn(error)
@@ -193,7 +195,7 @@ class GroupCommitter:
 
     async def _bundle(self, group: CommitGroup) -> None:
         """Move large batches of small messages to the payload store. If that fails, they stay inline."""
-        max_bytes = self._stores.inline_batch
+        max_bytes = self._context.inline_batch
         if max_bytes is None:
             return
         bundles: dict[str, Parts] = {}
@@ -206,7 +208,7 @@ class GroupCommitter:
             for tracker in group.write_batches:
                 await tracker.delete_discarded()  # the bundles of failed attempts
             try:
-                await self._stores.payloads.put(self._lease, bundles)
+                await self._context.payloads.put(self._lease, bundles)
             except LeasesError as error:
                 self._retry.warn(error)
                 next(iter(group.write_batches)).discard_payloads(bundles)  # some may have been stored
@@ -267,7 +269,7 @@ class GroupCommitter:
         if isinstance(item, KeyValue):
             self._limits_at = item.mod_revision
             try:
-                self.capacity.configure(read(Meta, self._stores.control.uid, item))
+                self.capacity.configure(read(Meta, self._context.control.uid, item))
             except StoreError as error:  # the known limits stay in force
                 self._retry.warn(error)
 
@@ -276,9 +278,9 @@ class GroupCommitter:
         self.capacity.enable_blocks()
         self._conflicts += 1
         # Conflicts are cheap on an embedded store, and its puts take no virtual time.
-        if self._conflicts % 2 == 0 and not isinstance(self._stores.control, InstantStore):
+        if self._conflicts % 2 == 0 and not isinstance(self._context.control, InstantStore):
             delay = backoff_delay(self._conflicts // 2, max(took, MIN_CONFLICT_DELAY), MAX_CONFLICT_DELAY)
-            await trio.sleep(self._stores.random.uniform(0.0, delay))
+            await trio.sleep(self._context.random.uniform(0.0, delay))
 
     def _mark_in_doubt(self, group: CommitGroup) -> None:
         """Report an unknown outcome to every producer in the group."""

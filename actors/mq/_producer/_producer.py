@@ -30,15 +30,14 @@ DRAIN_WITHIN: Final = 5.0
 
 
 @final
-class Producer(ChannelEndpoint):
+class Producer(ChannelEndpoint["ProducerEngine"]):
     """A writer to a channel. Open it with `ChannelClient.producer`.
 
     Several tasks may put concurrently; their messages share transactions.
     """
 
-    def __init__(self, publisher: ProducerEngine) -> None:
+    def __init__(self, publisher: ProducerEngine) -> None:  # keeps the released parameter name
         super().__init__(publisher)
-        self._publisher: ProducerEngine = publisher
 
     @property
     def ref(self) -> Ref[PutMessages]:
@@ -49,18 +48,18 @@ class Producer(ChannelEndpoint):
     @property
     def weight(self) -> int:
         """The number of its messages that a busy consumer takes for each one from a producer of weight 1."""
-        return self._publisher.weight
+        return self._engine.weight
 
     def snapshot(self) -> ProducerSnapshot:
         """Return the producer's counters. Does no I/O, and works after closing."""
-        return self._publisher.snapshot()
+        return self._engine.snapshot()
 
     async def set_weight(self, weight: int) -> None:
         """Change the weight, also for messages already put. A checkpoint.
 
         Raises SettingRefused, ChannelClosed and store errors.
         """
-        await self._publisher.set_weight(weight)
+        await self._engine.set_weight(weight)
 
     async def put(
         self,
@@ -87,8 +86,8 @@ class Producer(ChannelEndpoint):
         Raises ChannelClosed, PayloadRefused, PayloadTooLarge, SettingRefused, and store errors that need an operator
         (such as LoginRefused or PermissionRefused). Other store errors are logged and retried.
         """
-        await self._publisher.put_one(payload, headers, ttl, delay, priority)
-        self._publisher.traffic.handled += 1
+        await self._engine.put_one(payload, headers, ttl, delay, priority)
+        self._engine.traffic.handled += 1
 
     async def put_many(self, messages: Iterable[Outgoing | Payload]) -> None:
         """Store messages in order, faster than separate calls; see `put`. After an error, some may be stored."""
@@ -99,13 +98,13 @@ class Producer(ChannelEndpoint):
         )
         if is_payload and any(isinstance(one, (str, int, tuple)) for one in outgoing):
             raise PayloadRefused(None, "put_many() takes an iterable of messages; use put() for a single one")
-        await self._publisher.put(outgoing)
-        self._publisher.traffic.handled += len(outgoing)
+        await self._engine.put(outgoing)
+        self._engine.traffic.handled += len(outgoing)
 
     @property
     def is_full_(self) -> bool:
         """Whether the channel had no capacity left when this producer last tried to write."""
-        return self._publisher.is_full
+        return self._engine.is_full
 
     def serialize_(self, payload: Payload) -> bytes:
         """Serialize a payload for an outbox. Raises PayloadRefused."""

@@ -34,11 +34,11 @@ PendingState = Literal["waiting", "sent", "put", "withdrawn"]
 class PendingMessage:
     """A message that is not stored yet."""
 
-    __slots__ = ("body", "error", "size", "state", "task", "traits")
+    __slots__ = ("body", "error", "options", "size", "state", "task")
 
-    def __init__(self, body: bytes | PayloadRef, traits: DeliveryOptions | None) -> None:
+    def __init__(self, body: bytes | PayloadRef, options: DeliveryOptions | None) -> None:
         self.body: bytes | PayloadRef = body
-        self.traits: DeliveryOptions | None = traits
+        self.options: DeliveryOptions | None = options
         self.size: int = len(body) if isinstance(body, bytes) else body.size
         self.state: PendingState = "waiting"
         self.error: Exception | None = None
@@ -236,16 +236,16 @@ class SendBuffer:
     def _write(self, write_batch: WriteBatch, sub: SubChannel, pending: list[PendingMessage], now: float) -> None:
         keys, name = self._keys, sub.name
         first = self._numbers.get(name, 0)
-        traits: dict[int, DeliveryOptions] = {}
+        options: dict[int, DeliveryOptions] = {}
         bodies: list[bytes | PayloadRef] = []
         size = 0
         for index, message in enumerate(pending):
             size += message.size
             bodies.append(message.body)
-            if message.traits is not None:
-                traits[index] = message.traits
+            if message.options is not None:
+                options[index] = message.options
         before = self._sizes.get(name, 0)
-        batch = Batch(batch_format(bodies), now, self.weight, bodies, traits or None, None, before, "", self.stream)
+        batch = Batch(batch_format(bodies), now, self.weight, bodies, options or None, None, before, "", self.stream)
         write_batch.counts[name] = len(pending)
         write_batch.sizes[name] = size
         write_batch.compares.append(Compare.unmodified(keys.sub(name), sub.revision))

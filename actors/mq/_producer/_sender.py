@@ -65,9 +65,9 @@ class MessageSender:
     """Queues messages for one session and drives their commits. `run` is the send loop."""
 
     def __init__(
-        self, stores: ClientContext, membership: ChannelMembership, buffer: SendBuffer, committer: GroupCommitter
+        self, context: ClientContext, membership: ChannelMembership, buffer: SendBuffer, committer: GroupCommitter
     ) -> None:
-        self._stores: ClientContext = stores
+        self._context: ClientContext = context
         self._membership: ChannelMembership = membership
         self._buffer: SendBuffer = buffer
         self._committer: GroupCommitter = committer
@@ -75,7 +75,7 @@ class MessageSender:
         self._queue: trio.lowlevel.ParkingLot = trio.lowlevel.ParkingLot()
         self.closed: ChannelClosed | None = None
         self.on_closed: Callable[[str], None] = lambda _: None
-        self._tracker: CommitTracker = CommitTracker(stores, membership, buffer)
+        self._tracker: CommitTracker = CommitTracker(context, membership, buffer)
         self._tracker.on_gone = self.close
         self._tracker.on_work = self._wake_loop
         # The start time and messages of each put, by its last message, oldest first.
@@ -196,7 +196,7 @@ class MessageSender:
     async def _send_watching_capacity(self) -> None:
         """Send while watching the capacity counters, until no put has had to wait for a while."""
         capacity = self._committer.capacity
-        async with self._stores.hub.view(self._membership.keys.room) as view:
+        async with self._context.hub.view(self._membership.keys.room) as view:
 
             def learn(changes: tuple[Change, ...], resynced: bool | None) -> None:
                 if resynced is None:
@@ -297,7 +297,7 @@ class MessageSender:
                 "Check the store connection, and inspect the channel with `tenure channels`."
             )
         waited = now - next(iter(self._puts.values()))[0]
-        self._stores.warnings.warning(
+        self._context.warnings.warning(
             f"{name} put waits", "Channel %s: a put has waited %d s because %s", name, waited, reason
         )
 

@@ -70,10 +70,10 @@ class FailedMessage:
 
 
 async def list_dead_letters(
-    stores: ClientContext, channel: int, limit: int, after: FailedMessage | None
+    context: ClientContext, channel: int, limit: int, after: FailedMessage | None
 ) -> tuple[FailedMessage, ...]:
     """Return one page of dead letters; see `ChannelClient.dead_letters`."""
-    control, keys = stores.control, ChannelKeys.of(stores.cluster, channel)
+    control, keys = context.control, ChannelKeys.of(context.cluster, channel)
     item = await control.get(keys.meta)
     if item is None:
         raise ChannelNotFound(str(channel))
@@ -87,7 +87,7 @@ async def list_dead_letters(
         for _, key in positions:
             if size < MAX_PAGE_BYTES and (letter := await control.get(key)) is not None:
                 batch = _batch(control.uid, letter)
-                found.append(await _copy(stores, keys, meta, letter, batch))
+                found.append(await _copy(context, keys, meta, letter, batch))
                 size += size_of(batch.bodies[0]) if isinstance(batch, Batch) else 0
     return tuple(found)
 
@@ -124,30 +124,30 @@ def _batch(store: str, letter: KeyValue) -> Batch | str:
 
 
 async def _copy(
-    stores: ClientContext, keys: ChannelKeys, meta: Meta, letter: KeyValue, batch: Batch | str
+    context: ClientContext, keys: ChannelKeys, meta: Meta, letter: KeyValue, batch: Batch | str
 ) -> FailedMessage:
-    id_, position = dead_letter_id(stores.control.uid, keys, letter), (letter.create_revision, letter.key)
+    id_, position = dead_letter_id(context.control.uid, keys, letter), (letter.create_revision, letter.key)
     if isinstance(batch, str):
         return FailedMessage(id_, None, {}, None, None, batch, position)
     try:
-        content = await _content(stores, meta, batch)
+        content = await _content(context, meta, batch)
     except PayloadDamaged as error:
         return FailedMessage(id_, None, {}, batch.at, batch.dead_letter, error.problem, position)
     return FailedMessage(id_, content.payload, content.headers, batch.at, batch.dead_letter, "", position)
 
 
-async def _content(stores: ClientContext, meta: Meta, batch: Batch) -> Unpacked:
+async def _content(context: ClientContext, meta: Meta, batch: Batch) -> Unpacked:
     """Fetch and deserialize a dead letter's content. Raises PayloadDamaged and store errors."""
     body = batch.bodies[0]
     if isinstance(body, bytes):
         return unpack(body)
     try:
-        parts = (await stores.payloads.get(meta.payload_lease, [body.name])).get(body.name)
+        parts = (await context.payloads.get(meta.payload_lease, [body.name])).get(body.name)
     except LeaseNotFound:
         parts = None
     if parts:
         return unpack(parts[0], parts[1:])
-    if meta.knows_address(stores.payloads.uid):
+    if meta.knows_address(context.payloads.uid):
         raise PayloadDamaged("its payload is gone")
     address = (meta.migration or meta).payload_store
-    raise PayloadDamaged(f"its payload was stored in {address} and is not in {stores.payloads.uid}")
+    raise PayloadDamaged(f"its payload was stored in {address} and is not in {context.payloads.uid}")

@@ -120,7 +120,7 @@ def _feed_snapshot(feed: SubChannelReader, now: float) -> FeedSnapshot:
     messages, size = backlog.left.count, backlog.left.size
     entries = (each for each in backlog.batches.entries.values() if each.left)
     times = [
-        *(each.progress.first_due(each.first, each.count, each.at, each.traits, now) for each in entries),
+        *(each.progress.first_due(each.first, each.count, each.at, each.options, now) for each in entries),
         *(max(page.at, page.due) for page in backlog.pager.pages if page.due <= now),
     ]
     oldest = age_of(min(times, default=inf), now)

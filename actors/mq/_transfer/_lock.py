@@ -34,7 +34,7 @@ class LockLost(ChannelError):
 
 @asynccontextmanager
 async def hold_transfer_lock(
-    stores: ClientContext, channel: str | int, settings: ChannelSettings, *, as_consumer: bool = False
+    context: ClientContext, channel: str | int, settings: ChannelSettings, *, as_consumer: bool = False
 ) -> AsyncGenerator[TransferLock, None]:
     """Join a channel and hold its lock during a block, which is cancelled if the member lease runs out.
 
@@ -42,11 +42,11 @@ async def hold_transfer_lock(
     Raises LockLost at once if either is taken, the errors of `join_channel`, and store errors.
     """
     member = await join_channel(
-        stores, channel, "producer", settings, keep_shared_leases=False, accepts_other_settings=True
+        context, channel, "producer", settings, keep_shared_leases=False, accepts_other_settings=True
     )
     try:
-        if stores.peer_monitor is not None:  # No other member may be alive to remove a dead holder.
-            await stores.peer_monitor.remove_dead((await stores.control.range(member.keys.roster)).items)
+        if context.peer_monitor is not None:  # No other member may be alive to remove a dead holder.
+            await context.peer_monitor.remove_dead((await context.control.range(member.keys.roster)).items)
         with member.handles["member"].holding():
             lock = TransferLock(member, (FIRST_SUB,) if as_consumer else ())
             await lock.acquire()
@@ -65,14 +65,14 @@ class TransferLock:
         """Greater than that of every earlier page of this channel, or of an earlier channel with its name."""
         self.subs: tuple[str, ...] = (LOCK, *kept_subs)
         """The sub-channels that it owns for as long as it is held."""
-        self._control = member.stores.control
+        self._control = member.context.control
         self._keys = [member.keys.owner(sub) for sub in self.subs]
 
     async def acquire(self) -> None:
         """Take the lock. Raises LockLost."""
         member = self.member
         actions = [self._own(key) for key in self._keys]
-        if member.stores.peer_monitor is not None:  # With this record, peers see the death of this process at once.
+        if member.context.peer_monitor is not None:  # With this record, peers see the death of this process at once.
             actions.append(Put(member.keys.reader(member.member), encode_json(member.record), lease=member.lease))
         await self._advance([Compare.present(member.key), *map(Compare.absent, self._keys)], actions)
 

@@ -42,9 +42,9 @@ class MessageReader:
     def __init__(self, lock: TransferLock, sub: str, token: int) -> None:
         self.revision: int = 0
         self._lock, self._member, self._sub = lock, lock.member, sub
-        self._control, self._prefix = lock.member.stores.control, lock.member.keys.log(sub)
+        self._control, self._prefix = lock.member.context.control, lock.member.keys.log(sub)
         self._backlog = Backlog(BacklogLimits(), sub)
-        self._writer = OffsetWriter(lock.member.stores, lock.member, sub, token)
+        self._writer = OffsetWriter(lock.member.context, lock.member, sub, token)
         self._scan = PrefixScan(self._control, self._prefix)
         self._letters = deque[str]()
         self._unread: deque[tuple[UnackedMessage, float]] = deque()
@@ -73,12 +73,12 @@ class MessageReader:
             return None
         items, member = self._writer.prepare(self._backlog), self._member
         names = [item.body.name for item in items if isinstance(item.body, PayloadRef)]
-        payloads = await member.stores.payloads.get(member.meta.payload_lease, names) if names else {}
-        now, page = member.stores.clock.now(), list[StoredMessage]()
+        payloads = await member.context.payloads.get(member.meta.payload_lease, names) if names else {}
+        now, page = member.context.clock.now(), list[StoredMessage]()
         for item in items:
             parts = (item.body,) if isinstance(item.body, bytes) else payloads.get(item.body.name, ())
             message = self._message(item, tuple(map(bytes, parts)))
-            if item.traits is None or not 0 < item.traits.expires <= now:
+            if item.options is None or not 0 < item.options.expires <= now:
                 page.append(message)
         return page
 
@@ -116,7 +116,7 @@ class MessageReader:
 
     async def _next_batches(self) -> list[KeyValue]:
         if self._sub == DEAD:
-            count = min(len(self._letters), self._member.stores.limits.keys)
+            count = min(len(self._letters), self._member.context.limits.keys)
             result = await self._control.transact((), [Get(self._letters.popleft()) for _ in range(count)])
             return [item for item in result.answers if isinstance(item, KeyValue)]
         items = await self._scan.next()

@@ -74,17 +74,17 @@ class ChannelState:
 class ChannelWatch:
     """Keeps `states` up to date, and calls `on_change` when a channel, an owner or a key of `written` changes."""
 
-    def __init__(self, stores: ClientContext, names: Iterable[str], on_change: Callable[[ChannelState], None]) -> None:
+    def __init__(self, context: ClientContext, names: Iterable[str], on_change: Callable[[ChannelState], None]) -> None:
         self.states: dict[str, ChannelState] = {name: ChannelState(name) for name in names}
-        self._stores, self._on_change = stores, on_change
-        self._by_key = {name_key(stores.cluster, name): state for name, state in self.states.items()}
+        self._context, self._on_change = context, on_change
+        self._by_key = {name_key(context.cluster, name): state for name, state in self.states.items()}
         self._by_id: dict[str, ChannelState] = {}
-        self._names, self._channels = name_key(stores.cluster, ""), f"channels/{stores.cluster}/"
+        self._names, self._channels = name_key(context.cluster, ""), f"channels/{context.cluster}/"
         self._revision = 0
 
     async def load(self) -> None:
         """Read the states. It takes one call if no channel exists. Raises store errors."""
-        names = await self._stores.control.range(self._names)
+        names = await self._context.control.range(self._names)
         loaded = {name: ChannelState(name, revision=names.revision) for name in self.states}
         for item in names.items:
             if item.key in self._by_key and item.value.isdigit():
@@ -103,11 +103,11 @@ class ChannelWatch:
 
     async def run(self) -> None:
         """Follow the store until cancelled. Store errors are logged and retried."""
-        retry = StoreRetry(self._stores, "list", "follow its changes")
+        retry = StoreRetry(self._context, "list", "follow its changes")
         while True:
             try:
                 prefix = self._channels if self._by_id else self._names
-                async with self._stores.control.watch(prefix, after=self._revision) as stream:
+                async with self._context.control.watch(prefix, after=self._revision) as stream:
                     while all(map(self._apply, (batch := await stream.receive()).changes)):
                         self._revision = batch.revision
                         retry.reset()
@@ -119,31 +119,31 @@ class ChannelWatch:
 
     async def settings(self, channel: int) -> ChannelSettings | None:
         """Return a channel's stored settings, or None if it is gone. Raises store errors."""
-        item = await self._stores.control.get(ChannelKeys.of(self._stores.cluster, channel).meta)
-        return None if item is None else settings_of(read(Meta, self._stores.control.uid, item))
+        item = await self._context.control.get(ChannelKeys.of(self._context.cluster, channel).meta)
+        return None if item is None else settings_of(read(Meta, self._context.control.uid, item))
 
     async def has_messages(self, channel: int, subs: Iterable[str]) -> bool:
         """Return whether any of these sub-channels has a message. Raises store errors."""
-        keys = ChannelKeys.of(self._stores.cluster, channel)
+        keys = ChannelKeys.of(self._context.cluster, channel)
         for sub in subs:
-            if sub != LOCK and (await self._stores.control.range(keys.log(sub), limit=1, keys_only=True)).items:
+            if sub != LOCK and (await self._context.control.range(keys.log(sub), limit=1, keys_only=True)).items:
                 return True
         return False
 
     @asynccontextmanager
     async def removing_dead_owners(self, state: ChannelState) -> AsyncGenerator[None, None]:
         """During a block, remove the owners whose process has died, if the store shows that before their leases end."""
-        if state.id is None or not state.owners or self._stores.peer_monitor is None:
+        if state.id is None or not state.owners or self._context.peer_monitor is None:
             yield
         else:
-            async with self._stores.peer_monitor.view(ChannelKeys.of(self._stores.cluster, state.id).roster):
+            async with self._context.peer_monitor.view(ChannelKeys.of(self._context.cluster, state.id).roster):
                 yield
 
     async def _scan(self, by_id: dict[str, ChannelState], revision: int) -> set[str]:
         """Fill in the states, and return the ids that exist. A long log costs one page."""
         existing, after, more = set[str](), "", True
         while more:
-            page = await self._stores.control.range(
+            page = await self._context.control.range(
                 self._channels, limit=PAGE_SIZE, after=after, keys_only=True, revision=revision
             )
             for item in page.items:
@@ -170,7 +170,7 @@ class ChannelWatch:
         state, item = self._by_id.get(channel), change.item if isinstance(change, Changed) else None
         if rest == "meta" and state is None and item is not None:
             with suppress(StoreError):
-                return read(Meta, self._stores.control.uid, item).name not in self.states
+                return read(Meta, self._context.control.uid, item).name not in self.states
         elif rest == "meta" and state is not None:
             return item is not None
         elif state is not None:

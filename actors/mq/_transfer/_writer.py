@@ -42,7 +42,7 @@ class MessageWriter:
     """The one writer of a lock's membership. After an error, use a new membership, because numbers may be taken."""
 
     def __init__(self, lock: TransferLock) -> None:
-        self.page_size: int = lock.member.stores.limits.keys // 2
+        self.page_size: int = lock.member.context.limits.keys // 2
         """The most messages per `write`."""
         self._lock, self._member = lock, lock.member
         self._positions: dict[str, tuple[int, int]] = {}  # messages and bytes, by sub-channel
@@ -54,7 +54,7 @@ class MessageWriter:
         member, payloads = self._member, dict[str, "Parts"]()
         page = [(message, self._body(message, payloads)) for message in messages]
         if payloads:
-            await member.stores.payloads.put(member.meta.payload_lease, payloads)
+            await member.context.payloads.put(member.meta.payload_lease, payloads)
         writes = [*actions, *(self._letter(*each) for each in page if each[0].dead_letter is not None)]
         if not (waiting := [each for each in page if each[0].dead_letter is None]):
             await self._lock.commit([], writes)
@@ -64,12 +64,12 @@ class MessageWriter:
             with suppress(CompareFailed):  # A producer took capacity, or a consumer closed the sub-channel.
                 await self._commit(waiting, writes)
                 return
-            await member.stores.control.commit(self._lock.fence()[0], [])  # It fails too if the lock is gone.
+            await member.context.control.commit(self._lock.fence()[0], [])  # It fails too if the lock is gone.
             await retry.sleep()
 
     def _body(self, message: StoredMessage, payloads: dict[str, Parts]) -> bytes | PayloadRef:
         head, *buffers = message.parts or (b"",)
-        if not buffers and len(head) <= self._member.stores.inline:
+        if not buffers and len(head) <= self._member.context.inline:
             return head
         self._payloads += 1
         name = payload_name(self._member.member, self._payloads, head)
@@ -88,24 +88,24 @@ class MessageWriter:
         return Put(member.keys.batch(DEAD, member.member, number), encode_packed(batch), lease=member.meta.shared_lease)
 
     async def _commit(self, page: list[tuple[StoredMessage, bytes | PayloadRef]], writes: list[Action]) -> None:
-        member, keys, stores = self._member, self._member.keys, self._member.stores
-        subs = (await stores.control.range(keys.sub(""))).items
-        open_subs = [item for item in subs if not read(SubChannelRecord, stores.control.uid, item).closing]
+        member, keys, context = self._member, self._member.keys, self._member.context
+        subs = (await context.control.range(keys.sub(""))).items
+        open_subs = [item for item in subs if not read(SubChannelRecord, context.control.uid, item).closing]
         if not open_subs:
             raise ChannelNotFound(member.name)
         target = min(open_subs, key=lambda item: sub_order(item.key))
         sub, bodies = target.key.removeprefix(keys.sub("")), [body for _, body in page]
         (first, before), size = self._positions.get(sub, (0, 0)), sum(map(size_of, bodies))
-        origins, traits = list[Origin](), dict[int, DeliveryOptions]()
+        origins, options = list[Origin](), dict[int, DeliveryOptions]()
         for index, (one, _) in enumerate(page):
             id_ = one.id or f"{sub}/{member.member}/{first + index}"
             origins.append(Origin(id_, one.put_at, one.failures, 0, one.crashes > 0, max(0, one.crashes - 1)))
             if one.priority or one.due:
-                traits[index] = DeliveryOptions(one.priority, one.due)
+                options[index] = DeliveryOptions(one.priority, one.due)
         oldest = min(origin.at for origin in origins)
-        batch = Batch(batch_format(bodies), oldest, 1, bodies, traits or None, before=before, origins=origins)
-        room = CapacityTracker(stores.control.uid, keys, member.meta, stores.limits, stores.random)
-        room.learn((await stores.control.range(keys.room)).items)
+        batch = Batch(batch_format(bodies), oldest, 1, bodies, options or None, before=before, origins=origins)
+        room = CapacityTracker(context.control.uid, keys, member.meta, context.limits, context.random)
+        room.learn((await context.control.range(keys.room)).items)
         reservation = CapacityReservation(room)
         reservation.add(sub, len(page), size)
         reserved, counters = reservation.plan()

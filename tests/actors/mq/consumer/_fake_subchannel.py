@@ -52,13 +52,13 @@ class FakeSubChannel:
         self,
         producer: str,
         bodies: list[bytes | PayloadRef],
-        traits: dict[int, DeliveryOptions] | None = None,
+        options: dict[int, DeliveryOptions] | None = None,
         weight: int = 1,
     ) -> str:
         """Store a batch and return its key."""
         first, before = self.next.get(producer, 0), self.sizes.get(producer, 0)
         key = f"{producer}/{first:016x}"
-        self.batches[key] = producer, first, Batch(FORMAT, 0.0, weight, bodies, traits, None, before)
+        self.batches[key] = producer, first, Batch(FORMAT, 0.0, weight, bodies, options, None, before)
         self.next[producer] = first + len(bodies)
         self.sizes[producer] = before + sum(map(size_of, bodies))
         return key

@@ -49,14 +49,14 @@ def test_producer_order_holds_across_nacks() -> None:
 
 def test_priority_delay_and_expiry_are_honored() -> None:
     sub_store = FakeSubChannel()
-    traits = {
+    options = {
         1: DeliveryOptions(priority=5),
         2: DeliveryOptions(priority=-5),
         3: DeliveryOptions(due=10.0),
         4: DeliveryOptions(expires=5.0),
         5: DeliveryOptions(priority=5),
     }
-    sub_store.put("a", [b"x"] * 7, traits)
+    sub_store.put("a", [b"x"] * 7, options)
     backlog = sub_store.new_owner()
     assert numbers(sub_store, backlog, 3) == [1, 5, 0]
     assert backlog.next_time() == 10.0

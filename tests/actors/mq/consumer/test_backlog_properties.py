@@ -15,7 +15,7 @@ from ._fake_subchannel import FakeSubChannel, Name, Written, name_of
 ACK_WITHIN = 50.0
 WINDOW = 8
 
-traits = st.builds(
+options = st.builds(
     DeliveryOptions,
     st.sampled_from([0, 0, 0, 1, -1]),
     st.sampled_from([0.0, 0.0, 3.0]),
@@ -30,7 +30,7 @@ class Machine(RuleBasedStateMachine):
         super().__init__()
         self.sub_store = FakeSubChannel()
         self.now = 1000.0
-        self.traits: dict[Name, DeliveryOptions] = {}
+        self.options: dict[Name, DeliveryOptions] = {}
         self.acked: set[Name] = set()
         self.ends: dict[Name, int] = {}  # deliveries that failed or were in flight at a crash
         self.suspects: set[Name] = set()
@@ -49,7 +49,7 @@ class Machine(RuleBasedStateMachine):
         self.unseen.clear()
         self.writing = None
         self.postponed: dict[Name, float] = {
-            name: self.traits[name].due for name in self.sub_store.left() if self.traits[name].due > self.now
+            name: self.options[name].due for name in self.sub_store.left() if self.options[name].due > self.now
         }
         for producer, offsets in self.sub_store.offsets.items():  # nack delays survive
             self.postponed |= {(producer, number): due for number, due in offsets.due.items()}
@@ -61,7 +61,7 @@ class Machine(RuleBasedStateMachine):
     # ---------------------------------------------------------------- producers and the store
 
     @rule(
-        producer=st.sampled_from("ab"), some=st.lists(st.none() | traits, min_size=1, max_size=5), store=st.booleans()
+        producer=st.sampled_from("ab"), some=st.lists(st.none() | options, min_size=1, max_size=5), store=st.booleans()
     )
     def put(self, producer: str, some: list[DeliveryOptions | None], store: bool) -> None:
         first = self.sub_store.next.get(producer, 0)
@@ -70,7 +70,7 @@ class Machine(RuleBasedStateMachine):
             if one is not None:
                 due, expires = one.due and self.now + one.due, one.expires and self.now + one.expires
                 known[place] = DeliveryOptions(one.priority, due, expires)
-            self.traits[producer, first + place] = known.get(place, DeliveryOptions())
+            self.options[producer, first + place] = known.get(place, DeliveryOptions())
         names = range(first, first + len(some))
         bodies = [PayloadRef(f"{producer}{number}", 7) if store else b"%d" % number for number in names]
         self.unseen.append(self.sub_store.put(producer, list(bodies), known))
@@ -85,7 +85,7 @@ class Machine(RuleBasedStateMachine):
                 names = {(producer, number) for number in range(first, first + len(batch.bodies))}
                 new = names & self.sub_store.left() - self.seen
                 self.seen |= new
-                self.postponed |= {name: self.traits[name].due for name in new if self.traits[name].due > self.now}
+                self.postponed |= {name: self.options[name].due for name in new if self.options[name].due > self.now}
         self.unseen.clear()
 
     @rule()
@@ -114,7 +114,7 @@ class Machine(RuleBasedStateMachine):
     def check_taken(self, item: UnackedMessage) -> None:
         name = producer, number = name_of(item)
         offsets = self.sub_store.offsets[producer]
-        mine = self.traits[name]
+        mine = self.options[name]
         assert name in self.seen - self.settled
         assert name not in self.in_flight
         assert not self.sub_store.is_done(name)
@@ -125,10 +125,10 @@ class Machine(RuleBasedStateMachine):
         assert item.crashes < 2 or item.failed_deliveries < self.limits.max_deliveries
         assert item.is_suspect or name not in self.suspects
         for other in self.ready():
-            if (other[0], self.traits[other].priority) == (producer, mine.priority):
+            if (other[0], self.options[other].priority) == (producer, mine.priority):
                 assert other >= name, "an earlier one is ready"
             elif not self.is_blocked():
-                assert self.traits[other].priority <= mine.priority, "a more urgent one is ready"
+                assert self.options[other].priority <= mine.priority, "a more urgent one is ready"
 
     def ready(self) -> set[Name]:
         """Return the messages that may be delivered now."""
@@ -136,7 +136,7 @@ class Machine(RuleBasedStateMachine):
             name
             for name in self.seen - self.settled - self.in_flight.keys()
             if self.postponed.get(name, 0.0) <= self.now
-            and not 0 < self.traits[name].expires <= self.now
+            and not 0 < self.options[name].expires <= self.now
             and name not in self.dead_now()
         }
 
@@ -235,7 +235,7 @@ class Machine(RuleBasedStateMachine):
     def write_all(self) -> None:
         if self.writing is not None:
             self.end_to_write(is_done=True, is_known=True)
-        for _ in range(3 * len(self.traits) + 10):
+        for _ in range(3 * len(self.options) + 10):
             if not self.backlog.settlements.has_changes:
                 assert not self.backlog.settlements.awaits_commit
                 assert not self.backlog.settlements.finished_batches
@@ -289,11 +289,11 @@ class Machine(RuleBasedStateMachine):
 
     @invariant()
     def stored_totals_are_consistent(self) -> None:
-        names = self.traits.keys()
+        names = self.options.keys()
         left = self.sub_store.left()
         done = names - left
         dead = self.sub_store.dead.keys()
-        expired = {name for name in names if 0 < self.traits[name].expires <= self.now}
+        expired = {name for name in names if 0 < self.options[name].expires <= self.now}
         assert done <= self.acked | expired | dead, "something is lost"
         assert dead <= done
         for name, reason in self.sub_store.dead.items():
@@ -318,7 +318,7 @@ class Machine(RuleBasedStateMachine):
         if not hasattr(self, "backlog"):
             return
         self.deliver_events()
-        for _ in range(20 * len(self.traits) + 20):
+        for _ in range(20 * len(self.options) + 20):
             self.write_all()
             self.deliver_events()
             self.take(WINDOW)
@@ -330,7 +330,7 @@ class Machine(RuleBasedStateMachine):
         assert not self.sub_store.batches
         assert not self.backlog.batches.entries
         assert not self.backlog.in_flight
-        assert self.sub_store.freed.count == len(self.traits)
+        assert self.sub_store.freed.count == len(self.options)
         assert self.sub_store.freed.size == sum(self.sub_store.sizes.values())
         assert not any(
             offsets.done or offsets.failures or offsets.starts for offsets in self.sub_store.offsets.values()

@@ -64,7 +64,7 @@ async def test_lagging_shared_view_does_not_close_a_new_consumer() -> None:
             async with here.consumer("jobs") as second:
                 slow.pass_.release()  # the view shows the producer but not yet the consumer
                 await trio.sleep(1)
-                assert second._subscriber.receiver.closed is None
+                assert second._engine.receiver.closed is None
                 slow.holding = False
                 for _ in range(100):
                     slow.pass_.release()

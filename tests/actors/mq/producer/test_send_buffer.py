@@ -88,8 +88,8 @@ class Producer:
         self.buffer.revision = channel.engine.transact("put", [], [record], []).revision
         self.buffer.update_targets()
 
-    def want(self, *bodies: bytes | PayloadRef, traits: DeliveryOptions | None = None) -> list[PendingMessage]:
-        parcels = [PendingMessage(body, traits) for body in bodies]
+    def want(self, *bodies: bytes | PayloadRef, options: DeliveryOptions | None = None) -> list[PendingMessage]:
+        parcels = [PendingMessage(body, options) for body in bodies]
         self.buffer.waiting.extend(parcels)
         return parcels
 
@@ -256,7 +256,7 @@ def test_batch_records_options_and_preceding_bytes() -> None:
     producer.want(b"abc")
     producer.put_all()
     producer.want(b"x", PayloadRef("p/1", 70))
-    producer.want(b"y", traits=DeliveryOptions(priority=3))
+    producer.want(b"y", options=DeliveryOptions(priority=3))
     producer.buffer.weight = 4
     producer.put_all()
     (_, zero, _), (_, one, batch) = channel.batches()
