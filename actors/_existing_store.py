@@ -10,7 +10,7 @@ import trio
 
 from leases import LeasesError
 from lifecycle._util._environment import simulated_environment
-from lifecycle._util._parse import is_postgres_url, normalize_url
+from lifecycle._util._parse import backend_of
 
 
 async def missing_store(url: object) -> str | None:
@@ -21,12 +21,13 @@ async def missing_store(url: object) -> str | None:
     await trio.lowlevel.checkpoint()
     if not isinstance(url, str) or simulated_environment() is not None:
         return None
-    if is_postgres_url(url) and find_spec("psycopg") is not None:
+    backend = backend_of(url)
+    if backend == "postgres" and find_spec("psycopg") is not None:
         from leases.postgres._store import has_store
 
         if not await has_store(url):
             return "the database has no coordination store; check its name and the search_path"
-    return await trio.to_thread.run_sync(_missing_file, url) if normalize_url(url).startswith("sqlite:") else None
+    return await trio.to_thread.run_sync(_missing_file, url) if backend == "sqlite" else None
 
 
 def _missing_file(url: str) -> str | None:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from lifecycle._util._environment import simulated_environment
 from lifecycle._util._event_loop import require_trio
-from lifecycle._util._parse import is_postgres_url, normalize_url
+from lifecycle._util._parse import backend_of
 from lifecycle._util._redact import redact
 from lifecycle._util._setup_errors import opening
 
@@ -54,24 +54,23 @@ async def open_store(
 
 
 def _from_url(url: str, limits: StoreLimits | None) -> AbstractAsyncContextManager[CoordinationStore]:
-    scheme = normalize_url(url).partition(":")[0]
-    if normalize_url(url).rstrip("/") == EMBEDDED:
+    backend = backend_of(url)
+    if backend == "memory":
         from .memory import MemoryStore
 
         return MemoryStore() if limits is None else MemoryStore(limits=limits)
-    is_postgres = is_postgres_url(url)
-    if (is_postgres or scheme in ("sqlite", "etcd")) and (environment := simulated_environment()) is not None:
+    if backend is not None and (environment := simulated_environment()) is not None:
         return open_simulated(environment, url, limits)
-    if scheme == "sqlite":
+    if backend == "sqlite":
         from .sqlite import SqliteStore
 
         return SqliteStore(url, limits=limits)
-    if is_postgres:
+    if backend == "postgres":
         require_psycopg(url)
         from .postgres._store import open_postgres
 
         return open_postgres(url, limits)
-    if scheme == "etcd":
+    if backend == "etcd":
         from .etcd import EtcdStore
 
         return EtcdStore(url) if limits is None else EtcdStore(url, limits=limits)

@@ -16,7 +16,7 @@ from leases.memory import MemoryClient
 from leases.payload._store import PayloadStore
 from lifecycle._util._durations import to_optional_whole_seconds
 from lifecycle._util._environment import simulated_environment
-from lifecycle._util._parse import is_postgres_url, normalize_url
+from lifecycle._util._parse import backend_of, normalize_url
 from lifecycle._util._redact import redact
 from lifecycle._util._setup_errors import opening
 
@@ -74,11 +74,11 @@ def _from_store(store: CoordinationStore) -> PayloadStore:
 
 
 def _from_url(url: str, limits: StoreLimits | None, min_ttl: int | None) -> AbstractAsyncContextManager[PayloadStore]:
-    normalized = normalize_url(url)
-    scheme, found, _ = normalized.partition("://")
-    if normalized.rstrip("/") == EMBEDDED:
+    backend = backend_of(url)
+    scheme, found, _ = normalize_url(url).partition("://")
+    if backend == "memory":
         return MemoryPayloads(limits=limits or _with_min_ttl(MEMORY_PAYLOAD_LIMITS, min_ttl))
-    if normalized.startswith("sqlite:") or is_postgres_url(url):
+    if backend in ("sqlite", "postgres"):
         return _builtin(url, limits, min_ttl)
     environment = simulated_environment()
     if environment is not None and scheme in SCHEMES:

@@ -11,7 +11,7 @@ from contextlib import suppress
 
 TYPE_CHECKING = False  # importing typing would delay `tenure tubes`
 if TYPE_CHECKING:
-    from typing import Final
+    from typing import Final, Literal
 
 BOOLEANS: Final = {
     **dict.fromkeys(("true", "t", "yes", "y", "on", "1"), True),
@@ -104,6 +104,18 @@ def without_bom(data: bytes) -> bytes:
         with suppress(UnicodeError):
             return data.decode("utf-16").encode()
     return data.removeprefix(codecs.BOM_UTF8)
+
+
+def backend_of(url: str) -> Literal["memory", "sqlite", "postgres", "etcd"] | None:
+    """Return the backend that a store URL selects, or None. The backend validates the rest of the URL."""
+    url = normalize_url(url)
+    if url.rstrip("/") == "embedded:":
+        return "memory"
+    if url.startswith("sqlite:"):
+        return "sqlite"
+    if url.startswith("etcd:"):
+        return "etcd"
+    return "postgres" if is_postgres_url(url) else None
 
 
 def is_postgres_url(url: str) -> bool:

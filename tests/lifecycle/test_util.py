@@ -8,6 +8,7 @@ import pytest
 
 from lifecycle._util._address import split_host_port
 from lifecycle._util._backoff import backoff_delay
+from lifecycle._util._parse import backend_of
 from lifecycle._util._validation import describe_number, is_integer, is_number
 
 
@@ -45,3 +46,19 @@ def test_number_checks_are_inclusive_and_reject_other_types():
 )
 def test_split_host_port(text, default, expected):
     assert split_host_port(text, default) == expected
+
+
+def test_a_store_url_selects_its_backend_by_its_scheme() -> None:
+    expected = {
+        "embedded:": "memory",
+        " EMBEDDED://\n": "memory",
+        "SQLite:jobs.db": "sqlite",
+        "postgres://127.0.0.1/shop": "postgres",
+        "postgresql+psycopg://127.0.0.1/shop": "postgres",
+        "etcd://127.0.0.1:2379": "etcd",
+        "embedded:name": None,
+        "redis://127.0.0.1": None,
+        "jobs.db": None,
+        "": None,
+    }
+    assert {url: backend_of(url) for url in expected} == expected

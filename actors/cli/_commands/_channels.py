@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from actors.cli._help import STORE, STORE_HELP, fail
 from actors.cli._parser import Parser, duration, integer, size, whole_seconds
-from lifecycle._util._parse import normalize_url
+from lifecycle._util._parse import backend_of
 
 from ._store_argument import StoreArgument, store_url
 
@@ -151,9 +151,9 @@ def _execute(
     store = StoreArgument(url)
     url, cluster = store.url, store.cluster if cluster is None else cluster
     payload, copy_to, copy_payload_to = map(store_url, (payload, copy_to, copy_payload_to))
-    if normalize_url(url).rstrip("/") == "embedded:":
+    if backend_of(url) == "memory":
         return fail("channels", EMBEDDED, 2)
-    if any(normalize_url(one or "").rstrip("/") == "embedded:" for one in (copy_to, copy_payload_to)):
+    if any(backend_of(one or "") == "memory" for one in (copy_to, copy_payload_to)):
         return fail("channels", "an embedded store ends with this command; copy to a store that lasts", 2)
 
     import trio

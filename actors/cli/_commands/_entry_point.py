@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeGuard
 from _tenure.shadowing import describe_shadowing
 from actors.cli._help import UsageError
 from lifecycle._util._callables import is_async, is_lambda, signature_of, wraps_async
-from lifecycle._util._parse import normalize_url
+from lifecycle._util._parse import backend_of
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -107,7 +107,7 @@ def shared_store(target: str, app: App) -> str:
         url = app.store_()
     except InvalidSetting as error:
         raise InvalidEntryPoint(target, str(error)) from error
-    if normalize_url(url).rstrip("/") == "embedded:":
+    if backend_of(url) == "memory":
         problem = "the store is `embedded:`, which is private to its process; set TENURE_STORE to a shared one"
         raise InvalidEntryPoint(target, problem)
     return url

@@ -6,7 +6,7 @@ import logging
 
 from actors.cli._help import STORE, STORE_HELP, fail
 from actors.cli._parser import Parser, integer
-from lifecycle._util._parse import normalize_url
+from lifecycle._util._parse import backend_of
 
 DESCRIPTION = """\
 Shows each job's counts by state and its serving processes, and each schedule's last and next run. It imports the app
@@ -69,7 +69,7 @@ def run(arguments: list[str]) -> int:
         url = app.store_(store_url(options.store))
         # Errors are printed below; do not log them as well.
         logging.getLogger("tenure").setLevel(logging.CRITICAL)
-        if normalize_url(url).rstrip("/") == "embedded:":
+        if backend_of(url) == "memory":
             return fail("jobs", EMBEDDED, 2)
         if problem := trio.run(missing_store, url):
             return fail("jobs", f"{problem}. A new store is created when the app first starts.", 2)

@@ -6,7 +6,7 @@ import json
 
 from actors.cli._help import STORE, fail
 from actors.cli._parser import Parser, integer
-from lifecycle._util._parse import is_postgres_url, normalize_url
+from lifecycle._util._parse import backend_of
 
 from ._store_argument import StoreArgument
 
@@ -51,10 +51,10 @@ def run(arguments: list[str]) -> int:
         options.cluster = options.cluster or store.cluster
     if url is None and not options.sql:
         command.error("give a URL, MODULE:APP or --sql")
-    if url is not None and not is_postgres_url(url):
+    if url is not None and backend_of(url) != "postgres":
         if options.sql:
             command.error("--sql is only for postgresql:// stores")
-        if not normalize_url(url).startswith("sqlite:"):
+        if backend_of(url) != "sqlite":
             command.error("URL must start with postgresql:// or sqlite:, because other stores have no tables")
     if options.jobs_to_channels and url is not None:
         from ._migrate_jobs import move_jobs_to_channels

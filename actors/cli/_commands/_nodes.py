@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from actors.cli._format import columns, printable
 from actors.cli._help import STORE, STORE_HELP, fail
 from actors.cli._parser import Parser
-from lifecycle._util._parse import normalize_url
+from lifecycle._util._parse import backend_of
 
 from ._store_argument import StoreArgument
 
@@ -54,7 +54,7 @@ def run(arguments: list[str]) -> int:
 def _execute(*, url: str, cluster: str | None, as_json: bool) -> int:
     store = StoreArgument(url)
     url, cluster = store.url, (store.cluster or "tenure") if cluster is None else cluster
-    if normalize_url(url).rstrip("/") == "embedded:":
+    if backend_of(url) == "memory":
         return fail("nodes", EMBEDDED, 2)
 
     import trio

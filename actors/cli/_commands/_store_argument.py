@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from lifecycle._util._parse import normalize_url
+from lifecycle._util._parse import backend_of, normalize_url
 from lifecycle._util._redact import redact
 
 TYPE_CHECKING = False  # importing typing would delay `tenure tubes`
@@ -47,7 +47,7 @@ def store_url(text: str | None) -> str | None:
 def describe_store(url: str) -> str:
     """Return a valid URL without its credentials, and with an absolute path if it names a file."""
     url = normalize_url(url)
-    if url.startswith("sqlite:"):
+    if backend_of(url) == "sqlite":
         from leases.sqlite._url import SqliteUrl
 
         url = f"sqlite:{SqliteUrl.parse(url).path}"

@@ -8,7 +8,7 @@ from typing import IO, TYPE_CHECKING
 
 from actors.entities._partition_map import MAX_KEY_BYTES, encode_text, partition_of
 from actors.entities._stores._metadata import SELECT_METADATA, check_metadata
-from actors.entities._stores._open import backend_of
+from actors.entities._stores._open import entity_backend_of
 from lifecycle._util._struct import Struct
 
 if TYPE_CHECKING:
@@ -65,7 +65,7 @@ def is_storable(text: str) -> bool:
 
 def require_sql_store(url: str) -> str:
     """Return the backend of `url`."""
-    if (backend := backend_of(url)) == "memory":
+    if (backend := entity_backend_of(url)) == "memory":
         raise AdminError("an embedded store is private to its process; use a sqlite: or postgresql:// URL")
     return backend
 

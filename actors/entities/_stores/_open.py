@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, Literal
 from actors._errors import InvalidSetting
 from leases import StoreError, StoreUrlInvalid
 from lifecycle._util._environment import simulated_environment
-from lifecycle._util._parse import database_name, is_postgres_url, normalize_url
+from lifecycle._util._parse import backend_of, database_name, normalize_url
 from lifecycle._util._redact import redact
 from lifecycle._util._setup_errors import opening
 
@@ -45,7 +45,7 @@ def open_entity_store(
     check_partitions(partitions)
     if isinstance(where, MemoryEntityStore):
         return _open_memory(MemoryEntityClient(where, _EMBEDDED), partitions)
-    backend = backend_of(where)
+    backend = entity_backend_of(where)
     if backend == "memory":
         return open_entity_store(MemoryEntityStore(), partitions)
     if (environment := simulated_environment()) is not None:
@@ -59,24 +59,20 @@ def open_entity_store(
     return opening(lambda: open_postgres(where, partitions), StoreError)
 
 
-def backend_of(url: object) -> Literal["memory", "sqlite", "postgres"]:
+def entity_backend_of(url: object) -> Literal["memory", "sqlite", "postgres"]:
     """Return the backend that a URL selects. Raises `StoreUrlInvalid`, or `InvalidSetting` if it is not a string."""
     if not isinstance(url, str):
         raise InvalidSetting(f"store must be a MemoryEntityStore or a URL: {_EXPECTED} (got {type(url).__name__})")
-    url = normalize_url(url)
-    if url.rstrip("/") == _EMBEDDED:
-        return "memory"
-    if url.startswith("sqlite:"):
-        return "sqlite"
-    if is_postgres_url(url):
-        return "postgres"
-    raise StoreUrlInvalid(redact(url), f"expected {_EXPECTED}")
+    backend = backend_of(url)
+    if backend is None or backend == "etcd":
+        raise StoreUrlInvalid(redact(normalize_url(url)), f"expected {_EXPECTED}")
+    return backend
 
 
 def _simulated_client(environment: Environment, url: str) -> MemoryEntityClient:
     """Connect to the memory store that replaces a file of this host, or the database with this name on any server."""
     location = normalize_url(url).partition("?")[0]
-    local = location.startswith("sqlite:")
+    local = backend_of(url) == "sqlite"
     uid = location if local else f"postgresql:///{database_name(url)}"
     connection = environment.connect_entity_store(uid, MemoryEntityStore, local=local)
     return MemoryEntityClient(connection.store, uid, connection)

@@ -9,7 +9,7 @@ import outcome
 import trio
 
 from leases import MemoryStore, StoreLimits
-from lifecycle._util._parse import database_name, is_postgres_url, normalize_url
+from lifecycle._util._parse import backend_of, database_name, normalize_url
 
 from ._network import ETCD, POSTGRESQL, REDIS, SERVERS, STORE
 from ._process import EPOCH
@@ -47,11 +47,11 @@ class Stores:
 
     def connect(self, host: str, url: str, limits: StoreLimits | None, payloads: bool) -> Connection:
         """Open a connection. A SQLite file belongs to `host`; server URLs with the same path share one store."""
-        scheme, _, rest = normalize_url(url).partition("?")[0].partition(":")
-        path = database_name(url)
-        if scheme == "sqlite":
-            server, path, limits = host, rest, limits or StoreLimits()
-        elif is_postgres_url(url):
+        backend, path = backend_of(url), database_name(url)
+        if backend == "sqlite":
+            server, limits = host, limits or StoreLimits()
+            path = normalize_url(url).partition("?")[0].removeprefix("sqlite:")
+        elif backend == "postgres":
             server, limits = POSTGRESQL, limits or StoreLimits(max_key=2048)
         else:
             from leases.etcd import ETCD_LIMITS
@@ -62,7 +62,7 @@ class Stores:
             size = limits.max_value if payloads else max(limits.max_value, MAX_BUILTIN_PAYLOAD)
             stored = attrs.evolve(limits, max_value=size, max_transaction=limits.max_transaction + size)
         if server == STORE:
-            server = ETCD if scheme == "etcd" else REDIS
+            server = ETCD if backend == "etcd" else REDIS
         if key not in self._stores:
             self._stores[key] = MemoryStore(limits=stored)
             self.set_available(self.available)

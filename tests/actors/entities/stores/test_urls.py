@@ -9,7 +9,7 @@ import pytest
 from psycopg.conninfo import make_conninfo
 
 from actors import InvalidSetting
-from actors.entities._stores._open import backend_of, open_entity_store
+from actors.entities._stores._open import entity_backend_of, open_entity_store
 from leases import StoreUrlInvalid
 from leases.postgres._url import PostgresUrl
 
@@ -26,7 +26,7 @@ from leases.postgres._url import PostgresUrl
 async def test_postgres_spellings(url):
     parsed = PostgresUrl.parse(url)
     parameters = await parsed.parameters()
-    assert (backend_of(url), parsed.servers) == ("postgres", ({"host": "db", "port": "5433"},))
+    assert (entity_backend_of(url), parsed.servers) == ("postgres", ({"host": "db", "port": "5433"},))
     assert [parameters[name] for name in ("user", "password", "dbname")] == ["shop", "hunter2", "carts"]
     assert "hunter" not in repr(parsed)
 
@@ -84,7 +84,7 @@ async def test_forms_of_libpq_and_sqlalchemy(url, expected):
 )
 def test_invalid_urls_reveal_no_password(url):
     with pytest.raises(StoreUrlInvalid) as caught:
-        backend_of(url)
+        entity_backend_of(url)
         PostgresUrl.parse(url)
     assert "hunter" not in "".join(traceback.format_exception(caught.value, limit=0))
 
