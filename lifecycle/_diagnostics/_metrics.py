@@ -92,9 +92,6 @@ _ALL = (
 
 METRICS: dict[str, Metric] = {metric.name: metric for metric in _ALL}
 
-MAX_SERIES = sum(metric.series for metric in _ALL)
-"""The maximum number of series, counting a histogram as one."""
-
 
 @final
 class RuntimeMetrics(Collector):

@@ -62,11 +62,6 @@ class RunBacklog:
         """The number of catch-up runs waiting for a slot."""
         return len(self._pending)
 
-    @property
-    def manual_run_queued(self) -> bool:
-        """Whether a manual run is waiting for a slot."""
-        return self._manual_run_due is not None
-
     def tick(self, count: int, due: float) -> int:
         """Handle `count` ticks, the latest due at `due`, and return how many runs to start now.
 

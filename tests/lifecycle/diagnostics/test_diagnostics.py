@@ -36,7 +36,7 @@ from lifecycle import (
     diagnose,
     open_runtime,
 )
-from lifecycle._diagnostics._metrics import MAX_SERIES, METRICS
+from lifecycle._diagnostics._metrics import METRICS
 from lifecycle._tasks._task import TASK_KINDS
 from tests._scale import scaled
 from tests.lifecycle._metadata import Store
@@ -390,7 +390,9 @@ async def test_label_cardinality_stays_fixed_with_10_000_names() -> None:
         for name in after:
             _, _, labels = name.partition("{")
             assert "name-" not in labels
-    assert len({line for line in after if "_bucket" not in line}) <= 3 * MAX_SERIES
+    assert len({line for line in after if "_bucket" not in line}) <= 3 * sum(
+        metric.series for metric in METRICS.values()
+    )
     assert set(METRICS["tenure_runtime_tasks"].labels["kind"]) == set(TASK_KINDS)
 
 

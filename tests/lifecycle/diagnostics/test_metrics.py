@@ -33,7 +33,7 @@ from lifecycle import (
     diagnose,
     open_runtime,
 )
-from lifecycle._diagnostics._metrics import MAX_SERIES, METRICS
+from lifecycle._diagnostics._metrics import METRICS
 from tests._scale import scaled
 from tests.lifecycle._metadata import Store
 
@@ -75,7 +75,7 @@ async def test_label_values_are_enumerated_and_series_are_unique() -> None:
         assert all(value in METRICS[base].labels[label] for label, value in own.items())
         plain.add((base, tuple(own.items())))
     assert {base for base, _ in plain} == METRICS.keys()
-    assert len(plain) <= MAX_SERIES < 250
+    assert len(plain) <= sum(metric.series for metric in METRICS.values()) < 250
     assert ending["tenure_runtime_shutdown", (("reason", "other"),)] == 1
     assert not any(name == "tenure_runtime_shutdown" for name, _ in found)
 

@@ -20,6 +20,10 @@ def max_pending(missed: MissedTicks) -> int:
     return 0 if missed == "skip" else 1 if missed == "coalesce_latest" else missed.runs
 
 
+def is_manual_run_queued(backlog: RunBacklog) -> bool:
+    return backlog._manual_run_due is not None
+
+
 class Machine(RuleBasedStateMachine):
     """A state machine that checks the backlog against simple counters."""
 
@@ -55,8 +59,8 @@ class Machine(RuleBasedStateMachine):
     @rule()
     def take(self) -> None:
         free = max(0, self.backlog.slots - self.backlog.active)
-        wanted = self.backlog.pending + self.backlog.manual_run_queued
-        asked = self.backlog.manual_run_queued
+        wanted = self.backlog.pending + is_manual_run_queued(self.backlog)
+        asked = is_manual_run_queued(self.backlog)
         due = self.backlog.take()
         assert len(due) == min(free, wanted)
         if asked and due:
@@ -74,12 +78,12 @@ class Machine(RuleBasedStateMachine):
     @rule()
     def ask(self) -> None:
         self.time += 1
-        before = self.backlog.manual_run_queued
+        before = is_manual_run_queued(self.backlog)
         free = self.backlog.active < self.backlog.slots
         assert self.backlog.request_manual_run(self.time) == (
             "already_queued" if before else "started" if free else "queued"
         )
-        assert self.backlog.manual_run_queued
+        assert is_manual_run_queued(self.backlog)
 
     @rule(slots=st.integers(min_value=1, max_value=4), missed=policies)
     def change(self, slots: int, missed: MissedTicks) -> None:
@@ -88,7 +92,7 @@ class Machine(RuleBasedStateMachine):
     @rule()
     def drop(self) -> None:
         self.backlog.drop()
-        assert (self.backlog.pending, self.backlog.manual_run_queued) == (0, False)
+        assert (self.backlog.pending, is_manual_run_queued(self.backlog)) == (0, False)
 
     @invariant()
     def every_tick_is_in_one_place(self) -> None:
