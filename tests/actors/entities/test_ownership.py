@@ -109,11 +109,13 @@ async def test_turns_that_need_each_others_partitions_do_not_deadlock(simulation
     keys = [*map(str, range(300))]
     ours, theirs = ([key for key in keys if partition_of("", key.encode(), 64) == name] for name in ("/0", "/1"))
     await b.ask_all(Read(), theirs)
-    results = await in_order(
+    replies_to_a, replies_to_b = await in_order(
         a.ask_all(Script(write="x", sleep=1, ask=(theirs[1],)), ours[:1], timeout=6),
         b.ask_all(Script(write="x", sleep=1, ask=(ours[1],)), theirs[:1], timeout=6),
     )
-    assert results == [[[]], [[]]]
+    empty_journal = []  # Each turn replies with the lines of the entity that it has asked.
+    assert replies_to_a == [empty_journal]
+    assert replies_to_b == [empty_journal]
     assert await a.ask_all(Read(), [ours[0], theirs[0]]) == [["x"], ["x"]]
 
 

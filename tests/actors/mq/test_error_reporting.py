@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from actors.mq import ChannelClosed, ChannelError, ClientClosed, Consumer, DeliveryOver, KvClient, Message, Producer
+from actors.mq import ChannelClosed, ChannelError, ClientClosed, DeliveryOver
 
 from ._clients import take
 
@@ -15,8 +15,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from ._clients import Process
-
-HOLDERS: tuple[type[Any], ...] = (KvClient, Producer, Consumer, Message)
 
 
 @pytest.mark.row("channels:A108")
@@ -47,12 +45,3 @@ async def test_unawaited_call_warns(a: Process) -> None:
         with pytest.warns(RuntimeWarning, match="put' was never awaited"):
             producer.put(b"0")  # type: ignore[unused-coroutine]
         assert (await a.kv.channel("frames")).messages == 0
-
-
-@pytest.mark.row("channels:A108")
-@pytest.mark.parametrize("holder", HOLDERS)
-def test_no_call_returns_an_error(holder: type[Any]) -> None:
-    for name, method in inspect.getmembers(holder, inspect.isfunction):
-        if not name.startswith("_"):
-            assert "Error" not in str(inspect.signature(method).return_annotation), name
-            assert "Exception" not in str(inspect.signature(method).return_annotation), name

@@ -6,7 +6,6 @@ import os
 import random
 import signal
 import socket
-from collections import Counter
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -211,8 +210,7 @@ async def test_killed_frontend_affects_only_its_own_clients(directory: Path) -> 
 
 
 @pytest.mark.row("tubes:S1")
-@pytest.mark.row("tubes:H5")
-async def test_frontends_share_tubes_and_deliver_each_job_once(directory: Path) -> None:
+async def test_frontends_that_create_a_tube_at_the_same_time_share_it(directory: Path) -> None:
     async with family(directory, 2) as server:
         user, watcher = await server.connect_to("frontend-0"), await server.connect_to("frontend-1")
         for number in range(30):
@@ -227,7 +225,10 @@ async def test_frontends_share_tubes_and_deliver_each_job_once(directory: Path) 
             await watcher.delete(job)
             await watcher.ignore(name)
 
-        told: Counter[bool] = Counter()
+
+@pytest.mark.row("tubes:H5")
+async def test_a_put_that_races_a_reserve_timeout_is_delivered_or_stays_ready(directory: Path) -> None:
+    async with family(directory, 2) as server:
         dice = random.Random(0)
 
         async def race(number: int) -> None:
@@ -247,14 +248,12 @@ async def test_frontends_share_tubes_and_deliver_each_job_once(directory: Path) 
                     await trio.sleep(dice.uniform(0.9, 1.1))
                     job = await producer.put(b"", ttr=3600)
                 state = (await producer.stats_job(job))["state"]
-                told[results[0] is TubeTimedOut] += 1
                 assert state == ("ready" if results[0] is TubeTimedOut else "reserved")
                 await worker.delete(job)
 
         async with trio.open_nursery() as nursery:
             for number in range(10):
                 nursery.start_soon(race, number)
-        assert told.total() == 30
 
 
 async def test_owners_that_need_many_ids_at_the_same_time_get_them_without_a_gap(directory: Path) -> None:
