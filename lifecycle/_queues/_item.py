@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Generic, Literal, Self, TypeAlias, TypeVar, final
+from typing import TYPE_CHECKING, Generic, Literal, Self, TypeVar, final
 
 import attrs
 
@@ -10,12 +10,9 @@ from lifecycle._budgets._errors import BudgetRefusal
 from lifecycle._budgets._permit import Permit
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
     from types import TracebackType
 
 T = TypeVar("T")
-
-Entry: TypeAlias = "Sequence[object]"
 
 
 @attrs.frozen

@@ -126,7 +126,7 @@ def close_senders(registry: Registry) -> None:
 
 
 def _close_before_fork() -> None:
-    """Finish the jobs that are being enqueued and close all stores. SQLite's locks, for one, do not survive a fork."""
+    """Finish the jobs that are being enqueued and close all stores, whose threads would not survive a fork."""
     _lock.acquire()
     try:
         for sender in _senders.values():

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar, final
+from typing import TYPE_CHECKING, Any, Final, Literal, final
 
 import msgspec
 import trio
@@ -22,8 +22,6 @@ if TYPE_CHECKING:
     from ._error_codec import EncodedError
     from ._remote_cell import RemoteCell
     from ._session import PeerSession
-
-T = TypeVar("T")
 
 
 class Find(Struct, frozen=True):
