@@ -101,6 +101,7 @@ soak: $(VENV)/.test servers
 	$(BIN)/python -m tests.actors.mq.model --workers --count 200
 	$(BIN)/python -m tests.actors.mq.model --postgres --count 50
 	$(BIN)/python -m tests.actors.app.model --count 1000
+	$(BIN)/python -m tests.actors.app.model --entities --count 300
 	TENURE_TEST_FULL=1 TENURE_TEST_JOB_SEEDS=100 $(BIN)/python -m pytest -q tests/leases/jobs/test_model.py
 	$(BIN)/python -m tests.actors.testing.simulation --seeds 2000
 	$(BIN)/python -m tests.soak --full-size

@@ -7,7 +7,7 @@ from contextlib import suppress
 from contextvars import copy_context
 from functools import partial
 from threading import get_ident
-from typing import TYPE_CHECKING, TypeVar, TypeVarTuple, final
+from typing import TYPE_CHECKING, TypeVar, final
 
 import trio
 
@@ -24,7 +24,6 @@ if TYPE_CHECKING:
 
 M = TypeVar("M")
 T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 
 
 @final
@@ -68,13 +67,13 @@ class Bridge:
         finally:
             future.cancel()
 
-    def call_soon(self, function: Callable[[*Ts], object], *args: *Ts) -> None:
+    def call_soon(self, function: Callable[[T], object], argument: T) -> None:
         """Call a function that cannot fail in the run's thread: at once from there, and never if the run has ended."""
         if self.is_own_thread:
-            function(*args)
+            function(argument)
         else:
             with suppress(trio.RunFinishedError):
-                self._token.run_sync_soon(function, *args)
+                self._token.run_sync_soon(function, argument)
 
     def _submit(self, function: Callable[[], Awaitable[T]]) -> Future[T]:
         future, scope, context = Future[T](), trio.CancelScope(), copy_context()

@@ -10,7 +10,7 @@ import trio
 
 from leases._jobs._blocking import blocking_store
 from lifecycle._util._environment import simulated_environment
-from lifecycle._util._parse import is_postgres_url, normalize_url
+from lifecycle._util._parse import backend_of, is_postgres_url
 
 from ._framework import Framework
 
@@ -73,7 +73,7 @@ def store_on_demand(app: App, problem: str) -> BlockingStore | None:
 
         return _unattended[app] if app in _unattended else _unattended.setdefault(app, ManualStore(app.name))
     url = app.store_()
-    if normalize_url(url).rstrip("/") == "embedded:" or simulated_environment() is not None:
+    if backend_of(url) == "memory" or simulated_environment() is not None:
         raise RuntimeError(
             f"{problem} an in-memory or simulated store, because app {app.name!r} is not running in this process. Make "
             "the call inside `async with app.open()`, or in a synchronous test inside `with app.testing()`."

@@ -6,14 +6,14 @@ It compares the CPU time of client and database together, and needs Linux. See `
 from __future__ import annotations
 
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
 from typing import Final
 
 from benchmarks._common import _command
 from benchmarks._common._harness import interleave
 from benchmarks._common._results import Figure, document, table
-from benchmarks.entities._cases import run_fresh, throughput_cases
+from benchmarks.entities._cases import latency_cases, run_fresh, throughput_cases
 from benchmarks.tubes._tables import ExtraRatio, ExtraValue
 
 FRESH_CASES: Final = {
@@ -28,6 +28,17 @@ FRESH_CASES: Final = {
 def _versus_casty(workload: str, description: str, target: float | None = None) -> Figure:
     theirs = f"casty.{workload.removesuffix('_ids')}"  # casty has no request IDs.
     return Figure(f"{workload}_vs_casty", description, f"tenure.{workload}", theirs, target)
+
+
+def _latencies(store: str) -> Iterator[Figure]:
+    for name, text, target in (
+        ("topic_1000", "ms from a turn to 1,000 subscribers in two processes", 20),
+        ("step", "ms from a turn that enqueues a job to its JobEnded", None),
+        ("outside", "ms for send_sync without a running app", None),
+    ):
+        yield ExtraValue(f"{store}_{name}_ms", text, f"latency.{store}_{name}", "", target, key="latency_ms")
+    text, cases = "database work with 1,000 subscribers / with 2", f"latency.{store}_topic"
+    yield ExtraRatio(f"{store}_topic_work", text, f"{cases}_1000", f"{cases}_2", 1.2, key="database_work")
 
 
 FIGURES: Final = (
@@ -52,6 +63,8 @@ FIGURES: Final = (
     ExtraValue("churn_gc_share", "share of CPU time in garbage collection", "tenure.churn", "", 0.2, key="gc_share"),
     ExtraValue("churn_16_gc_share", "the same with 16 callers", "tenure.churn_16", "", None, key="gc_share"),
     ExtraValue("churn_gc_pause", "longest collection (CPU seconds)", "tenure.churn", "", None, key="longest_pause"),
+    *_latencies("sqlite"),
+    *_latencies("postgres"),
 )
 
 
@@ -64,6 +77,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     left_out: dict[str, str] = {}
     with ExitStack() as stack:
         cases = throughput_cases(stack, names, quick=options.quick, left_out=left_out)
+        cases += latency_cases(stack, names, left_out)
         results = interleave(cases, rounds, scale=scale, progress=_command.progress)
     peaks: dict[int, float] = {}
     for name, (case, full_size) in FRESH_CASES.items():

@@ -13,7 +13,7 @@ from typing import Final
 import pytest
 
 from benchmarks._common._harness import Case, CaseFailed, Sample
-from benchmarks._common._processes import Worker
+from benchmarks._common._processes import ROOT, Worker
 from benchmarks._environments import SCRIPTS, Peer, ensure_environment
 from benchmarks._peers._counter import WORKLOADS, Workload
 from tests._postgres import PostgresServer
@@ -50,6 +50,20 @@ def throughput_cases(stack: ExitStack, names: Collection[str], *, quick: bool, l
         for library, worker in workers.items()
         for name, workload in WORKLOADS.items()
         if f"{library}.{name}" in names and not (workload.postgres and "postgres" in left_out)
+    ]
+
+
+def latency_cases(stack: ExitStack, names: Collection[str], left_out: dict[str, str]) -> list[Case]:
+    """Return the cases of `_latency` among `names`, each of which is `latency.case`."""
+    wanted = sorted(name.removeprefix("latency.") for name in names if name.startswith("latency."))
+    variables = {**os.environ, "PYTHONPATH": str(ROOT)}
+    if any(name.startswith("postgres") for name in wanted):
+        variables |= _start_postgres(stack, left_out)
+    worker = stack.enter_context(Worker((sys.executable, "-m", "benchmarks.entities._latency"), env=variables))
+    return [
+        Case(f"latency.{name}", name.partition("_")[0], 40, partial(worker.run, name, within=300))
+        for name in wanted
+        if not (name.startswith("postgres") and "postgres" in left_out)
     ]
 
 

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 from leases._open import require_psycopg
 from lifecycle._util._fork import hold_during_fork
-from lifecycle._util._parse import is_postgres_url, normalize_url
+from lifecycle._util._parse import backend_of, is_postgres_url
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Sequence
@@ -70,7 +70,7 @@ def blocking_store(url: str, app: str, owner: object) -> BlockingStore | None:
     """Return the store that `owner` uses for an app, or None if it has no job table. Raises `StoreUrlInvalid`."""
     if (store := _stores.get((url, owner))) is not None:
         return store
-    if not is_postgres_url(url) and not normalize_url(url).startswith("sqlite:"):
+    if backend_of(url) not in ("postgres", "sqlite"):
         return None
     with signals_blocked(), no_fork:
         if (store := _stores.get((url, owner))) is None:

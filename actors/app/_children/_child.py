@@ -23,7 +23,7 @@ from actors.app._django_connections import call_with_connections
 from actors.app._imports import APPS, MAIN, MAIN_ALIAS, Imports
 from actors.app._job import CURRENT
 from lifecycle._util._callables import name_of
-from lifecycle._util._parse import normalize_url
+from lifecycle._util._parse import backend_of
 from transport.wire._values import UnknownFields
 
 from ._enqueue import WorkerQueues
@@ -114,7 +114,7 @@ def load(setup: Setup, log_fd: int, enqueue_fd: int) -> Contents | ErrorReport:
     if (app := APPS.get(setup.key)) is None:
         return Contents([], [])
     app.use_store_(setup.store)
-    if normalize_url(setup.store).rstrip("/") == "embedded:":
+    if backend_of(setup.store) == "memory":
         app.store_in_worker_ = WorkerQueues(enqueue_fd)
     _State.jobs = app.registry_.jobs
     return Contents.of(app.registry_)

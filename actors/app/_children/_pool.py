@@ -29,7 +29,7 @@ from actors._errors import InvalidSetting
 from leases.sqlite._url import SqliteUrl
 from lifecycle._lanes._worker_process import RemoteTraceback, ReplyTooLarge, WorkerProcess, encode_call
 from lifecycle._util._background import running
-from lifecycle._util._parse import normalize_url
+from lifecycle._util._parse import backend_of
 from lifecycle._util._text import describe_error
 
 from . import _child
@@ -102,7 +102,7 @@ class ChildPool:
         self._app = imports.app
         self._registry = registry
         self._recycle_after = recycle_after or inf
-        if normalize_url(store).startswith("sqlite:"):  # A job may change its working directory.
+        if backend_of(store) == "sqlite":  # A job may change its working directory.
             url = SqliteUrl.parse(store)
             store = f"sqlite:{url.path}?timeout={url.timeout}"
         self._setup = Setup(imports.key, imports.for_child(), imports.script, store, [*sys.argv], {})

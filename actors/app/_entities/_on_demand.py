@@ -127,12 +127,14 @@ class OnDemandRef(EntityRef[M]):
     ) -> _Table:
         if (store := store_on_demand(self._app, f"Cannot reach {path_of(self._entity)} in")) is None:
             raise needs_table("Calling an entity")
-        return _Table(
-            lambda row, deadline: call(partial(store.insert, row, deadline)),
-            lambda command: call(lambda: run_blocking(command(store.control))),
-            sleep,
-            time.monotonic,
-        )
+
+        def insert(row: NewJob, deadline: float) -> Awaitable[bool]:
+            return call(partial(store.insert, row, deadline))
+
+        def run(command: Command[T]) -> Awaitable[T]:
+            return call(lambda: run_blocking(command(store.control)))
+
+        return _Table(insert, run, sleep, time.monotonic)
 
     async def _insert_simulated(self, row: NewJob, _: float) -> bool:
         async with open_store(self._app.store_()) as store:
@@ -193,8 +195,8 @@ class _PendingRequest:
         except (Exception, GeneratorExit):
             raise
         except BaseException:  # The caller was cancelled or interrupted.
-            shield = trio.move_on_after(LAST_CALL_TIME, shield=True) if trio.lowlevel.in_trio_task() else nullcontext()
-            with shield, suppress(LeasesError):
+            shield = trio.CancelScope(shield=True, relative_deadline=LAST_CALL_TIME)
+            with shield if trio.lowlevel.in_trio_task() else nullcontext(), suppress(LeasesError):
                 await self._cancel()  # noqa: ASYNC102 (shielded on Trio)
             raise
         return await self._expire(status)

@@ -41,7 +41,12 @@ def parser() -> Parser:
         metavar="MODULE:NAME",
         help="An App, or an async function that takes a System or a ServiceContext, in this directory or installed.",
     )
-    add("--jobs", metavar="NAMES", help="The jobs of an App to serve: all, none, or NAME,NAME. Overrides TENURE_JOBS.")
+    add(
+        "--jobs",
+        metavar="NAMES",
+        help="The jobs of an App to serve: all, none, or NAME,NAME, which includes all cron jobs and singletons. "
+        "Overrides TENURE_JOBS.",
+    )
     add(
         "--within",
         type=duration(0, 86400),

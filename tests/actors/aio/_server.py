@@ -46,9 +46,9 @@ class Server:
 
 
 @contextlib.contextmanager
-def serving(kind, app, directory, *, python=sys.executable, cwd=ROOT, prefix=(), **variables):
+def serving(kind, app, directory, *, python=sys.executable, cwd=ROOT, prefix=(), options=(), **variables):
     path = directory / "server.log"
-    command = [*prefix, python, "-m", *SERVERS[kind].split(), app]
+    command = [*prefix, python, "-m", *SERVERS[kind].split(), *options, app]
     env = {**os.environ, "PYTHONPATH": "", **variables}
     with (
         path.open("w") as log,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from functools import partial
+from uuid import uuid4
 
 import pytest
 import trio
@@ -14,6 +15,8 @@ from actors.app import App
 from actors.entities import Entity, open_entities
 from actors.node import DeliveryUnknown, NotDelivered
 from actors.testing import run_simulation
+from leases import open_store
+from tests._postgres import sql
 from tests.leases.jobs._table import open_table
 
 from ._accounts import Add, Echo, Line, accounts, eventually
@@ -146,3 +149,16 @@ def test_a_request_survives_one_dead_host_promptly_and_is_not_run_on_a_third(dea
             assert [len(each.turns) for each in banks] == [1, 1, 0]
 
     run_simulation(scenario, seeds=[0], check_replay=False)
+
+
+async def test_an_app_with_only_entities_runs_under_a_role_that_cannot_create_the_job_tables(postgres, caplog):
+    url, cls, role = postgres.create_database(), accounts("embedded:").Account, f"role_{uuid4().hex}"
+    async with open_store(url), open_system() as system, open_entities(system, cls, store=url):
+        pass
+    grants = "".join(f"GRANT ALL ON ALL {kind} IN SCHEMA public TO {role};" for kind in ("TABLES", "SEQUENCES"))
+    sql(url, f"CREATE ROLE {role}; REVOKE CREATE ON SCHEMA public FROM PUBLIC; {grants}")
+    app = App("plain", f"{url}{'&' if '?' in url else '?'}options=-crole%3D{role}")
+    app.entity(cls)
+    async with app.open():
+        assert await app.ref(cls, "a").ask(Echo(b"x")) == b"x"
+    assert "run `tenure migrate URL` as the schema's owner" in caplog.text

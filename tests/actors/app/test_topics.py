@@ -6,12 +6,16 @@ import asyncio
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
 
+import msgspec
 import pytest
 import trio
 
 from actors import ActorCrashed, Inbox, InvalidSetting, SystemStopped, handles
 from actors.app import App
+from actors.app._entities._topic_relay import TopicRelay, decode_batch
 from actors.entities import Entity
+from actors.entities._stores._protocol import StoredMessage
+from actors.mq import open_channels
 from leases import open_store
 from tests._postgres import PostgresServer
 from tests._subprocess import TIMEOUT
@@ -184,3 +188,40 @@ async def test_mistakes_in_the_set_up_are_explained():
             bank.app.topic(name, kind)
     with pytest.raises(RuntimeError, match="needs app 'bank' to run in this process"):
         await AsyncExitStack().enter_async_context(bank.lines.subscribe("a"))
+
+
+@pytest.mark.parametrize("pause", ["before its fence", "after its fence", "after its batch"])
+async def test_a_relay_that_is_replaced_at_any_step_repeats_no_message(pause, autojump_clock):
+    def message(number):
+        return StoredMessage(bytes([number]), "", "", b"lines", "", msgspec.msgpack.encode((b"a", b"")))
+
+    async def write(*, updated=(), consumed=()):
+        outbox[:] = [each for each in outbox if each.id not in consumed]
+        return True
+
+    async def paused_write(*, updated=(), consumed=()):
+        if updated and pause == "after its batch":
+            return True
+        if pause != "before its fence":
+            await take_over()
+        return bool(updated) and pause == "after its fence"
+
+    async def take_over():
+        for number in 2, 3:
+            outbox.append(message(number))
+            assert await TopicRelay(client.stores)([*outbox], write)
+
+    outbox = [first := message(1)]
+    async with open_channels("embedded:", cluster="bank") as client:
+        store = client.stores.control
+        async with store.watch("apps/", after=(await store.status()).revision) as stream:
+            if pause == "before its fence":
+                await take_over()
+            assert not await TopicRelay(client.stores)([first], paused_write)
+            written = []
+            with trio.move_on_after(1):
+                while True:
+                    written += [
+                        id[0] for one in (await stream.receive()).changes for id, _ in decode_batch("", one.item)
+                    ]
+    assert (written, outbox) == ([1, 2, 3], [])

@@ -2,7 +2,7 @@
 
 A seed determines the job types, the jobs and a profile of faults (`_plan`). `_run` records what happens, and `_rules`
 checks it, with `_options` for keys, limits and batches. The fewer kinds of faults a profile has, the more exact its
-rules are.
+rules are. `_entities` is a second model with the same profiles, for workflows, topics and outside calls.
 
     python -m tests.actors.app.model --count 500     Many seeds, as in `make soak`.
     python -m tests.actors.app.model --first 17      Replay one.

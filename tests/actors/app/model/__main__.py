@@ -1,4 +1,4 @@
-"""`python -m tests.actors.app.model [--count N] [--first SEED]`: run the model for many seeds."""
+"""`python -m tests.actors.app.model [--entities] [--count N] [--first SEED]`: run the model for many seeds."""
 
 from __future__ import annotations
 
@@ -8,16 +8,18 @@ import time
 
 from actors.testing import SimulationFailed, run_simulation
 
+from ._entities import check_entities
 from ._run import check_app
 
 parser = argparse.ArgumentParser(description="Check the jobs of an App under simulated faults.")
 parser.add_argument("--count", type=int, default=1, help="the number of seeds")
 parser.add_argument("--first", type=int, default=0, help="the first seed")
+parser.add_argument("--entities", action="store_true", help="check workflows, topics and outside calls instead")
 options = parser.parse_args()
 began, failed = time.process_time(), []
 for seed in range(options.first, options.first + options.count):
     try:
-        run_simulation(check_app, seeds=[seed], check_replay=False)
+        run_simulation(check_entities if options.entities else check_app, seeds=[seed], check_replay=False)
     except SimulationFailed as failure:
         failed.append(seed)
         print(failure, *getattr(failure, "__notes__", ()), failure.__cause__, sep="\n", flush=True)

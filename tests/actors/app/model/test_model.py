@@ -7,6 +7,7 @@ import pytest
 from actors.testing import run_simulation
 from tests._scale import scaled
 
+from ._entities import check_entities
 from ._plan import PROFILES
 from ._run import check_app
 
@@ -14,3 +15,7 @@ from ._run import check_app
 @pytest.mark.parametrize("first", range(len(PROFILES)), ids=[each.name for each in PROFILES])
 def test_app_keeps_the_rules_of_workers(first):
     run_simulation(check_app, seeds=range(first, len(PROFILES) * scaled(1, 4), len(PROFILES)), check_replay=False)
+
+
+def test_entities_keep_the_rules_of_workflows_topics_and_outside_calls():
+    run_simulation(check_entities, seeds=range(scaled(1, 18)), check_replay=scaled(False, True))
