@@ -377,12 +377,11 @@ class App:
         """
         if target in self.registry_.entities:
             return self._entity_ref(target, key)
-        actors = self.registry_.actors
+        running, actors = self.require_running_("ref()"), self.registry_.actors
         names = [name for name, each in actors.items() if call_target(each.body) is target or each.body == target]
         found = [name for name in names if key in (None, name)]
         if not names:
             raise InvalidSetting(f"{name_of(target)} is not part of app {self.name!r}. Pass it to entity() or actor().")
-        running = self.require_running_("ref()")
         if len(found) != 1:
             raise InvalidSetting(f"Pass one of the names {names} to select an actor {name_of(target)} (got {key!r})")
         if actors[found[0]].is_singleton:

@@ -76,6 +76,8 @@ def _control_of(running: RunningApp, method: str) -> JobControl:
 def _run_without_app(app: App, method: str, command: Command[T]) -> T:
     if (store := store_on_demand(app, f"{method}() cannot reach")) is None:
         raise needs_table(f"{method}()")
+    if app.tester_ is not None:
+        app.tester_.empty_outbox_()
     return run_blocking(command(store.control))
 
 

@@ -442,7 +442,8 @@ def refuse_in_turn(method: str, job: str) -> None:
         if is_in_turn():
             raise RuntimeError(
                 f"{method}() is not part of an entity's turn, which can roll back or run again. Use "
-                f"`self.enqueue({job}, ...)`, which commits with the turn."
+                f"`self.enqueue({job if job.isidentifier() else 'JOB'}, ...)` with a function that has @app.job, which "
+                "commits with the turn."
             )
 
 

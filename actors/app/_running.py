@@ -6,6 +6,7 @@ Actors start first and stop last, because jobs, schedules and singletons may use
 from __future__ import annotations
 
 import socket
+from collections import deque
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 from math import inf
@@ -65,6 +66,8 @@ class RunningApp:
     jobs: JobStore | None
     """The job table, or None if jobs are channel messages."""
     entities: Entities | None = None
+    message_errors: deque[BaseException] = attrs.field(factory=lambda: deque[BaseException](maxlen=1))
+    """In a test, the last error of an entity's turn that had no caller."""
     feeds: dict[str, TopicFeed] = attrs.field(factory=dict[str, "TopicFeed"])
     actors: dict[str, Ref[Any]] = attrs.field(factory=dict[str, Ref[Any]])
 
@@ -134,6 +137,8 @@ async def serve(
             stack.push_async_callback(_end, membership.ref.stop)
         if registry.entities:
             app.entities = await stack.enter_async_context(_hosting_entities(app, registry, settings, cluster, engine))
+            if test_store is not None:
+                app.entities.report_message_errors_(app.message_errors.append)
         if registry.topics:
             from ._entities._topic_feed import TopicFeed
 

@@ -35,6 +35,8 @@ def require_url(app: str, store: object) -> str:
     """Return the URL of an app's store. Raises `InvalidSetting`."""
     if not isinstance(store, str):
         advice = f"Pass a URL such as store='sqlite:{app}.db', or set TENURE_STORE."
+        if environment_variable("DJANGO_SETTINGS_MODULE"):
+            advice += " If it uses Django's database, go through manage.py, or set TENURE_STORE to that store's URL."
         raise InvalidSetting(f"App {app!r} has no store URL (got {redact(repr(store))}). {advice}")
     return store
 

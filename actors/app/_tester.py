@@ -9,11 +9,13 @@ from __future__ import annotations
 
 import asyncio
 import threading
+import time
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from contextvars import Context
 from functools import cached_property, partial
 from inspect import isawaitable
+from math import inf
 from random import Random
 from typing import TYPE_CHECKING, Final, final
 
@@ -49,6 +51,8 @@ if TYPE_CHECKING:
 MAX_ATTEMPTS: Final = 100_000
 """The most that one call runs, so that a job that keeps enqueueing itself ends its test."""
 ENTITY_TIMEOUT: Final = 30.0
+OUTBOX_PASSES: Final = 5000
+"""Passes of the event loop that are enough to store the jobs of the largest turn."""
 
 
 @contextmanager
@@ -84,6 +88,7 @@ class JobTester:
         self.store_: ManualStore = ManualStore(app.name)
         self._app = app
         self._stack = stack
+        self._entities_ahead = 0.0
         self._random = Random(0)
         self._starting = threading.Lock()
 
@@ -94,9 +99,11 @@ class JobTester:
         transaction, without a time limit or a child process. A retry waits for a later call that passes its delay.
 
         Args:
-            advance: Seconds to add to the store's clock first, for delays, retries and the reminders of entities.
+            advance: Seconds to add to the store's clock first, for delays, retries and the reminders of entities. A
+                reminder fires after the jobs that were due before it.
             raises: Whether to stop at the first failed attempt, and raise its exception. The failure is recorded either
-                way. A `Retry` is raised only by a job's last attempt.
+                way. A `Retry` is raised only by a job's last attempt. This also applies to an entity's handler of a
+                `JobEnded`, a reminder or an outbox message.
 
         Raises `InvalidSetting`, and `RuntimeError` after 100,000 attempts, after the block, or on the app's own loop.
         """
@@ -106,16 +113,25 @@ class JobTester:
             raise RuntimeError("run() must be called inside its own `with app.testing()` block")
         if (running := self.running_()) is not None and running.bridge.is_own_thread:
             raise RuntimeError("run() would block the app's event loop. Call it in a thread, as by asyncio.to_thread.")
-        self._deliver()
+        self._deliver(inf, raises)
         self.store_.advance(seconds)
         for count in range(MAX_ATTEMPTS):
-            self._deliver()
-            if (job := self.store_.claim()) is None:
+            if (job := self._next_job(raises)) is None:
                 return count
             if self._app.registry_.hooks.around_run:
                 self.start_app_()
             self._attempt(job, raises)
         raise RuntimeError(f"Jobs are still due after {MAX_ATTEMPTS:,} attempts. Does one keep enqueueing itself?")
+
+    def _next_job(self, raises: bool) -> ClaimedJob | None:
+        """The entities' clock follows the jobs, so that a timeout does not overtake a job that was due before it."""
+        self._deliver(-inf, raises)
+        if self._entities_ahead < self.store_.ahead:
+            self._deliver(self.store_.next_due() - time.time(), raises)
+        if (job := self.store_.claim()) is not None:
+            return job
+        self._deliver(inf, raises)  # The ready jobs may be paused.
+        return self.store_.claim()
 
     def _attempt(self, job: ClaimedJob, raises: bool) -> None:
         definition, kept = self._app.registry_.jobs[job.queue.removeprefix(CRON_PREFIX)], list[bytes]()
@@ -159,18 +175,36 @@ class JobTester:
         """One loop for the block, to which a job's connection pool is bound. It is never the thread's default."""
         return self._stack.enter_context(asyncio.Runner(loop_factory=asyncio.new_event_loop))
 
-    def _deliver(self) -> None:
-        """Let the entities handle what is due, and store the jobs in their outbox."""
+    def _deliver(self, ahead: float, raises: bool) -> None:
+        """Move the entities' clock toward the store's, let them handle what is due, and empty their outbox."""
+        self._entities_ahead = min(max(self._entities_ahead, ahead), self.store_.ahead)
         if (running := self.running_()) is None or (entities := running.entities) is None:
             return
 
         async def deliver() -> None:
-            WallClock.of_run().set_ahead(self.store_.ahead)
+            WallClock.of_run().set_ahead(self._entities_ahead)
             with trio.move_on_after(ENTITY_TIMEOUT):
                 return await entities.deliver_due_()
             raise RuntimeError(f"The entities still have due messages after {ENTITY_TIMEOUT:g} s. Is a queue full?")
 
         running.bridge.call_blocking(deliver)
+        if running.message_errors:
+            error = running.message_errors.pop()
+            if raises:
+                raise error
+
+    def empty_outbox_(self) -> None:
+        """Store the jobs that entities have enqueued, unless a queue is full, so that a test can inspect them."""
+        if (running := self.running_()) is None or (entities := running.entities) is None:
+            return
+
+        async def wait() -> None:
+            for _ in range(OUTBOX_PASSES):
+                if not await entities.unsent_(self._app.registry_.outbox, (), 1):
+                    return
+
+        if not running.bridge.is_own_thread:
+            running.bridge.call_blocking(wait)
 
     def running_(self) -> RunningApp | None:
         """Return the app if it is running on this block's store."""

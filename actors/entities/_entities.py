@@ -30,12 +30,12 @@ from ._partition_map import (
     partitions_of,
 )
 from ._runtime._activation import EntityActor
-from ._runtime._call import Call
+from ._runtime._call import BYSTANDER, Call
 from ._stores._memory import MemoryEntityClient
 from ._stores._protocol import IMMEDIATELY
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Callable, Iterable
 
     from actors._core._cell import Cell
     from actors._core._message import Asked
@@ -118,6 +118,10 @@ class Entities:
         if isinstance(store := self._context.store, MemoryEntityClient):
             store.add_job_end(end)
 
+    def report_message_errors_(self, report: Callable[[BaseException], None]) -> None:
+        """Pass on the errors of the turns that have no caller."""
+        self._context.on_message_error = report
+
     def notice_job_ends_(self, entities: Iterable[str]) -> None:
         """Make the owners of entities, given as in `NewJob.entity`, look for messages now and not at the next poll."""
         partitions = self._context.settings.partitions
@@ -129,8 +133,11 @@ class Entities:
         partitions = partitions_of(kind, context.settings.partitions)
         return (await context.store.due(partitions, IMMEDIATELY, limit, [(kind, key) for key in skipped]))[0]
 
-    async def serve_(self, request: StoredRequest, deadline: float, *, may_be_applied: bool) -> bytes:
-        """Route the request of a process that hosts no entities, and return the reply. Raises like `EntityRef.ask`."""
+    async def serve_(self, request: StoredRequest, deadline: float, *, is_repeat: bool) -> bytes:
+        """Route the request of a process that hosts no entities, and return the reply. Raises like `EntityRef.ask`.
+
+        `is_repeat` means that a host has died with it.
+        """
         entity, settings = (request.kind, request.key), self._context.settings
         if self._router.is_draining:
             raise ActorStopped(path_of(entity))
@@ -143,7 +150,8 @@ class Entities:
             deadline,
             request_id=request.request_id,
             has_generated_id=request.request_id.startswith(GENERATED_ID_PREFIX),
-            may_be_applied=may_be_applied,
+            may_be_applied=is_repeat,
+            blame=BYSTANDER if is_repeat else 0,
         )
         return await self._router.request(call)
 

@@ -9,6 +9,7 @@ import trio
 
 from actors._errors import ActorCrashed, ActorError, MailboxFull, raised_at
 from actors.node import NotDelivered, NotSerializable, RemoteFailure
+from leases import OutcomeUnknown, StoreBusy, StoreUnavailable
 from lifecycle._util._error_classes import export_errors
 from lifecycle._util._text import describe_error
 
@@ -88,6 +89,17 @@ class TooManyRequests(MailboxFull):
 
 class RequestExpired(NotDelivered, trio.TooSlowError):
     """A request has timed out before any host took it, so both base classes apply."""
+
+
+def store_problem(error: Exception) -> str:
+    """Describe a store's error without its advice, which is about one call and would be wrong for a whole request."""
+    match error:
+        case StoreUnavailable() | OutcomeUnknown():
+            return f"{error.store} is unavailable: {error.problem}"
+        case StoreBusy():
+            return f"{error.store} is overloaded"
+        case _:
+            return str(error)
 
 
 def rejected_by_store(entity: EntityId, cause: Exception) -> NotDelivered:

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
     from ._control import JobControl
     from ._protocol import JobStore
-    from ._values import ClaimedJob, Inserted, NewJob, Settlement
+    from ._values import ClaimedJob, Inserted, NewJob, Settlement, StoredJob
 
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
@@ -60,6 +60,11 @@ class ManualStore:
     def claim(self) -> ClaimedJob | None:
         """Claim a ready job. Among the first of each queue, it is the one that has been due longest."""
         return self._run("exchange", _claim_oldest)
+
+    def next_due(self) -> float:
+        """Return the time for which the first of the ready jobs was meant, or infinity."""
+        heads = self._run("survey", _heads)
+        return min((job.at if job.failures else job.scheduled_at for job in heads), default=inf)
 
     def settle(self, settlement: Settlement) -> None:
         """End a claim."""
@@ -106,9 +111,12 @@ def _promote_all(tx: JobTransaction) -> None:
         _claims.promote(tx)
 
 
+def _heads(tx: JobTransaction) -> list[StoredJob]:
+    return [_admin.page(tx, queue, State.READY, 1, None)[0] for queue in _claims.look(tx, False).ready]
+
+
 def _claim_oldest(tx: JobTransaction) -> ClaimedJob | None:
-    heads = [_admin.page(tx, queue, State.READY, 1, None)[0] for queue in _claims.look(tx, False).ready]
-    for head in sorted(heads, key=lambda job: job.at):
+    for head in sorted(_heads(tx), key=lambda job: job.at):
         if claimed := _claims.exchange(tx, _WORKER, _EPOCH, (), [(head.queue, 1)], None):  # It may be paused.
             return claimed[0]
     return None

@@ -37,6 +37,7 @@ def follow_with_free_ports(page, folder, programs, **options):
     follow(page, folder, {port: str(free_port()) for port in PORTS}, programs, **options)
 
 
+@pytest.mark.system
 def test_examples_print_the_documented_output(tmp_path) -> None:
     follow_with_free_ports(ROOT / "README.md", tmp_path, Path(sys.executable).parent)
 

@@ -21,7 +21,7 @@ from actors.app._queues import PERMANENT_ERRORS, needs_table
 from actors.app._route import in_thread, sleep_blocking, store_on_demand
 from actors.entities._entities import EntityRef, decode_reply, encode_request_id
 from actors.entities._entity_type import EntityType
-from actors.entities._errors import RequestExpired, TooManyRequests, path_of
+from actors.entities._errors import RequestExpired, TooManyRequests, path_of, store_problem
 from actors.entities._hosts._protocol import Response, StoredRequest, decode_error
 from actors.entities._partition_map import GENERATED_ID_PREFIX, MAX_KEY_BYTES, MAX_VALUE_BYTES, encode_text
 from actors.node import DeliveryUnknown, NotDelivered
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from actors.app._app import App
     from actors.app._commands import Command
     from actors.app._definition import JobDefinition
-    from leases._jobs._control import JobDetails
+    from leases._jobs._control import JobDetails, QueueOverview
     from leases._jobs._values import WorkerRecord
 
 M = TypeVar("M")
@@ -190,7 +190,7 @@ class _PendingRequest:
                 except PERMANENT_ERRORS as error:
                     raise (DeliveryUnknown if self._may_be_stored else NotDelivered)(self._path, str(error)) from error
                 except LeasesError as error:
-                    status, self._heartbeats = str(error), {}
+                    status, self._heartbeats = store_problem(error), {}
                 await table.sleep(min(self._deadline - now, MAX_POLL, max(MIN_POLL, (now - self._began) / 10)))
         except (Exception, GeneratorExit):
             raise
@@ -220,7 +220,9 @@ class _PendingRequest:
 
     async def _store(self, seconds: float) -> None:
         job, doubt = self._job, self._may_be_stored
-        arguments = job.arguments.encode((attrs.evolve(self._request, timeout=seconds),), {})
+        summary = f"{self._request.message_type} for {self._path}"
+        request = attrs.evolve(self._request, timeout=seconds)
+        arguments = job.arguments.encode((), {"summary": summary, "request": request})
         row = NewJob(self._id, job.channel, msgspec.msgpack.encode(arguments), job.capacity, secret="request")
         try:
             self._may_be_stored = True
@@ -253,7 +255,9 @@ class _PendingRequest:
                     return response
                 if is_unsent := self._never_ran(found):
                     status = f"no host has taken it from the queue {self._job.name}; its hosts may be dead or blocked"
-                if not await self._hosts():
+                if any(queue.is_paused for queue in await self._queue()):
+                    status = f"an operator has paused the queue {self._job.name}"
+                elif not await self._hosts():
                     start = " ".join(Framework.current.command("run", "MODULE:APP"))
                     status = f"no process of app {self._app!r} hosts {self._request.kind}; start one with `{start}`"
         if is_unsent:
@@ -266,9 +270,11 @@ class _PendingRequest:
         found: JobDetails | None = await self._table.run(lambda control: control.find(self._id, with_arguments=False))
         return found
 
+    async def _queue(self) -> list[QueueOverview]:
+        return [*await self._table.run(lambda control: control.overview(self._job.channel, with_counts=False))]
+
     async def _hosts(self) -> list[WorkerRecord]:
-        queues = await self._table.run(lambda control: control.overview(self._job.channel, with_counts=False))
-        return [worker for queue in queues for worker in queue.workers]
+        return [worker for queue in await self._queue() for worker in queue.workers]
 
     async def _cancel(self) -> None:
         await self._table.run(lambda control: control.cancel(self._job.channel, [self._id]))

@@ -46,7 +46,8 @@ def request_jobs(registry: Registry, running: Callable[[], RunningApp]) -> list[
 def request_job(kind: str, running: Callable[[], RunningApp | None]) -> JobDefinition:
     """Return the job that carries the requests to an entity type."""
 
-    async def serve(request: StoredRequest) -> Response:
+    async def serve(*, summary: str = "", request: StoredRequest) -> Response:
+        """`summary` is for operators, who see `request` masked."""
         app = running()
         assert app is not None
         return await _serve(app, request)
@@ -78,9 +79,9 @@ async def _serve(app: RunningApp, request: StoredRequest) -> Response:
     if found is None or found.is_cancelled or (left := found.job.enqueued_at + request.timeout - found.now) <= 0:
         return error_response("it expired before a host could apply it")
     if (lost := found.job.crashes + request.is_repeat) >= MAX_LOST_HOSTS:
-        return error_response("two hosts died or were blocked while it was in flight, so it is not run again")
+        return error_response("it is not run again, because its hosts keep dying; check whether its handler ends them")
     try:
-        return Response(await app.entities.serve_(request, began + left, may_be_applied=lost > 0))
+        return Response(await app.entities.serve_(request, began + left, is_repeat=lost > 0))
     except (ActorError, ValueError, trio.TooSlowError) as error:
         if app.system.stopping.is_set() and isinstance(error, (ActorStopped, NotDelivered, DeliveryUnknown)):
             raise ActorStopped(path_of((request.kind, request.key))) from error  # The job returns to its queue.

@@ -19,6 +19,7 @@ import trio
 from actors._core._inbox import Inbox
 from actors._errors import SystemStopped
 from actors.app._table._retry import CallRetry
+from actors.entities._partition_map import decode_text
 from leases import Changed, LeasesError
 from lifecycle._util._background import running
 
@@ -172,5 +173,5 @@ class TopicFeed:
             return
         subscriber.abort()
         self.leave(subscriber)
-        text = "Ending a subscription to topic %s, because it is %d messages behind. Its client must resynchronize."
-        self._context.warnings.warning(f"slow {self._name}", text, self._name, MAX_BEHIND)
+        text = "Ending a subscription to %r of topic %s, because it is %d messages behind. It must resynchronize."
+        self._context.warnings.warning(f"slow {self._name}", text, decode_text(subscriber.key), self._name, MAX_BEHIND)

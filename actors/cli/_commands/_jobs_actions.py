@@ -252,6 +252,8 @@ class JobsCommand:
 
     async def _set_paused(self, monitor: JobMonitor, only: JobStatus | None) -> None:
         jobs = await monitor.jobs() if only is None else [only]
+        # Web requests wait for the calls to entities, so those are paused only by name.
+        jobs = [job for job in jobs if job is only or job.is_paused or not job.is_requests]
         for job in jobs:
             await JobBrowser(monitor).set_paused(job, is_paused=self.pause)
         done, names = "paused" if self.pause else "resumed", [job.name for job in jobs]

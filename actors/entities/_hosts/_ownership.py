@@ -271,7 +271,8 @@ class Ownership:
                 "Cannot connect to entity host %s, so this process asks it for the partitions that it needs. That is "
                 "slow.%s"
             )
-            advice = " For processes on different machines or of different users, pass cluster= to open_entities()."
+            setting = "set TENURE_ADDRESS and TENURE_TOKEN" if context.bridge else "pass cluster= to open_entities()"
+            advice = f" For processes on different machines or of different users, {setting}."
             context.log.warning("unreachable", text, host.record.node, "" if self._record.cluster else advice)
         callers = [(partition_of(*e, context.settings.partitions), name, e) for name in needs for e in waiting[name]]
         callers = [each for each in callers if each[0] in self._partitions.open]

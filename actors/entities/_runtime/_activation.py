@@ -332,6 +332,7 @@ class Activation:
         turn.result = error
         if call.stored is not None:
             cause = error.cause if isinstance(error, TurnFailed) else error
+            context.on_message_error(cause)
             text = describe_error(cause) + (f", raised at {line}" if (line := application_line(cause)) else "")
             turn.failed = (failed(call.stored, text, context.clock.now(), context.settings.max_attempts),)
 

@@ -9,6 +9,7 @@ import attrs
 import trio
 
 from actors._errors import InvalidSetting
+from actors.entities._errors import store_problem
 from actors.entities._partition_map import CHANNEL_PREFIX, partitions_of
 from actors.entities._snapshot import EntitiesSnapshot, EntityTypeSnapshot
 from leases import NewerFormat, NotAStore, OutcomeUnknown, StoreBusy, StoreUnavailable
@@ -113,6 +114,8 @@ class EntityContext:
         self.wake_dispatcher: Callable[[], None] = lambda: None
         self.wake_owners: Callable[[Collection[str]], None] = lambda _: None
         """Tells the owners of partitions about messages that no turn has added."""
+        self.on_message_error: Callable[[BaseException], None] = lambda _: None
+        """Gets the error of a reminder's or outbox message's turn, which has no caller."""
         self.forwarded: int = 0
         """The calls of other hosts that are in flight here."""
         self.commit_numbers: Iterator[int] = count(1)
@@ -134,14 +137,7 @@ class EntityContext:
     def store_failed(self, action: str, error: StoreError) -> None:
         """Count and log an error of the entity store. Raises it if it is fatal."""
         self.counters.store_errors += 1
-        # The advice in these errors is about one store call, and would be wrong for a request that times out.
-        match error:
-            case StoreUnavailable() | OutcomeUnknown():
-                self.store_problem = f"{error.store} is unavailable: {error.problem}"
-            case StoreBusy():
-                self.store_problem = f"{error.store} is overloaded"
-            case _:
-                self.store_problem = str(error)
+        self.store_problem = store_problem(error)
         if isinstance(error, FATAL_ERRORS):
             self.store_error = error
             raise error

@@ -120,6 +120,8 @@ class TurnEffects(Struct):
         self._add(self._message(kind, topic.name.encode(), type(msg).__name__, topic.for_outbox_(encoded, msg)))
 
     def enqueue(self, job: Job[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any]) -> str:
+        if not hasattr(job, "outbox_"):
+            raise TypeError(f"An entity can enqueue only a function with @app.job (got {type(job).__name__})")
         kind = f"{CHANNEL_PREFIX}{job.outbox_}"
         if kind not in self.context.targets:
             name = self.entity_type.cls.__name__

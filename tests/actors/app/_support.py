@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import subprocess
+import sys
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -49,6 +50,13 @@ async def start(simulation, name, app, body=None, **options):
 async def failed_jobs(url, job, app="shop"):
     async with open_kv_client(url, cluster=app) as kv:
         return await kv.dead_letters(job)
+
+
+async def tenure(*arguments, check=True):
+    command = [sys.executable, "-m", "actors.cli", *map(str, arguments)]
+    ended = await trio.run_process(command, capture_stdout=True, capture_stderr=True, check=False)
+    assert (ended.returncode == 0) == check, ended.stderr
+    return (ended.stdout if check else ended.stderr).decode()
 
 
 def notes(folder="."):

@@ -20,7 +20,9 @@ from tests._postgres import sql
 from tests.leases.jobs._table import open_table
 
 from ._accounts import Add, Echo, Line, accounts, eventually
-from ._support import SIMULATED, start
+from ._support import SIMULATED, start, tenure
+
+APP = accounts(None).app
 
 
 @pytest.fixture
@@ -162,3 +164,31 @@ async def test_an_app_with_only_entities_runs_under_a_role_that_cannot_create_th
     async with app.open():
         assert await app.ref(cls, "a").ask(Echo(b"x")) == b"x"
     assert "run `tenure migrate URL` as the schema's owner" in caplog.text
+
+
+def test_a_timeout_in_an_outage_does_not_say_that_a_stored_request_had_no_effect():
+    async def scenario(simulation):
+        _, outcome = await ask_from_another_host(simulation, Add(), timeout=20)
+        await trio.sleep(1)
+        simulation.partition(["caller"], ["store"])
+        await trio.sleep(60)
+        assert type(outcome[0]) is trio.TooSlowError
+        assert "is unavailable" in str(outcome[0])
+        assert "no effect" not in str(outcome[0])
+
+    run_simulation(scenario, seeds=[0], check_replay=False)
+
+
+@pytest.mark.system
+async def test_an_operator_sees_requests_and_pauses_them_only_by_name(url, caller):
+    jobs, queue = partial(tenure, "jobs", f"{__name__}:APP", "--store", url), "entity:Konto___é"
+    async with accounts(url).app.open():
+        await caller.ref().ask(Add(text="private"))
+        listed = await jobs("--list", "succeeded")
+        assert ("Add for Konto / é['a']" in listed, "private" in listed) == (True, False)
+        assert queue not in await jobs("--pause")
+        await jobs("--pause", queue)
+        with pytest.raises(NotDelivered, match=f"has paused the queue {queue}"):
+            await caller.ref().ask(Add(), timeout=1)
+        await jobs("--resume")
+        assert await caller.ref().ask(Add()) == 2

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import sys
 from functools import partial
 
 import pytest
@@ -17,16 +16,9 @@ from actors.testing import run_simulation
 from tests.leases.jobs._table import open_table
 
 from ._accounts import Add, Ends, Line, Start, accounts, ends_of, eventually
-from ._support import SIMULATED, start, until
+from ._support import SIMULATED, start, tenure, until
 
 KEY = "k \0 \ud800 é"
-
-
-async def tenure(*arguments, check=True):
-    command = [sys.executable, "-m", "actors.cli", *map(str, arguments)]
-    ended = await trio.run_process(command, capture_stdout=True, capture_stderr=True, check=False)
-    assert (ended.returncode == 0) == check, ended.stderr
-    return (ended.stdout if check else ended.stderr).decode()
 
 
 async def stored(bank, job, *actions, key="a", **options):
@@ -128,12 +120,39 @@ def test_a_workflow_runs_to_its_end_in_a_synchronous_test():
     bank = accounts("sqlite:unused.db")
     with bank.app.testing() as jobs:
         ids = bank.ref().ask_sync(Start("mail", ["ok", "fail"])) + bank.ref().ask_sync(Start("mail", ["later"], 60))
+        assert [each.id for each in bank.mail.list_sync()] == ids[::-1]
         assert bank.ref().ask_sync(Ends()) == []
         assert jobs.run(raises=False) == 2
         assert bank.mail.cancel_sync(ids[2])
         jobs.run()
         found = [(each.id, each.state) for each in bank.ref().ask_sync(Ends())]
     assert found == [*zip(ids, ["succeeded", "failed", "cancelled"], strict=True)]
+
+
+def test_a_synchronous_test_keeps_the_order_of_jobs_and_timeouts_and_raises_a_handlers_error():
+    app, events = App("bank", "embedded:"), []
+    job = app.job(name="work")(lambda: None)
+
+    @app.entity
+    class Account(Entity[Ends | Line | JobEnded, int]):
+        @handles(Ends)
+        def begin(self, msg):
+            self.remind("timeout", Line(0), after=60)
+            for delay in 0, 10, 90:
+                self.enqueue(job.options(delay=delay))
+            return []
+
+        @handles(Line)
+        @handles(JobEnded)
+        def record(self, msg):
+            events.append(type(msg))
+            assert len(events) < 4, "planned"
+
+    with app.testing() as jobs:
+        app.ref(Account, "a").ask_sync(Ends())
+        with pytest.raises(AssertionError, match="planned"):
+            jobs.run(advance=100)
+    assert events[:4] == [JobEnded, JobEnded, Line, JobEnded]
 
 
 def test_an_entity_without_the_handler_gets_no_message(caplog):
@@ -171,7 +190,7 @@ async def test_a_workflow_continues_in_another_store_with_other_partitions(url, 
     await bank.mail.cancel(cancelled)
     bank.app.disconnect()
     shown = json.loads(await tenure("entities", "show", url, "Konto / é", "a", "--json"))
-    assert shown["messages"][0]["message"] == {"id": cancelled, "name": "mail", "state": "cancelled", "error": None}
+    assert shown["pending"][0]["message"] == {"id": cancelled, "name": "mail", "state": "cancelled", "error": None}
     assert waiting in await tenure("migrate", url, "--jobs-to-channels", check=False)
 
     target = postgres.create_database() if url.startswith("sqlite:") else f"sqlite:{tmp_path}/target.db"
