@@ -57,6 +57,7 @@ ROWS = (
     Row("channels", "streams_hiredis_cpu", "1 KiB in batches of 10", "Redis Streams, hiredis"),
     Row("jobs", "sqlite_1_vs_huey", "one producer on SQLite", "huey"),
     Row("jobs", "sqlite_16_vs_huey", "16 producers on SQLite", "huey"),
+    Row("jobs", "sqlite_processes_vs_huey", "8 producer processes on SQLite", "huey"),
     Row("jobs", "postgres_1_vs_pgqueuer", "one producer on PostgreSQL", "PgQueuer"),
     Row("jobs", "postgres_16_vs_pgqueuer", "16 producers on PostgreSQL", "PgQueuer"),
     Row("jobs", "postgres_processes_vs_pgqueuer", "8 producer processes on PostgreSQL", "PgQueuer"),

@@ -5,7 +5,9 @@ It compares the CPU time of clients and servers together, and needs Linux. See `
 
 from __future__ import annotations
 
+import os
 import sys
+import tempfile
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
 from pathlib import Path
@@ -14,7 +16,7 @@ from typing import Final
 import attrs
 
 from benchmarks._common import _command
-from benchmarks._common._harness import Results, TimeSource, interleave
+from benchmarks._common._harness import Results, Stopwatch, TimeSource, interleave
 from benchmarks._common._results import Figure, document, table
 from benchmarks.jobs._cases import cases
 from benchmarks.jobs._operators import SHARES
@@ -127,6 +129,15 @@ FIGURES: Final = (
 )
 
 
+def fsync_cost(count: int = 500) -> dict[str, float]:
+    """Return the microseconds that a durable write of one page takes in `TMPDIR`. The ratios depend on them."""
+    with tempfile.TemporaryFile(buffering=0) as file, Stopwatch() as watch:
+        for _ in range(count):
+            os.pwrite(file.fileno(), bytes(4096), 0)
+            os.fdatasync(file.fileno())
+    return {"wall": 1e6 * watch.wall / count, "cpu": 1e6 * watch.cpu / count}
+
+
 def main(argv: Sequence[str] | None = None) -> int:
     """Run the benchmark and report the results. Returns 1 if a case of Tenure fails, but 0 if it misses a target."""
     parser = _command.parser("jobs", "Measure jobs from enqueue to acknowledgment.", "one round of smaller cases")
@@ -153,9 +164,11 @@ def main(argv: Sequence[str] | None = None) -> int:
     print(table(results, (), left_out, figures))
     for name, milliseconds in latencies.items():
         print(f"{name}: {milliseconds:.1f} ms")
+    fsync = fsync_cost()
+    print(f"An fsync takes {fsync['wall']:.0f} µs, and {fsync['cpu']:.0f} µs of CPU time.")
     if options.json is not None:
         about = document(results, quick=options.quick, rounds=rounds, scale=scale, left_out=left_out, figures=figures)
-        _command.write({**about, "latency_ms": latencies}, options.json)
+        _command.write({**about, "latency_ms": latencies, "fsync_us": fsync}, options.json)
     return int(any(name.startswith(STORES) for name in results.failed))
 
 

@@ -44,6 +44,9 @@ MAX_STEP_CHECKS: Final = 300
 
 MAX_SLEEPS_UNDER_LOCK: Final = 100
 
+UNWIND_TIME: Final = 60.0
+"""Virtual seconds for which a thread that was stopped waits for its call into Trio to unwind."""
+
 STALL: Final = "a thread that blocks on a lock, a queue or real I/O"
 
 
@@ -82,6 +85,8 @@ class SimulatedThread:
     def __init__(self, process: Process, work: Callable[[], Any], name: str | None) -> None:
         self.ahead: float = 0.0
         """Seconds that the thread has slept without letting others run."""
+        self.replied: trio.Event | None = None
+        """Set when its last call of `trio.from_thread` has ended."""
         self._process = process
         self._world = process.world
         self._work = work
@@ -105,6 +110,10 @@ class SimulatedThread:
             self._resume.put(None)
             with suppress(Empty):
                 _get_unless_idle(self._requests, IDLE_CHECKS)
+        if self.replied is not None and not self.replied.is_set():
+            # The caller's own task may still be running that call, and would mistake the result for another wake-up.
+            with trio.move_on_after(UNWIND_TIME):
+                await self.replied.wait()
         error = result.error if isinstance(result, outcome.Error) else None
         unwound = None if error is None else error.__traceback__
         deliver(result)
@@ -195,7 +204,7 @@ class ReplyQueue:
     def __init__(self, thread: SimulatedThread) -> None:
         self._thread = thread
         self._replies: SimpleQueue[object] = SimpleQueue()
-        self._done = trio.Event()
+        self._done = thread.replied = trio.Event()
 
     def put_nowait(self, reply: object) -> None:
         self._replies.put(reply)

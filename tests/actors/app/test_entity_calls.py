@@ -126,6 +126,7 @@ def test_a_request_never_applies_after_its_caller_has_gone(ending):
             caller.crash()
         await trio.sleep(10)
         await start(simulation, "host", accounts(SIMULATED).app)
+        await trio.sleep(10)
         _, outcome = await ask_from_another_host(simulation, Add(10), name="next")
         await trio.sleep(10)
         assert outcome[0] == 10

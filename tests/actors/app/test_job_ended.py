@@ -143,6 +143,9 @@ def test_a_synchronous_test_keeps_the_order_of_jobs_and_timeouts_and_raises_a_ha
             return []
 
         @handles(Line)
+        def time_out(self, msg):
+            events.append(Line)
+
         @handles(JobEnded)
         def record(self, msg):
             events.append(type(msg))

@@ -408,3 +408,25 @@ async def test_module_level_components_start_again_after_a_crash(simulation):
     await host.restart()
     await trio.sleep(1)
     assert loaded == [None, b"1"]
+
+
+@pytest.mark.parametrize("crashes", [False, True])
+def test_a_run_ends_while_a_threads_call_into_trio_has_a_shielded_cleanup(crashes):
+    unwound = []
+
+    async def call():
+        try:
+            await trio.sleep_forever()
+        finally:
+            with trio.CancelScope(shield=True):
+                await trio.sleep(0.5)
+            unwound.append(True)
+
+    async def scenario(simulation):
+        host = await simulation.start_host("a", trio.to_thread.run_sync, trio.from_thread.run, call)
+        await trio.sleep(1)
+        if crashes:
+            host.crash()
+
+    run_simulation(scenario, seeds=[0], check_replay=False)
+    assert unwound
