@@ -209,8 +209,8 @@ class JobQueues(ABC):
         """Store all jobs or none, and return their ids, as `JobStore.insert_all` does. Raises `EnqueueFailed`."""
 
     @abstractmethod
-    async def put_many(self, requests: Sequence[JobRequest]) -> None:
-        """Store jobs of one queue in order, waiting through outages and while the queue is full."""
+    async def put_some(self, requests: Sequence[JobRequest]) -> Sequence[int]:
+        """Store the first jobs of one queue, and return their indexes. It waits until at least one is stored."""
 
     def deserialize_(self, data: bytes, _headers: object) -> JobRequest:
         """Read a job from the outbox. Raises `PayloadDamaged`."""

@@ -23,11 +23,13 @@ class Bridge(Protocol):
 
 
 class OutboxTarget(Protocol):
-    """Takes outbox messages at least once: a channel's `Producer`, or an app's job queues."""
+    """An app's job queues. They drop a repeat of a job for at least a minute after it was stored."""
 
     def deserialize_(self, data: bytes, headers: Any, /) -> Any: ...
 
-    async def put_many(self, items: Any, /) -> object: ...
+    async def put_some(self, items: Any, /) -> Sequence[int]:
+        """Store at least one item, and return the indexes of those that are stored."""
+        ...
 
 
 class FencedWrite(Protocol):

@@ -85,7 +85,7 @@ class ChannelQueues(JobQueues):
     async def enqueue_all(self, requests: Sequence[JobRequest]) -> list[str]:
         raise refusal_on_etcd(requests[0])
 
-    async def put_many(self, requests: Sequence[JobRequest]) -> None:
+    async def put_some(self, requests: Sequence[JobRequest]) -> Sequence[int]:
         producer, now = await self._producer(requests[0].channel), self.client.stores.clock.now()
         scheduled = [(each, *_schedule(each, now)) for each in requests]
         await producer.put_many(
@@ -94,6 +94,7 @@ class ChannelQueues(JobQueues):
                 for each, headers, delay in scheduled
             ]
         )
+        return range(len(requests))
 
     async def _producer(self, channel: str) -> Producer:
         """Return an open producer, retrying through outages. Raises channel errors and permanent store errors."""

@@ -126,11 +126,11 @@ class Enqueuer(JobQueues):
         self._report(row for row, id in zip(rows, inserted.ids, strict=True) if row.id == id)
         return inserted.ids
 
-    async def put_many(self, requests: Sequence[JobRequest]) -> None:
+    async def put_some(self, requests: Sequence[JobRequest]) -> Sequence[int]:
         now, retry, tries = self._stores.clock.now(), CallRetry(self._stores, "enqueue the jobs of entities"), 0
         rows = [each.row(self._registry, now) for each in requests]
-        while rows:
-            batch = rows[: _batch_length(rows)]
+        batch = rows[: _batch_length(rows)]
+        while True:
             try:
                 refused = await self._insert(batch)
             except (*PERMANENT_ERRORS, StoreClosed):
@@ -138,11 +138,11 @@ class Enqueuer(JobQueues):
             except LeasesError as error:
                 await retry.wait(error)
                 continue
-            rows[: len(batch)] = [each for each in batch if each.id in refused]
-            if refused:
-                text = "Jobs of entities are waiting in their outbox, because the queue of %s is full."
-                self._stores.warnings.warning(f"{rows[0].queue} full", text, rows[0].queue)
-                await trio.sleep(FULL_BACKOFF.delay(tries := tries + 1, self._stores.random))
+            if stored := [index for index, each in enumerate(batch) if each.id not in refused]:
+                return stored
+            text = "Jobs of entities are waiting in their outbox, because the queue of %s is full."
+            self._stores.warnings.warning(f"{batch[0].queue} full", text, batch[0].queue)
+            await trio.sleep(FULL_BACKOFF.delay(tries := tries + 1, self._stores.random))
 
     async def _store(self, request: JobRequest, entry: _Entry, *, is_alone: bool = False) -> bool:
         """Return whether the queue had room, retrying through outages. Raises `EnqueueFailed`."""

@@ -93,12 +93,12 @@ class EntityContext:
         self.types: dict[str, EntityType] = {each.name: each for each in types}
         self._by_class: dict[object, EntityType] = {each.cls: each for each in types}
         self.channels: dict[str, Producer] = {CHANNEL_PREFIX + name: producer for name, producer in channels.items()}
-        self.targets: dict[str, OutboxTarget] = {**self.channels}
+        self.targets: dict[str, OutboxTarget] = {}
         self.relays: dict[str, Relay] = {}
         if app is not None:
             self.targets |= {CHANNEL_PREFIX + name: target for name, target in app.targets.items()}
             self.relays |= {CHANNEL_PREFIX + name: relay for name, relay in app.relays.items()}
-        self.kinds: tuple[str, ...] = (*self.types, *self.targets, *self.relays)
+        self.kinds: tuple[str, ...] = (*self.types, *self.channels, *self.targets, *self.relays)
         self.partition_names: dict[str, str] = {
             name: kind for kind in self.kinds for name in partitions_of(kind, settings.partitions)
         }

@@ -37,6 +37,10 @@ if TYPE_CHECKING:
 ID_HEADER: Final = "message_id"
 HANDOVER_DELAY: Final = 2.0
 """The seconds for which a full or unavailable channel can delay a handover or shutdown."""
+JOB_RELAY_TIME: Final = 30.0
+"""Seconds after a check of the epoch for which jobs may be inserted. A successor's copy of a job outlasts that, so it
+keeps a relay that was paused or cut off from inserting the job again. For the same reason, a job leaves the outbox as
+soon as it is stored, and not with the rest of its group, for which a full queue may lack room for hours."""
 
 
 @final
@@ -62,12 +66,13 @@ class Deliveries:
         if first.kind in context.relays:
             with self._holding(partition):
                 return await context.relays[first.kind](messages, partial(self._committer.write, partition))
-        if first.kind in context.targets:
+        if first.kind in context.channels or first.kind in context.targets:
+            deadline = trio.current_time() + JOB_RELAY_TIME if first.kind in context.targets else inf
             with self._holding(partition):
                 # A write confirms that a standby has the messages, so a failover cannot undo the turn that sent them.
                 if not await self._committer.write(partition, updated=[first]):
                     return False
-                rejected, accepted = await relay(context, messages, lambda: not self._may_start(partition))
+                rejected, accepted = await relay(context, messages, deadline, lambda: not self._may_start(partition))
                 return await self._committer.write(partition, failed=rejected, consumed=accepted)
         if first.unfinished < SUSPECT:
             return await self._run(partition, [*takewhile(lambda each: each.unfinished < SUSPECT, messages)])
@@ -141,21 +146,28 @@ class _Turns:
 
 
 async def relay(
-    context: EntityContext, messages: Sequence[StoredMessage], must_stop: Callable[[], bool]
+    context: EntityContext, messages: Sequence[StoredMessage], deadline: float, must_stop: Callable[[], bool]
 ) -> tuple[list[StoredMessage], list[bytes]]:
     """Put the messages of one channel. Return those that it rejected, and the IDs of those that it accepted."""
-    producer, rejected, accepted = context.targets[messages[0].kind], list["StoredMessage"](), list[bytes]()
+    kind, rejected, accepted = messages[0].kind, list["StoredMessage"](), list[bytes]()
+
+    async def store(group: Sequence[StoredMessage]) -> Sequence[StoredMessage]:
+        if (jobs := context.targets.get(kind)) is not None:
+            return [group[index] for index in await jobs.put_some([jobs.deserialize_(one.data, {}) for one in group])]
+        producer = context.channels[kind]
+        await producer.put_many([producer.deserialize_(each.data, {ID_HEADER: each.id.hex()}) for each in group])
+        return group
 
     async def put(group: Sequence[StoredMessage]) -> None:
         try:
-            await producer.put_many([producer.deserialize_(each.data, {ID_HEADER: each.id.hex()}) for each in group])
+            stored = await store(group)
         except (ActorError, LeasesError) as error:
             if len(group) == 1:
                 limit = context.settings.max_attempts
                 rejected.append(failed(started(group[0]), describe_error(error), context.clock.now(), limit))
                 return
         else:
-            accepted.extend(each.id for each in group)
+            accepted.extend(each.id for each in stored)
             return
         for each in group:  # Isolate the messages that the channel rejects.
             await put([each])
@@ -167,6 +179,7 @@ async def relay(
         nursery.cancel_scope.cancel()
 
     async with trio.open_nursery() as nursery:
+        nursery.cancel_scope.deadline = deadline
         nursery.start_soon(give_up)
         await put(messages)
         nursery.cancel_scope.cancel()
