@@ -82,6 +82,7 @@ class App:
         async with app.open():
             job_id = await send_receipt.enqueue(42)
             await send_receipt.result(job_id)  # waits until any process has run it
+            assert (await send_receipt.get(job_id)).state == "succeeded"
 
     Args:
         name: The namespace of its jobs and locks in the store. Changing it leaves the stored jobs behind.

@@ -64,11 +64,13 @@ def test_the_direction_of_imports_is_kept(tmp_path: Path) -> None:
         ("actors", "actors.cli"),
         ("actors._planted", "leases._planted"),
         ("actors.mq._planted", "actors.tubes._planted"),
+        ("actors.entities._planted", "actors.app"),
     ],
 )
 def test_forbidden_import_is_detected(tmp_path: Path, importer: str, imported: str) -> None:
     copy(tmp_path, "pyproject.toml", "tools")
-    for module in (*PACKAGES, importer, imported):
+    components = "django", "cli", "demo", "app", "aio", "page", "entities", "mq", "tubes", "node"
+    for module in (*PACKAGES, *(f"actors.{name}" for name in components), importer, imported):
         plant(tmp_path, module)
     path = plant(tmp_path, importer)
     path.write_text(f"import {imported}\n")
