@@ -67,12 +67,19 @@ SYSTEM_PATHS = (
 )
 SYSTEM_FIXTURES = frozenset({"installed_wheel", "tiny_disk"})
 
+# Most parameter sets here repeat a test on another store or server, and cost several times as much as those elsewhere.
+# `--parameter-sets` keeps one of each function.
+COSTLY_PATHS = (
+    *(f"tests/actors/{name}/" for name in ("app", "cli", "django", "entities", "mq", "tubes", "workers")),
+    "tests/leases/",
+)
+
 # Parameters that repeat a test on a second etcd version; see tests/leases/_etcd.py.
 ALTERNATE_ETCD = frozenset({"alternate", "etcd-alternate", "etcd_alternate"})
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    text = "run at most N parameter sets of each test function; 0 runs all"
+    text = "run at most N parameter sets of each test function, and one of a costly function; 0 runs all"
     parser.addoption("--parameter-sets", type=int, default=0, metavar="N", help=text)
 
 
@@ -157,7 +164,11 @@ def _surplus_parameter_sets(items: list[pytest.Item], limit: int) -> set[pytest.
     functions: dict[str, list[pytest.Item]] = {}
     for item in sorted(items, key=lambda item: sha256(ascii(item.nodeid).encode()).digest()):
         functions.setdefault(item.nodeid.partition("[")[0], []).append(item)
-    return {item for group in functions.values() for item in group[limit:]}
+    surplus: set[pytest.Item] = set()
+    for name, group in functions.items():
+        kept = 1 if name.startswith(COSTLY_PATHS) else limit
+        surplus.update(group[kept:])
+    return surplus
 
 
 @pytest.hookimpl(trylast=True)

@@ -195,6 +195,17 @@ def test_an_unknown_mark_is_refused(tmp_path: Path) -> None:
     assert "'rwo' not found in `markers`" in result.stdout
 
 
+@pytest.mark.parametrize(("limit", "cheap", "costly"), [(4, 4, 1), (0, 6, 6)])
+def test_a_short_run_keeps_fewer_parameter_sets_of_costly_tests(tmp_path, limit, cheap, costly):
+    place = with_test(tmp_path, "parametrize('m', [1, 2, 3])")
+    planted = place / "tests" / "test_planted.py"
+    planted.write_text(planted.read_text().replace("test_it(n)", "test_it(n, m)"))
+    (place / "tests" / "leases").mkdir()
+    shutil.copy(planted, place / "tests" / "leases" / "test_costly.py")
+    result = run(sys.executable, "-m", "pytest", "--collect-only", "-q", f"--parameter-sets={limit}", cwd=place)
+    assert (result.stdout.count("test_planted.py::"), result.stdout.count("test_costly.py::")) == (cheap, costly)
+
+
 def test_the_conformance_page_shows_each_row_with_its_tests(tmp_path: Path) -> None:
     place = with_test(tmp_path, "row('tubes:G')\n@pytest.mark.row('runtime:R135')")
     assert conformance(place, "--check").returncode == 0
