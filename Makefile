@@ -5,6 +5,9 @@
 PYTHON ?= /usr/bin/python3 python3 python3.14 python3.13 python3.12 python3.11
 # Extra arguments of the program that the target runs: `make test ARGS="-k mailbox"`.
 ARGS ?=
+# What `make bench` runs, and the folder for its results.
+BENCHMARKS := actors lifecycle leases channels jobs postgres tubes links entities simulation start metrics page
+RESULTS := build/bench/$(shell date +%Y%m%d-%H%M%S)
 
 # Many tests wait for real servers, so there are more workers than cores; `make test WORKERS=` runs serially. A timeout
 # kills the whole worker, because interrupting one test would leave Trio in an inconsistent state. The timeout exceeds the
@@ -80,19 +83,9 @@ check: $(VENV)/.dev $(VENV)/.linted
 	$(BIN)/python -m tools.conformance
 
 bench: $(VENV)/.test servers
-	$(BIN)/python -m benchmarks.actors $(ARGS)
-	$(BIN)/python -m benchmarks.lifecycle $(ARGS)
-	$(BIN)/python -m benchmarks.leases $(ARGS)
-	$(BIN)/python -m benchmarks.channels $(ARGS)
-	$(BIN)/python -m benchmarks.jobs $(ARGS)
-	$(BIN)/python -m benchmarks.postgres $(ARGS)
-	$(BIN)/python -m benchmarks.tubes $(ARGS)
-	$(BIN)/python -m benchmarks.links $(ARGS)
-	$(BIN)/python -m benchmarks.entities $(ARGS)
-	$(BIN)/python -m benchmarks.simulation $(ARGS)
-	$(BIN)/python -m benchmarks.start $(ARGS)
-	$(BIN)/python -m benchmarks.metrics $(ARGS)
-	$(BIN)/python -m benchmarks.page $(ARGS)
+	@mkdir -p $(RESULTS)
+	for name in $(BENCHMARKS); do $(BIN)/python -m benchmarks.$$name --json $(RESULTS)/$$name.json $(ARGS) || exit; done
+	@echo "The results are in $(RESULTS)"
 
 soak: $(VENV)/.test servers
 	$(BIN)/python -m tests.soak $(ARGS)
