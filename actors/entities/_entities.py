@@ -226,7 +226,8 @@ class EntityRef(Generic[M_contra]):
         """Send a request, and return the reply once its turn has committed. Waits out failovers and store outages.
 
         This is a checkpoint. Cancellation skips a queued request and rolls back a running handler (see
-        `Request.shield`), but the turn may already have committed.
+        `Request.shield`), but the turn may already have committed. In a process that does not run the app,
+        cancellation withdraws only a request that no host has taken; one that a host has taken can still apply.
 
         Args:
             request_id: An idempotency key of 1 to 256 bytes, scoped to this entity. Repeating it within
