@@ -21,6 +21,7 @@ export PATH := $(PATH):$(CURDIR)/.servers/bin
 
 VENV := .venv
 BIN := $(VENV)/bin
+IS_SUPPORTED := 'import sys; sys.exit(sys.version_info < (3, 11))'
 PYTEST := $(BIN)/python -m pytest --timeout=400
 SCENARIOS := tests/acceptance/test_scenarios.py
 # Disabled rules: 9xx requires a checkpoint in every function, but the docstrings say which functions have one. 124 forbids
@@ -114,10 +115,15 @@ clean:
 
 # Stamp files record what .venv contains. They are rebuilt when pyproject.toml changes.
 
+# An environment that you have created yourself keeps its interpreter and its packages.
 $(VENV)/.made:
-	@missing="python3 (3.11 or newer)"; \
+	@if $(BIN)/python -c '' 2>/dev/null; then \
+	    $(BIN)/python -c $(IS_SUPPORTED) && { $(PIP) --version || $(BIN)/python -m ensurepip; } >/dev/null && touch $@ && exit; \
+	    echo "Tenure needs Python 3.11 or newer, with pip, in $(VENV). Move that environment away, and make creates a new one." >&2; exit 1; \
+	fi; \
+	missing="python3 (3.11 or newer)"; \
 	for python in $(PYTHON); do \
-	    $$python -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null || continue; \
+	    $$python -c $(IS_SUPPORTED) 2>/dev/null || continue; \
 	    missing="python3-venv (for $$python)"; \
 	    $$python -c 'import ensurepip, venv' 2>/dev/null || continue; \
 	    $$python -m venv --clear $(VENV) && touch $@; exit; \

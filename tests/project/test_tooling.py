@@ -126,6 +126,27 @@ def test_a_missing_prerequisite_is_named_with_the_apt_line(tmp_path: Path, pytho
     assert not (tmp_path / ".venv").exists()
 
 
+@pytest.mark.parametrize("options", [(), ("--without-pip",)])
+def test_make_keeps_an_environment_that_the_user_has_created(tmp_path, options):
+    copy(tmp_path, "Makefile")
+    assert run(sys.executable, "-m", "venv", *options, ".venv", cwd=tmp_path).returncode == 0
+    (packages,) = tmp_path.glob(".venv/lib/*/site-packages")
+    (packages / "installed.py").touch()
+    assert run("make", ".venv/.made", cwd=tmp_path).returncode == 0
+    assert run(tmp_path / ".venv/bin/python", "-c", "import installed, pip", cwd=tmp_path).returncode == 0
+
+
+def test_make_refuses_an_environment_with_an_old_python_and_keeps_it(tmp_path):
+    old = copy(tmp_path, "Makefile") / ".venv/bin/python"
+    old.parent.mkdir(parents=True)
+    old.write_text("#!/bin/sh\ncase $2 in *version_info*) exit 1;; esac\n")
+    old.chmod(0o755)
+    result = run("make", ".venv/.made", cwd=tmp_path)
+    assert result.returncode != 0
+    assert "Tenure needs Python 3.11 or newer, with pip, in .venv" in result.stderr
+    assert [path.name for path in tmp_path.glob(".venv/**/*")] == ["bin", "python"]
+
+
 def test_system_test_paths_exist() -> None:
     assert [path for path in SYSTEM_PATHS if not (ROOT / path.partition("::")[0]).exists()] == []
 
