@@ -10,7 +10,7 @@ import pytest
 
 from tests._subprocess import ROOT
 
-RELEASES = ("859bd7e", "7741e77", "89f4a21d")
+RELEASES = ("859bd7e", "7741e77", "89f4a21d", "6c548342")
 """The commit of every release, oldest first."""
 
 
