@@ -22,6 +22,8 @@ Checkers (`_checkers`; `_excuses` says what a fault excuses):
     diagnosis     Stalls log a warning, dead letters name their error, and no error is logged without a failure.
     cost          An idle process uses under 5% of a core, and none has over five connections to PostgreSQL.
 
+On real processes, a scenario with entities ends with an export and an import, which must restore every row.
+
 Machine stalls extend the time limits by up to 10 s. The driver measures them with a heartbeat, and by how long each
 process waits for a CPU.
 

@@ -25,6 +25,7 @@ from tests.acceptance._application import Addresses
 from tests.acceptance._events import Stall, decode, encode
 from tests.acceptance._program import Launch
 from tests.acceptance._stores import Stores
+from tests.actors.entities._backup import assert_backup_restores
 from tests.leases._etcd import require_etcd
 from tests.leases._proxy import open_proxy
 from tests.leases.payload._redis import require_redis
@@ -215,9 +216,17 @@ class RealPlatform:
             yield
             proxy.heal()
 
+    def _entity_store(self):
+        return self.addresses({name: server.endpoint for name, server in self.stores.servers.items()}).entities
+
+    async def check_backup(self):
+        """Export and import the entities, once all processes have stopped."""
+        if self._scenario.part != "workers":
+            await trio.to_thread.run_sync(assert_backup_restores, self._entity_store())
+
     async def entity_dead_letters(self):
         """Return the work ID and the error of each dead reminder, as `tenure entities` shows them."""
-        url = self.addresses({name: server.endpoint for name, server in self.stores.servers.items()}).entities
+        url = self._entity_store()
 
         async def tenure(*arguments):
             done = await trio.run_process([TENURE, "entities", *arguments, "--json"], capture_stdout=True)

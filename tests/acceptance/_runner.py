@@ -36,6 +36,7 @@ async def run_all(scenarios, folder, seed, *, jobs, time_limit, on_end=lambda sc
                 task_status.started()
                 with trio.fail_after(time_limit):
                     await drive(scenario, platform, seed)
+                await platform.check_backup()
         except Exception:
             (place / "error.txt").write_text(traceback.format_exc())
         with (place / "history.jsonl").open("ab") as history:

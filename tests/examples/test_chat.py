@@ -13,7 +13,7 @@ from tests._subprocess import ROOT
 from tests.actors.aio._server import serving
 from tests.actors.page.test_browser import chromium  # noqa: F401 (a fixture)
 
-from .test_shop import PATIENCE, python, variables  # noqa: F401 (fixtures)
+from .test_shop import PATIENCE, check_backup, python, variables  # noqa: F401 (fixtures)
 
 pytestmark = [pytest.mark.system, pytest.mark.timeout(600)]
 
@@ -54,3 +54,4 @@ async def test_all_clients_show_the_same_lines_across_sigkill(victim, chromium, 
     assert shown == [shown[0]] * 4
     for client in "0123":
         assert [line for line in shown[0] if line[0] == client] == [f"{client} <b>{n}</b>" for n in range(40)]
+    await trio.to_thread.run_sync(check_backup, variables, tmp_path, "chat.db")

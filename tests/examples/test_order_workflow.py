@@ -15,7 +15,7 @@ import pytest
 from tests._subprocess import ROOT
 from tests.actors.aio._server import wait_for
 
-from .test_shop import only_sqlite, order_id, python, start, variables  # noqa: F401 (fixtures)
+from .test_shop import check_backup, only_sqlite, order_id, python, start, variables  # noqa: F401 (fixtures)
 
 pytestmark = [pytest.mark.system, pytest.mark.timeout(600)]
 
@@ -83,6 +83,7 @@ def test_200_orders_end_shipped_or_compensated_under_random_kills(python, variab
         assert ([name for name, _, _ in steps], status) == (expected, "compensated" if failed else "shipped")
         assert all(result == f"{name}-{order_id(number)}" for name, state, result in steps if state == "succeeded")
     assert (len(results), {status for status, _ in results}) == (200, {"shipped", "compensated"})
+    check_backup(variables, tmp_path)
 
 
 @only_sqlite

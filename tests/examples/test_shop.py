@@ -26,6 +26,7 @@ import trio
 
 from tests._postgres import PostgresServer
 from tests.actors.aio._server import load, serving, wait_for
+from tests.actors.entities._backup import assert_backup_restores
 from tests.actors.node.cluster._network import Network
 from tools.conformance import ROOT
 
@@ -67,6 +68,10 @@ def start(variables, python, tmp_path):
 
 
 only_sqlite = pytest.mark.parametrize("variables", ["sqlite"], indirect=True)
+
+
+def check_backup(variables, directory, file="shop.db"):
+    assert assert_backup_restores(variables["TENURE_STORE"] or f"sqlite:{directory / file}")["states"]
 
 
 def order_id(number):
@@ -167,6 +172,7 @@ def test_shop_runs_under_uvicorn_workers_beside_tenure_run(start, variables, pyt
         ticks = [each.tick for each in reports(log())]
         assert sorted(ticks) == sorted(set(ticks))
     assert (tmp_path / "shop.db").exists() == (not variables["TENURE_STORE"])
+    check_backup(variables, tmp_path)
 
 
 @only_sqlite
@@ -196,7 +202,7 @@ def items(server, cart):
 
 
 @only_sqlite
-def test_carts_are_neither_stale_nor_lost_after_sigkill(start):
+def test_carts_are_neither_stale_nor_lost_after_sigkill(start, variables, tmp_path):
     carts = range(12)
     expected = {cart: {} for cart in carts}
 
@@ -228,6 +234,7 @@ def test_carts_are_neither_stale_nor_lost_after_sigkill(start):
         assert {cart: items(server, cart) for cart in carts} == expected | {0: {}}
         assert [each["order"] for each in receipts(server, [each["id"] for each in orders])] == orders
         wait_for_sales(server.log, len(orders))
+    check_backup(variables, tmp_path)
 
 
 @only_sqlite
@@ -384,4 +391,7 @@ def test_shop_on_three_machines_with_only_postgresql_survives_kills_and_database
         found = pool.map(shop.request, count(), [f"/receipts/{each}" for each in shop.orders])
         assert [each.json()["order"] for each in found] == list(shop.orders.values())
         wait_for_sales(shop.log, len(shop.orders))
+        for server in shop.servers.values():
+            server.kill()
+        assert assert_backup_restores(shop.database.url())["states"]
     assert not list(tmp_path.glob("*/*.db"))

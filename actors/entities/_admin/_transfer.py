@@ -20,6 +20,7 @@ import trio
 from msgspec import Meta, msgpack
 
 from actors.entities._partition_map import (
+    GENERATED_ID_PREFIX,
     MAX_KEY_BYTES,
     MAX_NAME_BYTES,
     MAX_PARTITIONS,
@@ -167,13 +168,14 @@ def postgres_script(partitions: int | None) -> str:
 
 
 class _Encoded(msgspec.Struct, forbid_unknown_fields=True):
-    """Text with surrogates, which JSON cannot represent exactly."""
+    """Bytes that are not valid UTF-8: text with surrogates, or a generated request ID."""
 
     base64: bytes
 
 
 _AnyText: TypeAlias = str | _Encoded
 _Name: TypeAlias = Annotated[str, Meta(pattern=r"\A[^\x00]+\Z")]
+_SqlText: TypeAlias = Annotated[str, Meta(pattern=r"\A[^\x00]*\Z")]
 _Count: TypeAlias = Annotated[int, Meta(ge=0, le=2**63 - 1)]
 
 
@@ -228,8 +230,7 @@ class ReplyRecord(_Line, tag="reply"):
 
     def to_row(self, _partitions: int) -> Sequence[object]:
         key = _to_bytes("key", self.key, MAX_KEY_BYTES)
-        request_id = _to_bytes("request_id", self.request_id, MAX_NAME_BYTES)
-        return self.type, key, request_id, self.message_type, float(self.expires), self.data
+        return self.type, key, _to_request_id(self.request_id), self.message_type, float(self.expires), self.data
 
 
 class MessageRecord(_Line, tag="message"):
@@ -240,13 +241,13 @@ class MessageRecord(_Line, tag="message"):
     type: _Name
     key: _AnyText
     id: Annotated[str, Meta(pattern=r"\A[0-9a-fA-F]{32}\Z")]
-    message_type: _Name
+    message_type: _SqlText
     data: bytes
     due: float | Literal["inf"] | None
     reminder: _AnyText | None = None
     every: Annotated[float, Meta(gt=0)] | Literal["inf"] | None = None
     attempts: _Count = 0
-    error: Annotated[str, Meta(pattern=r"\A[^\x00]*\Z")] = ""
+    error: _SqlText = ""
     unfinished: _Count = 0
     scheduled: float | None = None
 
@@ -342,3 +343,11 @@ def _to_text(encoded: bytes) -> _AnyText:
 
 def _to_bytes(field: str, text: _AnyText, limit: int) -> bytes:
     return encode_text(field, text if isinstance(text, str) else decode_text(text.base64), limit)
+
+
+def _to_request_id(value: _AnyText) -> bytes:
+    if isinstance(value, str) or not value.base64.startswith(GENERATED_ID_PREFIX):
+        return _to_bytes("request_id", value, MAX_NAME_BYTES)
+    if len(value.base64) > MAX_NAME_BYTES:
+        raise ValueError(f"request_id must be at most {MAX_NAME_BYTES} bytes (got {len(value.base64)})")
+    return value.base64

@@ -17,6 +17,7 @@ from actors.node import DeliveryUnknown, NotDelivered
 from actors.testing import run_simulation
 from leases import open_store
 from tests._postgres import sql
+from tests.actors.entities._backup import assert_backup_restores
 from tests.leases.jobs._table import open_table
 
 from ._accounts import Add, Echo, Line, accounts, eventually
@@ -72,6 +73,7 @@ async def test_a_process_without_the_app_gets_replies_and_errors_and_owns_nothin
         assert await ref.ask(Add(0)) == 5
         assert await table.sql("SELECT count(*) FROM tenure_entity_hosts") == [(1,)]
     assert sum(each.fails for each in host.turns) == 1
+    assert (await run_sync(assert_backup_restores, url))["replies"]
 
 
 async def test_without_a_host_the_error_says_so_and_the_request_never_applies(url, caller):

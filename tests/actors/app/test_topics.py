@@ -19,6 +19,7 @@ from actors.mq import open_channels
 from leases import open_store
 from tests._postgres import PostgresServer
 from tests._subprocess import TIMEOUT
+from tests.actors.entities._backup import assert_backup_restores
 
 from ._accounts import Add, Line, accounts
 from ._support import until
@@ -60,6 +61,7 @@ async def test_subscribers_in_two_hosts_get_the_same_lines_across_a_handover(url
             assert await numbers(lines, total) == [*range(1, total + 1)]
     async with open_store(url) as store:
         assert await store.count("apps/bank/topics/") == 1
+    await trio.to_thread.run_sync(assert_backup_restores, url)
 
 
 async def test_a_burst_ends_only_the_subscriber_that_does_not_read(any_url, caplog):

@@ -24,6 +24,7 @@ from actors.entities import EntitySettings
 from leases import open_store
 from tests._postgres import PostgresServer, sql
 from tests._subprocess import ROOT
+from tests.actors.entities._backup import assert_backup_restores
 from tests.leases.jobs._table import open_table
 from transport.wire._values import ValueCodec
 
@@ -61,6 +62,7 @@ async def test_version_1_continues_its_workflows_topics_and_requests(kind, reque
     url = f"sqlite:{shutil.copy(FOLDER / 'bank.db', tmp_path)}"
     if kind == "postgresql":
         sql(url := request.getfixturevalue("postgres").create_database(), (FOLDER / "postgres.sql").read_bytes())
+    await trio.to_thread.run_sync(assert_backup_restores, url)
     bank, key = accounts(url), batch_key("bank", "lines")
     async with open_store(url) as store:
         batches = [await store.get(key)]

@@ -11,7 +11,8 @@ import sys
 from contextlib import closing
 from datetime import UTC, datetime
 from functools import partial
-from math import nan
+from itertools import cycle
+from math import inf, nan
 from operator import itemgetter
 
 import pytest
@@ -25,8 +26,9 @@ from actors.entities._admin import _transfer
 from actors.entities._admin._session import open_transaction
 from actors.entities._partition_map import partition_of
 from actors.entities._stores._open import open_entity_store
-from actors.entities._stores._protocol import StoredState
+from actors.entities._stores._protocol import StoredMessage, StoredReply, StoredState
 from tests._postgres import sql
+from tests.actors.entities._backup import assert_backup_restores
 from tests.actors.entities._journal import Journal, Script, Write, read
 from tests.actors.entities.stores._data import ALICE, assert_holds_sample, batch, message, put, sample, write
 from tests.leases.sqlite._helpers import restore_from_dump
@@ -171,6 +173,39 @@ def test_format_2_export_round_trips_exactly(cli, url):
     assert cli("export", url, "-") == export.read_text()
 
 
+@pytest.mark.parametrize("target", ["sqlite", "postgres"])
+def test_the_extreme_values_of_every_column_round_trip_exactly(url, postgres, target):
+    names = ["Cart", "é" * 128, "\\N", "\\.", "'\" ?%s/1", "😀"]
+    texts = [
+        *names,
+        "",
+        "inf",
+        "\0\t\r\n\x7f\x85\u2028\ufeff\uffff",
+        "\ud83d\ude00",
+        "\udcff" * 85,
+        '{"base64":"/w=="}',
+    ]
+    texts = [each.encode(errors="surrogatepass") for each in texts]
+    generated = [b"\xff" + each for each in (b"1a2bd93c1e4760d04f27ff4b", bytes(16), bytes(range(240, 256)))]
+    entities = [(name, key) for name in names for key in (*texts, b"\0" * 1024)]
+    states = dict.fromkeys(entities, StoredState(10**9, bytes(range(256)))) | {ALICE: StoredState(1, bytes(2 * 10**6))}
+    replies = {(*each, id): StoredReply(each[0], b"", 1e9) for each in entities for id in texts + generated}
+    times = [None, 0.0, 1e-6, 0.1 + 0.2, 1893456000.1234567, 1e22, sys.float_info.max]
+    added = [
+        StoredMessage(
+            n.to_bytes(16), partition_of(*to, 8), *to, to[0], b"", due, name, time or None, 10**9, to[0], 3, time
+        )
+        for n, (to, name, due, time) in enumerate(zip(entities, cycle(texts), cycle([*times, inf]), cycle(times)))
+    ]
+    outboxes = [("channel:é", b""), ("channel:shop jobs", b"ship"), ("channel:shop topics", "é".encode())]
+    # A published message has the name of its class, which Python does not restrict.
+    for n, (to, name) in enumerate(zip(outboxes, ["", "a:b", "\t\n" * 999], strict=True), len(added)):
+        added.append(StoredMessage(n.to_bytes(16), partition_of(*to, 8), *to, name, b"\x80"))
+    trio.run(write, url, batch(states, replies, added[::-1]))
+    rows = assert_backup_restores(url, postgres.create_database() if target == "postgres" else None)
+    assert [*map(len, rows.values())] == [len(states), len(replies), len(added)]
+
+
 def test_only_migrate_changes_the_format_of_a_store(cli, url, tmp_path):
     if url.startswith("sqlite:"):
         shutil.copy(EXPORT.with_name("shop.db"), tmp_path)
@@ -280,6 +315,9 @@ INVALID = {
     "unknown field": TEXT.replace('"every"', '"evry"'),
     "at most 1024 bytes": TEXT.replace("alice", "a" * 1025),
     "line 2 is not a valid record (invalid UTF-8)": TEXT.replace("alice", "älice"),
+    "line 5 is not a valid record (invalid UTF-8)": TEXT.replace('"request-1"', '{"base64":"/g=="}'),
+    "line 4 is not a valid record (invalid UTF-8)": TEXT.replace('"gr\\u00f6\\u00dfe"', '{"base64":"/w=="}'),
+    "at most 256 bytes (got 258)": TEXT.replace('"request-1"', json.dumps({"base64": "/" * 344})),
     "$.type": TEXT.replace("Cart", "\\u0000"),
 }
 
