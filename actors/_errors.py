@@ -1,7 +1,8 @@
 """Exceptions of the actor model, with their details as attributes.
 
 Error text is formatted on demand, so errors that are only counted stay cheap. It names a message's class but never its
-contents, which may be large or private.
+contents, which may be large or private. An error that passes on an actor's failure defines `failure_` and `summary_`,
+with which `describe_error` goes straight to the root cause.
 """
 
 from __future__ import annotations
@@ -11,10 +12,12 @@ from typing import TYPE_CHECKING, Literal, Self, TypeAlias, TypeVar, cast, overl
 
 import attrs
 
+from lifecycle._util._contents import class_only
 from lifecycle._util._error_classes import export_errors
+from lifecycle._util._exception_tree import related
 from lifecycle._util._released_name import released_as
-from lifecycle._util._text import describe_error, error_text, printable
-from lifecycle._util._tracebacks import application_line
+from lifecycle._util._text import cause_repr, describe_error, printable, try_format
+from lifecycle._util._tracebacks import MAX_CHAIN, application_line
 
 if TYPE_CHECKING:
     from lifecycle import ShutdownReport
@@ -133,6 +136,12 @@ class ActorStopped(ActorError):
     def __reduce__(self) -> tuple[type[Self], tuple[object, ...]]:
         return type(self), self.args  # A weak reference cannot be pickled.
 
+    def failure_(self) -> BaseException | None:
+        return None if self.exit is None else self.exit.cause
+
+    def summary_(self) -> str:
+        return str(self) if self.failure_() is None else f"Actor {self.path} has terminated"
+
     def __str__(self) -> str:
         if self.exit is None:
             how = "is stopping"
@@ -151,15 +160,21 @@ class ActorCrashed(ActorError):
     """The actor crashed with `cause` (also `__cause__`) while handling the request. A supervisor may restart it."""
 
     path: str
-    message: object
-    cause: BaseException
+    message: object = attrs.field(repr=class_only)
+    cause: BaseException = attrs.field(repr=cause_repr)
 
     def __attrs_post_init__(self) -> None:
         self.__cause__: BaseException | None = self.cause
 
+    def failure_(self) -> BaseException:
+        return self.cause
+
+    def summary_(self) -> str:
+        return f"Actor {self.path} crashed while handling {_class_of(self.message)}"
+
     def __str__(self) -> str:
         return (
-            f"Actor {self.path} crashed while handling {_class_of(self.message)} ({describe_error(self.cause)})."
+            f"{self.summary_()} ({describe_error(self.cause)})."
             f" The request may be partly applied; retry only if it is idempotent.{raised_at(self.cause)}"
         )
 
@@ -169,7 +184,7 @@ class NoReply(ActorError):
     """The actor finished the request, or dropped its `DeferredReply`, without replying."""
 
     path: str
-    message: object
+    message: object = attrs.field(repr=class_only)
 
     def __str__(self) -> str:
         return (
@@ -183,7 +198,7 @@ class AlreadyReplied(ActorError):
     """The request already has a reply. The second reply was discarded."""
 
     path: str
-    message: object
+    message: object = attrs.field(repr=class_only)
 
     def __str__(self) -> str:
         return f"Actor {self.path} already replied to {_class_of(self.message)}. Reply to each request exactly once."
@@ -322,14 +337,20 @@ class StartFailed(ActorError):
     """
 
     path: str
-    cause: BaseException
+    cause: BaseException = attrs.field(repr=cause_repr)
 
     def __attrs_post_init__(self) -> None:
         self.__cause__: BaseException | None = self.cause
 
-    def __str__(self) -> str:
+    def failure_(self) -> BaseException:
+        return self.cause
+
+    def summary_(self) -> str:
         kind = "The" if self.path.startswith(HOOK_PREFIX) else "Actor"
-        text, place = f"{kind} {self.path} failed to start: {describe_error(self.cause)}", raised_at(self.cause)
+        return f"{kind} {self.path} failed to start"
+
+    def __str__(self) -> str:
+        text, place = f"{self.summary_()}: {describe_error(self.cause)}", raised_at(self.cause)
         return f"{text.removesuffix('.')}.{place}" if place else text
 
 
@@ -465,6 +486,9 @@ class RestartLimitExceeded(ActorError, ExceptionGroup[Exception]):
     def __reduce__(self) -> tuple[object, ...]:
         arguments = self.supervisor, self.max_restarts, self.within, self.exceptions, self.omitted
         return type(self), arguments, vars(self)
+
+    def __repr__(self) -> str:
+        return f"{type(self).__name__}({self.message!r}, [{', '.join(map(cause_repr, self.exceptions))}])"
 
     @classmethod
     def flat(cls, supervisor: str, max_restarts: int, within: float, causes: Iterable[Exception]) -> Self:
@@ -614,13 +638,21 @@ def raised_at(cause: BaseException) -> str:
     """Return a sentence to append to a message, which gives the application's line that raised `cause`, if known."""
     if (line := application_line(cause)) is not None:
         return f" Raised at {line}."
-    # A `RemoteFailure` has no traceback, but its text ends with this sentence.
-    last = error_text(cause).rpartition("\n")[2]
+    # A `RemoteFailure` has no traceback, but its `trace` ends with this sentence.
+    trace = try_format(lambda error: str(error.trace), cause) if isinstance(cause, ActorError) else None
+    last = (trace or "").rpartition("\n")[2]
     return f" {printable(last)}" if last.startswith("Raised at ") else ""
 
 
 def combine_failures(causes: list[Exception]) -> Exception:
-    """Return the only failure, or an exception group if there are several."""
+    """Return the only failure, or an exception group if there are several.
+
+    Each parent in a chain of asks fails with the errors of all actors below it, so the chain would grow quadratically.
+    A large group therefore omits each `ActorCrashed` that its first member already leads to.
+    """
+    if len(causes) > MAX_CHAIN:
+        repeated = {id(each) for each in related(causes[0])[1:] if isinstance(each, ActorCrashed)}
+        causes = [each for each in causes if id(each) not in repeated]
     return causes[0] if len(causes) == 1 else ExceptionGroup("multiple failures in an actor and its children", causes)
 
 

@@ -6,6 +6,9 @@ from typing import TYPE_CHECKING, Any, ClassVar, Generic, Literal, Protocol, Sel
 
 import attrs
 
+from lifecycle._util._contents import class_only
+from lifecycle._util._text import cause_repr
+
 if TYPE_CHECKING:
     from actors._routing._topic import Topic
 
@@ -72,7 +75,7 @@ class Exit:
     - *lost*: its process is unreachable, so its state is unknown.
     """
 
-    cause: BaseException | None = None
+    cause: BaseException | None = attrs.field(default=None, repr=cause_repr)
     """The exception for a *failed* or *lost* exit."""
 
     @property
@@ -113,7 +116,7 @@ class Terminated:
 class DeadLetter:
     """A record of a message that will never be processed."""
 
-    message: object
+    message: object = attrs.field(repr=class_only)
     sender: AnyRef | None
     """The sender, or None if the message was not sent by an actor."""
     recipient: str

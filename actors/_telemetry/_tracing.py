@@ -7,6 +7,8 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 import attrs
 
+from lifecycle._util._contents import class_only
+
 if TYPE_CHECKING:
     from collections.abc import Awaitable
     from contextlib import AbstractContextManager
@@ -26,10 +28,10 @@ class TracedMessage:
     """The sender's path, or None if the message was not sent by an actor."""
     target: str
     """The recipient's path."""
-    message: object
+    message: object = attrs.field(repr=class_only)
     is_told: bool = False
     """Whether the message was sent with `tell` or `send`, so that no reply is expected."""
-    note: object = None
+    note: object = attrs.field(default=None, repr=class_only)
     """Arbitrary data that the tracer passes from the sender to `handling`."""
     traceparent: str | None = None
     """The W3C `traceparent` header that is sent to other processes, if the tracer sets it."""

@@ -62,7 +62,7 @@ class JobInfo:
     name: str
     state: JobState
     """`waiting` is due. `scheduled` waits for its delay or snooze, and `retrying` for the backoff after a failure."""
-    arguments: dict[str, object]
+    arguments: dict[str, object] = field(repr=False)
     """Those that the caller passed, by parameter name. A job that has succeeded has them only with `keep_result`."""
     priority: int
     enqueued_at: datetime

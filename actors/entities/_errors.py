@@ -8,7 +8,7 @@ import attrs
 import trio
 
 from actors._errors import ActorCrashed, ActorError, MailboxFull, raised_at
-from actors.node import NotDelivered, NotSerializable, RemoteFailure
+from actors.node import NotDelivered, NotSerializable
 from leases import OutcomeUnknown, StoreBusy, StoreUnavailable
 from lifecycle._util._error_classes import export_errors
 from lifecycle._util._text import describe_error
@@ -42,11 +42,11 @@ class InvalidState(ActorError):
 class TurnFailed(ActorCrashed):
     """`ActorCrashed`, with a message that reflects the rollback."""
 
+    def summary_(self) -> str:
+        return f"Entity {self.path} rolled back a turn"
+
     def __str__(self) -> str:
-        if isinstance(self.cause, RemoteFailure):  # Its traceback is shown with the cause itself.
-            what = describe_error(attrs.evolve(self.cause, trace="")).removeprefix("RemoteFailure: ")
-        else:
-            what = describe_error(self.cause)
+        what = describe_error(self.cause).removeprefix("RemoteFailure: ")
         handling = "" if self.message is None else f" for {type(self.message).__qualname__}"
         return (
             f"Entity {self.path} raised {what.removesuffix('.')}. The turn{handling} was rolled back."
@@ -57,9 +57,12 @@ class TurnFailed(ActorCrashed):
 class OwnersLost(ActorCrashed):
     """`ActorCrashed` for a request that is not run again, because it has blocked or killed two owners."""
 
+    def summary_(self) -> str:
+        return f"Entity {self.path} did not apply the request"
+
     def __str__(self) -> str:
         return (
-            f"Entity {self.path} did not apply the request: {self.cause}. Check whether its handler blocks the event "
+            f"{self.summary_()}: {self.cause}. Check whether its handler blocks the event "
             "loop or ends the process, and run blocking code in a thread."
         )
 

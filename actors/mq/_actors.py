@@ -16,6 +16,7 @@ from actors._core._actor import Actor
 from actors._core._handlers import HandlerTable, handles
 from actors._core._message import Request
 from leases import LeasesError
+from lifecycle._util._contents import class_only
 from lifecycle._util._logs import get_logger
 
 from ._errors import ChannelError
@@ -123,7 +124,7 @@ class PutMessages(Request[None]):
 
     shield: ClassVar[bool] = False
 
-    messages: Sequence[Outgoing]
+    messages: Sequence[Outgoing] = attrs.field(repr=class_only)
 
 
 @attrs.frozen

@@ -9,6 +9,10 @@ import attrs
 from actors._errors import ActorError
 from lifecycle._util._error_classes import export_errors
 from lifecycle._util._released_name import released_as
+from lifecycle._util._text import CAUSED_BY
+
+CAUSES_PREFIX = "Caused by "
+"""The start of the line in `RemoteFailure.trace` that describes the exception's causes."""
 
 
 class NodeError(ActorError):
@@ -95,11 +99,15 @@ class RemoteFailure(NodeError):
     trace: str = ""
 
     def summary_(self) -> str:
-        """Return the text without the traceback, for `describe_error`."""
+        """Return the text and its causes without the traceback, for `describe_error`."""
+        causes = f"\n{self.trace}".partition(f"\n{CAUSES_PREFIX}")[2].partition("\n")[0]
+        return f"{self._headline()}{CAUSED_BY}{causes})" if causes else self._headline()
+
+    def _headline(self) -> str:
         return f"{self.kind}: {self.text}" if self.text else self.kind
 
     def __str__(self) -> str:
-        return f"{self.summary_()}\n{self.trace}" if self.trace else self.summary_()
+        return f"{self._headline()}\n{self.trace}" if self.trace else self._headline()
 
 
 @attrs.define(eq=False)

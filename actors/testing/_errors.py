@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 import attrs
 
+from lifecycle._util._contents import class_only
 from lifecycle._util._error_classes import export_errors
 
 from ._assertions import assertion_in
@@ -112,7 +113,7 @@ class InjectedCrash(Exception):
     """The exception that a `FaultPlan` raises in a wrapped actor."""
 
     path: str
-    message: object
+    message: object = attrs.field(repr=class_only)
     number: int
     """The message's sequence number for this actor, starting at 1."""
 

@@ -13,6 +13,7 @@ import attrs
 import trio
 
 from lifecycle._util._address import split_host_port
+from lifecycle._util._contents import class_only
 from lifecycle._util._durations import to_whole_seconds
 from lifecycle._util._error_classes import exported_from
 from lifecycle._util._fork import close_in_child
@@ -103,11 +104,11 @@ class TubeDraining(TubeRefused):
 class TubeDisconnected(TubesError):
     """The server closed the connection before its reply was complete. The command may have been executed."""
 
-    received: bytes
+    received: bytes = attrs.field(repr=class_only)
     """The partial reply."""
 
     def __str__(self) -> str:
-        return f"The tube server closed the connection before completing its reply (received {self.received!r})"
+        return f"The tube server closed the connection before completing its reply (after {len(self.received)} bytes)"
 
 
 _REFUSALS: dict[str, type[TubeRefused]] = {
@@ -123,7 +124,7 @@ class TubeJob:
     """The ID and body of a reserved or peeked job."""
 
     id: int
-    body: bytes
+    body: bytes = attrs.field(repr=class_only)
 
 
 @final

@@ -8,6 +8,7 @@ import attrs
 
 from lifecycle._budgets._errors import BudgetRefusal
 from lifecycle._budgets._permit import Permit
+from lifecycle._util._contents import class_only
 
 if TYPE_CHECKING:
     from types import TracebackType
@@ -35,7 +36,7 @@ ENQUEUED = Pushed()
 class Rejected(Generic[T]):
     """The result of a rejected push. Always falsy."""
 
-    item: T
+    item: T = attrs.field(repr=class_only)
     """The rejected item."""
     error: BudgetRefusal
     """The reason: `BudgetExhausted`, `BudgetClosed` or `QueueClosed`."""

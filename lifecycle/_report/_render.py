@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import attrs
 
-from lifecycle._util._text import printable
+from lifecycle._util._text import printable_with_cause
 
 from ._outcomes import Outcomes
 from ._report import RemainingTask, ShutdownReport
@@ -149,4 +149,4 @@ def _bounded(lines: Iterator[str], maximum: int, of_what: str) -> list[str]:
 
 
 def _sanitize(text: str) -> str:
-    return printable(text, MAX_TEXT)
+    return printable_with_cause(text, MAX_TEXT)

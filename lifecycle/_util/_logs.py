@@ -6,8 +6,9 @@ import logging
 import sys
 from typing import TYPE_CHECKING, Any, Literal
 
+from ._exception_tree import members
 from ._text import MAX_LINE, describe_error, printable_lines, try_format
-from ._tracebacks import with_traceback_text
+from ._tracebacks import is_long_chain, with_traceback_text
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, MutableMapping
@@ -47,6 +48,10 @@ def get_logger(name: str) -> GuardedLogger:
 
 def _make_printable(record: logging.LogRecord) -> bool:
     """Rewrite the message and traceback only if necessary, because handlers may use their parts."""
+    error = record.exc_info[1] if record.exc_info else None
+    if error is not None and isinstance(record.args, tuple) and members(error) and is_long_chain(error):
+        # The `repr` of a group has that of every member.
+        record.args = tuple(_Placeholder(describe_error(error)) if each is error else each for each in record.args)
     message = try_format(logging.LogRecord.getMessage, record)
     if message is None and isinstance(record.args, tuple):
         record.args = tuple(map(_formattable_argument, record.args))

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from ._exception_tree import is_worker_traceback, members
+from contextvars import ContextVar
+
+from ._exception_tree import is_plain_group, main_causes, members, relayed_failure
 
 TYPE_CHECKING = False  # importing typing would delay `tenure tubes`
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable
     from typing import Any, Final
 
 MAX_LINE: Final = 2000
@@ -15,6 +17,11 @@ MAX_TEXT: Final = 100_000
 
 MAX_DESCRIPTION: Final = 1000
 MAX_DESCRIBED_MEMBERS: Final = 10
+MAX_MESSAGE: Final = 200
+CAUSED_BY: Final = " (caused by "
+
+_MAX_NESTING: Final = 2
+_nesting: ContextVar[int] = ContextVar("tenure.error_nesting", default=0)
 
 
 def encodable(text: str, limit: int = MAX_LINE) -> str:
@@ -64,36 +71,79 @@ def error_text(error: BaseException) -> str:
     return "<str() failed>" if text is None else text
 
 
-def describe_error(error: BaseException, limit: int = 200) -> str:
+def describe_error(error: BaseException, limit: int = MAX_MESSAGE) -> str:
     """Describe a failure as one `printable` line. Use this wherever an application's exception becomes text.
 
-    The line has the class name and up to `limit` characters of the message, then the same for the direct cause. An
-    exception group is replaced by its members, unless it has a class of its own, such as `RestartLimitExceeded`.
+    The line has the class name and up to `limit` characters of the message, then the same for the `main_causes`. The
+    exceptions in between are not formatted. An exception group is replaced by its members, unless it has a class of
+    its own, such as `RestartLimitExceeded`.
     """
-    return _truncated(_described([error], limit, with_causes=True), max(limit, MAX_DESCRIPTION))
-
-
-def _described(errors: Sequence[BaseException], limit: int, *, with_causes: bool) -> str:
     texts: list[str] = []
-    todo = [*reversed(errors)]
+    seen: set[int] = set()
+    todo = [error]
     while todo and len(texts) < MAX_DESCRIBED_MEMBERS:
-        error = todo.pop()
-        if type(error) in (ExceptionGroup, BaseExceptionGroup):
-            todo.extend(reversed(members(error)))
+        if id(each := todo.pop()) in seen:
             continue
-        # An error of Tenure whose text ends in a traceback defines `summary_`, which omits it.
-        summary = try_format(vars(type(error)).get("summary_", error_text), error) or ""
-        lines = (line.strip() for line in summary[:MAX_TEXT].splitlines())
-        message = " ".join(filter(None, lines))
-        text = type(error).__qualname__ + (f": {printable(message, limit)}" if message else "")
-        causes = members(error) or [
-            each for each in [error.__cause__] if each is not None and not is_worker_traceback(each)
-        ]
-        # Many wrappers, such as `ActorCrashed`, quote their cause.
-        if with_causes and (cause := _described(causes, limit, with_causes=False)) not in message:
-            text += f" (caused by {cause})"
-        texts.append(text)
-    return "; ".join(texts)
+        if is_plain_group(each):
+            seen.add(id(each))
+            todo.extend(reversed(members(each)))
+        else:
+            text, causes = _headline(each, limit), _causes(each, limit, seen)
+            texts.append(text if causes in text.partition(": ")[2] else f"{text}{CAUSED_BY}{causes})")
+    return printable_with_cause("; ".join(texts), max(limit, MAX_DESCRIPTION))
+
+
+def describe_causes(error: BaseException) -> str:
+    """Return the part of `describe_error` that is about the causes, which may be empty."""
+    return printable_with_cause(_causes(error, MAX_MESSAGE, set()), MAX_DESCRIPTION)
+
+
+def cause_repr(cause: object) -> str:
+    """Return the `repr` of a field that holds an exception, or its description if it leads to other exceptions."""
+    if not isinstance(cause, BaseException):
+        return repr(cause)
+    is_last = cause.__cause__ is None and not members(cause) and relayed_failure(cause) is None
+    return (is_last and _format_nested(repr, cause)) or f"<{describe_error(cause)}>"
+
+
+def _causes(error: BaseException, limit: int, seen: set[int]) -> str:
+    texts = (
+        CAUSED_BY.join(_headline(each, limit) for each in branch) + ")" * (len(branch) - 1)
+        for branch in main_causes(error, MAX_DESCRIBED_MEMBERS, seen)
+    )
+    return "; ".join(dict.fromkeys(texts))
+
+
+def _headline(error: BaseException, limit: int) -> str:
+    # An error of Tenure whose text has a traceback or another error's text defines `summary_`, which omits that.
+    owner = next(cls for cls in type(error).__mro__ if "__str__" in vars(cls))
+    summary = _format_nested(vars(owner).get("summary_", error_text), error)
+    message = " ".join(filter(None, (line.strip() for line in summary[:MAX_TEXT].splitlines())))
+    if relayed_failure(error) is not None:
+        limit = MAX_MESSAGE  # The path of a deeply nested actor must not displace the cause.
+    return type(error).__qualname__ + (f": {printable_with_cause(message, limit)}" if message else "")
+
+
+def _format_nested(formatter: Callable[[Any], str], error: BaseException) -> str:
+    """Format `error`, or return nothing. One like `RuntimeError(crashed)` comes back here for each link of a chain."""
+    if (nesting := _nesting.get()) >= _MAX_NESTING:
+        return ""
+    token = _nesting.set(nesting + 1)
+    try:
+        return try_format(formatter, error) or ""
+    finally:
+        _nesting.reset(token)
+
+
+def printable_with_cause(text: str, limit: int) -> str:
+    """Make a text `printable`, keeping the last cause that it quotes. A chain from another process is only text."""
+    if len(text) <= limit or CAUSED_BY not in text:
+        return printable(text, limit)
+    head, _, tail = text.rpartition(CAUSED_BY)
+    bare = tail.rstrip(")")
+    tail = tail[: len(bare) + max(0, bare.count("(") - bare.count(")"))]
+    tail = f"{CAUSED_BY}{printable(tail, max(limit * 2 // 3, limit - len(head) - len(CAUSED_BY) - 1))})"
+    return printable(head, limit - len(tail)) + tail
 
 
 def _truncated(text: str, limit: int) -> str:

@@ -6,6 +6,7 @@ import os
 import re
 import sys
 import traceback
+from itertools import pairwise
 from typing import TYPE_CHECKING, Any, Final
 
 from ._exception_tree import is_worker_traceback, leaves, members, related
@@ -19,6 +20,12 @@ TENURE: Final = frozenset({"actors", "leases", "lifecycle", "transport"})
 _LIBRARIES: Final = TENURE | {"trio", "outcome"} | sys.stdlib_module_names
 _LIBRARY_PATHS: Final = ("<", os.__file__.removesuffix("os.py"), __file__.rpartition("_util")[0])
 _FORMATTED_FRAME: Final = re.compile(r'^[ |]*File "(.+)", line (\d+), in (.+)$', re.MULTILINE)
+
+MAX_CHAIN: Final = 20
+"""The longest chain of exceptions that a traceback shows in full. A group counts twice: `traceback` nests only ten."""
+_KEPT_OUTER: Final = 2
+_KEPT_INNER: Final = 5
+_KEPT_MEMBERS: Final = 10
 
 
 def module_of(frame: FrameType) -> str:
@@ -75,8 +82,11 @@ def with_traceback_text(error: BaseException) -> tuple[BaseException, str]:
     """Return `error` and its formatted traceback, or a plain copy if `traceback` would fail on it or omit a part.
 
     That module reads `__notes__`, which reaches a `__getattr__`, and it tests the truth value of each exception. The
-    copy has the same class names, messages, tracebacks, causes and members.
+    copy has the same class names, messages, tracebacks, causes and members. That of a long chain has only its ends.
     """
+    if is_long_chain(error):
+        copy = _chain_ends(error)
+        return copy, try_format(_formatted, copy) or describe_error(error)
     is_true = all(try_format(_truth, each) == "True" for each in related(error))
     if is_true and (text := try_format(_formatted, error)) is not None:
         return error, text
@@ -91,6 +101,47 @@ def without_callers(text: str) -> str:
     folders += [f"{re.escape(_LIBRARY_PATHS[1])}(?!.*-packages)", ".*-packages/(?:trio|outcome)/"]
     frame = f'  File "(?:{"|".join(folders)}).*\n(?:    .*\n)*'
     return re.sub(rf'(?m)(?<=^Traceback \(most recent call last\):\n)(?:{frame})+(?=  File ")', "", text)
+
+
+def is_long_chain(error: BaseException) -> bool:
+    """Return whether a full traceback would exceed `MAX_CHAIN`, or repeat groups, which can make it exponential."""
+    seen: set[int] = set()
+    repeats = 0
+    todo = [(error, 1)]
+    while todo:
+        item, depth = todo.pop()
+        repeats += id(item) in seen and bool(members(item))
+        if depth > MAX_CHAIN or repeats > MAX_CHAIN:
+            return True
+        seen.add(id(item))
+        if (previous := _previous(item)) is not None and id(previous) not in seen:
+            todo.append((previous, depth + 1))
+        todo += [(each, depth + 2) for each in reversed(members(item))]
+    return False
+
+
+def _previous(error: BaseException) -> BaseException | None:
+    """Return the exception that a traceback shows above `error`."""
+    return error.__context__ if error.__cause__ is None and not error.__suppress_context__ else error.__cause__
+
+
+def _chain_ends(error: BaseException) -> BaseException:
+    """Return a plain copy of the outermost and innermost links. The chain follows one member of each group."""
+    found: dict[int, BaseException] = {}
+    item: BaseException | None = error
+    while item is not None and id(item) not in found:
+        found[id(item)] = item
+        inner, item = members(item), _previous(item)
+        if inner:
+            item = next((each for each in inner if members(each) or _previous(each) is not None), item)
+    chain = [*found.values()]
+    del chain[_KEPT_OUTER:-_KEPT_INNER]
+    copies = [_plain_copy(each, [_plain_copy(one, []) for one in members(each)[:_KEPT_MEMBERS]]) for each in chain]
+    for original, (copy, cause) in zip(chain, pairwise(copies), strict=False):
+        setattr(copy, "__context__" if original.__cause__ is None and not members(original) else "__cause__", cause)
+    if omitted := len(found) - len(chain):
+        copies[_KEPT_OUTER].add_note(f"[{omitted} more in this chain of exceptions omitted]")
+    return copies[0]
 
 
 def _plain_tree(error: BaseException) -> BaseException:
@@ -113,6 +164,10 @@ def _truth(error: BaseException) -> str:
     return str(bool(error))
 
 
+def _notes(error: BaseException) -> str:
+    return "\n".join(vars(error)["__notes__"])
+
+
 def _formatted(error: BaseException) -> str:
     return "".join(traceback.format_exception(error))
 
@@ -123,4 +178,6 @@ def _plain_copy(error: BaseException, copied_members: list[BaseException]) -> Ba
     namespace = {"__module__": cls.__module__, "__qualname__": cls.__qualname__, "__str__": lambda _: text}  # pyright: ignore[reportUnknownLambdaType, reportUnknownVariableType]
     made: Any = type(cls.__name__, (base,), namespace)  # pyright: ignore[reportUnknownArgumentType]
     copy: BaseException = made(text, copied_members)
+    if notes := try_format(_notes, error):
+        copy.add_note(notes)
     return copy.with_traceback(error.__traceback__)

@@ -7,6 +7,7 @@ import struct
 from enum import IntEnum
 from typing import Final, TypeAlias
 
+from lifecycle._util._contents import struct_repr
 from lifecycle._util._struct import Struct
 
 from ._errors import FrameRefused, FrameUnfit, OperationUnknown
@@ -73,6 +74,9 @@ class Frame(Struct, frozen=True, gc=False):
     meta: bytes = b""
     body: Buffer = b""
     trace: Trace | None = None
+
+    def __repr__(self) -> str:
+        return struct_repr(self, "meta", "body")
 
     def write(self, now: float) -> bytes:
         """Encode the frame with the time remaining at `now`. Raises `FrameUnfit` for an invalid field."""

@@ -8,6 +8,7 @@ from typing import final
 import attrs
 import h11
 
+from lifecycle._util._contents import class_only
 from lifecycle._util._released_name import released_as
 
 
@@ -18,9 +19,9 @@ class HttpRequest:
     method: str
     path: str
     """The path without the query string, not percent-decoded."""
-    headers: tuple[tuple[bytes, bytes], ...]
+    headers: tuple[tuple[bytes, bytes], ...] = attrs.field(repr=class_only)
     """Header names and values. Names are lowercase."""
-    body: bytes
+    body: bytes = attrs.field(repr=class_only)
     query: str = ""
     """The query string, not percent-decoded."""
 
@@ -36,7 +37,7 @@ class HttpResponse:
 
     status: int
     content_type: str
-    body: bytes
+    body: bytes = attrs.field(repr=class_only)
     headers: tuple[tuple[str, str], ...] = ()
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import Final, TypeAlias
 
+from lifecycle._util._contents import struct_repr
 from lifecycle._util._struct import Struct
 
 # The error replies that the parser produces.
@@ -24,6 +25,9 @@ class Put(Struct, frozen=True, gc=False, array_like=True, tag=True):
     delay: int
     ttr: int
     body: bytes
+
+    def __repr__(self) -> str:
+        return struct_repr(self, "body")
 
 
 class Use(Struct, frozen=True, gc=False, array_like=True, tag=True):

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Literal
 
 from actors.cli._help import UsageError, fail
 from actors.cli._parser import Parser, duration
+from lifecycle._util._tracebacks import with_traceback_text
 
 if TYPE_CHECKING:
     from actors.page import PageSettings
@@ -179,7 +180,7 @@ def _run(
     except StoreFailed as error:
         return fail("run", str(error), 1)
     except Exception as error:
-        traceback.print_exception(error)
+        traceback.print_exception(with_traceback_text(error)[0])
         return 1
     return _status(report)
 

@@ -18,6 +18,7 @@ from actors.mq._payload._codec import pack
 from actors.mq._stats._local import ProducerSnapshot
 from leases import LeaseNotFound, LeasesError, ValueTooLarge
 from lifecycle._util._background import running
+from lifecycle._util._contents import class_only
 from lifecycle._util._durations import to_optional_seconds, to_seconds
 from lifecycle._util._validation import is_integer, is_number
 
@@ -41,8 +42,8 @@ FINISH_WITHIN: Final = 1.0
 class Outgoing:
     """A message with its options, for `Producer.put_many` and `PutMessages`; see `Producer.put`."""
 
-    payload: Payload
-    headers: Headers | None = None
+    payload: Payload = attrs.field(repr=class_only)
+    headers: Headers | None = attrs.field(default=None, repr=class_only)
     ttl: float | timedelta | None = None
     delay: float | timedelta = 0.0
     priority: int = 0

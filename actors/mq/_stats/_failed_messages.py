@@ -13,6 +13,7 @@ from actors.mq._errors import ChannelNotFound, PayloadDamaged
 from actors.mq._payload._codec import SECRET_HEADER, Content, Scalar, Unpacked, unpack
 from actors.mq._payload._typed import SerializedObject, decode_as
 from leases import LeaseNotFound, NewerFormat, RecordDamaged
+from lifecycle._util._contents import class_only
 
 if TYPE_CHECKING:
     from actors.mq._channel._client_context import ClientContext
@@ -34,8 +35,8 @@ class FailedMessage:
     """
 
     id: str
-    payload: Content
-    headers: dict[str, Scalar]
+    payload: Content = attrs.field(repr=class_only)
+    headers: dict[str, Scalar] = attrs.field(repr=class_only)
     put_at: float | None
     fate: DeadLetterInfo | None
     problem: str
