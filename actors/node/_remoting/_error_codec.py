@@ -25,9 +25,9 @@ from actors._errors import (
     SystemStopped,
     raised_at,
 )
-from actors.node._errors import NotExported, NotGranted, NotSerializable, RemoteFailure
+from actors.node._errors import DeliveryUnknown, NotDelivered, NotExported, NotGranted, NotSerializable, RemoteFailure
 from lifecycle._util._exception_tree import members
-from lifecycle._util._struct import Struct
+from lifecycle._util._struct import Struct, replace
 from lifecycle._util._text import describe_error, encodable, error_text
 from lifecycle._util._tracebacks import frames_of
 from transport.link import FrameTooLarge
@@ -124,6 +124,20 @@ def encode_error(error: BaseException) -> EncodedError:
             return _encode_cause(error, "")
 
 
+def encode_relay_error(error: BaseException) -> EncodedError:
+    """Like `encode_error`, for a relayed request, whose failures on the next link also keep their class.
+
+    From an actor, the same errors are about another request, so they must not tell the caller that a retry is safe.
+    Version 0.3.0 decodes them as `RemoteFailure`.
+    """
+    encoded = encode_error(error)
+    match error:
+        case NotDelivered(why=reason) | DeliveryUnknown(why=reason) | NotSerializable(problem=reason):
+            return replace(encoded, code=type(error).__name__, text=encodable(reason, MAX_TEXT_LENGTH))
+        case _:
+            return encoded
+
+
 def decode_error(encoded: EncodedError, path: str, message: object) -> Exception:
     """Rebuild the error for the request `message` to the actor at `path`."""
     failure = RemoteFailure(encoded.kind or "Exception", encoded.text, encoded.trace)
@@ -145,6 +159,12 @@ def decode_error(encoded: EncodedError, path: str, message: object) -> Exception
             return NotSerializable(path, type(message), f"the receiving node rejected it ({encoded.text})")
         case "WireError":
             return NotSerializable(path, type(message), f"its reply cannot be serialized ({encoded.text})")
+        case "NotDelivered":
+            return NotDelivered(path, encoded.text)
+        case "DeliveryUnknown":
+            return DeliveryUnknown(path, encoded.text)
+        case "NotPortable":
+            return NotSerializable(path, type(message), encoded.text)
         case code if code in _PLAIN:
             return _plain(_PLAIN[code], encoded.fields, path) or failure
         case _:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, final
@@ -14,7 +15,10 @@ from actors._core._links import links_of
 from actors._errors import ActorTypeMismatch
 from actors.node._errors import NameExported, NotExported
 from lifecycle._util._callables import layers
+from lifecycle._util._environment import id_random
+from transport.wire import LONGEST_NAME
 
+from ._remote_cell import RemoteCell
 from ._wire_names import type_name
 
 if TYPE_CHECKING:
@@ -24,10 +28,12 @@ if TYPE_CHECKING:
     from actors._core._ref import Ref
 
 MAX_PATH_LENGTH: Final = 500
-"""Maximum characters of a path in an address. The path is only for display; the serial number makes it unique."""
+"""Maximum characters of a path in an address. The path is only for display; the ID makes it unique."""
 
-MAX_PATH_BYTES: Final = 1000
-"""The same limit in UTF-8. With the serial number, an address must fit into a frame's 1,024 bytes for a name."""
+ROUTE_END_LENGTH: Final = 16
+"""The IDs kept at each end of a long route, so that its address fits into a frame."""
+
+_ID: Final = re.compile("[0-9a-f]{16}")
 
 
 @attrs.define(eq=False)
@@ -36,7 +42,7 @@ class ExportEntry:
 
     cell: Cell
     address: str
-    """The path plus a serial number, which distinguishes successive actors at one path."""
+    """`PATH#ID`, or `PATH#ID.ID...` for a relayed actor, with its owner's ID first and this node's last."""
 
     takes: frozenset[type[object]] | None = None
     """The message classes accepted from all peers: None for all, or empty if the actor is known only from messages."""
@@ -61,7 +67,7 @@ class ExportTable:
     def __init__(self, node: str, ended: Callable[[str, Cell], object]) -> None:
         self._node = node
         self._ended = ended
-        self._serial = 0
+        self._by_id: WeakValueDictionary[str, Cell] = WeakValueDictionary()
         self._names: dict[str, ExportEntry] = {}
         self._entries: dict[str, ExportEntry] = {}
         self._addresses: dict[Cell, str] = {}
@@ -115,9 +121,7 @@ class ExportTable:
         """Return the address of an actor, assigning one if necessary."""
         address = self._addresses.get(cell) or self._stopped_addresses.get(cell)
         if address is None:
-            self._serial += 1
-            path = cell.path[-MAX_PATH_LENGTH:].encode(errors="replace")[-MAX_PATH_BYTES:].decode(errors="ignore")
-            address = f"{path}#{self._serial}"
+            address = self._new_address(cell)
             if cell.exit is not None:
                 self.add_stopped(address, cell)
                 return address
@@ -125,6 +129,20 @@ class ExportTable:
             self._entries[address] = ExportEntry(cell, address, frozenset())
             links_of(cell).exit_callbacks.append(self.forget)
         return address
+
+    def _new_address(self, cell: Cell) -> str:
+        own_id = f"{id_random().getrandbits(64):016x}"  # Random, because knowing it proves that a peer got the ref.
+        self._by_id[own_id] = cell
+        is_lost = cell.exit is not None and cell.exit.kind == "lost"  # It stays lost, even on the actor's own node.
+        route = [*_route_in(cell.address), own_id] if isinstance(cell, RemoteCell) and not is_lost else [own_id]
+        del route[ROUTE_END_LENGTH:-ROUTE_END_LENGTH]
+        suffix = "#" + ".".join(route)
+        path = cell.path[-MAX_PATH_LENGTH:].encode(errors="replace")[len(suffix) - LONGEST_NAME :]
+        return path.decode(errors="ignore") + suffix
+
+    def find_on_route(self, address: str) -> Cell | None:
+        """Return the actor that a peer's `address` leads back to, or None if its route avoids this node."""
+        return next(filter(None, map(self._by_id.get, _route_in(address)[:-1])), None)
 
     def stopped(self, address: str) -> Cell | None:
         """Return the stopped actor that had `address`, or None if it is no longer referenced."""
@@ -142,7 +160,7 @@ class ExportTable:
         """Remove a private actor that no peer knows any longer, so that it does not keep this node in memory."""
         entry = self._entries.get(address)
         if entry is not None and entry.is_private:
-            del self._entries[address], self._addresses[entry.cell]
+            del self._entries[address], self._addresses[entry.cell], self._by_id[_route_in(address)[-1]]
             with suppress(ValueError):  # Its callbacks are running.
                 links_of(entry.cell).exit_callbacks.remove(self.forget)
 
@@ -156,6 +174,11 @@ class ExportTable:
         for name in [name for name, entry in self._names.items() if entry.cell is cell]:
             del self._names[name]
         self._ended(address, cell)
+
+
+def _route_in(address: str) -> list[str]:
+    """Return the IDs in an address. Nodes of 0.3.0 and earlier use a serial number instead, which is left out."""
+    return _ID.findall(address.rpartition("#")[2])
 
 
 def type_names_of(cell: Cell) -> tuple[str, ...]:

@@ -3,20 +3,22 @@
 Invariants:
     - Sending a ref lets only that session send to the actor, and only the declared message classes. This ends with the
       actor or the session, and never exceeds the `takes` of an export.
-    - An actor has one ref in each process for as long as it is referenced, also after it has stopped.
-    - A peer can name a running local actor only if this session has told it the address.
+    - A node has one ref for each actor and route for as long as it is referenced, also after it has stopped.
+    - A peer can name a running local actor only if it was told the address, by this session or through relays.
 
 Design: A ref travels as its address, behind one letter that says which of the two nodes owns it. The receiver watches
 each new address, so it learns of an exit however that raced with the message.
 
-Each child process has a private `Node` in its parent. A ref that passes from one `Node` to another within a process is
-exported like a local actor, so the process relays its messages and its exit.
+The ref of a third node's actor is exported like a local actor, so this node relays its messages and its exit. That
+includes child processes, each of which has a private `Node` in its parent. A relayed address lists the ID that each
+node on the route gave to the actor. A node that finds its own ID there uses the ref that it sent, so a ref that
+circulates does not grow a chain of relays.
 
 Rejected:
     - A global address that any node can use, as in Erlang and Akka. The receiver may have no link to the owner, and the
       owner has not admitted it to that actor.
-    - Relaying between the peers of one `Node`. They can also connect directly. An actor would then have two unequal
-      refs, and its exit could overtake the messages that took the other route.
+    - Merging the routes to one actor, or shortening one that is in use. Routes differ in permissions and fail
+      separately, and a message could overtake those on the old route, which Cap'n Proto prevents with embargoes.
 """
 
 from __future__ import annotations
@@ -65,11 +67,6 @@ class MessageRefs:
         session, local = self._session, self._session.local
         if cell.mailbox.slice.thread != get_ident():
             raise ValueError(f"actor {cell.path} runs in another thread, so node {local.node!r} cannot send its ref")
-        if isinstance(cell, RemoteCell) and cell.session.local is local and cell.exit is None:
-            raise ValueError(
-                f"the ref of {cell.path} cannot be passed on to a third node; let node {cell.session.node!r} send it, "
-                "or send an export name for find()"
-            )
         address = local.export_table.address_of(cell)
         if address not in session.granted and not isinstance(cell, RemoteCell):
             local.message_types.learn(cell.body.factory, cell.body.implementation)
@@ -92,6 +89,8 @@ class MessageRefs:
                 raise ValueError(f"the ref of {cell.path} was never sent to node {session.node!r}")
             return cell.ref
         session.local.message_types.taken_by(kind)
+        if (returned := session.local.export_table.find_on_route(address)) is not None:
+            return returned.ref
         if session.known(address) is None and session.outbound is not None:
             session.outbound.send_control(Operation.WATCH, about=address)
         remote = session.cell(address)

@@ -11,13 +11,12 @@ from lifecycle._util._struct import replace
 from transport.link import FrameTooLarge, Lane, LinkLost, OutboxFull
 from transport.wire import ClassNotAdded, Frame, NamesSent, Operation, Refused, WireError, read_frame
 
-from ._error_codec import encode_error, pack
+from ._error_codec import encode_error, encode_relay_error, pack
 from ._remote_cell import RemoteCell, ask_deadline, cost_of, path_in
 from ._trace import ReceivedHeaders, encode_headers, trace_sent, traced_item
 
 if TYPE_CHECKING:
     from actors._core._cell import Cell
-    from actors._errors import Progress
     from actors._mailbox._queue import MessageEnvelope
     from transport.link import Link
     from transport.wire import NamesReceived
@@ -72,11 +71,6 @@ class FrameSender:
     @property
     def link(self) -> Link:
         return self._link
-
-    @property
-    def is_stalled(self) -> bool:
-        """Whether a queue has found the link full, and waits for `resume`."""
-        return bool(self._stalled)
 
     def carry(self, box: RemoteQueue, item: MessageEnvelope) -> bool:
         """Queue a message on the link. Return False if the link is full or closed. Raises `NotSerializable`."""
@@ -214,11 +208,10 @@ class FrameSender:
         self._link.press(Frame(Operation.LOAD, 0, target), _BULK if self._link.is_congested_ else _CONTROL)
 
     def _number_of(self, sender: Cell) -> int | str:
-        """Return the sender's interned address, or 0 if it is remote and this node does not relay it."""
-        table = self._session.local.export_table
-        if isinstance(sender, RemoteCell) and not (table.known(sender) or table.stopped_address(sender)):
+        """Return the sender's interned address, or 0 if the sender is an actor of the peer itself."""
+        if isinstance(sender, RemoteCell) and sender.session is self._session and sender.address:
             return 0
-        address = table.address_of(sender)
+        address = self._session.local.export_table.address_of(sender)
         if sender.exit is not None:
             self._session.sent_from_stopped(address, sender)
             return self._names.number(address)
@@ -253,9 +246,10 @@ class FrameSender:
             self._session.local.log_invalid_reply(ask, error)
             self.refuse(ask.request_id, error)
 
-    def refuse(self, serial: int, error: BaseException, progress: Progress = "unknown") -> None:
-        """Send an error as the reply to request `serial`."""
-        encoded = replace(encode_error(error), progress=progress)
+    def refuse(self, serial: int, error: BaseException, ask: RemoteAsk | None = None) -> None:
+        """Send an error as the reply to request `serial`, which is `ask` if it has been dispatched."""
+        encode = encode_relay_error if ask is not None and isinstance(ask.cell, RemoteCell) else encode_error
+        encoded = replace(encode(error), progress="unknown" if ask is None else ask.progress(error))
         self.send_reply(Frame(Operation.ERROR, serial, meta=pack(encoded)), _CONTROL)
 
     def send_reply(self, frame: Frame, priority: Lane) -> None:

@@ -55,7 +55,6 @@ if TYPE_CHECKING:
     from actors._core._cell import Cell
     from actors._core._ref import Ref
     from actors._core._reply import Ask
-    from actors._errors import Progress
     from lifecycle import StopMode
     from transport.link import Link
     from transport.wire import Frame
@@ -284,8 +283,8 @@ class PeerSession:
         self._resumed.unpark_all()
 
     async def flush(self) -> None:
-        """Wait until no buffered message waits for room on the link. The caller sets a timeout."""
-        while self.buffering and self._sender is not None and self.is_open and self._sender.is_stalled:
+        """Send the buffered and relayed messages, even without credit. The caller sets a timeout."""
+        while self.is_open and not all(box.send_accepted() for box in list(self.buffering)):
             await self._resumed.park()
 
     async def send_accepted(self, box: RemoteQueue) -> None:
@@ -419,12 +418,12 @@ class PeerSession:
     def answer_failure(self, ask: RemoteAsk, error: BaseException) -> None:
         """Send the error of an incoming request, if it is still pending."""
         if self.inbound_asks.pop(ask.request_id, None) is ask:
-            self.refuse(ask.request_id, error, ask.progress(error))
+            self.refuse(ask.request_id, error, ask)
 
-    def refuse(self, serial: int, error: BaseException, progress: Progress = "unknown") -> None:
+    def refuse(self, serial: int, error: BaseException, ask: RemoteAsk | None = None) -> None:
         """Send an error reply, if connected."""
         if self._replier is not None:
-            self._replier.refuse(serial, error, progress)
+            self._replier.refuse(serial, error, ask)
 
     def has_ended(self, address: str, cell: Cell) -> None:
         """Report a local actor's exit to the peer, if the peer knows the actor."""

@@ -7,12 +7,15 @@ import json
 import os
 import subprocess
 import sys
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
 from tests._releases import RELEASES, extract_release
 from tools.conformance import ROOT
+
+SINCE_0_3 = RELEASES[RELEASES.index("6c548342") :]
 
 
 @pytest.fixture(scope="module")
@@ -26,21 +29,25 @@ def sources(tmp_path_factory):
     return extract
 
 
-def run_peers(script, client, server):
-    """Run `script` as a server and as a client, from two source folders, and return the client's report."""
+def run_peers(script, client, *servers):
+    """Run `script` from each source folder, and return the client's report.
+
+    The servers start first, in order. Each process gets the addresses of the earlier ones as arguments.
+    """
 
     def environment(source):
         return {**os.environ, "PYTHONPATH": str(source)}
 
     peer = [sys.executable, "-P", str(Path(__file__).with_name(script))]
-    with subprocess.Popen(peer, env=environment(server), stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
-        try:
+    with ExitStack() as stack:
+        for server in servers:
+            process = subprocess.Popen(peer, env=environment(server), stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+            stack.enter_context(process)
+            stack.callback(process.kill)
             listening = json.loads(process.stdout.readline())
-            output = subprocess.check_output([*peer, listening["address"]], env=environment(client), timeout=90)
-        finally:
-            process.kill()
-    report = json.loads(output)
-    assert Path(listening["source"]).parents[1] == server
+            assert Path(listening["source"]).parents[1] == server
+            peer.append(listening["address"])
+        report = json.loads(subprocess.check_output(peer, env=environment(client), timeout=90))
     assert Path(report.pop("source")).parents[1] == client
     return report
 
@@ -81,9 +88,32 @@ def test_released_and_current_nodes_interoperate(sources, release, role):
 @pytest.mark.parametrize("release", RELEASES)
 def test_no_group_membership_is_ignored_in_silence_beside_a_released_node(sources, release):
     report = run_peers("_group_peer.py", sources(release), sources("current"))
-    assert report == {"joined": 10_010, "error": None, "reached": 10_010, "logged": []}
+    complete = {"joined": 10_010, "error": None, "reached": 10_010, "logged": []}
+    assert report == complete
     report = run_peers("_group_peer.py", sources("current"), sources(release))
+    if release in SINCE_0_3:
+        assert report == complete
+        return
     assert report["joined"] == report["reached"] == 10_000
     assert "Upgrade node 'server'" in report["error"]
     (logged,) = report["logged"]
     assert "accepts only 10000 of this node's 10010 group memberships" in logged
+
+
+@pytest.mark.system
+@pytest.mark.parametrize("old", ["", "owner", "client", "owner client", "registry"])
+def test_only_the_node_that_relays_a_ref_must_be_newer_than_0_3(sources, old):
+    roles = (sources("6c548342" if role in old else "current") for role in ("client", "owner", "registry"))
+    report = run_peers("_relay_peer.py", *roles)
+    if old == "registry":
+        assert report == {"lookup": "NotPortable"}
+        return
+    assert report == {
+        "in order": True,
+        "reply_to": 7,
+        "is local at home": "NotPortable" if "client" in old else "owner" not in old,
+        "errors": ["MessageRefused", "NotGranted", "ActorCrashed"],
+        "owner dies": "RemoteFailure" if "client" in old else "DeliveryUnknown",
+        "exit after the crash": "failed",
+        "exit without the owner": "lost",
+    }

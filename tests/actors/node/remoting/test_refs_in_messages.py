@@ -30,7 +30,7 @@ from actors import (
 from actors.app import App
 from actors.entities import Entity, open_entities
 from actors.mq import PayloadRefused, open_channels
-from actors.node import GetNode, Node, NodeActor, NodeSettings, NotGranted, NotSerializable, in_process
+from actors.node import GetNode, Node, NodeActor, NodeSettings, NotGranted, in_process
 from actors.testing import eventually, open_probe, open_test_system
 from tests.actors.node._pair import ControlledConnection, open_pair
 from tests.actors.node._ref_actors import Count, CountOf, Guest, IsSelf, Join, Leave, Line, Members, Room, Self
@@ -303,15 +303,6 @@ async def test_only_the_peer_that_received_a_ref_may_use_it(autojump_clock):
         await listener.expect(Line)
         with pytest.raises(MessageRefused):
             await listener.sender.ask(Line("no"))
-
-
-async def test_passing_a_ref_on_to_a_third_node_fails_at_the_sender(autojump_clock):
-    async with open_room() as (pair, room), open_third(pair) as (c, _):
-        await room.ask(Join(await pair.here.spawn(Room, name="member")))
-        other = await c.find("room", Room, at="b")
-        with pytest.raises(NotSerializable, match=r"//a/member cannot be passed on to a third node; let node 'a'"):
-            await other.ask(Members())
-        assert await other.ask(Count()) == 1
 
 
 async def test_a_broadcast_gives_the_ref_to_each_node(autojump_clock):
