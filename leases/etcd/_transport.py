@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 import attrs
 
+from .._errors import Etcd3PyMissing
 from ._gateway import Gateway
 
 if TYPE_CHECKING:
@@ -21,9 +22,10 @@ NATIVE_KINDS: frozenset[CallKind] = frozenset({"keepalive", "commit"})
 
 
 async def open_transport(url: EtcdUrl, limits: Mapping[CallKind, int]) -> Transport:
-    """Return the transport that the URL selects, by default the hybrid. Raises Etcd3PyMissing.
+    """Return the transport that the URL selects, by default the hybrid, or the native one without etcd3-py.
 
     Its imports are complete and it has capacity for `limits`, so no call spends its timeout waiting for either.
+    Raises `Etcd3PyMissing` only for `rpc=etcd3py`.
     """
     native = Gateway(tls=url.tls, connections=sum(limits.values()))
     if url.rpc == "gateway":
@@ -31,7 +33,12 @@ async def open_transport(url: EtcdUrl, limits: Mapping[CallKind, int]) -> Transp
     from ._etcd3py import Etcd3Py
 
     threads = Etcd3Py(tls=url.tls, limits=limits)
-    await threads.load()
+    try:
+        await threads.load()
+    except Etcd3PyMissing:
+        if url.rpc == "etcd3py":
+            raise
+        return native
     return threads if url.rpc == "etcd3py" else HybridTransport(threads, native)
 
 

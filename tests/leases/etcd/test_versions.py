@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import sys
+
 import pytest
 import trio
 
-from leases import NO_LEASE, EtcdStore, open_store
+from leases import NO_LEASE, Etcd3PyMissing, EtcdStore, open_store
 from leases.etcd import _etcd3py
 from tests.leases._etcd import EtcdServer
 
@@ -21,6 +23,17 @@ async def test_a_slow_import_does_not_count_against_the_timeout(etcd_default, mo
     async with open_store(etcd_default.url("slow-import")) as store:
         assert await store.get("a") is None
     assert trio.current_time() == 60
+
+
+async def test_etcd3py_is_required_only_if_the_url_selects_it(etcd_default, monkeypatch):
+    monkeypatch.delitem(sys.modules, "leases.etcd._etcd3py_session", raising=False)
+    monkeypatch.setitem(sys.modules, "etcd3", None)
+    async with open_store(etcd_default.url("no-library")) as store:
+        await store.put("a", b"1", lease=NO_LEASE)
+        assert (await store.get("a")).value == b"1"
+    with pytest.raises(Etcd3PyMissing):
+        async with open_store(etcd_default.url(rpc="etcd3py")):
+            pass
 
 
 @pytest.mark.parametrize(("version", "warns"), [("3.4.9", True), ("3.4.23", False), ("3.6.0-rc.1", False), ("", False)])
