@@ -14,6 +14,7 @@ import argparse
 import subprocess
 import sys
 from contextlib import AsyncExitStack, suppress
+from importlib.util import find_spec
 from typing import TYPE_CHECKING
 from uuid import uuid4
 
@@ -187,6 +188,8 @@ async def run(options: argparse.Namespace) -> bool:
     async with AsyncExitStack() as stack:
         store = options.store or (await stack.enter_async_context(etcd_server())).url
         payload = options.payload or (store if store.startswith(("sqlite:", "postgres")) else None)
+        if (payload is None or payload.startswith("redis")) and find_spec("coredis") is None:
+            raise NoRedis("The Redis client is missing. Run `pip install '.[redis]'`, or pass --store sqlite:PATH.")
         payload = payload or (await stack.enter_async_context(redis_server())).url
         return await run_scenario((store, payload), options.frames)
 

@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import logging
 import os
 import signal
 import sys
@@ -84,8 +85,10 @@ async def main(size: int) -> None:
 
 async def kill_soon(pid: int) -> None:
     await trio.sleep(0.1)
+    print(f"killing process {pid} with SIGKILL")
     os.kill(pid, signal.SIGKILL)
 
 
 if __name__ == "__main__":
+    logging.getLogger("tenure.actors").setLevel(logging.CRITICAL)  # hide the traceback of the deliberate crash
     trio.run(main, int(sys.argv[1]) if len(sys.argv) > 1 else max(2, os.cpu_count() or 1))

@@ -38,7 +38,17 @@ from actors.scheduled import ScheduledTask
 from actors.testing import FaultPlan, eventually
 from actors.tubes import GetAddresses, TubeClient, TubeDisconnected, TubeServer, TubeSettings, TubeWorker
 from leases import LeaseManager, MemoryPayloads, MemoryStore
-from lifecycle import FixedRate, MetadataReceipt, MetadataWriter, Runtime, RuntimeConfig, Schedule
+from lifecycle import (
+    EnvelopeMissing,
+    FixedRate,
+    LocalFiles,
+    MetadataReceipt,
+    MetadataWriter,
+    Runtime,
+    RuntimeConfig,
+    Schedule,
+    read_envelope,
+)
 
 if TYPE_CHECKING:
     from actors import Actor, ActorDump, System
@@ -50,6 +60,8 @@ OPEN = "shop/open"
 """Key that exists while the shop's lease is alive."""
 TTL = 10
 """Lease TTL in seconds."""
+SHUTDOWN_TIMEOUT = 10
+"""Seconds."""
 PATIENCE = 30
 """Seconds to wait for a recovery before the example fails."""
 COMPONENTS = {
@@ -151,8 +163,11 @@ class Shop:
 
     async def recorded(self) -> Done:
         """Read the completed orders from disk."""
-        found = await self.writer.load("done", self.folder / "done")
-        return Done() if found is None else Done.from_json(found.data)
+        try:
+            _, data = await trio.to_thread.run_sync(read_envelope, LocalFiles(), self.folder / "done")
+        except EnvelopeMissing:
+            return Done()
+        return Done.from_json(data)
 
 
 # ---------------------------------------------------------------- the crashes and checks
@@ -221,8 +236,31 @@ async def crash_all(shop: Shop, crashes: Crashes) -> None:
             await trio.sleep(0.1)
             recorded = await shop.recorded()
             lost = [order for order in accepted if order not in recorded]
-    show(f"{len(accepted)} orders accepted, {len(accepted) - len(lost)} on disk, {len(lost)} lost")
+    show(f"{len(lost)} orders were lost in the crashes")
     assert not lost, f"These orders were lost: {lost}"
+
+
+async def check_after_shutdown(shop: Shop, payloads: MemoryPayloads) -> None:
+    """Reopen the file, the tube and the channel. Raises AssertionError unless each accepted order is in one of them."""
+    recorded = await shop.recorded()
+    missing = {order for order in range(1, shop.accepted + 1) if order not in recorded}
+    unfinished = len(missing)
+    settings = TubeSettings(directory=shop.folder / "tubes")
+    async with open_system(name="check") as system:
+        server = await system.spawn(partial(TubeServer, listen=[("127.0.0.1", 0)]), settings)
+        async with await TubeClient.connect((await server.ask(GetAddresses()))[0]) as tubes:
+            await tubes.kick(shop.accepted)  # ends the delays
+            for _ in range(int((await tubes.stats())["current-jobs-ready"])):
+                missing.discard(int((await tubes.reserve()).body))
+    async with open_channels(shop.store, payload=payloads) as client, client.consumer("orders") as orders:
+        with trio.move_on_after(PATIENCE):
+            for _ in range((await client.channel("orders")).messages):
+                message = await orders.get()
+                missing.discard(message.decode(int))
+                await message.ack()
+    done, queued = shop.accepted - unfinished, unfinished - len(missing)
+    show(f"{shop.accepted} orders accepted: {done} in the file, {queued} still queued, {len(missing)} lost")
+    assert not missing, f"These orders were lost: {sorted(missing)}"
 
 
 # ---------------------------------------------------------------- the program
@@ -243,7 +281,7 @@ async def open_shop(context: ServiceContext, seconds: float, dashboard: int | No
     channels = partial(open_channels, payload=payloads)
     with socket.create_server(("127.0.0.1", 0)) as listener:
         async with (
-            open_system(context, name="shop") as system,
+            open_system(context, name="shop", shutdown_within=SHUTDOWN_TIMEOUT) as system,
             channels(crashes.connections["ProducerActor"], instance="producing", system=system) as producing,
             channels(crashes.connections["ConsumerActor"], instance="consuming", system=system) as consuming,
         ):
@@ -261,8 +299,8 @@ async def open_shop(context: ServiceContext, seconds: float, dashboard: int | No
                 await trio.sleep_until(end)
                 running.cancel_scope.cancel()
             system.drain()  # the channel clients now stay open until the workers have finished
-    show(f"{shop.accepted} orders taken, {len(shop.done)} done, the others are still queued")
     show(str(system.report))
+    await check_after_shutdown(shop, payloads)
 
 
 def show(text: str) -> None:
@@ -284,7 +322,9 @@ def main() -> int:
     if seconds is None:
         seconds = 5 if options.dashboard is None else math.inf
     with tempfile.TemporaryDirectory(prefix="tenure-") as folder:
-        runtime = Runtime.plan(RuntimeConfig(name="everything", shutdown_within=10, signals=False)).build()
+        runtime = Runtime.plan(
+            RuntimeConfig(name="everything", shutdown_within=SHUTDOWN_TIMEOUT, signals=False)
+        ).build()
         report = runtime.run(open_shop, seconds, options.dashboard, Path(folder))
     return 0 if report.is_healthy() else 1
 

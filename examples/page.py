@@ -14,7 +14,7 @@ import math
 import random
 import sys
 from itertools import count
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Never
 
 import attrs
 import trio
@@ -40,7 +40,6 @@ from lifecycle import FixedRate, Runtime, RuntimeConfig, Schedule
 
 if TYPE_CHECKING:
     from actors import AnyChild, AnyRef, System
-    from leases import LeaseHandle
     from lifecycle import ServiceContext
 
 
@@ -154,14 +153,24 @@ class Reporter(Actor[BuildReport]):
         await self.context.system.stopping.wait()
 
 
+class LeaseHolder(Actor[Never]):
+    """Actor that holds three leases. It stops before their keepalive, so none is lost at shutdown."""
+
+    def __init__(self, leases: LeaseManager) -> None:
+        self.leases = leases
+
+    async def started(self) -> None:
+        store = MemoryStore()
+        for label in ("shop/open", "orders/writer", "payments/leader"):
+            await self.context.enter(await self.leases.grant(store, 10, label=label))
+
+
 class Shop:
     """The actor tree and its load generator."""
 
     def __init__(self, system: System) -> None:
         self.system = system
         self.leases = LeaseManager()
-        self.store = MemoryStore()
-        self.held: list[LeaseHandle] = []
 
     async def open(self) -> None:
         """Start all actors."""
@@ -175,7 +184,10 @@ class Shop:
                 Child(ScheduledTask, Schedule(name, trio.lowlevel.checkpoint, FixedRate(period)), name=name)
                 for name, period in (("stock-count", 5), ("price-list", 30), ("backup", 3600))
             ],
-            "leases": [Child(LeaseKeepalive, self.leases, name="keepalive")],
+            "leases": [
+                Child(LeaseKeepalive, self.leases, name="keepalive"),
+                Child(LeaseHolder, self.leases, name="holder"),
+            ],
             "tubes": [Child(TubeServer, name="server")],
             "storefront": [Child(Visit, name=f"visit-{number}") for number in range(1, 41)],
         }
@@ -184,8 +196,6 @@ class Shop:
         for name, children in components.items():
             earlier.append(await self.system.spawn(Supervisor, strategy, *children, name=name, needs=earlier))
         self.system.find("/reports/yearly", Reporter).tell(BuildReport(2025))
-        for label in ("shop/open", "orders/writer", "payments/leader"):
-            self.held.append(await self.leases.grant(self.store, 10, label=label))
 
     async def serve_customers(self) -> None:
         """Generate traffic at a periodically varying rate."""
@@ -211,12 +221,8 @@ async def open_shop(context: ServiceContext, options: argparse.Namespace) -> Non
         await shop.open()
         host, port = await system.find("/web/page", LivePage).ask(GetAddress())
         print(f"The shop is open at http://{host}:{port}", flush=True)
-        try:
-            with trio.move_on_after(options.seconds):
-                await shop.serve_customers()
-        finally:  # also runs on a signal
-            for lease in shop.held:
-                lease.release()
+        with trio.move_on_after(options.seconds):
+            await shop.serve_customers()
         system.stop()
 
 

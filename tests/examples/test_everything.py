@@ -11,15 +11,12 @@ from pathlib import Path
 
 import pytest
 import trio
-from trio.testing import memory_stream_pair
 
 from actors import StartFailed, open_system
-from actors.mq import open_channels
-from actors.testing import open_test_system
-from actors.tubes import Connect, GetAddresses, TubeClient, TubeServer, TubeSettings
+from actors.testing import eventually
+from actors.tubes import GetAddresses, TubeServer, TubeSettings
 from examples import everything
-from leases import MemoryPayloads
-from lifecycle import LocalFiles, RuntimeConfig, leaves, open_runtime, read_envelope
+from lifecycle import RuntimeConfig, leaves, open_runtime
 from tests._subprocess import TIMEOUT, Child
 from tests.examples.programs import python
 
@@ -33,13 +30,20 @@ CRASHED = [
 ]
 
 
+def final_counts(output):
+    pattern = r"(\d+) orders accepted: (\d+) in the file, (\d+) still queued, (\d+) lost"
+    return map(int, re.fullmatch(pattern, output.splitlines()[-1]).groups())
+
+
 def test_no_order_is_lost_when_each_of_six_components_crashes() -> None:
     status, output, errors = python("-m", "examples.everything", "--seconds", "1.5")
     assert (status, errors) == (0, "")
     assert re.findall(r"crashed and recovered: (.+?), \w+: Injected crash", output) == CRASHED
     assert "the restarted keepalive renewed the lease\n" in output
-    ((accepted, stored),) = re.findall(r"^(\d+) orders accepted, (\d+) on disk, 0 lost$", output, re.MULTILINE)
-    assert int(accepted) == int(stored) > 30
+    assert "\n0 orders were lost in the crashes\n" in output
+    accepted, stored, queued, lost = final_counts(output)
+    assert (stored + queued, lost) == (accepted, 0)
+    assert stored > 30
     assert "shutdown of shop: healthy, completed in " in output
 
 
@@ -60,12 +64,12 @@ async def test_check_fails_if_the_tube_server_has_no_log(tmp_path, monkeypatch, 
         async with open_runtime(RuntimeConfig(signals=False)) as context:
             await everything.open_shop(context, 0, None, tmp_path)
     assert "These orders were lost" in str(leaves(caught.value))
-    assert re.search(r" on disk, [1-9]\d* lost", capsys.readouterr().out)
+    assert re.search(r"[1-9]\d* orders were lost in the crashes", capsys.readouterr().out)
 
 
 @pytest.mark.system
-async def test_shutdown_under_load_leaves_each_order_on_disk_or_queued(tmp_path, monkeypatch) -> None:
-    shops, payloads, record = [], MemoryPayloads(), everything.Shop.record
+async def test_shutdown_under_load_leaves_each_order_on_disk_or_queued(tmp_path, monkeypatch, capsys) -> None:
+    shops, record = [], everything.Shop.record
 
     async def record_slowly(shop, message):  # slower than the intake, so that the channel has a backlog
         shops.append(shop)
@@ -73,32 +77,39 @@ async def test_shutdown_under_load_leaves_each_order_on_disk_or_queued(tmp_path,
         await record(shop, message)
 
     monkeypatch.setattr(everything.Shop, "record", record_slowly)
-    monkeypatch.setattr(everything, "MemoryPayloads", lambda: payloads)
     async with open_runtime(RuntimeConfig(signals=False)) as context:
         await everything.open_shop(context, 0, None, tmp_path)
     shop = shops[0]
     assert shop.system.report.is_healthy()
+    assert await shop.recorded() == shop.done
+    _, _, queued, lost = final_counts(capsys.readouterr().out)
+    assert queued > lost == 0
 
-    async with open_test_system() as system:
-        server = await system.spawn(lambda: TubeServer(TubeSettings(directory=tmp_path / "tubes")))
-        ours, theirs = memory_stream_pair()
-        await server.ask(Connect(theirs))
-        async with TubeClient(ours) as tubes:
-            await tubes.kick(10_000)
-            stats = await tubes.stats()
-            in_tube = {int((await tubes.reserve(timeout=5)).body) for _ in range(stats["current-jobs-ready"])}
-    in_channel = set()
-    missing = set(range(1, shop.accepted + 1)) - in_tube
-    recorded = everything.Done.from_json(read_envelope(LocalFiles(), tmp_path / "done")[1])
-    assert recorded == shop.done
-    missing = {order for order in missing if order not in recorded}
-    async with open_channels(shop.store, payload=payloads) as client, client.consumer("orders") as orders:
-        with trio.fail_after(TIMEOUT):
-            while missing - in_channel:
-                message = await orders.get()
-                in_channel.add(message.decode(int))
-                await message.ack()
-    assert in_tube or in_channel, "expected a backlog at shutdown"
+
+@pytest.mark.system
+@pytest.mark.parametrize("share_of_timeout", [0.6, 100])
+def test_sigterm_with_a_slow_consumer_loses_no_order(share_of_timeout) -> None:
+    longest_delay = str(share_of_timeout * everything.SHUTDOWN_TIMEOUT)
+    _, output, errors = python("-m", "tests.examples._slow_shop", longest_delay)
+    assert errors == ""
+    accepted, stored, queued, lost = final_counts(output)
+    assert (stored + queued, lost) == (accepted, 0)
+    assert queued > 8 - output.count("wrote in-flight order")
+
+
+async def test_final_check_fails_if_the_consumer_drops_orders(tmp_path, monkeypatch, capsys) -> None:
+    dropped = []
+
+    async def drop(shop, message):
+        dropped.append(message.decode(int))
+
+    monkeypatch.setattr(everything.Shop, "record", drop)
+    monkeypatch.setattr(everything, "crash_all", lambda *_: eventually(lambda: dropped, within=TIMEOUT))
+    with pytest.raises(AssertionError, match=r"These orders were lost: \[1"):
+        async with open_runtime(RuntimeConfig(signals=False)) as context:
+            await everything.open_shop(context, 0, None, tmp_path)
+    _, stored, _, lost = final_counts(capsys.readouterr().out)
+    assert (stored, lost) == (0, len(dropped))
 
 
 @pytest.mark.system

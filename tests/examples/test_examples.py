@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import re
+import signal
+import sys
 from itertools import pairwise
 from pathlib import Path
 
 import pytest
 
-from tests._subprocess import ROOT
-from tests.examples.programs import many_files, plain_count, python
+from tests._subprocess import ROOT, Child
+from tests.examples.programs import many_files, plain_count, python, run
 from tests.leases._etcd import require_etcd
 from tests.leases.payload._redis import require_redis
 
@@ -65,6 +67,13 @@ def test_dashboard_example_starts_and_stops() -> None:
     status, output, errors = python("-m", "examples.page", "--seconds", "0.5")
     assert (status, errors) == (0, "")
     assert re.fullmatch(r"The shop is open at http://127\.0\.0\.1:\d+\n", output)
+
+
+def test_dashboard_example_ends_without_a_warning_at_sigint() -> None:
+    with Child("-m", "examples.page") as process:
+        process.read_line()
+        process.signal(signal.SIGINT)
+        assert process.finish() == (0, "", "")
 
 
 def test_remote_asks_watches_and_finds_again() -> None:
@@ -146,9 +155,21 @@ def test_cluster_example_loses_no_frames_when_processes_are_killed() -> None:
 
 
 @pytest.mark.system
+def test_examples_with_servers_work_or_name_the_missing_extra(tmp_path: Path) -> None:
+    require_etcd("alternate")
+    (tmp_path / "sitecustomize.py").write_text("import sys; sys.modules.update(etcd3=None, coredis=None)")
+    command = "env", f"PYTHONPATH={tmp_path}", sys.executable, "-m"
+    status, output, errors = run(*command, "examples.leader")
+    assert (status, output.count("leads with token")) == (0, 3), errors
+    status, _, errors = run(*command, "examples.cluster")
+    assert (status, errors.count("\n")) == (1, 1)
+    assert "pip install '.[redis]'" in errors
+
+
+@pytest.mark.system
 def test_cpu_pool_shares_work_and_replaces_a_killed_process() -> None:
     status, output, errors = python("-m", "examples.cpu_pool", "2")
-    assert status == 0, errors
+    assert (status, errors) == (0, "")
     counts = re.findall(r"^(\d+) primes", output, re.MULTILINE)
     assert len(counts) == 3
     assert len(set(counts)) == 1
@@ -157,5 +178,5 @@ def test_cpu_pool_shares_work_and_replaces_a_killed_process() -> None:
     )
     assert alone == one + two
     assert min(one, two) >= alone / 4
-    assert "SIGKILL" in output
+    assert "was killed by SIGKILL" in output
     assert REPORT.findall(output)[-1] == ("cpu_pool", "healthy", "completed")
