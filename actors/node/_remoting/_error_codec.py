@@ -25,10 +25,18 @@ from actors._errors import (
     SystemStopped,
     raised_at,
 )
-from actors.node._errors import DeliveryUnknown, NotDelivered, NotExported, NotGranted, NotSerializable, RemoteFailure
+from actors.node._errors import (
+    CAUSES_PREFIX,
+    DeliveryUnknown,
+    NotDelivered,
+    NotExported,
+    NotGranted,
+    NotSerializable,
+    RemoteFailure,
+)
 from lifecycle._util._exception_tree import members
 from lifecycle._util._struct import Struct, replace
-from lifecycle._util._text import describe_error, encodable, error_text
+from lifecycle._util._text import describe_causes, describe_error, encodable, error_text
 from lifecycle._util._tracebacks import frames_of
 from transport.link import FrameTooLarge
 from transport.wire import Refused, WireError
@@ -211,5 +219,7 @@ def remote_failure(cause: BaseException) -> RemoteFailure:
     text = describe_error(cause, MAX_TEXT_LENGTH).removeprefix(f"{name}: ") if members(cause) else error_text(cause)
     frames = [(frame.f_code, line) for frame, line in frames_of(cause)[-8:]]
     trace = "".join(f"  {code.co_filename}:{line} in {code.co_name}\n" for code, line in frames)
+    if not members(cause) and (causes := describe_causes(cause)):
+        trace += f"{CAUSES_PREFIX}{causes}\n"
     trace = (trace + raised_at(cause).lstrip())[-MAX_TEXT_LENGTH:]
     return RemoteFailure(name, encodable(text, MAX_TEXT_LENGTH), encodable(trace, MAX_TEXT_LENGTH))
