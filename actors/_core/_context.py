@@ -24,7 +24,7 @@ from ._dispatch import become, unbecome
 from ._links import links_of
 from ._namespace import children_of
 from ._open_scopes import ScopeGuard
-from ._recovery import cleanup_timed_out, task_failed
+from ._recovery import cleanup_timed_out, task_failed, work_interrupted
 from ._ref import cell_of
 from ._resources import enter
 from ._spawner import Spawner
@@ -284,7 +284,7 @@ class ActorContext(Spawner, Generic[M_contra]):
         shutdown's work deadline. Otherwise like `start_soon`.
         """
         _check_task_function(fn)
-        return self.children_().group().spawn_service(_helper, self.cell_, fn, args, name=name or name_of(fn))
+        return self.children_().group().spawn_service(_service, self.cell_, fn, args, name=name or name_of(fn))
 
     @overload
     async def enter(self, manager: AbstractAsyncContextManager[R], /) -> R: ...
@@ -294,12 +294,16 @@ class ActorContext(Spawner, Generic[M_contra]):
         """Enter a context manager for the life of this instance, and return its value.
 
         Managers exit in reverse order at a stop, a crash, a restart and a failed start, after the children and the
-        `stopping` or `restarting` hook. They see the actor's exception, or `ActorStopped` after a kill, and cannot
-        suppress it. Like the hooks, they may await until the shutdown deadline.
+        `stopping` or `restarting` hook. They see the actor's exception, and cannot suppress it. They see `ActorStopped`
+        after a kill, or if ending the instance has cancelled a handler, hook, job or `start_service` task, also in a
+        descendant. Like the hooks, they may await until the shutdown deadline.
 
         Each is held in a task of its own, so it may contain a nursery, and context variables that it sets are not
-        visible to the actor. If it fails or cancels its block, the actor crashes. The tasks of a bare
-        `trio.open_nursery()` are cancelled at its exit.
+        visible to the actor. If it fails or cancels its block, the actor crashes. Even during a stop, that cancels the
+        children, the background tasks and the running hooks. The tasks of a bare `trio.open_nursery()` are cancelled at
+        its exit.
+
+        No manager exits earlier, so to replace a broken connection, let the actor crash and restart.
 
         Raises what the manager raises on entry, `TypeError` for any other object, `ActorStopped` after the instance has
         ended, and `lifecycle.ContractViolation` past 10,000 managers. This is a checkpoint; if it is cancelled, the
@@ -358,6 +362,15 @@ def _task_raised(cell: Cell, task_name: str, error: Exception) -> None:
         cell.system.log_(cell, logging.WARNING, text, task_name)
     elif refused := sum(each.progress_ == "refused" for each in own):  # `Cell.discard` has counted the others.
         note_discarded(cell.system, cell.path, count=refused)
+
+
+async def _service(cell: Cell, fn: Callable[..., Awaitable[object]], args: tuple[object, ...]) -> None:
+    try:
+        await _helper(cell, fn, args)
+    except BaseException:
+        if cell.child_group is not None and cell.child_group.killed:
+            work_interrupted(cell)
+        raise
 
 
 async def _helper(cell: Cell, fn: Callable[..., Awaitable[object]], args: tuple[object, ...]) -> None:

@@ -3,6 +3,9 @@
 An actor is blocked while its handler waits for a reply, for mailbox space, or for another actor to start or stop. Each
 new wait is checked before it begins, and the one that would complete a deadlock raises `AskCycle`.
 
+A context manager that `ActorContext.enter` is entering or exiting blocks its actor as it would with `async with`. A
+restart waits for the cleanup of other actors. That wait cannot fail, so the wait of the cleanup does.
+
 A request to a local entity is a wait for the actor that runs its turns.
 
 An edge is a tuple of alternatives: the wait can end as soon as any one of those actors makes progress. Only a send
@@ -11,18 +14,21 @@ through a router has more than one. An actor with several edges needs all of the
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, TypeAlias, final
+from typing import TYPE_CHECKING, Self, TypeAlias, final
 
 from trio.lowlevel import current_task
 
 from actors._errors import AskCycle
+from lifecycle._util._context_manager import contextmanager
 
 from ._current import current_cell
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable, Collection, Generator, Iterable
 
     import trio
+
+    from actors._mailbox._queue import BlockedSend
 
     from ._cell import Cell
     from ._reply import Ask
@@ -82,13 +88,15 @@ class TrackedWait:
     actor or in a background task. Asks are tracked by `begin_ask`, which is cheaper.
     """
 
-    __slots__ = ("_tracked_in", "edges")
+    __slots__ = ("_tracked_in", "edges", "send")
 
     def __init__(self, edges: Callable[[], Iterable[Edge]]) -> None:
         self.edges = edges
+        self.send: BlockedSend | None = None
+        """The send that waits, if this is one."""
         self._tracked_in: dict[TrackedWait, None] | None = None
 
-    def __enter__(self) -> None:
+    def __enter__(self) -> Self:
         waiter = current_cell()
         if waiter is not None and must_await(waiter, current_task()):
             if edges := list(self.edges()):
@@ -96,18 +104,62 @@ class TrackedWait:
             waits = waiter.waits = waiter.waits or BlockingWaits()
             self._tracked_in = waits.tracked = waits.tracked or {}
             self._tracked_in[self] = None
+        return self
 
     def __exit__(self, *_: object) -> None:
         if self._tracked_in is not None:
             del self._tracked_in[self]
 
 
+@contextmanager
+def waiting_for_cleanup(waiter: Cell, roots: Iterable[Cell]) -> Generator[None]:
+    """Add the running actor's wait for `roots` and their descendants to the graph. Never raises `AskCycle`."""
+    awaited: dict[Cell, None] = {}
+    with TrackedWait(lambda: _cleanup_edges(awaited)):
+        awaited.update(dict.fromkeys(roots))  # only now, so that entering has found no cycle
+        if must_await(waiter, current_task()):
+            for (cell,) in _cleanup_edges(awaited):
+                if cell.waits is not None:
+                    _withdraw_deadlocked(cell, cell.waits, waiter)
+        yield
+
+
+def _withdraw_deadlocked(cell: Cell, waits: BlockingWaits, waiter: Cell) -> None:
+    """Fail the asks and sends of `cell` that cannot end now that `waiter` waits for it."""
+    blocked: list[tuple[Ask | BlockedSend, Cell]] = [
+        (ask, ask.cell) for ask in waits.asks if ask.task is not None and (ask.cell is waiter or not ask.deferred)
+    ]
+    blocked += [(wait.send, wait.send.mailbox.cell) for wait in waits.tracked or () if wait.send and any(wait.edges())]
+    for wait, target in blocked:
+        if target is waiter:  # A search would visit all siblings.
+            wait.withdraw(AskCycle((_name_of(cell), _name_of(waiter), _name_of(cell))))
+            continue
+        try:
+            check_wait(cell, [(target,)])
+        except AskCycle as cycle:
+            wait.withdraw(cycle)
+
+
+def _cleanup_edges(roots: Collection[Cell]) -> list[Edge]:
+    """Return an edge to each actor in these subtrees whose waits no supervisor's timeout or kill will end."""
+
+    def is_shielded(cell: Cell) -> bool:
+        return cell.exit is None and (cell.is_cleaning_up or cell.ending == "kill")
+
+    here = current_cell()
+    if here is not None and is_shielded(here) and any(cell in roots for cell in here.lineage()):
+        return [(here,)]  # This is the actor being checked, so the others make no difference.
+    return [(cell,) for root in roots for cell in root.subtree() if is_shielded(cell)]
+
+
 def must_await(cell: Cell, task: trio.lowlevel.Task) -> bool:
     """Return whether the actor cannot take its next message while `task` is blocked.
 
     That holds for the actor's own task and for nurseries opened by the current handler, but not for nurseries
-    around the message loop.
+    around the message loop. A context manager's task counts as the task that waits for its entry or exit.
     """
+    if cell.resources is not None:
+        task = cell.resources.task_waiting_for(task)
     nursery: trio.Nursery | None = None
     above = task
     own = cell.task
@@ -132,8 +184,8 @@ def owns_task(cell: Cell, task: trio.lowlevel.Task) -> bool:
 
 
 def stop_edges(cell: Cell) -> list[Edge]:
-    """Return the edges of a wait for `cell` to stop: its handler and those of its descendants must return."""
-    edges: list[Edge] = []
+    """Return the edges of a wait for `cell` to stop: its handlers and hooks, and those below it, must return."""
+    edges = _cleanup_edges((cell,))
     todo = [cell]
     while todo:
         cell = todo.pop()
@@ -178,7 +230,7 @@ def _edges_of(cell: Cell) -> list[Edge]:
     if cell.waits is None:
         return []
     # An actor that deferred its reply can send it from another task, so that ask is not an edge.
-    edges: list[Edge] = [(ask.cell,) for ask in cell.waits.asks if not (ask.done or ask.deferred)]
+    edges: list[Edge] = [(ask.cell,) for ask in cell.waits.asks if not (ask.done or ask.deferred or ask.abandoned)]
     for wait in cell.waits.tracked or ():
         edges.extend(wait.edges())
     return edges

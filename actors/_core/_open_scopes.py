@@ -120,5 +120,5 @@ def _detach(task: Any, expected: object) -> list[Any]:
 def _error(cell: Cell, what: str) -> Exception:
     return ContractViolation(  # The remedy comes early, because summaries of errors are shortened.
         f"{what} left a nursery or cancel scope open. Use `await context.enter(manager)` to keep a context manager open"
-        f" after the call. Tenure has cancelled the scope in actor {cell.path}."
+        f" until the actor stops or restarts. Tenure has cancelled the scope in actor {cell.path}."
     )

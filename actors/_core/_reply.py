@@ -15,7 +15,7 @@ import trio
 from outcome import Outcome
 from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
 
-from actors._errors import ActorCrashed, AlreadyReplied
+from actors._errors import ActorCrashed, AlreadyReplied, AskCycle
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._error_observers import report_received
 from lifecycle._util._released_name import released_as
@@ -121,6 +121,12 @@ class Ask:
             reschedule(self.task)
             self._abort(None)
 
+    def withdraw(self, error: AskCycle) -> None:
+        """Like `time_out`, but raise `error` in the caller."""
+        if self.task is not None:
+            self.error = error
+            self.time_out()
+
     def _abort(self, _: object) -> Abort:
         self.task = None
         self.abandoned = True
@@ -143,7 +149,7 @@ class Ask:
                     await wait_task_rescheduled(self._abort)
                 finally:
                     timeouts.remove(self)
-                if self.abandoned:
+                if self.abandoned and not isinstance(self.error, AskCycle):
                     await raise_timeout(self.cell.path, self.message)
         error = self.error
         if error is not None:

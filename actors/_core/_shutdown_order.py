@@ -65,4 +65,4 @@ def _only_waits_for_children(actor: Cell) -> bool:
 
 def _is_asked_to_stop(actor: Cell) -> bool:
     """Include an actor that first waits for its dependents. They are checked separately, and one may be the caller."""
-    return actor.ending is not None or (actor.links is not None and actor.links.is_end_postponed)
+    return actor.ending is not None or (actor.needs is not None and actor.needs.is_postponed)

@@ -1,4 +1,4 @@
-"""Hold a termination notice back while messages of the terminated actor are queued.
+"""Hold a termination notice back while messages of the terminated actor are queued, and find it again for `unwatch`.
 
 Invariants:
 
@@ -16,12 +16,12 @@ and every overflow policy would need an exception for it.
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, OrderedDict
 from itertools import islice
-from typing import TYPE_CHECKING, final
+from typing import TYPE_CHECKING, cast, final
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator
 
     from actors._core._cell import Cell
 
@@ -104,6 +104,59 @@ class HeldNotices:
         self._counts.clear()
         self._counted = 0
         self.recheck()
+
+
+@final
+class IndexedQueue:
+    """A control queue that finds and removes an actor's notices in constant time.
+
+    It is slower than the deque that it replaces, so a mailbox has one only after it has searched for a notice.
+    """
+
+    __slots__ = ("_items", "_notices", "_serial")
+
+    def __init__(self, items: Iterable[MessageEnvelope]) -> None:
+        self._items: OrderedDict[int, MessageEnvelope] = OrderedDict()
+        self._notices: dict[Cell, list[int]] = {}
+        self._serial = 0
+        for item in items:
+            self.append(item)
+
+    def __len__(self) -> int:
+        return len(self._items)
+
+    def __iter__(self) -> Iterator[MessageEnvelope]:
+        return iter(self._items.values())
+
+    def append(self, item: MessageEnvelope) -> None:
+        self._serial += 1
+        self._items[self._serial] = item
+        if (about := getattr(item, "about", None)) is not None:
+            self._notices.setdefault(about, []).append(self._serial)
+
+    def appendleft(self, item: MessageEnvelope) -> None:
+        self.append(item)
+        self._items.move_to_end(self._serial, last=False)
+
+    def extendleft(self, items: Iterable[MessageEnvelope]) -> None:
+        for item in items:
+            self.appendleft(item)
+
+    def popleft(self) -> MessageEnvelope:
+        serial, item = self._items.popitem(last=False)
+        if (about := getattr(item, "about", None)) is not None:
+            self._notices[about].remove(serial)
+            if not self._notices[about]:
+                del self._notices[about]
+        return item
+
+    def has_notice(self, about: Cell) -> bool:
+        """Return whether a notice for `about` is queued."""
+        return about in self._notices
+
+    def pop_notices(self, about: Cell) -> list[SystemEnvelope]:
+        """Remove and return the notices for `about`."""
+        return [cast("SystemEnvelope", self._items.pop(serial)) for serial in self._notices.pop(about, ())]
 
 
 def _senders(about: Cell | None) -> Iterator[Cell]:

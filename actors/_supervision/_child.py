@@ -34,7 +34,8 @@ class Child(Generic[M_contra]):
 
     `restart` is *permanent* (always restarted), *transient* (restarted after a failure) or *temporary* (never
     restarted). `shutdown` is the number of seconds that the supervisor waits for this child to stop before it moves on
-    to the previous one.
+    to the previous one. By default, it waits for a share of the shutdown timeout, and longer while the child makes
+    progress and uses the previous one.
 
     Raises `InvalidStrategy`, `NameInvalid`, or `NotABody` for an `Actor` instance that is not temporary.
 

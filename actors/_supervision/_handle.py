@@ -8,6 +8,7 @@ import trio
 
 from actors._core._actor import Actor
 from actors._core._namespace import children_of
+from actors._core._ref import cell_of
 from actors._errors import ActorStopped, ActorTypeMismatch, NoSuchActor
 from lifecycle._util._callables import name_of
 
@@ -30,10 +31,15 @@ ActorType: TypeAlias = "type[Actor[M]] | Callable[Concatenate[Inbox[M], ...], Aw
 
 @final
 class Supervision:
-    """A handle to a supervisor and its children, returned by `supervise`."""
+    """A handle to a supervisor and its children, returned by `supervise`.
 
-    def __init__(self, cell: Cell, /) -> None:
-        self._cell = cell
+    For a nested supervisor, create one from its ref: `Supervision(system.find("/db", Supervisor))`. That raises
+    `ActorTypeMismatch` for the ref of another actor.
+    """
+
+    def __init__(self, supervisor: AnyRef, /) -> None:
+        self._cell = cell_of(supervisor, "Supervision()").stop_target
+        check_actor_type(self._cell, Supervisor)
 
     def __repr__(self) -> str:
         return f"<Supervision {self._cell.path}, {len(self.children())} children>"

@@ -42,7 +42,7 @@ import trio
 
 from actors._core._actor import Actor
 from actors._core._body import body_of, mailbox_of
-from actors._core._deadlock import TrackedWait
+from actors._core._deadlock import TrackedWait, waiting_for_cleanup
 from actors._core._handlers import handles
 from actors._core._namespace import children_of
 from actors._core._recovery import (
@@ -60,7 +60,7 @@ from actors._errors import ChildEnded, RestartLimitExceeded, RestartOrdered, Sta
 
 from ._child import check_arguments, match_children
 from ._policy import Escalate, GiveUp, RemoveChild, Restart, Resume, SupervisionPolicy
-from ._shutdown import ChildShutdown
+from ._shutdown import ChildShutdown, log_timeout
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -493,25 +493,30 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         timeouts = {cell: self._shutdown.timeout(cell, now) for cell in cells if not cell.is_draining}
         for cell in timeouts:
             cell.end("stop")
-        for cell in sorted(timeouts, key=timeouts.__getitem__):
-            with trio.move_on_at(min(self._halt_by, now + timeouts[cell])):
+        with waiting_for_cleanup(self.context.cell_, timeouts):
+            for cell in sorted(timeouts, key=timeouts.__getitem__):
+                with trio.move_on_at(min(self._halt_by, now + timeouts[cell])):
+                    await cell.wait_ended()
+                log_timeout(cell)
+                cell.end("kill")
+            for cell in timeouts:
                 await cell.wait_ended()
-            cell.end("kill")
-        for cell in timeouts:
-            await cell.wait_ended()
 
     async def _halt_child(self, cell: Cell, cause: Exception) -> None:
         halt(cell, cause)
         now, nested = trio.current_time(), cell.as_supervisor
         until = min(self._halt_by, now + self._shutdown.timeout(cell, now))
-        if nested is not None and cell.is_ready:  # Its own work can be interrupted, and its children have timeouts.
-            spec = self._children.get(cell)
-            nested._halt_by = self._halt_by if spec is None or spec.shutdown is None else until
-        else:
-            with trio.move_on_at(until):
-                await wait_halted(cell)
-        halt_now(cell)
-        await wait_halted(cell)
+        with waiting_for_cleanup(self.context.cell_, [cell]):
+            if nested is not None and cell.is_ready:  # Its own work can be interrupted, and its children have timeouts.
+                spec = self._children.get(cell)
+                nested._halt_by = self._halt_by if spec is None or spec.shutdown is None else until
+            else:
+                with trio.move_on_at(until):
+                    await wait_halted(cell)
+            if cell.halting:
+                log_timeout(cell)
+            halt_now(cell)
+            await wait_halted(cell)
         if cell.awaits_decision:
             cell.supervision = "decided"
 

@@ -14,6 +14,7 @@ import trio
 
 from leases._errors import ClaimLost, ClaimRefused, ClaimTaken, HoldingError, LeaseNotFound, LeasesError, MutexReentered
 from leases._store._validation import check_key, check_ttl, check_value, clamp_ttl
+from lifecycle._util._acquisitions import acquiring
 from lifecycle._util._durations import to_optional_whole_seconds
 from lifecycle._util._rate_limited_log import RateLimitedLog
 
@@ -201,7 +202,8 @@ class Claim:
         if first:
             pass
         elif wait:
-            await attempt.wait_until_first()
+            with acquiring():
+                await attempt.wait_until_first()
         elif (before := await attempt.confirm()) is not None:
             item = await self._store.get(before.key)
             value = b"" if item is None else ClaimRecord.of(self._store.uid, item).value

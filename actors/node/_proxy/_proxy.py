@@ -301,6 +301,7 @@ class ProxyActor(Actor[Any]):
     async def __call__(self, inbox: Inbox[Any], /) -> None:
         cell = self.cell
         self.in_flight = InFlightWindow(cell, self._ahead, self.on_possible_exit, self.abandoned)
+        deferred_of(cell).in_flight = self.in_flight
         failure: Exception | None = None
         remote_actor: Ref[Any] | None = None
         try:

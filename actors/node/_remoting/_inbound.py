@@ -8,12 +8,13 @@ from typing import TYPE_CHECKING, Final, final
 import msgspec
 from trio.lowlevel import current_task, reschedule
 
-from actors._core._cell import is_loss, note_discarded
+from actors._core._cell import note_discarded
 from actors._core._dispatch import crashed_inline
 from actors._core._handlers import COROUTINE, PLAIN_HANDLER
 from actors._core._links import links_of
 from actors._core._open_scopes import close_inline_scopes, innermost_scope
 from actors._errors import ActorCrashed, ActorError, ActorStopped, MailboxFull, MessageRefused
+from actors._mailbox._queue import is_loss
 from actors.node._errors import NotSerializable
 from lifecycle._util._callables import refuse_coroutine
 from transport.wire import ClassNotAdded, Frame, NamesReceived, Operation, Refused, read_frame

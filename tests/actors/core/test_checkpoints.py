@@ -9,7 +9,7 @@ import pytest
 import trio
 from trio.testing import assert_checkpoints, assert_no_checkpoints, wait_all_tasks_blocked
 
-from actors import Inbox, Mailbox, System
+from actors import Inbox, Mailbox, System, coalesce
 from tests.actors._systems import Ask, AskSlowly, Note, Recorder, cell_of, outcome_of
 
 SLICE = 64
@@ -45,6 +45,18 @@ async def test_send_checks_cancellation_and_yields_only_when_full(system: System
     assert await cancelled(target.send, Note(6))
     await wait_all_tasks_blocked()
     assert log == list(range(6))
+
+
+@pytest.mark.parametrize("policy", ["drop_oldest", "drop_newest", coalesce(type)], ids=["oldest", "newest", "coalesce"])
+async def test_send_loop_into_a_dropping_mailbox_yields(system: System, policy: Any) -> None:
+    log: list[int] = []
+    target = await system.spawn(Recorder, log, mailbox=Mailbox(1, policy))
+    with NoSchedulePoint():
+        for n in range(SLICE):
+            await target.send(Note(n))
+    for n in range(3 * SLICE):
+        await target.send(Note(n))
+    assert log
 
 
 class NoSchedulePoint:

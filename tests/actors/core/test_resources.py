@@ -152,7 +152,7 @@ async def test_exit_that_hangs_is_cancelled_and_the_others_follow(system, caplog
     ref = await system.spawn(Owner, log)
     await ref.ask(Do(lambda actor: actor.context.enter(hanging())))
     await ref.stop()
-    assert log[-2:] == ["close b", "close a"]
+    assert log[-4:] == [ActorStopped, "close b", ActorStopped, "close a"]
     assert "timed out" in caplog.text
 
 

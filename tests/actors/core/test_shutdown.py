@@ -376,7 +376,8 @@ async def test_dependency_cycle_is_rejected() -> None:
     async with small_system() as system:
         a = await system.spawn(Doer, name="a")
         b = await system.spawn(Doer, name="b")
-        errors = [await a.ask(Do(lambda actor: tries(actor, a)))]  # its own parent
+        child = await a.ask(Do(lambda actor: actor.context.spawn(Doer)))
+        errors = [await child.ask(Do(lambda actor: tries(actor, a)))]  # its grandparent
         assert isinstance(await a.ask(Do(lambda actor: tries(actor, b))), Ref)
         errors.append(await b.ask(Do(lambda actor: tries(actor, a))))
     assert [type(error) for error in errors] == [InvalidSetting] * 2

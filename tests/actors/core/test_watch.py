@@ -304,3 +304,21 @@ async def test_watches_of_ended_actors_are_forgotten(system: System) -> None:
         await watch(brief, lasting)
         await brief.stop()
     assert cell_of(lasting).links.watchers == {}
+
+
+async def test_unwatch_removes_only_its_notice_from_many_queued_ones(system: System) -> None:
+    async def watch_all(actor: Watcher) -> None:
+        refs = [await system.spawn(Doer) for _ in range(30)]
+        for n, ref in enumerate(refs):
+            actor.context.watch(ref, as_=Gone(n))
+            await ref.stop()
+        for ref in refs[::-2] * 2:
+            actor.context.unwatch(ref)
+        for n in 0, 1:
+            actor.context.watch(refs[n], as_=Gone(n))
+
+    seen: list[Any] = []
+    watcher = await system.spawn(Watcher, seen)
+    await watcher.ask(Do(watch_all))
+    await wait_all_tasks_blocked()
+    assert seen == [Gone(n) for n in [*range(0, 30, 2), 1]]

@@ -5,7 +5,17 @@ from __future__ import annotations
 import pytest
 import trio
 
-from actors import Backoff, Child, InvalidStrategy, Supervisor, one_for_all, one_for_one, open_system
+from actors import (
+    ActorTypeMismatch,
+    Backoff,
+    Child,
+    InvalidStrategy,
+    Supervision,
+    Supervisor,
+    one_for_all,
+    one_for_one,
+    open_system,
+)
 from tests.actors._systems import Ask, AskSlowly, Break, Crash, Doer, Note, Recorder
 from tests.actors._trees import Member, calls, crash, raises, sleeps
 
@@ -196,3 +206,13 @@ async def test_restart_stops_added_temporary_children_together_and_keeps_the_oth
     await trio.sleep(1.5)
     assert sorted(journal[3:]) == ["stopped a", "stopped b", "stopped c"]
     assert kept.generation == 2
+
+
+@pytest.mark.parametrize("body", [(Supervisor, one_for_one()), (lambda: Supervisor(one_for_one()),)])
+async def test_children_can_be_added_to_a_nested_supervisor(system, body):
+    await system.supervise(one_for_one(), Child(*body, name="db"))
+    supervision = Supervision(system.find("/db", Supervisor))
+    ref = await supervision.start(Child(Doer, name="reader"))
+    assert (ref.path, supervision.children()) == ("/db/reader", (ref,))
+    with pytest.raises(ActorTypeMismatch):
+        Supervision(ref)

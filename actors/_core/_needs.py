@@ -1,0 +1,262 @@
+"""Shutdown dependencies, declared with `needs=`. `_stop_policy` limits their waits.
+
+A *dependent* needs an actor elsewhere in the tree, whose stop request is postponed until the dependent has terminated.
+
+A *delegate* is a child that needs its parent. The parent's stop request cannot wait, because only the parent stops its
+children. So its mailbox closes to everyone else, and it *collects*: after its last message from others, it drains the
+delegates and handles their messages until they have terminated.
+
+Rejected: Collecting from every child. A parent that answers each result with more work would crash or never stop.
+"""
+
+from __future__ import annotations
+
+import logging
+from itertools import chain
+from math import inf
+from typing import TYPE_CHECKING, final
+
+from actors._errors import ActorStopped, InvalidSetting
+
+from ._cell_state import STOP_SEVERITY
+from ._stop_progress import ProgressMonitor, policy_of
+
+if TYPE_CHECKING:
+    from collections.abc import Collection
+
+    from lifecycle import StopMode
+
+    from ._cell import Cell
+
+
+@final
+class Needs:
+    """The shutdown dependencies of one actor, in both directions."""
+
+    __slots__ = (
+        "_cell",
+        "_has_timer",
+        "_postponed",
+        "_released_at",
+        "delegate_of",
+        "delegates",
+        "dependents",
+        "needed",
+    )
+
+    def __init__(self, cell: Cell) -> None:
+        self._cell = cell
+        self.needed: tuple[Cell, ...] = ()
+        self.dependents: dict[Cell, None] = {}
+        self.delegates: Delegates | None = None
+        self.delegate_of: Delegates | None = None
+        """The parent's delegates, if this actor is one. Kept after it terminates, for messages that are on a link."""
+        self._postponed: tuple[StopMode, bool] | None = None
+        self._released_at = -inf
+        self._has_timer = False
+
+    @property
+    def is_postponed(self) -> bool:
+        """Whether a stop request waits for the dependents."""
+        return self._postponed is not None
+
+    @property
+    def awaited(self) -> Collection[Cell]:
+        """The dependents that a stop request waits for."""
+        return self.dependents if self.is_postponed else ()
+
+    @property
+    def has_collected(self) -> bool:
+        """Whether the actor has drained its delegates, and all have terminated."""
+        return self.delegates is not None and self.delegates.is_collecting and not self.delegates.live
+
+    def postpone_end(self, mode: StopMode, explicit: bool) -> bool:
+        """Postpone a stop request until the dependents have stopped. Return False if there are none."""
+        if not self.dependents:
+            return False
+        before = self._postponed
+        if before is not None:
+            mode = max(mode, before[0], key=STOP_SEVERITY.__getitem__)
+            explicit = explicit or before[1]
+        self._postponed = (mode, explicit)
+        if self._cell.group.deadline.work < inf and not self._has_timer:
+            self._has_timer = True
+            self._limit_postponement()
+        return True
+
+    def _limit_postponement(self) -> None:
+        cell, system = self._cell, self._cell.system
+        since, monitor = system.now(), ProgressMonitor(self.dependents, -inf)
+
+        def check() -> None:
+            if not self.is_postponed:
+                return
+            now, policy = system.now(), policy_of(cell, since)
+            monitor.poll(now)
+            released = max(now if one.is_postponed else one._released_at for one in map(needs_of, self.dependents))
+            until = policy.dependency_waits_until(since, monitor.progressed, released)
+            if now < until:
+                system.timers.add(min(until, now + policy.poll_interval), check)
+            else:
+                self._end_postponed()
+
+        first = policy_of(cell, since)  # Earlier progress would not extend the wait.
+        system.timers.add(first.dependency_waits_until(since) - first.stall_timeout, check)
+
+    def _end_postponed(self) -> None:
+        """Apply the postponed stop request, because the dependents have stopped or timed out."""
+        postponed, self._postponed = self._postponed, None
+        if postponed is not None:
+            self.dependents.clear()
+            self._released_at = self._cell.system.now()
+            self._cell.end(postponed[0], explicit=postponed[1])
+
+    def ended(self) -> None:
+        """Release the actors that this one needs, after it has terminated."""
+        for needed in map(needs_of, self.needed):
+            needed.dependents.pop(self._cell, None)
+            if not needed.dependents:
+                needed._end_postponed()
+        self.needed = ()
+        if self.delegate_of is not None:
+            self.delegate_of.remove(self._cell)
+
+
+@final
+class Delegates:
+    """The children of one incarnation that need it, and the state of its drain."""
+
+    __slots__ = ("_collecting_since", "_has_given_up", "_has_timer", "_parent", "_undrained", "live")
+
+    def __init__(self, parent: Cell) -> None:
+        self._parent = parent
+        self.live: set[Cell] = set()
+        self._undrained: dict[Cell, None] = {}
+        self._collecting_since = inf
+        self._has_timer = False
+        self._has_given_up = False
+
+    @property
+    def is_collecting(self) -> bool:
+        """Whether the parent has begun to drain these children."""
+        return self._collecting_since < inf
+
+    def add(self, child: Cell) -> None:
+        """Add a child, unless results have kept causing new children for a whole shutdown timeout."""
+        parent, system = self._parent, self._parent.system
+        if parent.group.deadline.work == inf and system.now() > self._collecting_since + system.within_:
+            text = "has been draining for over %g s, and will not wait for the results of its new child %s"
+            system.log_(parent, logging.WARNING, text, system.within_, child.name)
+            return
+        self.live.add(child)
+        self._undrained[child] = None
+        needs_of(child).delegate_of = self
+
+    def remove(self, child: Cell) -> None:
+        """Remove a child that has terminated."""
+        self.live.discard(child)
+        self._undrained.pop(child, None)
+        if self.is_collecting:
+            self._parent.mailbox.wake()
+
+    def admits(self, sender: Cell | None) -> bool:
+        """Return whether the parent's closed mailbox takes a message from `sender`, or its termination notice."""
+        child = self._parent.child_above(sender) if self._is_open and sender is not None else None
+        return child is not None and child.needs is not None and child.needs.delegate_of is self
+
+    def collect(self) -> bool:
+        """Drain the children if it is time, and return whether the parent must wait for them.
+
+        The parent calls this between messages, so that a handler can spawn a child and then send it work.
+        """
+        if not self._is_open or not self.live:
+            return False
+        parent, box = self._parent, self._parent.mailbox
+        if not self.is_collecting:
+            # Not just an empty mailbox, which busy children could prevent forever.
+            if not all(self.admits(sender) for _, sender, _ in chain(box.data, box.control)):
+                return True
+            self._collecting_since = parent.system.now()
+        todo, self._undrained = list(self._undrained), {}
+        seen = set(todo)
+        for child in todo:
+            child.end("drain", after_dependents=True)
+            # A sibling that needs this child, or one below it, would otherwise never be asked to stop.
+            dependents = [one for each in child.subtree() if each.needs for one in each.needs.dependents]
+            for sibling in map(parent.child_above, dependents):
+                if sibling is not None and sibling not in seen:
+                    seen.add(sibling)
+                    todo.append(sibling)
+        self.limit_wait()
+        return True
+
+    def limit_wait(self) -> None:
+        """Schedule the end of the collection, as soon as it has begun and there is a shutdown deadline."""
+        parent = self._parent
+        if self.is_collecting and not self._has_timer and parent.group.deadline.work < inf:
+            self._has_timer = True
+            now = parent.system.now()
+            parent.system.timers.add(policy_of(parent, now).parent_collects_until(now), self._give_up)
+
+    def _give_up(self) -> None:
+        self._has_given_up = True
+        self._parent.mailbox.wake()
+
+    @property
+    def _is_open(self) -> bool:
+        parent = self._parent
+        return parent.ending == "drain" and parent.state in ("starting", "running") and not self._has_given_up
+
+
+def needs_of(cell: Cell) -> Needs:
+    """Return `cell.needs`, creating it on first use."""
+    if cell.needs is None:
+        cell.needs = Needs(cell)
+    return cell.needs
+
+
+def declare_needs(cell: Cell, needs: tuple[Cell, ...]) -> None:
+    """Record that `cell` needs these actors.
+
+    Raise `ActorStopped` if one has terminated, and `InvalidSetting` if it must stop before `cell`.
+    """
+    parent = cell.namespace.cell
+    others = tuple(needed for needed in needs if needed is not parent)
+    first: set[Cell] = _must_end_before(cell) if others else set()
+    for needed in others:
+        if needed.exit is not None:
+            raise ActorStopped(needed.path, needed.exit)
+        if needed in first:
+            remedy = " Give that need to its direct child instead." if needed in cell.lineage() else ""
+            raise InvalidSetting(
+                f"Circular shutdown dependency: {cell.path} cannot need {needed.path}, which must stop first. Remove"
+                f" it from needs.{remedy}"
+            )
+    if parent is not None and parent in needs:
+        delegates = needs_of(parent).delegates = parent.delegates or Delegates(parent)
+        delegates.add(cell)
+    needs_of(cell).needed = others
+    for needed in others:
+        needs_of(needed).dependents[cell] = None
+
+
+def _must_end_before(cell: Cell) -> set[Cell]:
+    """Return the actors whose shutdown precedes that of `cell`: ancestors, dependents and theirs, transitively."""
+    found: set[Cell] = set()
+    todo = [cell]
+    while todo:
+        each = todo.pop()
+        above = each.namespace.cell
+        waited_for = [] if each.needs is None else list(each.needs.dependents)
+        for other in [*waited_for, *(child for one in waited_for for child in _children(one))]:
+            if other not in found:
+                found.add(other)
+                todo.append(other)
+        if above is not None and above not in found:
+            found.add(above)
+            todo.append(above)
+    return found
+
+
+def _children(cell: Cell) -> list[Cell]:
+    return [] if cell.children is None else list(cell.children.names.values())

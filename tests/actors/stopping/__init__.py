@@ -1,0 +1,1 @@
+"""Tests of how long a stop waits, and of the work that it interrupts."""
