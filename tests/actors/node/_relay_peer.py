@@ -84,8 +84,8 @@ class Registry(Actor[Lookup | Job]):
         return self.workers
 
     @handles(Job)
-    def dispatch(self, msg):
-        self.workers[0].tell(msg)
+    async def dispatch(self, msg):
+        await self.workers[0].send(msg)
 
 
 async def outcome(call):
