@@ -2,29 +2,24 @@
 
 from __future__ import annotations
 
-import logging
 from datetime import timedelta
 from math import inf
 from typing import TYPE_CHECKING, Generic, TypeVar, TypeVarTuple, final, overload
 
 import trio
 
-from actors._errors import ActorStopped
 from actors._mailbox._queue import INLINE
 from lifecycle import ServiceContext
 from lifecycle._util._callables import name_of
 from lifecycle._util._context_manager import contextmanager
 from lifecycle._util._durations import to_optional_seconds, to_seconds
-from lifecycle._util._exceptions import leaves, split_failure
 
-from ._cell import note_discarded
-from ._current import CURRENT
+from ._background import run_task
 from ._deferred import deferred_of, sender_of
 from ._dispatch import become, unbecome
 from ._links import links_of
 from ._namespace import children_of
-from ._open_scopes import ScopeGuard
-from ._recovery import cleanup_timed_out, task_failed, work_interrupted
+from ._recovery import cleanup_timed_out
 from ._ref import cell_of
 from ._resources import enter
 from ._spawner import Spawner
@@ -94,9 +89,12 @@ class ActorContext(Spawner, Generic[M_contra]):
         """A `ServiceContext` for tasks and components that belong to the current incarnation.
 
         They are asked to stop when the message loop exits, and cancelled if the actor fails. Raises `ActorStopped` or
-        `SystemStopped` after that.
+        `SystemStopped` once they have ended.
         """
-        return ServiceContext(self.children_().group(), self.system.service.runtime)
+        group = self.cell_.child_group
+        if group is None or group.over or self.cell_.state != "stopping":
+            group = self.children_().group()
+        return ServiceContext(group, self.system.service.runtime)
 
     @property
     def log(self) -> ActorLog:
@@ -273,7 +271,9 @@ class ActorContext(Spawner, Generic[M_contra]):
         but are not checked for deadlock.
         """
         _check_task_function(fn)
-        return self.children_().group().spawn_cancellable(_helper, self.cell_, fn, args, name=name or name_of(fn))
+        return (
+            self.children_().group().spawn_cancellable(run_task, self.cell_, fn, args, False, name=name or name_of(fn))
+        )
 
     def start_service(
         self, fn: Callable[[*Ts], Awaitable[object]], /, *args: *Ts, name: str | None = None
@@ -281,10 +281,11 @@ class ActorContext(Spawner, Generic[M_contra]):
         """Run `fn(*args)` in a background task that shuts down gracefully.
 
         When the message loop exits, `service.stopping` is set and the actor waits for the task, at most until the
-        shutdown's work deadline. Otherwise like `start_soon`.
+        shutdown's work deadline. It can then start no child, task or lane call; if such an attempt ends the task, that
+        is logged and counts as interrupted work (see `enter`). Otherwise like `start_soon`.
         """
         _check_task_function(fn)
-        return self.children_().group().spawn_service(_service, self.cell_, fn, args, name=name or name_of(fn))
+        return self.children_().group().spawn_service(run_task, self.cell_, fn, args, True, name=name or name_of(fn))
 
     @overload
     async def enter(self, manager: AbstractAsyncContextManager[R], /) -> R: ...
@@ -349,45 +350,3 @@ def _check_task_function(fn: object) -> None:
         raise TypeError(
             f"A task needs an async function and its arguments, as in start_soon(trio.sleep, 1) (got {fn!r})"
         )
-
-
-def _task_raised(cell: Cell, task_name: str, error: Exception) -> None:
-    """Crash the actor, unless it has caused `error` by stopping. A crash would then lose the messages of a drain."""
-    errors = leaves(error)
-    own = [each for each in errors if isinstance(each, ActorStopped) and each.is_from_(cell)]
-    if len(own) < len(errors) or not cell.mailbox.closed:
-        task_failed(cell, error)
-    elif not cell.system.is_shutting_down_:
-        text = "is stopping, so its background task %s has ended with ActorStopped. Catch it if that is expected."
-        cell.system.log_(cell, logging.WARNING, text, task_name)
-    elif refused := sum(each.progress_ == "refused" for each in own):  # `Cell.discard` has counted the others.
-        note_discarded(cell.system, cell.path, count=refused)
-
-
-async def _service(cell: Cell, fn: Callable[..., Awaitable[object]], args: tuple[object, ...]) -> None:
-    try:
-        await _helper(cell, fn, args)
-    except BaseException:
-        if cell.child_group is not None and cell.child_group.killed:
-            work_interrupted(cell)
-        raise
-
-
-async def _helper(cell: Cell, fn: Callable[..., Awaitable[object]], args: tuple[object, ...]) -> None:
-    CURRENT.set(cell)
-    try:
-        async with ScopeGuard(cell, "A background task"):
-            await fn(*args)
-    except Exception as exc:
-        _task_raised(cell, name_of(fn), exc)
-    except trio.Cancelled as cancelled:
-        cell.system.count_interrupted_(cell, cancelled)
-        raise
-    except BaseException as exc:
-        cell.system.count_interrupted_(cell, exc)
-        failure, rest = split_failure(exc)
-        if failure is None:
-            raise
-        task_failed(cell, failure)
-        if rest is not None:
-            raise rest from None

@@ -126,13 +126,14 @@ class Needs:
 class Delegates:
     """The children of one incarnation that need it, and the state of its drain."""
 
-    __slots__ = ("_collecting_since", "_has_given_up", "_has_timer", "_parent", "_undrained", "live")
+    __slots__ = ("_collecting_since", "_has_given_up", "_has_timer", "_parent", "_tasks_until", "_undrained", "live")
 
     def __init__(self, parent: Cell) -> None:
         self._parent = parent
         self.live: set[Cell] = set()
         self._undrained: dict[Cell, None] = {}
         self._collecting_since = inf
+        self._tasks_until: float | None = None
         self._has_timer = False
         self._has_given_up = False
 
@@ -156,7 +157,7 @@ class Delegates:
         """Remove a child that has terminated."""
         self.live.discard(child)
         self._undrained.pop(child, None)
-        if self.is_collecting:
+        if self._parent.ending == "drain":
             self._parent.mailbox.wake()
 
     def admits(self, sender: Cell | None) -> bool:
@@ -171,10 +172,9 @@ class Delegates:
         """
         if not self._is_open or not self.live:
             return False
-        parent, box = self._parent, self._parent.mailbox
+        parent = self._parent
         if not self.is_collecting:
-            # Not just an empty mailbox, which busy children could prevent forever.
-            if not all(self.admits(sender) for _, sender, _ in chain(box.data, box.control)):
+            if self._may_delegate():
                 return True
             self._collecting_since = parent.system.now()
         todo, self._undrained = list(self._undrained), {}
@@ -189,6 +189,19 @@ class Delegates:
                     todo.append(sibling)
         self.limit_wait()
         return True
+
+    def _may_delegate(self) -> bool:
+        """Return whether the parent has accepted work that it may yet give to its children."""
+        parent, box, now = self._parent, self._parent.mailbox, self._parent.system.now()
+        if self._tasks_until is None:
+            # Not just an empty mailbox, which busy children could prevent forever.
+            if not all(self.admits(sender) for _, sender, _ in chain(box.data, box.control)):
+                return True
+            self._tasks_until = now
+            if parent.deferred is not None and parent.has_tasks:  # One may be about to ask a child for a reply.
+                self._tasks_until = policy_of(parent, now).tasks_delegate_until(now)
+                parent.system.timers.add(self._tasks_until, box.wake)
+        return now < self._tasks_until and parent.deferred is not None and parent.deferred.owes_reply
 
     def limit_wait(self) -> None:
         """Schedule the end of the collection, as soon as it has begun and there is a shutdown deadline."""

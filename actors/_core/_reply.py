@@ -255,7 +255,7 @@ class DeferredReply(Generic[R]):
     def _forget(self) -> None:
         deferred = self._ask.cell.deferred
         if deferred is not None:
-            deferred.replies.discard(self._ask)
+            deferred.on_replied(self._ask)
 
     def __del__(self) -> None:
         ask = self._ask

@@ -89,6 +89,10 @@ class StopPolicy:
         in_order = -inf if released == -inf else min(released + self.stall_timeout, self.order_ends(released))
         return max(self._after(since, 1 / 2), self._stalls_at(progressed), in_order)
 
+    def tasks_delegate_until(self, since: float) -> float:
+        """Return until when the tasks of a parent that is draining `since` then can give work to its children."""
+        return self._stalls_at(since)
+
     def parent_collects_until(self, since: float) -> float:
         """Return until when a parent that is draining `since` then takes messages from the children that need it.
 

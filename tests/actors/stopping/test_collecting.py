@@ -11,7 +11,7 @@ import trio
 from actors import Actor, ActorStopped, Child, Mailbox, Ref, Terminated, handles, one_for_one, open_system
 from actors.node import in_process
 from lifecycle import Budget
-from tests.actors._systems import Do
+from tests.actors._systems import Ask, AskSlowly, Do, Recorder, outcome_of
 
 from ._actors import Save, Store, Worker, idle, transaction
 
@@ -162,6 +162,36 @@ async def test_sibling_that_needs_a_collected_child_stops_first(system):
     with trio.fail_after(4):
         await parent.drain()
     assert results == [0, 1, 2]
+
+
+@pytest.mark.parametrize("start", ["start_soon", "start_service"])
+@pytest.mark.parametrize("has_long_poll", [False, True])
+async def test_task_that_owes_a_reply_can_still_ask_a_child(system, start, has_long_poll):
+    async def answer(child, later):
+        await trio.sleep(1)
+        later.set(await child.ask(AskSlowly(7)))
+
+    async def front(inbox):
+        context, polls = inbox.context, []
+        async for msg in inbox:
+            if msg.n:
+                getattr(context, start)(
+                    answer, await context.spawn(Recorder, [], needs=[context.ref]), inbox.later(msg)
+                )
+            else:
+                polls.append(inbox.later(msg))
+
+    async def drain_soon():
+        await trio.sleep(0.5)
+        await ref.drain()
+
+    ref = await system.spawn(front)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(drain_soon)
+        if has_long_poll:
+            nursery.start_soon(outcome_of, ref.ask, Ask(0))
+        assert await ref.ask(Ask(1)) == 7
+    assert trio.current_time() == (5.5 if has_long_poll else 2)
 
 
 async def test_stop_ends_the_collection(system):

@@ -71,6 +71,40 @@ async def test_transaction_rolls_back_only_if_work_under_it_is_interrupted(autoj
     assert ("/owner" in caplog.text) == (work is not routine)
 
 
+@pytest.mark.parametrize("work", [own_handler, child_handler, nested_handler, service])
+@pytest.mark.parametrize("how", ["stop", "drain"])
+async def test_supervisor_logs_the_work_that_it_cancels(autojump_clock, caplog, work, how):
+    async with open_system() as system:
+        supervision = await system.supervise(one_for_one(), Child(Doer))
+        await supervision.children()[0].ask(Do(lambda actor: work(actor.context)))
+        await trio.sleep(1)
+        await getattr(supervision.ref, how)()
+    assert "did not stop in time" in caplog.text
+
+
+LATE_CALLS = {
+    "spawn": (lambda context: context.spawn(Idle), ActorStopped),
+    "task": (lambda context: context.service.group.spawn(trio.sleep, 0).wait(), ActorStopped),
+    "lane": (lambda context: context.service.lanes.storage_io.run(int), ActorStopped),
+    "stopping": (lambda context: context.service.stopping.wait(), "commit"),
+    "feed": (lambda context: context.ref.send(DoNow(id)), "commit"),
+}
+
+
+@pytest.mark.parametrize(("call", "outcome"), LATE_CALLS.values(), ids=LATE_CALLS)
+async def test_transaction_rolls_back_if_the_stop_refuses_the_work_of_a_service(autojump_clock, caplog, call, outcome):
+    async def serve(context):
+        await context.enter(transaction(outcomes))
+        await trio.sleep(1)
+        await call(context)
+
+    outcomes = []
+    async with open_system() as system:
+        await (await system.spawn(Doer)).ask(DoNow(lambda actor: actor.context.start_service(serve, actor.context)))
+    assert outcomes == [outcome]
+    assert ("has not finished" in caplog.text) == (outcome is ActorStopped)
+
+
 async def test_transaction_rolls_back_after_its_hook_has_timed_out(autojump_clock):
     class Owner(Store):
         async def started(self):
