@@ -33,7 +33,7 @@ async def run_task(
             await fn(*args)
     except Exception as exc:
         _task_raised(cell, name_of(fn), exc, is_service)
-    except BaseException as exc:
+    except BaseException as exc:  # noqa: ASYNC103 (what is not a failure is raised again)
         cell.system.count_interrupted_(cell, exc)
         if is_service and cell.child_group is not None and cell.child_group.killed:
             work_interrupted(cell)
@@ -44,7 +44,7 @@ async def run_task(
             raise
         task_failed(cell, failure)
         if rest is not None:
-            raise rest from None
+            raise rest from None  # noqa: ASYNC104 (the failure has crashed the actor)
 
 
 def _task_raised(cell: Cell, task_name: str, error: Exception, is_service: bool) -> None:

@@ -112,15 +112,17 @@ class TrackedWait:
 
 
 @contextmanager
-def waiting_for_cleanup(waiter: Cell, roots: Iterable[Cell]) -> Generator[None]:
+def waiting_for_cleanup(waiter: Cell, roots: Collection[Cell]) -> Generator[None]:
     """Add the running actor's wait for `roots` and their descendants to the graph. Never raises `AskCycle`."""
+    if not roots or not must_await(waiter, current_task()):
+        yield
+        return
     awaited: dict[Cell, None] = {}
     with TrackedWait(lambda: _cleanup_edges(awaited)):
         awaited.update(dict.fromkeys(roots))  # only now, so that entering has found no cycle
-        if must_await(waiter, current_task()):
-            for (cell,) in _cleanup_edges(awaited):
-                if cell.waits is not None:
-                    _withdraw_deadlocked(cell, cell.waits, waiter)
+        for (cell,) in _cleanup_edges(awaited):
+            if cell.waits is not None:
+                _withdraw_deadlocked(cell, cell.waits, waiter)
         yield
 
 

@@ -87,7 +87,8 @@ class NotGranted(NodeError):
     what: str
 
     def __str__(self) -> str:
-        return f"Node {self.node!r} denied the {self.what!r} permission. Add it to that node's NodeSettings.grants."
+        text = f"Node {self.node!r} denied the {self.what!r} permission. Add it to that node's NodeSettings.grants"
+        return f"{text}, and get the ref with find()." if self.what == "stop" else f"{text}."
 
 
 @attrs.define(eq=False)

@@ -69,8 +69,8 @@ def etcd() -> Generator[EtcdProcess, None, None]:
 
 
 async def _grant_all(url: str) -> None:
-    async with EtcdStore(url):
-        pass  # fail early if etcd3-py, which the default transport needs, is missing
+    async with EtcdStore(f"{url}?rpc=etcd3py"):
+        pass  # Fail early without etcd3-py. The default transport would fall back to the native one.
     async with EtcdStore(f"{url}?rpc=gateway") as store, trio.open_nursery() as nursery:
         left = iter(lease_ids())
 
