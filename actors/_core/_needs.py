@@ -96,7 +96,7 @@ class Needs:
             released = max(now if one.is_postponed else one._released_at for one in map(needs_of, self.dependents))
             until = policy.dependency_waits_until(since, monitor.progressed, released)
             if now < until:
-                system.timers.add(min(until, now + policy.poll_interval), check)
+                system.timers.add(min(until, policy.next_poll(now, system.now() - now)), check)
             else:
                 self._end_postponed()
 

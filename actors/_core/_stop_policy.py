@@ -53,14 +53,16 @@ class StopPolicy:
         return max(0.0, self.deadline - self.began) / 6 if self.has_deadline else DEFAULT_TIMEOUT
 
     @property
-    def poll_interval(self) -> float:
-        """The seconds between checks for progress."""
-        return max(MIN_POLL_INTERVAL, self.stall_timeout / 10)
-
-    @property
     def cutoff(self) -> float:
         """The time after which progress extends no wait."""
         return self._after(self.began, 3 / 4)
+
+    def next_poll(self, now: float, cost: float = 0.0) -> float:
+        """Return when to check for progress again, after a check that took `cost` seconds.
+
+        The checks of a large tree must not use up a short shutdown.
+        """
+        return now + max(MIN_POLL_INTERVAL, self.stall_timeout / 10, 10 * cost)
 
     def share(self, now: float, steps: int) -> float:
         """Return the seconds that a supervisor waits at least, for the first of its remaining `steps`."""

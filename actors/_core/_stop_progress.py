@@ -87,7 +87,7 @@ def limit_start(cell: Cell) -> None:
         if cell.state != "starting" or cell.ending == "kill":
             return
         now, policy = system.now(), policy_of(cell, requested)
-        due = now + policy.poll_interval
+        due = policy.next_poll(now)
         blocked_since = acquiring_since(cell.task)
         if blocked_since is not None and cell.scope is not None and not cell.backlog():
             due = policy.start_waits_until(blocked_since)
