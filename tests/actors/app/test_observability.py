@@ -281,6 +281,7 @@ def sentry_events():
     integrations = [LoggingIntegration(event_level=logging.ERROR), DedupeIntegration()]
     sentry_sdk.init(transport=InMemory(), default_integrations=False, integrations=integrations)
     yield events
+    sentry_sdk.get_client().close()  # Its threads use the global `random`, which fails later Hypothesis tests.
     sentry_sdk.get_global_scope().set_client(None)
 
 
