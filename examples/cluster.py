@@ -185,11 +185,12 @@ async def run_scenario(urls: tuple[str, str], count: int) -> bool:
 
 async def run(options: argparse.Namespace) -> bool:
     """Run the scenario, starting any server whose URL was not given."""
+    store = options.store or ""
+    payload = options.payload or (store if store.startswith(("sqlite:", "postgres")) else None)
+    if (payload is None or payload.startswith("redis")) and find_spec("coredis") is None:
+        raise NoRedis("The Redis client is missing. Run `pip install '.[redis]'`, or pass --store sqlite:PATH.")
     async with AsyncExitStack() as stack:
-        store = options.store or (await stack.enter_async_context(etcd_server())).url
-        payload = options.payload or (store if store.startswith(("sqlite:", "postgres")) else None)
-        if (payload is None or payload.startswith("redis")) and find_spec("coredis") is None:
-            raise NoRedis("The Redis client is missing. Run `pip install '.[redis]'`, or pass --store sqlite:PATH.")
+        store = store or (await stack.enter_async_context(etcd_server())).url
         payload = payload or (await stack.enter_async_context(redis_server())).url
         return await run_scenario((store, payload), options.frames)
 

@@ -162,7 +162,7 @@ def test_examples_with_servers_work_or_name_the_missing_extra(tmp_path: Path) ->
     status, output, errors = run(*command, "examples.leader")
     assert (status, output.count("leads with token")) == (0, 3), errors
     status, _, errors = run(*command, "examples.cluster")
-    assert (status, errors.count("\n")) == (1, 1)
+    assert (status, errors.count("\n")) == (1, 1), errors
     assert "pip install '.[redis]'" in errors
 
 
