@@ -57,7 +57,7 @@ def _task_raised(cell: Cell, task_name: str, error: Exception, is_service: bool)
         work_interrupted(cell)
         text = "is stopping, so its service task %s could not start more work, and has not finished"
         cell.system.log_(cell, logging.ERROR, text, task_name, error=error)
-    elif not cell.system.is_shutting_down_:
+    elif len(sends) < len(errors) or not cell.system.is_shutting_down_:
         text = "is stopping, so its background task %s has ended with %s. Catch it if that is expected."
         cell.system.log_(cell, logging.WARNING, text, task_name, type(errors[0]).__name__)
     elif refused := sum(each.progress_ == "refused" for each in sends):  # `Cell.discard` has counted the others.

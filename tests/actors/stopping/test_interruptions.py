@@ -105,6 +105,19 @@ async def test_transaction_rolls_back_if_the_stop_refuses_the_work_of_a_service(
     assert ("has not finished" in caplog.text) == (outcome is ActorStopped)
 
 
+@pytest.mark.parametrize("call", ["spawn", "task", "lane"])
+async def test_shutdown_logs_the_refused_cleanup_of_a_background_task(autojump_clock, caplog, call):
+    async def flush(context):
+        with context.cleanup():
+            await context.service.stopping.wait()
+            await LATE_CALLS[call][0](context)
+
+    async with open_system() as system:
+        await (await system.spawn(Doer)).ask(DoNow(lambda actor: actor.context.start_soon(flush, actor.context)))
+        await trio.sleep(1)
+    assert "background task flush has ended with" in caplog.text
+
+
 async def test_transaction_rolls_back_after_its_hook_has_timed_out(autojump_clock):
     class Owner(Store):
         async def started(self):
