@@ -21,7 +21,10 @@ from lifecycle._util._durations import to_seconds
 from lifecycle._util._environment import PerProcess
 from lifecycle._util._validation import is_number
 
-from ._definition import (
+from ._client._sender import disconnect, store_jobs, store_jobs_blocking
+from ._current import add_log_fields
+from ._job import Job, batch_requests
+from ._registry._definition import (
     DEFAULT_CAPACITY,
     DEFAULT_CONCURRENCY,
     ActorDefinition,
@@ -30,12 +33,9 @@ from ._definition import (
     check_loop,
     check_name,
 )
-from ._imports import Imports
-from ._job import Job, batch_requests
-from ._log_fields import add_log_fields
-from ._sender import disconnect, store_jobs, store_jobs_blocking
+from ._registry._imports import Imports
+from ._registry._tracing import Tracing
 from ._settings import AppSettings, check_count, environment_variable, require_url
-from ._tracing import Tracing
 
 if TYPE_CHECKING:
     import ssl
@@ -47,9 +47,10 @@ if TYPE_CHECKING:
     from actors.entities import Entity, EntityRef, EntitySettings
     from lifecycle import ServiceContext
 
-    from ._borrowed._inserter import Inserter
+    from ._client._borrowed import Inserter
+    from ._current import JobAttempt
     from ._entities._topic import AppTopic
-    from ._job import JobAttempt, JobCall
+    from ._job import JobCall
     from ._queues import JobRequest
     from ._running import RunningApp
     from ._settings import Selection

@@ -25,8 +25,8 @@ if TYPE_CHECKING:
 
     from actors import System
 
-    from ._definition import Loop
-    from ._hooks import RunHook
+    from ._registry._definition import Loop
+    from ._registry._hooks import RunHook
 
 _log: Final = get_logger("tenure.app")
 

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from leases._jobs._control import JobDetails
     from leases._jobs._values import StoredJob
 
-    from ._definition import ArgumentCodec, JobDefinition
+    from ._registry._definition import ArgumentCodec, JobDefinition
 
 _decode_arguments: Final = msgspec.msgpack.Decoder(dict[str, bytes]).decode
 

@@ -1,34 +1,36 @@
-"""`Job`, a function that can also be enqueued, and `current_job`, which describes its running attempt."""
+"""`Job`, a function that can also be enqueued, and whose stored calls can be inspected and controlled."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
-from contextvars import ContextVar
 from datetime import UTC, datetime, timedelta
 from functools import partial, update_wrapper
-from inspect import iscoroutine
-from typing import TYPE_CHECKING, Any, Final, Generic, ParamSpec, TypeVar, final, overload
+from hashlib import sha256
+from typing import TYPE_CHECKING, Any, Final, Generic, NamedTuple, ParamSpec, TypeVar, final, overload
+from uuid import UUID
 
-import attrs
 import msgspec
 
 from actors._core._current import current_cell
 from actors._errors import InvalidSetting
+from leases._jobs._values import MAX_KEY_BYTES
+from lifecycle._util._durations import to_seconds
 from lifecycle._util._environment import id_random, wall_time
+from lifecycle._util._validation import is_integer, is_number
 
-from . import _commands
-from ._options import EnqueueOptions
+from ._client import _commands
+from ._client._sender import store_jobs, store_jobs_blocking
+from ._current import CURRENT, JobAttempt, call_as
 from ._queues import EXTENDED_FORMAT, JobRequest
-from ._sender import store_jobs, store_jobs_blocking
+from ._retry import MAX_DELAY
 
 if TYPE_CHECKING:
     import builtins
-    from collections.abc import Awaitable, Callable
-    from uuid import UUID
+    from collections.abc import Awaitable
 
     from ._app import App
-    from ._definition import JobDefinition
     from ._info import JobInfo, JobState
+    from ._registry._definition import JobDefinition
 
 
 P = ParamSpec("P")
@@ -38,81 +40,6 @@ R_co = TypeVar("R_co", covariant=True)
 MAX_CALLS: Final = 10_000
 MAX_CALL_BYTES: Final = 32_000_000
 """The limits of `App.enqueue_many`, whose transaction holds up other writers."""
-
-
-@attrs.frozen
-class JobAttempt:
-    """The job that is running, as returned by `current_job`."""
-
-    id: str
-    """The id that `enqueue` returned, or that of a cron tick. It never changes, so use it as an idempotency key."""
-
-    name: str
-
-    attempt: int
-    """1 plus the number of failures since the job was enqueued or an operator retried it.
-
-    A run that a shutdown or a single crash cut short is not a failure."""
-
-    scheduled_at: datetime
-    """The time of the cron tick, or that of `enqueue` plus the delay, in UTC."""
-
-    is_last: bool = attrs.field(default=False, kw_only=True, eq=False)
-    """Whether the job has no retries left, so that it fails for good if this attempt fails. Comparisons ignore it."""
-
-    is_cancelled: bool = attrs.field(default=False, init=False, eq=False, repr=False)
-    """Becomes true when a `def` job should end early: at its `timeout`, after `Job.cancel`, at the shutdown deadline,
-    or when another process has taken it over. A thread cannot be interrupted, so check this in long loops, and raise
-    an exception."""
-
-    def cancel_(self) -> None:
-        """Set `is_cancelled`."""
-        object.__setattr__(self, "is_cancelled", True)
-
-
-CURRENT: Final[ContextVar[JobAttempt | None]] = ContextVar("tenure_job", default=None)
-
-
-def current_job() -> JobAttempt:
-    """Return the job that the caller is part of. Raises `RuntimeError` outside a job.
-
-    Example::
-
-        app = App("shop", "embedded:")
-        send, receive = trio.open_memory_channel(1)
-
-        @app.job
-        async def charge(order: int) -> None:
-            await send.send(current_job())  # Pass its id to the payment provider as an idempotency key.
-
-        async with app.open():
-            job_id = await charge.enqueue(42)
-            job = await receive.receive()
-            assert (job.id, job.name, job.attempt) == (job_id, "charge", 1)
-    """
-    if (attempt := CURRENT.get()) is None:
-        raise RuntimeError("current_job() must be called in a function that is decorated with @app.job or @app.cron")
-    return attempt
-
-
-def call_as(attempt: JobAttempt, function: Callable[[], Any]) -> Any:
-    """Call a job's function so that it, and the coroutine that it may return, see `attempt`."""
-    token = CURRENT.set(attempt)
-    try:
-        result = function()
-    finally:
-        CURRENT.reset(token)
-    return _await_as(attempt, result) if iscoroutine(result) else result
-
-
-async def _await_as(attempt: JobAttempt, coroutine: Awaitable[Any]) -> Any:
-    outer = CURRENT.get()
-    CURRENT.set(attempt)
-    try:
-        return await coroutine
-    finally:
-        if CURRENT.get() is attempt:  # An abandoned coroutine is closed in another context.
-            CURRENT.set(outer)
 
 
 @final
@@ -407,6 +334,67 @@ class JobCall:
 
     def __repr__(self) -> str:
         return f"<JobCall of {self.job_.name}>"
+
+
+class EnqueueOptions(NamedTuple):
+    """Validated options. `at` is in seconds since the epoch, and an empty key means none."""
+
+    delay: float = 0.0
+    priority: int = 0
+    at: float | None = None
+    unique: str = ""
+    lock: str = ""
+    connection: object = None
+
+    def changed(
+        self, delay: Any, priority: int | None, at: object, unique: object, lock: object, connection: object
+    ) -> EnqueueOptions:
+        """Return a copy with the values that are not None. Raises `InvalidSetting`."""
+        seconds, time = self.delay, self.at
+        if delay is not None and at is not None:
+            raise InvalidSetting(f"Pass either delay or at, not both (got delay={delay!r} and at={at!r})")
+        if delay is not None:
+            seconds, time = to_seconds(delay), None
+            if not is_number(seconds, 0, MAX_DELAY):
+                advice = " For a point in time, pass at=." if isinstance(delay, datetime) else ""
+                raise InvalidSetting(
+                    f"delay must be a timedelta or seconds, from 0 to 100 years (got {delay!r}).{advice}"
+                )
+        elif at is not None:
+            seconds, time = 0.0, _timestamp(at)
+        if priority is not None and not is_integer(priority, -1000, 1000):
+            raise InvalidSetting(f"priority must be an integer from -1000 to 1000 (got {priority!r})")
+        return EnqueueOptions(
+            float(seconds),
+            self.priority if priority is None else priority,
+            time,
+            self.unique if unique is None else _key("unique", unique),
+            self.lock if lock is None else _key("lock", lock),
+            self.connection if connection is None else connection,
+        )
+
+
+def _timestamp(at: object) -> float:
+    if not isinstance(at, datetime) or at.utcoffset() is None:
+        advice = "For a duration, pass delay=." if isinstance(at, (int, float, timedelta)) else "Pass tzinfo=UTC."
+        raise InvalidSetting(f"at must be a datetime with a time zone (got {at!r}). {advice}")
+    if (time := at.timestamp()) > wall_time() + MAX_DELAY:
+        raise InvalidSetting(f"at must be within 100 years from now (got {at!r})")
+    return time
+
+
+def _key(option: str, value: object) -> str:
+    """Return the stored form of a key. One that no store takes as it is ends in its hash."""
+    if isinstance(value, bool) or not isinstance(value, (str, int, UUID)) or value == "":
+        raise InvalidSetting(
+            f'{option} must be a nonempty str, an int or a UUID, as in {option}="account:3" (got {value!r})'
+        )
+    # The text of an enum's member is its name, which a key that is spelled out would not match.
+    text = str.__str__(value) if isinstance(value, str) else str(int(value) if isinstance(value, int) else value)
+    data = text.encode(errors="surrogatepass")
+    if len(data) <= MAX_KEY_BYTES and (text.isascii() or data.decode(errors="ignore") == text):
+        return text
+    return f"{data[:100].decode(errors='ignore')}...{sha256(data).hexdigest()}"
 
 
 def batch_requests(app: App, calls: Iterable[JobCall], method: str) -> tuple[list[JobRequest], object]:

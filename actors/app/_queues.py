@@ -25,7 +25,7 @@ from leases._jobs._values import NewJob
 from lifecycle._util._error_classes import exported_from
 from lifecycle._util._struct import Struct
 
-from ._definition import CRON_PREFIX
+from ._registry._definition import CRON_PREFIX
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from actors.mq import ChannelClient
     from leases import CoordinationStore, LeasesError
 
-    from ._definition import Registry
+    from ._registry._definition import Registry
 
 ENQUEUE_TIMEOUT: Final = 30.0
 

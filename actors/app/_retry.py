@@ -11,7 +11,8 @@ from lifecycle._util._error_classes import exported_from
 from lifecycle._util._exception_tree import leaves
 from lifecycle._util._validation import is_number
 
-from ._options import MAX_DELAY
+MAX_DELAY: Final = 100 * 365 * 86_400
+"""The most seconds until a job or its next attempt is due."""
 
 MIN_SNOOZE: Final = 0.1
 """Seconds. Snoozes are unlimited, so without a delay one job could keep a worker and the store busy forever."""

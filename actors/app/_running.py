@@ -29,10 +29,11 @@ from lifecycle._util._environment import id_random, simulated_environment
 from lifecycle._util._logs import get_logger
 
 from ._around_run import holding
+from ._attempt._attempts import Runner, job_handler, prepare
+from ._cron._scheduler import Scheduler
+from ._monitor._status import JobMonitor
 from ._queues import JobQueues, needs_table
-from ._scheduler import Scheduler
 from ._singleton import KEEP_RESTARTING, Singleton
-from ._status import JobMonitor
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
@@ -45,10 +46,9 @@ if TYPE_CHECKING:
     from leases._jobs._manual import ManualStore
     from leases._jobs._protocol import JobStore
 
-    from ._children._pool import ChildPool
-    from ._definition import JobDefinition, Registry
+    from ._channels._import._importer import Importer
     from ._entities._topic_feed import TopicFeed
-    from ._import._importer import Importer
+    from ._registry._definition import JobDefinition, Registry
     from ._settings import AppSettings
     from ._table._engine import Engine
 
@@ -101,11 +101,13 @@ async def serve(
             jobs = test_store.jobs
             client.stores.clock.set_ahead(test_store.ahead)
         in_children = [job for job in registry.served_jobs(served) if job.process and not _has_virtual_time()]
-        pool = None
+        pool, runners = None, dict[str, Runner]()
         if in_children:
+            from ._children._handler import child_runner
             from ._children._pool import ChildPool
 
             pool = ChildPool(system, registry, settings.imports, url, settings.recycle_after)
+            runners = {job.name: child_runner(pool) for job in in_children}
         requests: list[JobDefinition] = []
         if registry.entities and jobs is not None and not isinstance(client.stores.control, InstantStore):
             from ._entities._request_jobs import request_jobs
@@ -121,7 +123,7 @@ async def serve(
         stack.enter_context(observed("jobs", monitor))
 
         def worker(job: JobDefinition) -> Any:
-            body = worker_of(pool, job)
+            body = worker_of(job, runners.get(job.name) or Runner(prepare, job_handler))
             body.durations_ = monitor.durations[job.name]
             if hasattr(body, "stack_of"):  # Only the job table lists running jobs.
                 monitor.stacks[job.name] = body.stack_of
@@ -214,7 +216,7 @@ async def _start_engine(
     registry: Registry,
     served: Sequence[JobDefinition],
     threads: int | None,
-) -> tuple[JobQueues, Callable[[ChildPool | None, JobDefinition], Any], Engine | None]:
+) -> tuple[JobQueues, Callable[[JobDefinition, Runner], Any], Engine | None]:
     """Return the app's queues, a function that returns the body of a job's worker, and the job table's engine."""
     if jobs is not None:
         from ._table._engine import Engine

@@ -19,9 +19,9 @@ if TYPE_CHECKING:
 
     from actors.entities import EntitySettings
 
-    from ._definition import Registry
-    from ._imports import Imports
     from ._job import Job
+    from ._registry._definition import Registry
+    from ._registry._imports import Imports
 
 Selection: TypeAlias = "str | Iterable[str | Job[..., Any]]"
 

@@ -31,12 +31,11 @@ from lifecycle._util._fresh_context import fresh_context
 from lifecycle._util._validation import is_number
 from lifecycle._util._wall_clock import WallClock
 
-from ._attempts import job_handler, prepare
-from ._definition import CRON_PREFIX
-from ._django_connections import django_connections
-from ._options import MAX_DELAY
-from ._retry import is_retry
-from ._table._rows import arguments_of, settlement_after
+from ._attempt._attempts import job_handler, prepare
+from ._attempt._django_connections import django_connections
+from ._attempt._rows import arguments_of, settlement_after
+from ._registry._definition import CRON_PREFIX
+from ._retry import MAX_DELAY, is_retry
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Generator
@@ -45,7 +44,7 @@ if TYPE_CHECKING:
     from leases._jobs._values import ClaimedJob
 
     from ._app import App
-    from ._definition import JobDefinition
+    from ._registry._definition import JobDefinition
     from ._running import RunningApp
 
 MAX_ATTEMPTS: Final = 100_000

@@ -11,11 +11,11 @@ from django.core import checks
 from django.core.exceptions import ImproperlyConfigured
 from django.utils import timezone
 
-from actors.app import _commands
+from actors.app._client import _commands
+from actors.app._client._route import is_under_test
+from actors.app._client._sender import inserter_of
 from actors.app._framework import Framework
 from actors.app._info import job_info, stored_id
-from actors.app._route import is_under_test
-from actors.app._sender import inserter_of
 from leases._jobs._control import run_blocking
 
 from ._api import BaseTaskBackend, InvalidTask, exceptions, signals

@@ -11,9 +11,9 @@ from urllib.parse import quote, unquote, urlencode, urlsplit
 
 from django.db import DEFAULT_DB_ALIAS, connections
 
+from actors.app._client._route import store_url
+from actors.app._client._sender import inserter_of
 from actors.app._framework import Framework
-from actors.app._route import store_url
-from actors.app._sender import inserter_of
 from leases._jobs._control import run_blocking
 from lifecycle._util._parse import is_postgres_url
 

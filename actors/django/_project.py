@@ -20,7 +20,7 @@ from actors import cli
 from actors._errors import InvalidSetting
 from actors.app import App
 from actors.app._framework import Framework
-from actors.app._imports import APPS
+from actors.app._registry._imports import APPS
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -16,7 +16,7 @@ from ._text import public
 
 if TYPE_CHECKING:
     from actors._core._system import System
-    from actors.app._status import JobMonitor, JobStatus
+    from actors.app._monitor._status import JobMonitor, JobStatus
 
 POLL_INTERVAL: Final = 2.0
 """Seconds between polls. Each poll counts the rows of the job table, or on etcd makes about ten calls per job."""

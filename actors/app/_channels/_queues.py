@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, final
 import trio
 
 from actors._errors import ActorError
-from actors.app._definition import CRON_PREFIX
 from actors.app._queues import (
     ENQUEUE_TIMEOUT,
     PERMANENT_ERRORS,
@@ -22,6 +21,7 @@ from actors.app._queues import (
     failover_time,
     refusal_on_etcd,
 )
+from actors.app._registry._definition import CRON_PREFIX
 from actors.mq import ChannelError, ChannelSettings, ClientClosed, Outgoing, PutInterrupted
 from actors.mq._channel._retry import StoreRetry
 from actors.mq._jobs._conversion import ID_HEADER, ORIGIN_HEADER, TIME_HEADER, TRACE_HEADER
@@ -31,8 +31,8 @@ from leases import LeasesError, StoreUnavailable
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from actors.app._definition import Registry
     from actors.app._queues import JobRequest
+    from actors.app._registry._definition import Registry
     from actors.mq import ChannelClient, ChannelOptions, Producer
 
 

@@ -26,8 +26,8 @@ from lifecycle._util._logs import get_logger
 from ._queues import ChannelQueues
 
 if TYPE_CHECKING:
-    from actors.app._definition import Registry
     from actors.app._queues import JobRequest
+    from actors.app._registry._definition import Registry
 
 IDLE_TIMEOUT: Final = 60.0
 _POLL_INTERVAL: Final = 0.05

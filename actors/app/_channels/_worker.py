@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, cast, final
 
 import trio
 
-from actors.app._attempts import (
+from actors.app._attempt._attempts import (
     FINAL,
     cut_short,
     describe,
@@ -18,10 +18,9 @@ from actors.app._attempts import (
     report_retry,
     still_running,
 )
-from actors.app._job import call_as
-from actors.app._origin import Origins, OtherFunction
+from actors.app._current import call_as
+from actors.app._registry._origin import Origins, OtherFunction
 from actors.app._retry import is_retry, is_snooze, retry_delay
-from actors.app._runner import runner
 from actors.mq import ChannelNotFound, PayloadDamaged
 from actors.mq._jobs._conversion import ID_HEADER, ORIGIN_HEADER, TIME_HEADER, TRACE_HEADER
 from actors.mq._worker import ChannelWorker
@@ -33,9 +32,8 @@ from ._queues import channel_options
 if TYPE_CHECKING:
     from actors._workers._base import WorkerRun
     from actors._workers._process import Attempt
-    from actors.app._attempts import Call
-    from actors.app._children._pool import ChildPool
-    from actors.app._definition import JobDefinition
+    from actors.app._attempt._attempts import Call, Runner
+    from actors.app._registry._definition import JobDefinition
     from actors.mq import ChannelClient, Message
     from actors.mq._channel._retry import StoreRetry
 
@@ -49,14 +47,14 @@ class JobWorker(ChannelWorker):
 
     _logs_standby: ClassVar[bool] = False  # All processes but one stand by for a schedule.
 
-    def __init__(self, client: ChannelClient, pool: ChildPool | None, job: JobDefinition) -> None:
+    def __init__(self, client: ChannelClient, job: JobDefinition, runner: Runner) -> None:
         options = channel_options(client, job.channel, job.capacity)
         options["max_deliveries"] = job.retries + 1
         super().__init__(client, job.channel, job.function, concurrency=job.concurrency, backoff=job.backoff, **options)
         self._job = job
         self._origins = Origins(job.name, job.origin)
         self._running: dict[Message, Call] = {}
-        self._prepare, self._handler = runner(job, self._running.__getitem__, pool)
+        self._prepare, self._handler = runner.prepare, runner.handler(job, self._running.__getitem__)
         self._has_started = trio.Event()
 
     def _label(self, job: Message) -> str:

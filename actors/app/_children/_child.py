@@ -18,10 +18,10 @@ from types import ModuleType
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, Never, cast
 
 from actors._workers._handler import timeout_error
-from actors.app._attempts import prepare
-from actors.app._django_connections import call_with_connections
-from actors.app._imports import APPS, MAIN, MAIN_ALIAS, Imports
-from actors.app._job import CURRENT
+from actors.app._attempt._attempts import prepare
+from actors.app._attempt._django_connections import call_with_connections
+from actors.app._current import CURRENT
+from actors.app._registry._imports import APPS, MAIN, MAIN_ALIAS, Imports
 from lifecycle._util._callables import name_of
 from lifecycle._util._parse import backend_of
 from transport.wire._values import UnknownFields
@@ -31,7 +31,7 @@ from ._errors import ErrorReport, report_error
 from ._logs import send_records
 
 if TYPE_CHECKING:
-    from actors.app._definition import JobDefinition, Registry
+    from actors.app._registry._definition import JobDefinition, Registry
 
 TIMEOUT_SIGNAL: Final[int] = getattr(signal, "SIGRTMAX", signal.SIGUSR2 + 5) - 5
 """Jobs and their libraries use SIGALRM and SIGUSR1 themselves."""

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, final
 import trio
 
 from actors._errors import ActorError
-from actors.app._sender import store_jobs
+from actors.app._client._sender import store_jobs
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

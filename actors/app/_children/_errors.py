@@ -11,7 +11,7 @@ from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
 from actors._errors import DoNotRetry
-from actors.app._imports import MAIN, MAIN_ALIAS
+from actors.app._registry._imports import MAIN, MAIN_ALIAS
 from actors.app._retry import Retry
 from lifecycle._lanes._worker_process import RemoteTraceback
 from lifecycle._util._exception_tree import leaves, members

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import os
 from contextlib import suppress
+from functools import partial
 from math import inf
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar, cast, final
 
 import trio
 
 from actors._workers._handler import JobHandler, timeout_error
-from actors.app._attempts import MAX_PASS_DELAY, MIN_PASS_DELAY
+from actors.app._attempt._attempts import MAX_PASS_DELAY, MIN_PASS_DELAY, Runner
 from actors.app._retry import Retry
 from lifecycle._util._background import running
 from lifecycle._util._environment import wall_time
@@ -24,8 +25,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from actors._workers._process import Attempt
-    from actors.app._attempts import Call
-    from actors.app._definition import JobDefinition
+    from actors.app._attempt._attempts import Call
+    from actors.app._registry._definition import JobDefinition
 
     from ._pool import ChildPool, ChildProcess
 
@@ -52,6 +53,11 @@ class ChildCall(NamedTuple):
     scheduled_at: float
     arguments: dict[str, bytes]
     headers: str
+
+
+def child_runner(pool: ChildPool) -> Runner:
+    """Return the runner of the jobs with `process=True`."""
+    return Runner(prepare_for_child, partial(ChildHandler[object], pool=pool), is_in_child=True)
 
 
 def prepare_for_child(

@@ -42,8 +42,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from actors import System
-    from actors.app._definition import JobDefinition, Registry
-    from actors.app._imports import Imports
+    from actors.app._registry._definition import JobDefinition, Registry
+    from actors.app._registry._imports import Imports
 
 # All in seconds.
 START_TIMEOUT: Final = 120.0

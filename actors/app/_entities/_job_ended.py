@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, ClassVar, Literal, TypeVar, overload
 
-from actors.app._definition import CRON_PREFIX
+from actors.app._registry._definition import CRON_PREFIX
 from leases._jobs._ends import decode_end
 from leases._jobs._values import CRASH_TEXT, State
 

@@ -15,10 +15,10 @@ import msgspec
 import trio
 
 from actors._core._reply import check_timeout
+from actors.app._client._route import in_thread, sleep_blocking, store_on_demand
 from actors.app._framework import Framework
 from actors.app._job import new_job_id
 from actors.app._queues import PERMANENT_ERRORS, needs_table
-from actors.app._route import in_thread, sleep_blocking, store_on_demand
 from actors.entities._entities import EntityRef, decode_reply, encode_request_id
 from actors.entities._entity_type import EntityType
 from actors.entities._errors import RequestExpired, TooManyRequests, path_of, store_problem
@@ -38,8 +38,8 @@ if TYPE_CHECKING:
     from datetime import timedelta
 
     from actors.app._app import App
-    from actors.app._commands import Command
-    from actors.app._definition import JobDefinition
+    from actors.app._client._commands import Command
+    from actors.app._registry._definition import JobDefinition
     from leases._jobs._control import JobDetails, QueueOverview
     from leases._jobs._values import WorkerRecord
 

@@ -14,10 +14,10 @@ import trio
 
 from actors._errors import ActorError, ActorStopped
 from actors._supervision._backoff import Backoff
-from actors.app._definition import ENTITY_PREFIX, JobDefinition, Registry
-from actors.app._job import current_job
+from actors.app._current import current_job
+from actors.app._registry._definition import ENTITY_PREFIX, JobDefinition, Registry
+from actors.app._registry._tracing import Tracing
 from actors.app._retry import Retry
-from actors.app._tracing import Tracing
 from actors.entities._entity_type import stored_name_of
 from actors.entities._errors import path_of
 from actors.entities._hosts._protocol import Response, StoredRequest, error_response

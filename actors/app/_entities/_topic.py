@@ -12,7 +12,7 @@ import msgspec
 import trio
 
 from actors._errors import InvalidSetting
-from actors.app._definition import check_name
+from actors.app._registry._definition import check_name
 from actors.entities._partition_map import MAX_KEY_BYTES, encode_text
 from transport.wire._values import ValueCodec
 

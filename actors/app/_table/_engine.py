@@ -16,7 +16,7 @@ from actors._core._shutdown_order import SHUTDOWN_POLL_INTERVAL
 from actors._supervision._backoff import Backoff
 from actors._supervision._child import Child
 from actors._supervision._policy import one_for_one
-from actors.app._import._importer import Importer
+from actors.app._channels._import._importer import Importer
 from actors.app._queues import ENQUEUE_TIMEOUT, PERMANENT_ERRORS
 from leases import LeasesError
 from leases._jobs._values import QueueDeclaration, WorkerDeclaration
@@ -36,8 +36,8 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 
     from actors import Supervision, System
-    from actors.app._children._pool import ChildPool
-    from actors.app._definition import JobDefinition, Registry
+    from actors.app._attempt._attempts import Runner
+    from actors.app._registry._definition import JobDefinition, Registry
     from actors.mq import ChannelClient
     from leases._jobs._protocol import JobStore
 
@@ -67,10 +67,10 @@ class Engine:
         self._registry = registry
         self._workers: list[JobWorker] = []
 
-    def worker(self, pool: ChildPool | None, job: JobDefinition) -> JobWorker:
+    def worker(self, job: JobDefinition, runner: Runner) -> JobWorker:
         """Return the actor body for one of the served jobs."""
         assert self.fetcher is not None
-        self._workers.append(JobWorker(job, self.fetcher, self._stores, self._counters, pool))
+        self._workers.append(JobWorker(job, self.fetcher, self._stores, self._counters, runner))
         return self._workers[-1]
 
     @asynccontextmanager

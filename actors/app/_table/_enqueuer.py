@@ -21,8 +21,8 @@ from ._retry import BACKOFF, CallRetry
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Sequence
 
-    from actors.app._definition import Registry
     from actors.app._queues import JobRequest
+    from actors.app._registry._definition import Registry
     from actors.mq import ChannelClient
     from leases._jobs._protocol import JobStore
     from leases._jobs._values import NewJob

@@ -20,7 +20,7 @@ import trio
 
 from actors._core._inbox import Inbox
 from actors._workers._process import Attempt, process_jobs
-from actors.app._attempts import flag_cancelled
+from actors.app._attempt._attempts import flag_cancelled
 from leases import LeasesError
 from leases._jobs._values import Settlement
 from lifecycle._util._background import running

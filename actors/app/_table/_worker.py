@@ -11,7 +11,7 @@ import trio
 from actors._core._inbox import Inbox
 from actors._workers._base import QueueWorkerBase, WorkerRun
 from actors._workers._process import RUNS_ISOLATED, Attempt
-from actors.app._attempts import (
+from actors.app._attempt._attempts import (
     FINAL,
     cut_short,
     describe,
@@ -22,10 +22,10 @@ from actors.app._attempts import (
     report_retry,
     still_running,
 )
-from actors.app._job import call_as
-from actors.app._origin import Origins, OtherFunction
+from actors.app._attempt._rows import MAX_TRACEBACK, arguments_of, failure_of, settlement_after
+from actors.app._current import call_as
+from actors.app._registry._origin import Origins, OtherFunction
 from actors.app._retry import is_retry, is_snooze
-from actors.app._runner import runner
 from leases._jobs._values import ISOLATE_AFTER, Failure, Settlement
 from lifecycle._util._exceptions import clear_locals
 from lifecycle._util._fresh_context import template_context
@@ -33,12 +33,11 @@ from lifecycle._util._logs import get_logger
 from lifecycle._util._text import printable, printable_lines
 from transport.wire._values import UnknownFields
 
-from ._rows import MAX_TRACEBACK, arguments_of, failure_of, settlement_after
 from ._slots import Claim
 
 if TYPE_CHECKING:
-    from actors.app._children._pool import ChildPool
-    from actors.app._definition import JobDefinition
+    from actors.app._attempt._attempts import Runner
+    from actors.app._registry._definition import JobDefinition
     from actors.mq._channel._client_context import ClientContext
 
     from ._fetcher import Fetcher
@@ -61,16 +60,16 @@ class JobWorker(QueueWorkerBase[Claim]):
     """An actor body that serves one job of one running app. It has tasks only while it has jobs."""
 
     def __init__(
-        self, job: JobDefinition, fetcher: Fetcher, stores: ClientContext, counters: Counters, pool: ChildPool | None
+        self, job: JobDefinition, fetcher: Fetcher, stores: ClientContext, counters: Counters, runner: Runner
     ) -> None:
-        self._prepare, handler = runner(job, attrgetter("call"), pool)
-        super().__init__(handler, job.concurrency, job.backoff)
+        super().__init__(runner.handler(job, attrgetter("call")), job.concurrency, job.backoff)
+        self._prepare = runner.prepare
         self._job = job
         self._origins = Origins(job.name, job.origin)
         self._fetcher = fetcher
         self._stores = stores
         self._slots = fetcher.queues[job.channel]
-        if job.process and pool is not None:
+        if runner.is_in_child:
             self._slots.runs_in_thread = False
         self._counters = counters
         self._counts = counters.of(job.channel)

@@ -13,8 +13,8 @@ import attrs
 
 from actors.app._framework import Framework
 from actors.app._info import stored_id
-from actors.app._listing import JobBrowser, JobView
-from actors.app._status import FailedJob, JobMonitor, JobStatus
+from actors.app._monitor._listing import JobBrowser, JobView
+from actors.app._monitor._status import FailedJob, JobMonitor, JobStatus
 from actors.cli._format import columns, duration, printable, timestamp
 from actors.cli._help import UsageError, fail, join_sections
 from actors.mq import ConsumerPresent, open_channels

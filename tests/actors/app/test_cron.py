@@ -12,8 +12,8 @@ import pytz
 import trio
 
 from actors.app import App, current_job
-from actors.app._scheduler import Scheduler
-from actors.app._ticks import TickRecord, plan, record_key
+from actors.app._cron._scheduler import Scheduler
+from actors.app._cron._ticks import TickRecord, plan, record_key
 from actors.mq import open_channels
 from leases import LeasesError
 from lifecycle import Cron

@@ -14,8 +14,8 @@ import trio
 
 from actors import DoNotRetry
 from actors.app import App, current_job
-from actors.app._import._export import ExportRefused, export_jobs
-from actors.app._import._transfer import Transfer
+from actors.app._channels._import._export import ExportRefused, export_jobs
+from actors.app._channels._import._transfer import Transfer
 from actors.mq import ChannelError, ChannelSettings, ConsumerPresent, Outgoing, open_channels
 from actors.mq._channel._keys import ChannelKeys
 from actors.mq._consumer._receiver import ConsumerOptions

@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from actors import Child, one_for_one, open_system
-from actors.app._status import JobMonitor
+from actors.app._monitor._status import JobMonitor
 from actors.mq import (
     ChannelClosed,
     ChannelDiffers,

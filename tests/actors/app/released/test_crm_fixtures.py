@@ -13,8 +13,8 @@ from opentelemetry import trace
 from opentelemetry.sdk.trace import TracerProvider
 
 from actors.app import current_job
+from actors.app._cron._ticks import read_record
 from actors.app._entities._request_jobs import request_job
-from actors.app._ticks import read_record
 from actors.cli import main
 from actors.entities._hosts._protocol import Response
 from actors.mq import open_kv_client

@@ -38,7 +38,7 @@ from ._transfer import Transfer
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from actors.app._definition import JobDefinition
+    from actors.app._registry._definition import JobDefinition
     from actors.app._table._fetcher import Fetcher
     from actors.mq import ChannelClient
     from actors.mq._transfer import TransferLock

@@ -14,12 +14,11 @@ import sys
 from typing import TYPE_CHECKING, Any, ClassVar, Final, final
 from weakref import WeakValueDictionary
 
+from actors.app._framework import Framework
 from lifecycle._util._tracebacks import module_of
 
-from ._framework import Framework
-
 if TYPE_CHECKING:
-    from ._app import App
+    from actors.app._app import App
 
 MAIN: Final = "__main__"
 MAIN_ALIAS: Final = "__mp_main__"

@@ -4,10 +4,14 @@ from __future__ import annotations
 
 from functools import partial
 from inspect import isawaitable
-from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias, TypeVar
 
 from actors import ActorStopped, SystemStopped
 from actors._workers._handler import JobHandler
+from actors.app._current import CURRENT, JobAttempt, call_as
+from actors.app._info import utc_time
+from actors.app._queues import EnqueueFailed
+from actors.app._retry import is_snooze
 from lifecycle import leaves
 from lifecycle._util._exceptions import clear_locals
 from lifecycle._util._logs import get_logger
@@ -15,20 +19,15 @@ from lifecycle._util._text import MAX_DESCRIPTION, describe_error, error_text
 from transport.wire._values import UnknownFields
 
 from ._django_connections import call_with_connections
-from ._hooks import HOOKED, HookedCall
-from ._info import utc_time
-from ._job import CURRENT, JobAttempt, call_as
-from ._queues import EnqueueFailed
-from ._retry import is_snooze
+from ._hooked_call import HOOKED, HookedCall
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
     from actors._workers._base import WorkerRun
     from actors._workers._process import Attempt
-
-    from ._definition import JobDefinition
-    from ._origin import OtherFunction
+    from actors.app._registry._definition import JobDefinition
+    from actors.app._registry._origin import OtherFunction
 
 J = TypeVar("J")
 
@@ -56,6 +55,14 @@ _WRONG_LOOP: Final = {
     ),
 }
 """By the job's loop: parts of the errors that the other library's code causes there, and the advice."""
+
+
+class Runner(NamedTuple):
+    """Where a job's attempts run: `prepare` and `job_handler`, or their substitutes for a child process."""
+
+    prepare: Callable[..., Call]
+    handler: Callable[[JobDefinition, Callable[[Any], Call]], JobHandler[Any]]
+    is_in_child: bool = False
 
 
 def prepare(

@@ -12,6 +12,9 @@ from typing import TYPE_CHECKING, Final, final
 
 import attrs
 
+from actors.app._cron._ticks import MAX_LATENESS, first_open_tick, read_records, zone_name
+from actors.app._info import shown_argument
+from actors.app._registry._definition import CRON_PREFIX, ENTITY_PREFIX
 from actors.mq import ChannelNotFound, NoMessage
 from actors.mq._jobs._admin import letters_of_job, purge, redrive
 from actors.mq._jobs._conversion import ID_HEADER, QUEUE_ID_BASE, failed_message
@@ -21,21 +24,17 @@ from leases._jobs._protocol import ignore_step, open_job_store
 from leases._jobs._values import StoredJob
 from lifecycle._metrics._histogram import Durations
 
-from ._definition import CRON_PREFIX, ENTITY_PREFIX
-from ._info import shown_argument
-from ._ticks import MAX_LATENESS, first_open_tick, read_records, zone_name
-
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
+    from actors.app._cron._ticks import TickRecord
+    from actors.app._registry._definition import ArgumentCodec, JobDefinition
     from actors.mq import ChannelClient, ChannelSnapshot, FailedMessage
     from leases._jobs._control import JobControl, JobState, QueueOverview
     from leases._jobs._protocol import OnStep
 
-    from ._definition import ArgumentCodec, JobDefinition
     from ._listing import JobBrowser
     from ._metrics import JobMetrics
-    from ._ticks import TickRecord
 
 _PAGE: Final = 200
 

@@ -7,20 +7,19 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple, final
 
 import attrs
 
+from actors.app._info import attempts_of, shown_argument, stored_arguments, stored_id
+from actors.app._queues import needs_table
+from actors.app._registry._definition import DEFAULT_CAPACITY
 from leases._jobs._control import START, UNFINISHED_STATES, Position
 from leases._jobs._values import AttemptRecord, State
 from transport.wire._values import MASK
 
-from ._definition import DEFAULT_CAPACITY
-from ._info import attempts_of, shown_argument, stored_arguments, stored_id
-from ._queues import needs_table
-
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from actors.app._registry._definition import JobDefinition
     from leases._jobs._control import JobControl, JobDetails, JobState, QueueOverview
 
-    from ._definition import JobDefinition
     from ._status import FailedJob, JobMonitor, JobStatus
 
 CANCEL_STEP: Final = 500

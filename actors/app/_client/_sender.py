@@ -13,6 +13,8 @@ from typing import TYPE_CHECKING, Final
 
 from actors._errors import InvalidSetting, SystemStopped
 from actors._supervision._backoff import Backoff
+from actors.app._framework import Framework
+from actors.app._queues import ENQUEUE_TIMEOUT, EnqueueOutcome, refusal_on_etcd
 from leases import LeasesError, StoreError, StoreUrlInvalid
 from leases._jobs._blocking import blocking_store, close_stores, no_fork
 from leases._jobs._control import run_blocking
@@ -20,17 +22,16 @@ from lifecycle._util._environment import id_random, simulated_environment
 from lifecycle._util._parse import is_postgres_url
 from lifecycle._util._redact import redact
 
-from ._borrowed._drivers import check_in_test
-from ._framework import Framework
-from ._queues import ENQUEUE_TIMEOUT, EnqueueOutcome, refusal_on_etcd
+from ._drivers import check_in_test
 from ._route import in_thread, is_under_test, running_app, running_elsewhere, store_on_demand, store_url
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from ._app import App
-    from ._borrowed._inserter import Inserter
-    from ._queues import JobQueues, JobRequest
+    from actors.app._app import App
+    from actors.app._queues import JobQueues, JobRequest
+
+    from ._borrowed import Inserter
 
 _BACKOFF: Final = Backoff(0.01, max=0.5, jitter=0.2)
 
@@ -84,7 +85,7 @@ def inserter_of(app: App) -> Inserter:
             )
         blocking_store(url, app.name, app.registry_)  # It checks the URL and the driver, and does not connect.
         with no_fork:
-            from ._borrowed._inserter import Inserter
+            from ._borrowed import Inserter
 
         inserter = app.inserter_ = Inserter(app, url)
     return inserter
@@ -113,7 +114,7 @@ def _store_without_app(app: App, requests: Sequence[JobRequest], is_batch: bool)
         if is_batch or first.unique or first.lock:
             raise refusal_on_etcd(first)
         with no_fork:
-            from ._channels._sender import enqueue_in_thread
+            from actors.app._channels._sender import enqueue_in_thread
 
         enqueue_in_thread(registry, app.store_(), first)
         return [first.id]

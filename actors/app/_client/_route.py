@@ -8,19 +8,17 @@ from weakref import WeakKeyDictionary
 
 import trio
 
+from actors.app._framework import Framework
 from leases._jobs._blocking import blocking_store
 from lifecycle._util._environment import simulated_environment
 from lifecycle._util._parse import backend_of, is_postgres_url
 
-from ._framework import Framework
-
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from actors.app._app import App
+    from actors.app._running import RunningApp
     from leases._jobs._blocking import BlockingStore
-
-    from ._app import App
-    from ._running import RunningApp
 
 T = TypeVar("T")
 

@@ -19,8 +19,7 @@ if TYPE_CHECKING:
     from contextlib import AbstractContextManager
 
     from actors._telemetry._tracing import Tracer
-
-    from ._job import JobAttempt
+    from actors.app._current import JobAttempt
 
 MAX_TRACESTATE: Final = 512
 MAX_BAGGAGE: Final = 8192

@@ -16,7 +16,7 @@ from lifecycle._util._tracebacks import application_line, with_traceback_text, w
 if TYPE_CHECKING:
     from random import Random
 
-    from actors.app._definition import JobDefinition
+    from actors.app._registry._definition import JobDefinition
     from leases._jobs._values import ClaimedJob
 
 MAX_TRACEBACK: Final = 8000

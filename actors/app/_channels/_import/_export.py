@@ -11,7 +11,7 @@ import trio
 
 from actors._errors import ActorError
 from actors.app._channels._queues import channel_options
-from actors.app._definition import ENTITY_PREFIX
+from actors.app._registry._definition import ENTITY_PREFIX
 from actors.mq import ChannelSettings, open_channels
 from actors.mq._jobs._conversion import unfinished
 from actors.mq._jobs._transfers import sources

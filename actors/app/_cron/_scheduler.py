@@ -10,6 +10,7 @@ import msgspec
 import trio
 
 from actors._core._inbox import Inbox
+from actors.app._queues import EnqueueFailed, JobRequest
 from actors.mq import ChannelError, ChannelNotFound
 from actors.mq._channel._retry import StoreRetry
 from leases import NO_LEASE, InstantStore, LeasesError, Put
@@ -17,15 +18,14 @@ from leases._jobs._protocol import open_job_store
 from leases._jobs._values import QueueDeclaration
 from lifecycle._util._rate_limited_log import RateLimitedLog
 
-from ._queues import EnqueueFailed, JobRequest
 from ._ticks import CHECK_INTERVAL, is_displaced, plan, read_record, record_key
 
 if TYPE_CHECKING:
+    from actors.app._channels._import._importer import Importer
+    from actors.app._queues import JobQueues
+    from actors.app._registry._definition import JobDefinition
     from leases import Leases
 
-    from ._definition import JobDefinition
-    from ._import._importer import Importer
-    from ._queues import JobQueues
     from ._ticks import TickRecord
 
 LOCK_TTL: Final = 15

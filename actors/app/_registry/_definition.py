@@ -18,13 +18,13 @@ import attrs
 
 from actors._errors import InvalidSetting
 from actors._supervision._backoff import Backoff
+from actors.app._retry import MAX_DELAY
 from lifecycle._util._callables import call_target, layers, own_signature, wraps_async
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._validation import is_integer, is_number
 from transport.wire._values import UnknownFields, ValueCodec, shown_value
 
 from ._hooks import Hooks
-from ._options import MAX_DELAY
 from ._origin import origin_of
 from ._results import MAX_RESULT_BYTES, ResultCodec
 

@@ -1,34 +1,28 @@
-"""An app's hooks and tracer, and the call of a job's function inside them."""
+"""Call a job's function inside its span and the app's `around_attempt` hooks."""
 
 from __future__ import annotations
 
 import inspect
 import sys
-from contextlib import AbstractContextManager, ExitStack, asynccontextmanager, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, suppress
 from contextvars import Context, ContextVar, copy_context
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, final
 
 import trio
 
-from actors._errors import InvalidSetting
 from actors._workers._handler import TIMEOUT, timeout_error
-from lifecycle._util._callables import call_target, layers, name_of, own_signature
+from actors.app._retry import is_snooze
+from lifecycle._util._callables import name_of
 from lifecycle._util._exceptions import is_from_signal, leaves, split_cancelled
 from lifecycle._util._logs import get_logger
 
-from ._retry import is_snooze
-from ._tracing import Tracing
-
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
-    from contextlib import AbstractAsyncContextManager
 
-    from ._definition import JobDefinition, Loop
-    from ._job import JobAttempt
+    from actors.app._current import JobAttempt
+    from actors.app._registry._definition import JobDefinition
 
-AttemptHook: TypeAlias = "Callable[[JobAttempt], AbstractContextManager[object]]"
-RunHook: TypeAlias = "Callable[[], AbstractAsyncContextManager[object]]"
 Span: TypeAlias = "AbstractContextManager[object]"
 
 HOOKED: Final[ContextVar[HookedCall | None]] = ContextVar("tenure_hooked_call", default=None)
@@ -38,49 +32,8 @@ _log: Final = get_logger("tenure.app")
 
 
 @final
-class Hooks:
-    """What surrounds the attempts and the run of one app. The first of each list is the outermost."""
-
-    def __init__(self) -> None:
-        self.around_attempt: list[AttemptHook] = []
-        self.around_run: list[RunHook] = []
-        self.loop: Loop = "trio"
-        """That of the `around_run` hooks."""
-        self.tracing: Tracing = Tracing()
-
-    def add_around_attempt(self, hook: Any) -> None:
-        """Register a hook of `App.around_attempt`. Raises `InvalidSetting`."""
-        _check_call("around_attempt", hook, "one argument, the JobAttempt", None)
-        if any(inspect.isasyncgenfunction(one) or inspect.iscoroutinefunction(one) for one in layers(hook)):
-            raise InvalidSetting(
-                f"around_attempt hook {name_of(hook)} is async, but it also runs in the threads of `def` jobs. Make it "
-                "a plain `def` with @contextmanager. Use around_run for async setup and cleanup."
-            )
-        self.around_attempt.append(contextmanager(hook) if inspect.isgeneratorfunction(call_target(hook)) else hook)
-
-    def add_around_run(self, hook: Any) -> None:
-        """Register a hook of `App.around_run`. Raises `InvalidSetting`."""
-        _check_call("around_run", hook, "no arguments")
-        if inspect.iscoroutinefunction(call_target(hook)) or any(map(inspect.isgeneratorfunction, layers(hook))):
-            raise InvalidSetting(
-                f"around_run hook {name_of(hook)} must return an async context manager. Make it an `async def` that "
-                "yields once, with @asynccontextmanager."
-            )
-        self.around_run.append(asynccontextmanager(hook) if inspect.isasyncgenfunction(call_target(hook)) else hook)
-
-
-def _check_call(kind: str, hook: Any, expected: str, *arguments: object) -> None:
-    try:
-        if not callable(hook):
-            raise TypeError
-        own_signature(hook, follow_wrapped=True).bind(*arguments)
-    except TypeError:
-        raise InvalidSetting(f"An {kind} hook must be a function that takes {expected} (got {hook!r})") from None
-
-
-@final
 class HookedCall:
-    """One attempt's call of `function`, inside its span and the app's `around_attempt` hooks.
+    """One attempt's call of `function`.
 
     It is a class, because `contextmanager` would replace an exception that is frozen with an error of its own.
     """

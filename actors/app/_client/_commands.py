@@ -14,25 +14,24 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
 import trio
 
 from actors._errors import InvalidSetting
+from actors.app._info import JobFailed, JobInfo, job_info, stored_id
+from actors.app._queues import PERMANENT_ERRORS, needs_table
 from leases import LeasesError, StoreClosed, StoreUrlInvalid
 from leases._jobs._control import JOB_STATES, START, run_blocking
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._environment import wall_time
 from lifecycle._util._validation import is_integer, is_number
 
-from ._info import JobFailed, JobInfo, job_info, stored_id
-from ._queues import PERMANENT_ERRORS, needs_table
 from ._route import in_thread, running_app, running_elsewhere, sleep_blocking, store_on_demand
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
     from datetime import timedelta
 
+    from actors.app._app import App
+    from actors.app._registry._definition import JobDefinition
+    from actors.app._running import RunningApp
     from leases._jobs._control import JobControl, JobDetails, JobState
-
-    from ._app import App
-    from ._definition import JobDefinition
-    from ._running import RunningApp
 
 T = TypeVar("T")
 Command: TypeAlias = "Callable[[JobControl], Awaitable[T]]"

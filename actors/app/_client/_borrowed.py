@@ -13,7 +13,6 @@ from math import inf
 from typing import TYPE_CHECKING, Final, cast, final
 
 from actors._errors import InvalidSetting
-from actors.app import _commands
 from actors.app._queues import PERMANENT_ERRORS, EnqueueOutcome
 from leases import LeasesError, NotAStore
 from leases._jobs._blocking import close_stores
@@ -34,6 +33,7 @@ from leases._jobs._values import COUNT_EVERY
 from leases.postgres._url import PostgresUrl
 from lifecycle._util._logs import get_logger
 
+from . import _commands
 from ._drivers import query_for, sqlstate_of
 
 if TYPE_CHECKING:

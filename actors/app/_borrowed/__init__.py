@@ -1,1 +1,0 @@
-"""Enqueue on a connection of the application, in its transaction."""

@@ -1,0 +1,1 @@
+"""What an application registers with its `App`, validated: jobs, schedules, entities, actors, hooks and a tracer."""
