@@ -762,6 +762,10 @@ class CoredisMissing(StoreError):
         return "The Redis payload store requires coredis. Run `pip install coredis`."
 
 
+PERMANENT_ERRORS = (LoginRefused, PermissionRefused, CertificateRefused, NotAStore, NewerFormat, LeaseContractViolation)
+"""The errors of a call that had no effect, and that waiting does not fix. Only background work tries again."""
+
+
 # Private transport failures, which the etcd and Redis clients translate into the errors above
 
 

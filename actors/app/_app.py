@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import asynccontextmanager
 from datetime import timedelta, tzinfo
 from functools import partial
-from typing import TYPE_CHECKING, Any, Literal, ParamSpec, TypeVar, final, overload
+from typing import TYPE_CHECKING, Any, Literal, ParamSpec, TypeAlias, TypeVar, final, overload
 
 import attrs
 
 from actors import aio
-from actors._core._current import current_cell
 from actors._errors import InvalidSetting
 from actors._supervision._backoff import Backoff
 from actors._supervision._child import Child
@@ -18,10 +17,9 @@ from actors._workers._base import DEFAULT_BACKOFF
 from leases._jobs._blocking import no_fork
 from lifecycle._util._callables import call_target, name_of
 from lifecycle._util._durations import to_seconds
-from lifecycle._util._environment import PerProcess
 from lifecycle._util._validation import is_number
 
-from ._client._sender import disconnect, store_jobs, store_jobs_blocking
+from ._client._route import Route
 from ._current import add_log_fields
 from ._job import Job, batch_requests
 from ._registry._definition import (
@@ -39,7 +37,7 @@ from ._settings import AppSettings, check_count, environment_variable, require_u
 
 if TYPE_CHECKING:
     import ssl
-    from collections.abc import AsyncGenerator, AsyncIterator, Callable, Generator, Iterable, Iterator, Sequence
+    from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Iterator
     from contextlib import AbstractAsyncContextManager, AbstractContextManager
 
     from actors import Ref, System, Tracer
@@ -47,14 +45,12 @@ if TYPE_CHECKING:
     from actors.entities import Entity, EntityRef, EntitySettings
     from lifecycle import ServiceContext
 
-    from ._client._borrowed import Inserter
     from ._current import JobAttempt
     from ._entities._topic import AppTopic
     from ._job import JobCall
-    from ._queues import JobRequest
-    from ._running import RunningApp
-    from ._settings import Selection
     from ._tester import JobTester
+
+Selection: TypeAlias = "str | Iterable[str | Job[..., Any]]"
 
 M = TypeVar("M")
 P = ParamSpec("P")
@@ -149,14 +145,9 @@ class App:
             entities=entity_settings,
             threads=check_count("threads", threads),
             recycle_after=check_count("recycle_after", recycle_after),
-            imports=Imports(self),
+            imports=Imports(self, name),
         )
-        self.tester_: JobTester | None = None
-        self.inserter_: Inserter | None = None
-        self._worker_store: str | None = None
-        self.store_in_worker_: Callable[[Sequence[JobRequest], bool], list[str]] | None = None
-        """How a child process enqueues if its worker's store is `embedded:`."""
-        self._running: PerProcess[tuple[RunningApp, ...]] = PerProcess()
+        self.route_: Route = Route(self.registry_, self._settings)
 
     def __repr__(self) -> str:
         return f"<App {self.name}>"
@@ -274,7 +265,7 @@ class App:
         self.registry_.jobs[definition.name] = definition
         add_log_fields()
         self._settings.imports.record()
-        return Job(self, definition)
+        return Job(self.route_, definition)
 
     def entity(self, entity_type: E, /, *args: object, **kwargs: object) -> E:
         """Register an `Entity` subclass with its constructor's arguments, and return it, so this can be a decorator.
@@ -300,7 +291,7 @@ class App:
         """
         from ._entities._topic import AppTopic
 
-        topic = AppTopic[Any](self, name, message_type)
+        topic = AppTopic[Any](self.route_, name, message_type)
         if name in self.registry_.topics:
             raise InvalidSetting(f"App {self.name!r} already has a topic named {name!r}. Import it from its module.")
         self._check_stopped(name)
@@ -357,7 +348,7 @@ class App:
         return hook
 
     def _check_stopped(self, name: str) -> None:
-        if self.running_() is not None:
+        if self.route_.running() is not None:
             raise InvalidSetting(f"Cannot register {name} while app {self.name!r} is running. Import its module first.")
 
     # ---------------------------------------------------------------- the running app
@@ -379,7 +370,7 @@ class App:
         """
         if target in self.registry_.entities:
             return self._entity_ref(target, key)
-        running, actors = self.require_running_("ref()"), self.registry_.actors
+        running, actors = self.route_.require_started("ref()"), self.registry_.actors
         names = [name for name, each in actors.items() if call_target(each.body) is target or each.body == target]
         found = [name for name in names if key in (None, name)]
         if not names:
@@ -395,18 +386,17 @@ class App:
         return running.actors[found[0]]
 
     def _entity_ref(self, cls: Any, key: str) -> EntityRef[Any]:
-        running = self.running_() if self.tester_ is None else self.tester_.start_app_()
-        if running is not None and running.entities is not None:
+        if (running := self.route_.started()) is not None and running.entities is not None:
             return running.entities.ref(cls, key)
         with no_fork:
             from ._entities._on_demand import OnDemandRef
 
-        return OnDemandRef(self, cls, key)
+        return OnDemandRef(self.route_, self.entity_settings_(), cls, key)
 
     @property
     def system(self) -> System:
         """The actor system of the running app, for the lower layers. Raises `RuntimeError` if it is not running."""
-        return self.require_running_("system").system
+        return self.route_.require_started("system").system
 
     @property
     def admin(self) -> aio.AdminApp:
@@ -418,24 +408,6 @@ class App:
         if self._admin is None:
             self._admin = aio.AdminApp()
         return self._admin
-
-    def running_(self) -> RunningApp | None:
-        """Return the app as it runs in this process. A test may open it several times, each in its own system."""
-        if not (running := self._running.get()):
-            return None
-        cell = current_cell()
-        return next((each for each in running if cell is not None and each.system is cell.system), running[-1])
-
-    def require_running_(self, member: str) -> RunningApp:
-        """Return the running app, which a test's block starts on demand. Raises `RuntimeError`."""
-        if self.tester_ is not None:
-            return self.tester_.start_app_()
-        if (running := self.running_()) is None:
-            raise RuntimeError(
-                f"app.{member} needs app {self.name!r} to run in this process. Use `tenure run`, "
-                "`FastAPI(lifespan=app.lifespan)` or `async with app.open()`."
-            )
-        return running
 
     # ---------------------------------------------------------------- enqueueing
 
@@ -452,20 +424,20 @@ class App:
             InvalidSetting: A call belongs to another app or has another connection, or the store is etcd.
             RuntimeError: The caller is an entity's handler.
         """
-        requests, connection = batch_requests(self, calls, "enqueue_many")
-        return await store_jobs(self, requests, connection, is_batch=True) if requests else []
+        requests, connection = batch_requests(self.route_, calls, "enqueue_many")
+        return await self.route_.enqueue(requests, connection, is_batch=True) if requests else []
 
     def enqueue_many_sync(self, calls: Iterable[JobCall], /) -> list[str]:
         """Like `enqueue_many`, but block, as `Job.enqueue_sync` does."""
-        requests, connection = batch_requests(self, calls, "enqueue_many_sync")
-        return store_jobs_blocking(self, requests, connection, "app.enqueue_many", is_batch=True) if requests else []
+        requests, connection = batch_requests(self.route_, calls, "enqueue_many_sync")
+        return self.route_.enqueue_blocking("app.enqueue_many", requests, connection, is_batch=True) if requests else []
 
     def disconnect(self) -> None:
         """Close the connections that this process has opened on demand, as before dropping a test database.
 
         The next call connects again. Calls in other threads are not interrupted. A running app keeps its connections.
         """
-        disconnect(self)
+        self.route_.disconnect()
 
     def testing(self) -> AbstractContextManager[JobTester]:
         """Give this process an empty in-memory store for a `with` block, and return the `JobTester` that runs its jobs.
@@ -475,7 +447,7 @@ class App:
         """
         from ._tester import testing
 
-        return testing(self)
+        return testing(self.route_, self.open)
 
     # ---------------------------------------------------------------- running
 
@@ -533,30 +505,19 @@ class App:
         if Imports.is_in_child:
             advice = 'Run it under `if __name__ == "__main__":`, or in a module that registers nothing.'
             raise InvalidSetting(f"App {self.name!r} runs when a child process imports its modules. {advice}")
-        table = None
-        if self.tester_ is not None:
-            settings, table = attrs.evolve(settings, store="embedded:", jobs="none", address=None), self.tester_.store_
+        settings = self.route_.settings_to_run(settings)
         url, served = require_url(self.name, settings.store), settings.served(self.registry_)
         settings = attrs.evolve(settings, threads=settings.thread_limit())
 
         @asynccontextmanager
         async def setup(system: System) -> AsyncGenerator[App, None]:
-            if admin is not None and self.running_() is None:
+            if admin is not None and self.route_.running() is None:
                 admin.default_token_file_(environment_variable("TENURE_ADMIN_TOKEN_FILE"))
                 await admin.start(system)  # First, so that its metrics cover everything else.
-            async with serve(system, self.registry_, settings, url, served, table, partial(self._announce, on_open)):
+            async with serve(system, self.route_, settings, url, served, on_open):
                 yield self
 
         return setup
-
-    @contextmanager
-    def _announce(self, on_open: Callable[[], None], running: RunningApp) -> Generator[None, None, None]:
-        on_open()
-        self._running.set((*(self._running.get() or ()), running))
-        try:
-            yield
-        finally:
-            self._running.set(tuple(each for each in self._running.get() or () if each is not running))
 
     def tracer_(self) -> Tracer | None:
         """Return the tracer for a system that is about to run the app."""
@@ -564,11 +525,7 @@ class App:
 
     def store_(self, store: str | None = None) -> str:
         """Return the store's URL: `store`, the environment's, or the constructor's. Raises `InvalidSetting`."""
-        return require_url(self.name, store or self._worker_store or self._settings.default_store())
-
-    def use_store_(self, url: str) -> None:
-        """Make a child process enqueue in the store of its worker."""
-        self._worker_store = url
+        return store or self.route_.configured_url()
 
     def served_(self, jobs: str | None) -> frozenset[str] | None:
         """Return the jobs that `jobs`, the environment or the constructor selects, or None for all."""

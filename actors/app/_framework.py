@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, ClassVar
+from typing import TYPE_CHECKING, ClassVar, TypeVar
 
 if TYPE_CHECKING:
-    from ._app import App
+    from collections.abc import Callable
+
+C = TypeVar("C")
 
 
 class Framework:
@@ -17,12 +19,19 @@ class Framework:
         """Return the URL for an app that has none."""
         return None
 
-    def is_testing(self) -> bool:
-        """Return whether tests are running, which must not reach the store that an app is configured with."""
-        return False
+    def required_store(self) -> str | None:
+        """Return a URL that takes the place of every app's configured one, as during the framework's tests."""
+        return None
 
-    def transaction(self, app: App) -> object:
-        """Return the connection for a blocking enqueue without `connection=`, or None."""
+    def client(self, chosen: C) -> C:
+        """Return the `Client` for a call, given the one that the app's route has chosen."""
+        return chosen
+
+    def transaction(self, url: str, is_reached_by: Callable[[object], bool]) -> object:
+        """Return the connection for a blocking enqueue into the store `url` without `connection=`, or None.
+
+        `is_reached_by` asks PostgreSQL whether a connection leads to that store.
+        """
         return None
 
     def command(self, name: str, target: str) -> list[str]:

@@ -19,7 +19,7 @@ from lifecycle._util._environment import id_random, wall_time
 from lifecycle._util._validation import is_integer, is_number
 
 from ._client import _commands
-from ._client._sender import store_jobs, store_jobs_blocking
+from ._client._base import async_caller
 from ._current import CURRENT, JobAttempt, call_as
 from ._queues import EXTENDED_FORMAT, JobRequest
 from ._retry import MAX_DELAY
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     import builtins
     from collections.abc import Awaitable
 
-    from ._app import App
+    from ._client._route import Route
     from ._info import JobInfo, JobState
     from ._registry._definition import JobDefinition
 
@@ -67,15 +67,15 @@ class Job(Generic[P, R_co]):
             assert first != second  # the ids of the two jobs
     """
 
-    def __init__(self, app: App, definition: JobDefinition, delay: float = 0.0, priority: int = 0, /) -> None:
+    def __init__(self, route: Route, definition: JobDefinition, delay: float = 0.0, priority: int = 0, /) -> None:
         update_wrapper(self, definition.function, updated=())
-        self._app = app
+        self._route = route
         self._definition = definition
         self._options = EnqueueOptions(delay, priority)
         self._initial = self.__dict__.copy()  # without what a test may patch later
 
     def __repr__(self) -> str:
-        return f"<Job {self.name} of app {self._app.name}>"
+        return f"<Job {self.name} of app {self._route.registry.name}>"
 
     @property
     def name(self) -> str:
@@ -140,7 +140,8 @@ class Job(Generic[P, R_co]):
             RuntimeError: The caller is an entity's handler, which must use `Entity.enqueue`.
         """
         request = self._direct_request(args, kwargs, "enqueue")
-        return (await store_jobs(self._app, [request], self._options.connection))[0]
+        # A job with a unique key may have to wait for another transaction, so it shares none with other callers.
+        return (await self._route.enqueue([request], self._options.connection, is_batch=bool(self._options.unique)))[0]
 
     def enqueue_sync(self, /, *args: P.args, **kwargs: P.kwargs) -> str:
         """Like `enqueue`, but block. Call it from `def` endpoints and jobs, Django, Flask or a script, in any thread.
@@ -151,7 +152,8 @@ class Job(Generic[P, R_co]):
         Also raises `RuntimeError` in the thread that runs the app, which it would block.
         """
         request = self._direct_request(args, kwargs, "enqueue_sync")
-        return store_jobs_blocking(self._app, [request], self._options.connection, f"{self.name}.enqueue")[0]
+        method, options = f"{self.name}.enqueue", self._options
+        return self._route.enqueue_blocking(method, [request], options.connection, is_batch=bool(options.unique))[0]
 
     # ---------------------------------------------------------------- stored calls
 
@@ -160,11 +162,11 @@ class Job(Generic[P, R_co]):
 
         One that has succeeded stays for `keep_result`, or else for up to an hour. A cancelled one stays for a week.
         """
-        return await _commands.run(self._app, f"{self.name}.get", partial(_commands.get, self._definition, id))
+        return await self._route.run(f"{self.name}.get", partial(_commands.get, self._definition, id))
 
     def get_sync(self, id: str) -> JobInfo | None:
         """Like `get`, but block."""
-        return _commands.run_sync(self._app, f"{self.name}.get", partial(_commands.get, self._definition, id))
+        return self._route.run_blocking(f"{self.name}.get", partial(_commands.get, self._definition, id))
 
     @overload
     async def result(self: Job[..., Awaitable[T]], id: str, timeout: float | timedelta | None = 30.0) -> T: ...  # noqa: ASYNC109
@@ -181,7 +183,7 @@ class Job(Generic[P, R_co]):
             trio.TooSlowError: The timeout has passed.
             InvalidSetting: The job has neither `keep_result` nor the annotation `-> None`.
         """
-        return await _commands.result(self._app, self._definition, id, timeout)
+        return await _commands.result(self._route, self._definition, id, timeout, async_caller())
 
     @overload
     def result_sync(self: Job[..., Awaitable[T]], id: str, timeout: float | timedelta | None = 30.0) -> T: ...
@@ -189,7 +191,10 @@ class Job(Generic[P, R_co]):
     def result_sync(self, id: str, timeout: float | timedelta | None = 30.0) -> R_co: ...
     def result_sync(self, id: str, timeout: float | timedelta | None = 30.0) -> Any:
         """Like `result`, but block."""
-        return _commands.result_sync(self._app, self._definition, id, timeout)
+        client = self._route.blocking_client(f"{self.name}.result")
+        return client.call_blocking(
+            partial(_commands.result, self._route, self._definition, id, timeout, client.caller)
+        )
 
     async def list(
         self, state: JobState | None = None, limit: int = 100, after: JobInfo | None = None
@@ -200,14 +205,14 @@ class Job(Generic[P, R_co]):
         page, pass the last item as `after`. A call that changes its state meanwhile can be missed.
         """
         command = partial(_commands.newest, self._definition, state, limit, after)
-        return await _commands.run(self._app, f"{self.name}.list", command)
+        return await self._route.run(f"{self.name}.list", command)
 
     def list_sync(
         self, state: JobState | None = None, limit: int = 100, after: JobInfo | None = None
     ) -> builtins.list[JobInfo]:
         """Like `list`, but block."""
         command = partial(_commands.newest, self._definition, state, limit, after)
-        return _commands.run_sync(self._app, f"{self.name}.list", command)
+        return self._route.run_blocking(f"{self.name}.list", command)
 
     async def cancel(self, id: str) -> bool:
         """Cancel a call, and return whether it was unfinished. It is never retried.
@@ -216,42 +221,42 @@ class Job(Generic[P, R_co]):
         async job is cancelled, a child process gets a `TimeoutError`, and a thread sees `JobAttempt.is_cancelled`. If
         it returns all the same, it has succeeded.
         """
-        return await _commands.run(self._app, f"{self.name}.cancel", partial(_commands.cancel, self._definition, id))
+        return await self._route.run(f"{self.name}.cancel", partial(_commands.cancel, self._definition, id))
 
     def cancel_sync(self, id: str) -> bool:
         """Like `cancel`, but block."""
-        return _commands.run_sync(self._app, f"{self.name}.cancel", partial(_commands.cancel, self._definition, id))
+        return self._route.run_blocking(f"{self.name}.cancel", partial(_commands.cancel, self._definition, id))
 
     async def retry(self, id: str) -> bool:
         """Return a failed call to its queue, with all its attempts and priority 0. Return whether there was one."""
-        return await _commands.run(self._app, f"{self.name}.retry", partial(_commands.retry, self._definition, id))
+        return await self._route.run(f"{self.name}.retry", partial(_commands.retry, self._definition, id))
 
     def retry_sync(self, id: str) -> bool:
         """Like `retry`, but block."""
-        return _commands.run_sync(self._app, f"{self.name}.retry", partial(_commands.retry, self._definition, id))
+        return self._route.run_blocking(f"{self.name}.retry", partial(_commands.retry, self._definition, id))
 
     async def pause(self) -> None:
         """Start no more calls in any process until `resume`, also after restarts. Running ones and `enqueue` go on."""
-        await _commands.run(self._app, f"{self.name}.pause", partial(_commands.set_paused, self._definition, True))
+        await self._route.run(f"{self.name}.pause", partial(_commands.set_paused, self._definition, True))
 
     def pause_sync(self) -> None:
         """Like `pause`, but block."""
-        _commands.run_sync(self._app, f"{self.name}.pause", partial(_commands.set_paused, self._definition, True))
+        self._route.run_blocking(f"{self.name}.pause", partial(_commands.set_paused, self._definition, True))
 
     async def resume(self) -> None:
         """Undo `pause`."""
-        await _commands.run(self._app, f"{self.name}.resume", partial(_commands.set_paused, self._definition, False))
+        await self._route.run(f"{self.name}.resume", partial(_commands.set_paused, self._definition, False))
 
     def resume_sync(self) -> None:
         """Like `resume`, but block."""
-        _commands.run_sync(self._app, f"{self.name}.resume", partial(_commands.set_paused, self._definition, False))
+        self._route.run_blocking(f"{self.name}.resume", partial(_commands.set_paused, self._definition, False))
 
     # ---------------------------------------------------------------- for the rest of Tenure
 
     @property
     def outbox_(self) -> str:
         """The name of its app's outbox."""
-        return self._app.registry_.outbox
+        return self._route.registry.outbox
 
     def for_outbox_(
         self, args: tuple[Any, ...], kwargs: dict[str, Any], now: float, entity: str
@@ -305,9 +310,9 @@ class Job(Generic[P, R_co]):
         return self._options.connection
 
     @property
-    def app_(self) -> App:
-        """The app that it is registered with."""
-        return self._app
+    def route_(self) -> Route:
+        """That of the app that it is registered with."""
+        return self._route
 
 
 @final
@@ -397,7 +402,7 @@ def _key(option: str, value: object) -> str:
     return f"{data[:100].decode(errors='ignore')}...{sha256(data).hexdigest()}"
 
 
-def batch_requests(app: App, calls: Iterable[JobCall], method: str) -> tuple[list[JobRequest], object]:
+def batch_requests(route: Route, calls: Iterable[JobCall], method: str) -> tuple[list[JobRequest], object]:
     """Return a new job for each of the `calls` of `App.enqueue_many`, whose errors it raises, and their connection."""
     refuse_in_turn(f"app.{method}", "JOB")
     if not isinstance(calls, Iterable):  # pyright: ignore[reportUnnecessaryIsInstance]
@@ -407,7 +412,7 @@ def batch_requests(app: App, calls: Iterable[JobCall], method: str) -> tuple[lis
     for call in calls:
         if type(call) is not JobCall:
             raise TypeError(f"{method}() takes calls from job.prepare(...) (got {type(call).__name__})")
-        if call.job_.app_ is not app:
+        if call.job_.route_ is not route:
             raise InvalidSetting(f"Cannot enqueue {call.job_!r} through another App. Call {method}() of its own.")
         if requests and call.job_.connection_ is not connection:
             raise InvalidSetting(f"The calls of {method}() commit together, so give all of them the same connection=")
@@ -425,7 +430,7 @@ def batch_requests(app: App, calls: Iterable[JobCall], method: str) -> tuple[lis
 def refuse_in_turn(method: str, job: str) -> None:
     """Raise `RuntimeError` in an entity's handler."""
     if current_cell() is not None:
-        from actors.entities._entities import is_in_turn
+        from actors.entities._for_app import is_in_turn
 
         if is_in_turn():
             raise RuntimeError(

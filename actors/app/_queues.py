@@ -1,4 +1,4 @@
-"""A job on its way into a queue, and the errors of getting it there, whichever store holds the queue."""
+"""A job on its way into a queue, and the retry policy and errors of getting it there, on every route and store."""
 
 from __future__ import annotations
 
@@ -10,17 +10,9 @@ import attrs
 import msgspec
 
 from actors._errors import ActorError, InvalidSetting
-from leases import (
-    CertificateRefused,
-    InstantStore,
-    LeaseContractViolation,
-    LoginRefused,
-    NewerFormat,
-    NotAStore,
-    OutcomeUnknown,
-    PermissionRefused,
-    StoreClosed,
-)
+from actors._supervision._backoff import Backoff
+from leases import InstantStore, LeasesError, OutcomeUnknown, StoreClosed, StoreUrlInvalid
+from leases._errors import PERMANENT_ERRORS
 from leases._jobs._values import NewJob
 from lifecycle._util._error_classes import exported_from
 from lifecycle._util._struct import Struct
@@ -28,22 +20,21 @@ from lifecycle._util._struct import Struct
 from ._registry._definition import CRON_PREFIX
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Awaitable, Callable, Sequence
+    from random import Random
 
     from actors.mq import ChannelClient
-    from leases import CoordinationStore, LeasesError
+    from leases import CoordinationStore
+    from leases._jobs._values import Inserted
 
     from ._registry._definition import Registry
 
 ENQUEUE_TIMEOUT: Final = 30.0
+ENQUEUE_BACKOFF: Final = Backoff(0.01, max=0.5, jitter=0.2)
+"""The delays between the tries of an insert, after an error and while its queue is full."""
 
 EXTENDED_FORMAT: Final = 2
 """The format of a job in the outbox that has a lock key or an entity. A release that would ignore those refuses it."""
-
-PERMANENT_ERRORS: Final = (
-    LoginRefused, PermissionRefused, CertificateRefused, NotAStore, LeaseContractViolation, NewerFormat,
-)  # fmt: skip
-"""Store errors that waiting does not fix."""
 
 _encode: Final = msgspec.msgpack.Encoder().encode
 
@@ -121,46 +112,72 @@ class JobRequest(Struct, kw_only=True):
 
 
 @final
-class EnqueueOutcome:
-    """What the unsuccessful tries to store one job in the store `uid` have shown. Sans-I/O."""
+class EnqueueRetry:
+    """The retry policy for storing `requests` together in the store `uid`, and what the tries have shown. Sans-I/O."""
 
-    __slots__ = ("_queue", "_request", "_uid", "error", "is_full", "may_be_stored")
+    __slots__ = ("_queue", "_registry", "_requests", "_tries", "_uid", "error", "is_full", "may_be_stored")
 
-    def __init__(self, request: JobRequest, uid: str) -> None:
-        self._request = request
+    def __init__(self, requests: Sequence[JobRequest], registry: Registry, uid: str) -> None:
+        self._requests = requests
+        self._registry = registry
         self._uid = uid
         self._queue = "its queue"
+        self._tries = 0
         self.may_be_stored: bool = False
         self.is_full: bool = False
         self.error: LeasesError | None = None
 
-    def refused(self) -> None:
-        """Record that the queue is full."""
-        self.is_full, self.error = True, None
+    async def run(
+        self, insert: Callable[[], Awaitable[Inserted]], wait: Callable[[float], Awaitable[None]], random: Random
+    ) -> list[str]:
+        """Repeat `insert` until it has stored the jobs, and return their ids. Raises like `refused` and `failed`.
 
-    def batch_refused(self, requests: Sequence[JobRequest], queue: str, registry: Registry) -> None:
-        """Record that `queue` lacks room for its part of a batch. Raises `ValueError` if it will never have enough."""
-        name, capacity = queue.removeprefix(CRON_PREFIX), registry.capacity(queue)
-        count = len({each.unique or each.id for each in requests if each.channel == queue})
+        `wait` gets the seconds until the next try. The caller sets the time limit, by raising there or by cancelling.
+        """
+        while True:
+            doubt, self.may_be_stored = self.may_be_stored, True  # A cancelled call leaves its outcome unknown.
+            try:
+                inserted = await insert()
+            except LeasesError as error:
+                self.may_be_stored = doubt
+                self.failed(error)
+            else:
+                if not inserted.full_queue:
+                    return inserted.ids
+                self.may_be_stored = doubt
+                self.refused(inserted.full_queue)
+            await wait(self.next_delay(random))
+
+    def next_delay(self, random: Random) -> float:
+        """Return the seconds until the next try."""
+        self._tries += 1
+        return ENQUEUE_BACKOFF.delay(self._tries, random)
+
+    def refused(self, queue: str) -> None:
+        """Record that `queue` lacks room for its jobs. Raises `ValueError` if it will never have enough."""
+        name, capacity = queue.removeprefix(CRON_PREFIX), self._registry.capacity(queue)
+        count = len({each.unique or each.id for each in self._requests if each.channel == queue})
         if count > capacity:
             raise ValueError(
                 f"Cannot enqueue {count:,} calls of {name} at once, because its capacity is {capacity:,}. Split them "
                 "into several batches, or raise its capacity=."
             )
-        self.refused()
-        self._queue = "its queue" if len(requests) == 1 else f"the queue of {name}"
+        self.is_full, self.error = True, None
+        self._queue = "its queue" if len(self._requests) == 1 else f"the queue of {name}"
 
     def failed(self, error: LeasesError) -> None:
-        """Record an error of the store. Raises `EnqueueFailed` unless another try can succeed."""
+        """Record an error of the store. Raises `EnqueueFailed` or `StoreUrlInvalid` unless another try can succeed."""
+        if isinstance(error, StoreUrlInvalid):
+            raise error
         self.error = error
         self.may_be_stored |= isinstance(error, OutcomeUnknown)
-        if isinstance(error, (*PERMANENT_ERRORS, StoreClosed)):
+        if isinstance(error, PERMANENT_ERRORS):
             problem = "the app has stopped" if isinstance(error, StoreClosed) else str(error)
-            raise self._request.failure(problem, may_be_stored=self.may_be_stored) from error
+            raise self._requests[0].failure(problem, may_be_stored=self.may_be_stored) from error
 
     def full(self) -> EnqueueFailed:
         """Return the error for a caller that cannot wait for room."""
-        return self._request.failure(f"{self._queue} is full. Run the waiting jobs, or raise its capacity=")
+        return self._requests[0].failure(f"{self._queue} is full. Run the waiting jobs, or raise its capacity=")
 
     def timed_out(self) -> EnqueueFailed:
         """Return the error for a caller that has waited for `ENQUEUE_TIMEOUT`."""
@@ -170,7 +187,7 @@ class EnqueueOutcome:
             problem = f"{self._queue} was full for {ENQUEUE_TIMEOUT:g} s. Start more workers, or raise its capacity="
         else:
             problem = f"the store {self._uid} did not accept it within {ENQUEUE_TIMEOUT:g} s"
-        return self._request.failure(problem, may_be_stored=self.may_be_stored)
+        return self._requests[0].failure(problem, may_be_stored=self.may_be_stored)
 
 
 def needs_table(feature: str, otherwise: str = "") -> InvalidSetting:

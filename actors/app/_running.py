@@ -6,20 +6,17 @@ Actors start first and stop last, because jobs, schedules and singletons may use
 from __future__ import annotations
 
 import socket
-from collections import deque
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 from math import inf
 from typing import TYPE_CHECKING, Any
 
-import attrs
 import trio
 
-from actors._core._ref import Ref
 from actors._errors import ActorStopped, SystemStopped
 from actors._supervision._child import Child
 from actors._supervision._policy import one_for_one
-from actors.aio._bridge import Bridge, BridgedRef
+from actors.aio._bridge import BridgedRef
 from actors.mq import open_channels
 from leases import InstantStore, Leases, PermissionRefused
 from leases._jobs._protocol import open_job_store
@@ -30,6 +27,7 @@ from lifecycle._util._logs import get_logger
 
 from ._around_run import holding
 from ._attempt._attempts import Runner, job_handler, prepare
+from ._client._running import RunningApp
 from ._cron._scheduler import Scheduler
 from ._monitor._status import JobMonitor
 from ._queues import JobQueues, needs_table
@@ -37,17 +35,15 @@ from ._singleton import KEEP_RESTARTING, Singleton
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
-    from contextlib import AbstractContextManager
 
     from actors import System
     from actors.entities import Entities
     from actors.mq import ChannelClient
     from actors.node import Cluster
-    from leases._jobs._manual import ManualStore
     from leases._jobs._protocol import JobStore
 
     from ._channels._import._importer import Importer
-    from ._entities._topic_feed import TopicFeed
+    from ._client._route import Route
     from ._registry._definition import JobDefinition, Registry
     from ._settings import AppSettings
     from ._table._engine import Engine
@@ -55,37 +51,20 @@ if TYPE_CHECKING:
 _log = get_logger("tenure.app")
 
 
-@attrs.define(eq=False)
-class RunningApp:
-    """The parts of a running app that its public methods use."""
-
-    system: System
-    bridge: Bridge
-    queues: JobQueues
-    url: str = attrs.field(repr=False)
-    jobs: JobStore | None
-    """The job table, or None if jobs are channel messages."""
-    entities: Entities | None = None
-    message_errors: deque[BaseException] = attrs.field(factory=lambda: deque[BaseException](maxlen=1))
-    """In a test, the last error of an entity's turn that had no caller."""
-    feeds: dict[str, TopicFeed] = attrs.field(factory=dict[str, "TopicFeed"])
-    actors: dict[str, Ref[Any]] = attrs.field(factory=dict[str, Ref[Any]])
-
-
 @asynccontextmanager
 async def serve(
     system: System,
-    registry: Registry,
+    route: Route,
     settings: AppSettings,
     url: str,
     served: frozenset[str] | None,
-    test_store: ManualStore | None,
-    announce: Callable[[RunningApp], AbstractContextManager[None]],
+    on_open: Callable[[], None],
 ) -> AsyncGenerator[None, None]:
     """Run an app in `system` around a block, which should drain the system before it ends.
 
-    `announce` makes the app's public methods use it. That precedes the start of the actors, which may call them.
+    It calls `on_open` and takes the calls of `route` once the store is open, before the actors start.
     """
+    registry = route.registry
     if not (registry.jobs or registry.actors or registry.entities):
         text = "App %r has no jobs, schedules, entities or actors. Import the modules that register them."
         _log.warning(text, registry.name)
@@ -95,29 +74,27 @@ async def serve(
         entries = [await stack.enter_async_context(holding(system, hook, hooks.loop)) for hook in hooks.around_run]
         client = await stack.enter_async_context(open_channels(url, cluster=registry.name, system=system))
         leases = Leases(client.stores.control, client.stores.manager, client.stores.hub)
-        if test_store is None:
-            jobs = await _open_table(client, registry)
-        else:
-            jobs = test_store.jobs
-            client.stores.clock.set_ahead(test_store.ahead)
+        jobs = await _open_table(client, registry) if settings.table is None else settings.table(client.stores.clock)
         in_children = [job for job in registry.served_jobs(served) if job.process and not _has_virtual_time()]
-        pool, runners = None, dict[str, Runner]()
-        if in_children:
-            from ._children._handler import child_runner
-            from ._children._pool import ChildPool
-
-            pool = ChildPool(system, registry, settings.imports, url, settings.recycle_after)
-            runners = {job.name: child_runner(pool) for job in in_children}
         requests: list[JobDefinition] = []
-        if registry.entities and jobs is not None and not isinstance(client.stores.control, InstantStore):
+        has_other_processes = in_children or not isinstance(client.stores.control, InstantStore)
+        if registry.entities and jobs is not None and has_other_processes:
             from ._entities._request_jobs import request_jobs
 
             requests = request_jobs(registry, lambda: app)
         queues, worker_of, engine = await _start_engine(
             stack, system, client, jobs, registry, [*requests, *registry.served_jobs(served)], settings.threads
         )
-        app = RunningApp(system, Bridge(system.name), queues, url, jobs)
-        stack.enter_context(announce(app))
+        app = RunningApp(registry, url, system, queues, jobs)
+        pool, runners = None, dict[str, Runner]()
+        if in_children:
+            from ._children._handler import child_runner
+            from ._children._pool import ChildPool
+
+            pool = ChildPool(app, settings.imports, settings.recycle_after)
+            runners = {job.name: child_runner(pool) for job in in_children}
+        on_open()
+        stack.enter_context(route.using(app))
         monitor = JobMonitor(client, registry.jobs)
         stack.enter_context(system.showing_("jobs", monitor))
         stack.enter_context(observed("jobs", monitor))
@@ -139,8 +116,8 @@ async def serve(
             stack.push_async_callback(_end, membership.ref.stop)
         if registry.entities:
             app.entities = await stack.enter_async_context(_hosting_entities(app, registry, settings, cluster, engine))
-            if test_store is not None:
-                app.entities.report_message_errors_(app.message_errors.append)
+            if settings.on_message_error is not None:
+                app.entities.report_message_errors_(settings.on_message_error)
         if registry.topics:
             from ._entities._topic_feed import TopicFeed
 
@@ -186,8 +163,7 @@ async def _hosting_entities(
     app: RunningApp, registry: Registry, settings: AppSettings, cluster: Cluster | None, engine: Engine | None
 ) -> AsyncGenerator[Entities, None]:
     """Run the app's entities, connected to its jobs and topics."""
-    from actors.entities._app_services import AppServices
-    from actors.entities._open import host_entities
+    from actors.entities._for_app import AppServices, host_entities
 
     from ._entities._topic_relay import TopicRelay
 

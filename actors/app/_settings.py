@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from difflib import get_close_matches
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any, Protocol
 
 import attrs
 
@@ -15,15 +15,19 @@ from lifecycle._util._validation import is_integer
 from ._framework import Framework
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Callable, Iterable
 
     from actors.entities import EntitySettings
+    from leases._jobs._protocol import JobStore
+    from lifecycle._util._wall_clock import WallClock
 
-    from ._job import Job
     from ._registry._definition import Registry
     from ._registry._imports import Imports
 
-Selection: TypeAlias = "str | Iterable[str | Job[..., Any]]"
+
+class _Named(Protocol):
+    @property
+    def name(self) -> str: ...
 
 
 def environment_variable(name: str) -> str | None:
@@ -54,7 +58,7 @@ class AppSettings:
     """The settings of an app; see `App`."""
 
     store: str | None = attrs.field(repr=False)
-    jobs: Selection
+    jobs: str | Iterable[str | _Named]
     address: str | None
     token: str | bytes | None = attrs.field(repr=False)
     link_options: dict[str, Any]
@@ -62,9 +66,13 @@ class AppSettings:
     threads: int | None
     recycle_after: int | None
     imports: Imports
+    table: Callable[[WallClock], JobStore] | None = None
+    """Returns a job table to use instead of the store's, given the clock of the run."""
+    on_message_error: Callable[[BaseException], None] | None = None
+    """Gets the errors of entities' turns that have no caller."""
 
     def overridden(
-        self, store: str | None = None, jobs: Selection | None = None, address: str | None = None
+        self, store: str | None = None, jobs: str | Iterable[str | _Named] | None = None, address: str | None = None
     ) -> AppSettings:
         """Return these settings with the environment applied, and then the arguments."""
         return attrs.evolve(
@@ -77,9 +85,9 @@ class AppSettings:
 
     def default_store(self) -> str | None:
         """Return the URL from the environment, the constructor or the web framework."""
-        if Framework.current.is_testing():
-            return "embedded:"
-        return environment_variable("TENURE_STORE") or (Framework.current.store() if self.store is None else self.store)
+        if url := Framework.current.required_store() or environment_variable("TENURE_STORE"):
+            return url
+        return Framework.current.store() if self.store is None else self.store
 
     def thread_limit(self) -> int | None:
         """Return the environment's limit on `def` attempts, or else the argument. Raises `InvalidSetting`."""

@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import threading
 import time
+from collections import deque
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from contextvars import Context
@@ -17,8 +18,9 @@ from functools import cached_property, partial
 from inspect import isawaitable
 from math import inf
 from random import Random
-from typing import TYPE_CHECKING, Final, final
+from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar, final
 
+import attrs
 import trio
 
 from actors._errors import InvalidSetting
@@ -34,18 +36,27 @@ from lifecycle._util._wall_clock import WallClock
 from ._attempt._attempts import job_handler, prepare
 from ._attempt._django_connections import django_connections
 from ._attempt._rows import arguments_of, settlement_after
+from ._client._route import Override
+from ._client._testing import ManualClient
 from ._registry._definition import CRON_PREFIX
 from ._retry import MAX_DELAY, is_retry
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Generator
+    from contextlib import AbstractAsyncContextManager
     from datetime import timedelta
 
+    from leases._jobs._protocol import JobStore
     from leases._jobs._values import ClaimedJob
 
-    from ._app import App
+    from ._client._base import Command
+    from ._client._route import Route
+    from ._client._running import RunningApp
     from ._registry._definition import JobDefinition
-    from ._running import RunningApp
+    from ._settings import AppSettings
+
+T = TypeVar("T")
+OpenApp: TypeAlias = "Callable[[], AbstractAsyncContextManager[object]]"
 
 MAX_ATTEMPTS: Final = 100_000
 """The most that one call runs, so that a job that keeps enqueueing itself ends its test."""
@@ -55,12 +66,12 @@ OUTBOX_PASSES: Final = 5000
 
 
 @contextmanager
-def testing(app: App) -> Generator[JobTester, None, None]:
+def testing(route: Route, open_app: OpenApp) -> Generator[JobTester, None, None]:
     """See `App.testing`."""
     with ExitStack() as stack:
-        stack.callback(setattr, app, "tester_", app.tester_)
-        app.tester_ = tester = JobTester(app, stack)
-        yield tester
+        stack.callback(setattr, route, "override", route.override)
+        route.override = client = _TesterClient(route, open_app, stack)
+        yield JobTester(client, stack)
 
 
 @final
@@ -83,13 +94,13 @@ class JobTester:
             assert sent == [7]
     """
 
-    def __init__(self, app: App, stack: ExitStack, /) -> None:
-        self.store_: ManualStore = ManualStore(app.name)
-        self._app = app
+    def __init__(self, client: _TesterClient, stack: ExitStack, /) -> None:
+        self._client = client
+        self._store = client.store
+        self._registry = client.registry
         self._stack = stack
         self._entities_ahead = 0.0
         self._random = Random(0)
-        self._starting = threading.Lock()
 
     def run(self, advance: float | timedelta = 0, raises: bool = True) -> int:
         """Run the due jobs and those that they enqueue, one at a time, and return the number of attempts.
@@ -108,32 +119,32 @@ class JobTester:
         """
         if not is_number(seconds := to_seconds(advance), 0, MAX_DELAY):
             raise InvalidSetting(f"advance must be a timedelta or seconds, from 0 to 100 years (got {advance!r})")
-        if self._app.tester_ is not self:
+        if not self._client.is_installed:
             raise RuntimeError("run() must be called inside its own `with app.testing()` block")
-        if (running := self.running_()) is not None and running.bridge.is_own_thread:
+        if (running := self._client.running()) is not None and running.bridge.is_own_thread:
             raise RuntimeError("run() would block the app's event loop. Call it in a thread, as by asyncio.to_thread.")
         self._deliver(inf, raises)
-        self.store_.advance(seconds)
+        self._store.advance(seconds)
         for count in range(MAX_ATTEMPTS):
             if (job := self._next_job(raises)) is None:
                 return count
-            if self._app.registry_.hooks.around_run:
-                self.start_app_()
+            if self._registry.hooks.around_run:
+                self._client.start_app()
             self._attempt(job, raises)
         raise RuntimeError(f"Jobs are still due after {MAX_ATTEMPTS:,} attempts. Does one keep enqueueing itself?")
 
     def _next_job(self, raises: bool) -> ClaimedJob | None:
         """The entities' clock follows the jobs, so that a timeout does not overtake a job that was due before it."""
         self._deliver(-inf, raises)
-        if self._entities_ahead < self.store_.ahead:
-            self._deliver(self.store_.next_due() - time.time(), raises)
-        if (job := self.store_.claim()) is not None:
+        if self._entities_ahead < self._store.ahead:
+            self._deliver(self._store.next_due() - time.time(), raises)
+        if (job := self._store.claim()) is not None:
             return job
         self._deliver(inf, raises)  # The ready jobs may be paused.
-        return self.store_.claim()
+        return self._store.claim()
 
     def _attempt(self, job: ClaimedJob, raises: bool) -> None:
-        definition, kept = self._app.registry_.jobs[job.queue.removeprefix(CRON_PREFIX)], list[bytes]()
+        definition, kept = self._registry.jobs[job.queue.removeprefix(CRON_PREFIX)], list[bytes]()
         try:
             described = definition, job.id, job.failures, job.scheduled_at
             call = prepare(*described, arguments_of, job.arguments, job.headers, kept.append)
@@ -141,13 +152,13 @@ class JobTester:
                 raise call
             fresh_context().run(self._call, definition, call)
         except BaseException as error:  # noqa: ASYNC103 (nothing is awaited)
-            self.store_.settle(settlement := settlement_after(error, definition, job, self._random))
+            self._store.settle(settlement := settlement_after(error, definition, job, self._random))
             is_failure = settlement.outcome == "failed" or not is_retry(error)
             if (raises and is_failure) or not isinstance(error, (Exception, SystemExit)):  # as from pytest.fail
                 raise
         else:
             keep = definition.keep_result
-            self.store_.settle(Settlement(job.id, job.runs, "succeeded", result=b"".join(kept), keep=keep))
+            self._store.settle(Settlement(job.id, job.runs, "succeeded", result=b"".join(kept), keep=keep))
 
     def _call(self, job: JobDefinition, call: Callable[[], object]) -> None:
         if job.is_async:
@@ -156,8 +167,8 @@ class JobTester:
             self._await(job, lambda: result)
 
     def _await(self, job: JobDefinition, call: Callable[[], object]) -> None:
-        if self.running_() is not None or _is_on_event_loop():
-            error = self.start_app_().bridge.call_blocking(partial(_handle, job, call))
+        if self._client.running() is not None or _is_on_event_loop():
+            error = self._client.start_app().bridge.call_blocking(partial(_handle, job, call))
         elif job.loop == "trio":
             error = trio.run(_handle, job, call)
         elif django_connections() is None:
@@ -176,8 +187,8 @@ class JobTester:
 
     def _deliver(self, ahead: float, raises: bool) -> None:
         """Move the entities' clock toward the store's, let them handle what is due, and empty their outbox."""
-        self._entities_ahead = min(max(self._entities_ahead, ahead), self.store_.ahead)
-        if (running := self.running_()) is None or (entities := running.entities) is None:
+        self._entities_ahead = min(max(self._entities_ahead, ahead), self._store.ahead)
+        if (running := self._client.running()) is None or (entities := running.entities) is None:
             return
 
         async def deliver() -> None:
@@ -187,38 +198,69 @@ class JobTester:
             raise RuntimeError(f"The entities still have due messages after {ENTITY_TIMEOUT:g} s. Is a queue full?")
 
         running.bridge.call_blocking(deliver)
-        if running.message_errors:
-            error = running.message_errors.pop()
+        if self._client.message_errors:
+            error = self._client.message_errors.pop()
             if raises:
                 raise error
 
-    def empty_outbox_(self) -> None:
+
+@final
+class _TesterClient(ManualClient, Override):
+    """The client of one block. The app runs on its store, and serves no jobs."""
+
+    def __init__(self, route: Route, open_app: OpenApp, stack: ExitStack) -> None:
+        super().__init__(route.registry, ManualStore(route.registry.name))
+        self.message_errors = deque[BaseException](maxlen=1)
+        """The last error of an entity's turn that had no caller."""
+        self._route = route
+        self._open_app = open_app
+        self._stack = stack
+        self._starting = threading.Lock()
+
+    @property
+    def is_installed(self) -> bool:
+        return self._route.override is self
+
+    def adapt(self, settings: AppSettings) -> AppSettings:
+        def table(clock: WallClock) -> JobStore:
+            clock.set_ahead(self.store.ahead)
+            return self.store.jobs
+
+        self.message_errors.clear()
+        on_error = self.message_errors.append
+        return attrs.evolve(settings, store=self.url, jobs="none", address=None, table=table, on_message_error=on_error)
+
+    async def run(self, feature: str, command: Command[T]) -> T:
+        self._empty_outbox()
+        return await super().run(feature, command)
+
+    def _empty_outbox(self) -> None:
         """Store the jobs that entities have enqueued, unless a queue is full, so that a test can inspect them."""
-        if (running := self.running_()) is None or (entities := running.entities) is None:
+        if (running := self.running()) is None or (entities := running.entities) is None:
             return
 
         async def wait() -> None:
             for _ in range(OUTBOX_PASSES):
-                if not await entities.unsent_(self._app.registry_.outbox, (), 1):
+                if not await entities.unsent_(self.registry.outbox, (), 1):
                     return
 
         if not running.bridge.is_own_thread:
             running.bridge.call_blocking(wait)
 
-    def running_(self) -> RunningApp | None:
+    def running(self) -> RunningApp | None:
         """Return the app if it is running on this block's store."""
-        running = self._app.running_()
-        return running if running is not None and running.jobs is self.store_.jobs else None
+        running = self._route.running()
+        return running if running is not None and running.jobs is self.store.jobs else None
 
-    def start_app_(self) -> RunningApp:
+    def start_app(self) -> RunningApp:
         """Run the app until the end of the block, unless it is running already. Raises like `App.open`."""
-        if (running := self.running_()) is not None:  # Its own actors and hooks can get here while it starts.
+        if (running := self.running()) is not None:  # Its own actors and hooks can get here while it starts.
             return running
         started, stop = Future["RunningApp | None"](), threading.Event()
 
         async def main() -> None:
-            async with self._app.open():
-                started.set_result(self.running_())
+            async with self._open_app():
+                started.set_result(self.running())
                 await trio.to_thread.run_sync(stop.wait, abandon_on_cancel=True)
 
         def report(ended: Future[None]) -> None:
@@ -226,7 +268,7 @@ class JobTester:
                 started.set_exception(ended.exception() or RuntimeError("The app has stopped while it was starting"))
 
         with self._starting:
-            if (running := self.running_()) is None:
+            if (running := self.running()) is None:
                 thread = self._stack.enter_context(ThreadPoolExecutor(1, "tenure-testing"))
                 (ended := thread.submit(Context().run, lambda: trio.run(main))).add_done_callback(report)
                 self._stack.callback(lambda: started.exception() or ended.result())

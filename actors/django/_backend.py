@@ -11,12 +11,7 @@ from django.core import checks
 from django.core.exceptions import ImproperlyConfigured
 from django.utils import timezone
 
-from actors.app._client import _commands
-from actors.app._client._route import is_under_test
-from actors.app._client._sender import inserter_of
-from actors.app._framework import Framework
 from actors.app._info import job_info, stored_id
-from leases._jobs._control import run_blocking
 
 from ._api import BaseTaskBackend, InvalidTask, exceptions, signals
 from ._project import JOB_PREFIX, bind
@@ -24,7 +19,6 @@ from ._tasks import as_json, find_task, new_result, result_of
 
 if TYPE_CHECKING:
     from actors.app import App
-    from leases._jobs._control import JobDetails
 
     from ._project import Binding
     from ._tasks import Task, TaskResult
@@ -89,7 +83,8 @@ class TaskBackend(BaseTaskBackend):
         Raises `TaskResultDoesNotExist` if it is unknown or has expired, `ImportError` if this code lacks its function,
         and the store's errors.
         """
-        found = self._find(stored_id(str(result_id)))
+        id = stored_id(str(result_id))
+        found = self.app.route_.find_blocking("get_result", id) if id.isprintable() else None
         if found is None or not found.job.arguments or not found.job.queue.startswith(JOB_PREFIX):
             raise exceptions.TaskResultDoesNotExist(result_id)
         if (job := self.app.registry_.jobs.get(found.job.queue)) is None:
@@ -97,15 +92,6 @@ class TaskBackend(BaseTaskBackend):
         has_value = found.state == "succeeded" and found.result
         value = job.result.codec.decode(found.result) if has_value and job.result is not None else None
         return result_of(job_info(job, found), value)
-
-    def _find(self, id: str) -> JobDetails | None:
-        app = self.app
-        if not id.isprintable():
-            return None
-        found = _commands.run_sync(app, "get_result", lambda control: control.find(id))
-        if found is None and not is_under_test(app) and (connection := Framework.current.transaction(app)) is not None:
-            return run_blocking(inserter_of(app).find(id, connection))  # It may not have committed yet.
-        return found
 
     def check(self, **kwargs: Any) -> list[checks.CheckMessage]:
         """Return the problems for Django's system checks."""

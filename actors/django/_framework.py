@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import re
 import sys
 from pathlib import Path
@@ -11,18 +10,14 @@ from urllib.parse import quote, unquote, urlencode, urlsplit
 
 from django.db import DEFAULT_DB_ALIAS, connections
 
-from actors.app._client._route import store_url
-from actors.app._client._sender import inserter_of
 from actors.app._framework import Framework
-from leases._jobs._control import run_blocking
 from lifecycle._util._parse import is_postgres_url
 
-from ._project import configured_apps
+from ._project import configured_apps, is_testing
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
 
-    from actors.app import App
 
 CONNECTION_AGE: Final = 600
 """Seconds for which a worker keeps a connection that would have been pooled."""
@@ -46,23 +41,26 @@ class Django(Framework):
             self._store = {**settings}, url
         return url
 
-    def is_testing(self) -> bool:
-        # pytest-django imports the tests before it sets up their environment. Only a running pytest sets the variable.
-        if "pytest_django.plugin" in sys.modules and "PYTEST_VERSION" in os.environ:
-            return True
-        # `setup_test_environment` sets this. Its public effects can also occur outside of tests.
-        return hasattr(getattr(sys.modules.get("django.test.utils"), "_TestState", None), "saved_data")
+    def required_store(self) -> str | None:
+        return "embedded:" if is_testing() else None
 
-    def transaction(self, app: App) -> object:
+    def client(self, chosen: Any) -> Any:
+        if not is_testing():
+            return chosen
+        from actors.app._client._testing import client_in_tests
+
+        return client_in_tests(chosen)
+
+    def transaction(self, url: str, is_reached_by: Callable[[object], bool]) -> object:
         """Outside a transaction, Tenure's own connection is better: it wakes the workers, and waits out an outage."""
         connection = connections[DEFAULT_DB_ALIAS]
         is_closed = connection.connection is None and not connection.in_atomic_block
         commits_at_once = connection.settings_dict["AUTOCOMMIT"] if is_closed else connection.autocommit
         if commits_at_once or connection.vendor != "postgresql":
             return None
-        url, own = urls = store_url(app), self.store()
+        urls = url, (own := self.store())
         if url != own and urls not in self._is_shared:  # Several URLs can lead to one database, as through a pooler.
-            self._is_shared[urls] = is_postgres_url(url) and run_blocking(inserter_of(app).is_reached_by(connection))
+            self._is_shared[urls] = is_postgres_url(url) and is_reached_by(connection)
         return connection if url == own or self._is_shared[urls] else None
 
     def command(self, name: str, target: str) -> list[str]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import os
 import sys
 import threading
 from contextlib import redirect_stdout
@@ -87,7 +88,7 @@ def _job(app: App, what: str, queue: str, given: Any) -> Job[..., Any]:
     with _lock:
         known = _jobs.setdefault(app, {})
         if queue in known and known[queue][0] != options:
-            if not Framework.current.is_testing():
+            if not is_testing():
                 raise ImproperlyConfigured(f"{what} has other options in another entry. Give it another name.")
             del known[queue], app.registry_.jobs[JOB_PREFIX + queue]  # as by `override_settings`
         if queue not in known:
@@ -111,6 +112,15 @@ def configured_apps() -> dict[str, Binding]:
     return found
 
 
+def is_testing() -> bool:
+    """Return whether tests are running, which must not reach the store that an app is configured with."""
+    # pytest-django imports the tests before it sets up their environment. Only a running pytest sets the variable.
+    if "pytest_django.plugin" in sys.modules and "PYTEST_VERSION" in os.environ:
+        return True
+    # `setup_test_environment` sets this. Its public effects can also occur outside of tests.
+    return hasattr(getattr(sys.modules.get("django.test.utils"), "_TestState", None), "saved_data")
+
+
 def discover() -> None:
     """Import the modules `tasks` and `jobs` of each installed application."""
     autodiscover_modules("tasks", "jobs")
@@ -129,7 +139,7 @@ def module_apps() -> list[Binding]:
 def create_tables(*, using: str, verbosity: int = 1, stdout: Any = None, **_: object) -> None:
     """After `migrate`, create or upgrade the tables of the apps whose store is Django's."""
     framework = Framework.current
-    if using != DEFAULT_DB_ALIAS or framework.is_testing() or (url := framework.store()) is None:
+    if using != DEFAULT_DB_ALIAS or is_testing() or (url := framework.store()) is None:
         return
     discover()
     for target in {each.target for each in (*configured_apps().values(), *module_apps()) if each.app.store_() == url}:

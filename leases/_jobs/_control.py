@@ -7,14 +7,14 @@ suspend, so `run_blocking` drives them without an event loop.
 from __future__ import annotations
 
 from math import inf, nextafter
-from typing import TYPE_CHECKING, Final, Literal, NamedTuple, Protocol, TypeAlias, TypeVar, cast, get_args
+from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, Protocol, TypeAlias, TypeVar, cast, get_args
 
 from lifecycle._util._struct import Struct, replace
 
 from ._values import State, StoredJob, WorkerRecord
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Iterable, Sequence
+    from collections.abc import Awaitable, Callable, Iterable, Sequence
 
 T = TypeVar("T")
 
@@ -183,10 +183,11 @@ def add_totals(
     return [*queues.values()]
 
 
-def run_blocking(call: Awaitable[T]) -> T:
-    """Return the result of a coroutine that never suspends."""
+def run_blocking(function: Callable[..., Awaitable[T]], /, *args: object) -> T:
+    """Return the result of an async function that never suspends."""
+    call: Any = function
     try:
-        next(call.__await__())
+        call(*args).send(None)  # In one step, or a signal handler that raises would leave a coroutine unawaited.
     except StopIteration as end:
         return cast("T", end.value)
     raise AssertionError("a blocking call has suspended")

@@ -14,16 +14,13 @@ from typing import TYPE_CHECKING, final
 import trio
 
 from leases._errors import (
-    CertificateRefused,
+    PERMANENT_ERRORS,
     LeaseExists,
     LeaseNotFound,
-    LoginRefused,
     ManagerAlreadyRunning,
     ManagerClosed,
     ManagerNotRunning,
-    NotAStore,
     OutcomeUnknown,
-    PermissionRefused,
     StoreError,
     StoreFull,
     StoreUnavailable,
@@ -52,9 +49,6 @@ if TYPE_CHECKING:
     from ._snapshot import LeaseManagerSnapshot
 
 MAX_ID_ATTEMPTS = 3
-
-PERMANENT_ERRORS = (CertificateRefused, LoginRefused, NotAStore, PermissionRefused)
-"""Store errors that are not retried."""
 
 
 @final

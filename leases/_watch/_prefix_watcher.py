@@ -34,13 +34,9 @@ from typing import TYPE_CHECKING, TypeVar
 import trio
 
 from leases._errors import (
-    CertificateRefused,
+    PERMANENT_ERRORS,
     Compacted,
-    LeaseContractViolation,
     LeasesError,
-    LoginRefused,
-    NotAStore,
-    PermissionRefused,
     RevisionNotReached,
     ServerError,
     StoreError,
@@ -65,8 +61,6 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-PERMANENT_ERRORS = (LoginRefused, PermissionRefused, NotAStore, CertificateRefused, LeaseContractViolation)
-"""Permanent errors. They are raised during the initial list, and retried slowly afterward."""
 
 WARN_AFTER_FAILURES = 3  # Consecutive failures before a warning is logged.
 

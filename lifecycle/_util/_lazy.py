@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def export_lazily() -> None:
-    """Define `__all__`, `__getattr__` and `__dir__` in the calling package.
+    """Define `__all__`, `__getattr__` and `__dir__` in the calling package or module.
 
     The package declares each export once, as `from ._module import Name as Name` under `if TYPE_CHECKING:`. Those
     statements are compiled although they never run, so they can be found even where the source is not installed.
@@ -38,7 +38,7 @@ def export_lazily() -> None:
         if name not in modules:
             raise AttributeError(f"module {owner!r} has no attribute {name!r}")
         with explain_shadowing():
-            value = package[name] = getattr(import_module(f"{owner}.{modules[name]}"), name)
+            value = package[name] = getattr(import_module(f"{package['__spec__'].parent}.{modules[name]}"), name)
         return value
 
     package.update(__getattr__=load, __dir__=lambda: sorted(exports()))

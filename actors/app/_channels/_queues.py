@@ -15,8 +15,7 @@ import trio
 from actors._errors import ActorError
 from actors.app._queues import (
     ENQUEUE_TIMEOUT,
-    PERMANENT_ERRORS,
-    EnqueueOutcome,
+    EnqueueRetry,
     JobQueues,
     failover_time,
     refusal_on_etcd,
@@ -27,6 +26,7 @@ from actors.mq._channel._retry import StoreRetry
 from actors.mq._jobs._conversion import ID_HEADER, ORIGIN_HEADER, TIME_HEADER, TRACE_HEADER
 from actors.mq._payload._codec import SECRET_HEADER
 from leases import LeasesError, StoreUnavailable
+from leases._errors import PERMANENT_ERRORS
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -77,10 +77,10 @@ class ChannelQueues(JobQueues):
                 raise
             except (ChannelError, LeasesError) as error:
                 raise request.failure(str(error), may_be_stored=_is_in_doubt(error.__cause__)) from error
-        outcome = EnqueueOutcome(request, self.client.stores.control.uid)
-        outcome.may_be_stored, outcome.error = _is_in_doubt(cause), self._open_errors.get(request.channel)
-        outcome.is_full = producer is not None and producer.is_full_ and not outcome.may_be_stored
-        raise outcome.timed_out() from outcome.error
+        retry = EnqueueRetry([request], self._registry, self.client.stores.control.uid)
+        retry.may_be_stored, retry.error = _is_in_doubt(cause), self._open_errors.get(request.channel)
+        retry.is_full = producer is not None and producer.is_full_ and not retry.may_be_stored
+        raise retry.timed_out() from retry.error
 
     async def enqueue_all(self, requests: Sequence[JobRequest]) -> list[str]:
         raise refusal_on_etcd(requests[0])

@@ -17,11 +17,13 @@ from typing import TYPE_CHECKING, Final, final
 import trio
 
 from actors.aio._bridge import Bridge
-from actors.app._queues import ENQUEUE_TIMEOUT, PERMANENT_ERRORS
+from actors.app._queues import ENQUEUE_TIMEOUT, EnqueueRetry
 from actors.mq import open_channels
-from leases import LeasesError, StoreUrlInvalid
+from leases import LeasesError
+from lifecycle._util._environment import id_random
 from lifecycle._util._fork import hold_during_fork
 from lifecycle._util._logs import get_logger
+from lifecycle._util._redact import redact
 
 from ._queues import ChannelQueues
 
@@ -32,7 +34,6 @@ if TYPE_CHECKING:
 IDLE_TIMEOUT: Final = 60.0
 _POLL_INTERVAL: Final = 0.05
 """Seconds between checks of whether to end. Python has no public hook that runs before it waits for threads."""
-_RETRY_DELAY: Final = 0.5
 
 _log = get_logger("tenure.app")
 
@@ -44,7 +45,7 @@ _senders: Final[dict[tuple[Registry, str], _Sender]] = {}
 def enqueue_in_thread(registry: Registry, store: str, request: JobRequest) -> None:
     """Store a job, and block until it is durable. Raises `EnqueueFailed` and `StoreUrlInvalid`."""
     deadline = time.monotonic() + ENQUEUE_TIMEOUT
-    problem = f"the store did not respond within {ENQUEUE_TIMEOUT:g} s"
+    retry = EnqueueRetry([request], registry, redact(store, brief=True))
     while True:
         with _lock:
             sender = _senders.get((registry, store))
@@ -54,12 +55,9 @@ def enqueue_in_thread(registry: Registry, store: str, request: JobRequest) -> No
         try:
             try:
                 bridge, queues = sender.opened.result(max(0.0, deadline - time.monotonic()))
-            except StoreUrlInvalid:
-                raise
-            except PERMANENT_ERRORS as error:
-                raise request.failure(str(error)) from error
             except LeasesError as error:
-                problem = f"the store was unavailable for {ENQUEUE_TIMEOUT:g} s ({error})"
+                retry.failed(error)
+                retry.may_be_stored = False  # Only the opening has failed.
             except TimeoutError:
                 pass
             else:
@@ -68,9 +66,9 @@ def enqueue_in_thread(registry: Registry, store: str, request: JobRequest) -> No
         finally:
             sender.used_at = time.monotonic()
             sender.users.discard(token)
-        if time.monotonic() + _RETRY_DELAY >= deadline:
-            raise request.failure(problem)
-        time.sleep(_RETRY_DELAY)
+        if time.monotonic() + (delay := retry.next_delay(id_random())) >= deadline:
+            raise retry.timed_out() from retry.error
+        time.sleep(delay)
 
 
 @final

@@ -20,17 +20,19 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, Never, cast
 from actors._workers._handler import timeout_error
 from actors.app._attempt._attempts import prepare
 from actors.app._attempt._django_connections import call_with_connections
+from actors.app._client._on_demand import on_demand
 from actors.app._current import CURRENT
 from actors.app._registry._imports import APPS, MAIN, MAIN_ALIAS, Imports
 from lifecycle._util._callables import name_of
 from lifecycle._util._parse import backend_of
 from transport.wire._values import UnknownFields
 
-from ._enqueue import WorkerQueues
+from ._calls import WorkerClient
 from ._errors import ErrorReport, report_error
 from ._logs import send_records
 
 if TYPE_CHECKING:
+    from actors.app._client._route import Route
     from actors.app._registry._definition import JobDefinition, Registry
 
 TIMEOUT_SIGNAL: Final[int] = getattr(signal, "SIGRTMAX", signal.SIGUSR2 + 5) - 5
@@ -87,10 +89,10 @@ class _State:
     was_told_to_stop = False
 
 
-def load(setup: Setup, log_fd: int, enqueue_fd: int) -> Contents | ErrorReport:
+def load(setup: Setup, log_fd: int, calls_fd: int) -> Contents | ErrorReport:
     """Import the app, and return what it has or why that failed."""
     os.set_inheritable(log_fd, False)
-    os.set_inheritable(enqueue_fd, False)
+    os.set_inheritable(calls_fd, False)
     _handle_signals()
     os.register_at_fork(after_in_child=_restore_signals)
     with suppress(AttributeError, OSError, RuntimeError, ValueError):  # There may be no standard error.
@@ -113,11 +115,11 @@ def load(setup: Setup, log_fd: int, enqueue_fd: int) -> Contents | ErrorReport:
     send_records(log_fd, setup.log_levels)
     if (app := APPS.get(setup.key)) is None:
         return Contents([], [])
-    app.use_store_(setup.store)
-    if backend_of(setup.store) == "memory":
-        app.store_in_worker_ = WorkerQueues(enqueue_fd)
-    _State.jobs = app.registry_.jobs
-    return Contents.of(app.registry_)
+    route: Route = app.route_
+    registry, url = route.registry, setup.store
+    route.fallback = WorkerClient(registry, url, calls_fd) if backend_of(url) == "memory" else on_demand(registry, url)
+    _State.jobs = registry.jobs
+    return Contents.of(registry)
 
 
 def _exists(name: str) -> bool:

@@ -33,8 +33,8 @@ from lifecycle._util._parse import backend_of
 from lifecycle._util._text import describe_error
 
 from . import _child
+from ._calls import serve_calls
 from ._child import Contents, Setup
-from ._enqueue import serve_enqueues
 from ._errors import ErrorReport, copy_error, describe_exit
 from ._logs import levels, receive_records
 
@@ -42,7 +42,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from actors import System
-    from actors.app._registry._definition import JobDefinition, Registry
+    from actors.app._client._running import RunningApp
+    from actors.app._registry._definition import JobDefinition
     from actors.app._registry._imports import Imports
 
 # All in seconds.
@@ -95,14 +96,12 @@ class ChildProcess:
 class ChildPool:
     """An actor body. It must start before the workers that use it, and stop after them."""
 
-    def __init__(
-        self, system: System, registry: Registry, imports: Imports, store: str, recycle_after: int | None
-    ) -> None:
-        self.system: System = system
-        self._app = imports.app
-        self._registry = registry
+    def __init__(self, app: RunningApp, imports: Imports, recycle_after: int | None) -> None:
+        self.system: System = app.system
+        self._client = app
+        self._registry = app.registry
         self._recycle_after = recycle_after or inf
-        if backend_of(store) == "sqlite":  # A job may change its working directory.
+        if backend_of(store := app.url) == "sqlite":  # A job may change its working directory.
             url = SqliteUrl.parse(store)
             store = f"sqlite:{url.path}?timeout={url.timeout}"
         self._setup = Setup(imports.key, imports.for_child(), imports.script, store, [*sys.argv], {})
@@ -240,15 +239,15 @@ class ChildPool:
         try:
             with ExitStack() as sockets:
                 log, their_log = map(sockets.enter_context, socket.socketpair())
-                enqueues, their_enqueues = map(sockets.enter_context, socket.socketpair())
-                for each in (their_log, their_enqueues):
+                calls, their_calls = map(sockets.enter_context, socket.socketpair())
+                for each in (their_log, their_calls):
                     each.settimeout(None)  # The application may have set a default.
-                theirs = their_log.detach(), their_enqueues.detach()
+                theirs = their_log.detach(), their_calls.detach()
                 child = ChildProcess(await WorkerProcess.start(*theirs))
                 async with trio.open_nursery() as nursery:
                     reading = trio.CancelScope(shield=True)
                     nursery.start_soon(_read_log, log, reading)
-                    nursery.start_soon(serve_enqueues, self._app, enqueues)
+                    nursery.start_soon(serve_calls, self._client, calls)
                     nursery.start_soon(self._watch, child)
                     try:
                         if await self._load(child, theirs, start):

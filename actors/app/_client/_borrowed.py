@@ -13,14 +13,17 @@ from math import inf
 from typing import TYPE_CHECKING, Final, cast, final
 
 from actors._errors import InvalidSetting
-from actors.app._queues import PERMANENT_ERRORS, EnqueueOutcome
+from actors.app._queues import EnqueueRetry
 from leases import LeasesError, NotAStore
+from leases._errors import PERMANENT_ERRORS
 from leases._jobs._blocking import close_stores
 from leases._jobs._postgres._borrowed import (
     HAS_TABLES,
     NEEDS_ROOM,
     OTHER_TABLES,
     Location,
+    duplicates_arguments,
+    duplicates_sql,
     find_arguments,
     find_sql,
     has_id_sql,
@@ -33,16 +36,19 @@ from leases._jobs._values import COUNT_EVERY
 from leases.postgres._url import PostgresUrl
 from lifecycle._util._logs import get_logger
 
-from . import _commands
+from ._base import BLOCKING
 from ._drivers import query_for, sqlstate_of
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Mapping, Sequence
+    from collections.abc import Awaitable, Sequence
 
-    from actors.app._app import App
     from actors.app._queues import JobRequest
+    from actors.app._registry._definition import Registry
     from leases._jobs._control import JobControl, JobDetails
     from leases._jobs._postgres._control import PostgresControl
+    from leases._jobs._values import NewJob
+
+    from ._base import Caller, Client
 
 PAUSE_AFTER_ERROR: Final = 30.0
 """Seconds for which callers do without Tenure's own connection, if they can, after it has failed."""
@@ -54,18 +60,20 @@ _log: Final = get_logger("tenure.app")
 
 @final
 class Inserter:
-    """The inserts of one app into the store `url`. Threads may share it. Without `is_async`, no method suspends."""
+    """The inserts of one app into the store `url`. Threads may share it. Only an async `Caller` makes it suspend."""
 
-    def __init__(self, app: App, url: str) -> None:
+    def __init__(self, registry: Registry, url: str) -> None:
         self.url: str = url
-        self._app = app
+        self._registry = registry
         self._store = PostgresUrl.parse(url)
         self._location: Location | None = None
         self._paused_until = -inf
 
-    async def store(self, requests: Sequence[JobRequest], connection: object, *, is_async: bool) -> list[str]:
+    async def store(
+        self, client: Client, caller: Caller, requests: Sequence[JobRequest], connection: object
+    ) -> list[str]:
         """Store all jobs or none, and return their ids. Raises like `Job.enqueue`."""
-        query, registry, now = query_for(connection, is_async=is_async), self._app.registry_, time.time()
+        query, registry, now = query_for(connection, is_async=caller.is_async), self._registry, time.time()
         rows, is_first = [each.row(registry, now) for each in requests], self._location is None
 
         async def insert(location: Location, count_per_job: float | None) -> bytes:
@@ -78,12 +86,25 @@ class Inserter:
                 self._location = None  # The database may have been created again.
                 raise self._other_database() from error
 
-        location = self._location or await self._first_location(requests, is_async)
+        async def reserve() -> Location:
+            location, full = await self._reserve(client, caller, rows)
+            if full and any(row.unique_key for row in rows):  # A duplicate needs no room.
+                sql, arguments = duplicates_sql(location.schema), duplicates_arguments(registry.name, rows)
+                if places := {*map(int, (await query(connection, sql, arguments)).split())}:
+                    new = [row for place, row in enumerate(rows, 1) if place not in places]
+                    location, full = await self._reserve(client, caller, new)
+            if full:
+                retry = EnqueueRetry(requests, registry, self._store.uid)
+                retry.refused(full)
+                raise retry.full()
+            return location
+
+        location = self._location or await self._first_location(client, caller, requests)
         is_paused = time.monotonic() < self._paused_until
         reply = await insert(location, 0.0 if is_paused else COUNT_EVERY / _luck(rows[0].id))
         if reply in (NEEDS_ROOM, OTHER_TABLES):
             try:
-                location = await self._reserve(requests, is_async)
+                location = await reserve()
             except LeasesError as error:
                 if (reply := await insert(location, 0.0)) in (NEEDS_ROOM, OTHER_TABLES):  # noqa: ASYNC120 (handled)
                     raise requests[0].failure(str(error)) from error
@@ -92,64 +113,59 @@ class Inserter:
                     raise self._other_database()
         return inserted(rows, Reader(reply)).ids if reply else [each.id for each in rows]
 
-    async def is_reached_by(self, connection: object) -> bool:
+    async def is_reached_by(self, client: Client, connection: object) -> bool:
         """Return whether Django's connection leads to the store, without failing its transaction if it does not."""
-        query, (database, schema, id) = query_for(connection, is_async=False), await self._locate(False)
+        query, (database, schema, id) = query_for(connection, is_async=False), await self._locate(client, BLOCKING)
         has_tables = await query(connection, HAS_TABLES, (database, schema))
         return bool(has_tables and await query(connection, has_id_sql(schema), (id,)))
 
-    async def find(self, id: str, connection: object) -> JobDetails | None:
+    async def find(self, client: Client, id: str, connection: object) -> JobDetails | None:
         """Return a job as the transaction of a blocking connection sees it, if its search path has the tables."""
-        query, location = query_for(connection, is_async=False), await self._locate(False)
-        reply = await query(connection, find_sql(location.schema), find_arguments(self._app.name, id))
+        query, location = query_for(connection, is_async=False), await self._locate(client, BLOCKING)
+        reply = await query(connection, find_sql(location.schema), find_arguments(self._registry.name, id))
         return Reader(bytes(reply)).details() if reply else None
 
-    async def _locate(self, is_async: bool) -> Location:
+    async def _locate(self, client: Client, caller: Caller) -> Location:
         """Return where the tables are, and create them if they are missing. Raises store errors."""
-        return self._location or (await self._call({}, is_async))[0]
+        return self._location or (await self._reserve(client, caller, ()))[0]
 
-    async def _first_location(self, requests: Sequence[JobRequest], is_async: bool) -> Location:
+    async def _first_location(self, client: Client, caller: Caller, requests: Sequence[JobRequest]) -> Location:
         """Like `_locate`, but fall back on the name of the database if the URL selects no schema."""
         database = "" if self._store.parameter("options") else self._store.parameter("dbname")
         try:
             if not database or time.monotonic() >= self._paused_until:
-                return await self._locate(is_async)
+                return await self._locate(client, caller)
         except LeasesError as error:
             if not database or time.monotonic() >= self._paused_until:
                 raise requests[0].failure(str(error)) from error
         return Location(database)
 
-    async def _reserve(self, requests: Sequence[JobRequest], is_async: bool) -> Location:
-        registry = self._app.registry_
-        amounts = Counter(queue for queue, _ in {(each.channel, each.unique or each.id) for each in requests})
-        location, full = await self._call({name: (registry.capacity(name), n) for name, n in amounts.items()}, is_async)
-        if full:
-            outcome = EnqueueOutcome(requests[0], self._store.uid)
-            outcome.batch_refused(requests, full, registry)
-            raise outcome.full()
-        return location
+    async def _reserve(self, client: Client, caller: Caller, rows: Sequence[NewJob]) -> tuple[Location, str]:
+        """Return where the tables are, and the name of a queue that lacks room for its `rows`, if any."""
+        amounts = Counter(queue for queue, _ in {(row.queue, row.unique_key or row.id) for row in rows})
+        queues = {name: (self._registry.capacity(name), amount) for name, amount in amounts.items()}
 
-    async def _call(self, queues: Mapping[str, tuple[int, int]], is_async: bool) -> tuple[Location, str]:
         def command(control: JobControl) -> Awaitable[tuple[Location, str]]:
             return cast("PostgresControl", control).reserve(queues)
 
-        call = self._app, "enqueue", command
         try:
-            location, full = await _commands.run(*call) if is_async else _commands.run_sync(*call)
+            location, full = await caller.run(client, "connection=", command)
         except LeasesError as error:
-            _log.warning("App %s cannot check its queues for an enqueue in a transaction: %s", self._app.name, error)
+            text = "App %s cannot check its queues for an enqueue in a transaction: %s"
+            _log.warning(text, self._registry.name, error)
             if isinstance(error, NotAStore) or not isinstance(error, PERMANENT_ERRORS):  # A full pooler is silent.
                 self._paused_until = time.monotonic() + PAUSE_AFTER_ERROR
             raise
         if not full and all(capacity > RECOUNT_FREELY for capacity, _ in queues.values()):
-            close_stores(self._app.registry_)  # A web process would otherwise keep a connection that it hardly needs.
+            close_stores(self._registry)  # A web process would otherwise keep a connection that it hardly needs.
         self._location, self._paused_until = location, -inf
         return location, full
 
     def _other_database(self) -> InvalidSetting:
         return InvalidSetting(
-            f"connection does not lead to the job tables of app {self._app.name!r}, which are in {self._store.uid}. "
-            "Keep the store in the application's database, or enqueue after the commit, without connection=."
+            f"connection does not lead to the job tables of app {self._registry.name!r}, which are in "
+            f"{self._store.uid}. Keep the store in the application's database, or enqueue after the commit, without "
+            "connection=."
         )
 
 

@@ -1,40 +1,34 @@
-"""What the methods of `Job` that inspect and control its calls do, and their way to the store.
+"""What the methods of `Job` that inspect and control its calls do.
 
-Each command is a coroutine function of a `JobControl`. It runs in the running app, or else on a blocking store.
+Each command is a coroutine function of a `JobControl`, which a client runs.
 """
 
 from __future__ import annotations
 
 import re
-import time
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 import trio
 
 from actors._errors import InvalidSetting
 from actors.app._info import JobFailed, JobInfo, job_info, stored_id
-from actors.app._queues import PERMANENT_ERRORS, needs_table
-from leases import LeasesError, StoreClosed, StoreUrlInvalid
-from leases._jobs._control import JOB_STATES, START, run_blocking
+from leases import LeasesError
+from leases._errors import PERMANENT_ERRORS
+from leases._jobs._control import JOB_STATES, START
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._environment import wall_time
 from lifecycle._util._validation import is_integer, is_number
 
-from ._route import in_thread, running_app, running_elsewhere, sleep_blocking, store_on_demand
-
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
     from datetime import timedelta
 
-    from actors.app._app import App
     from actors.app._registry._definition import JobDefinition
-    from actors.app._running import RunningApp
     from leases._jobs._control import JobControl, JobDetails, JobState
 
-T = TypeVar("T")
-Command: TypeAlias = "Callable[[JobControl], Awaitable[T]]"
+    from ._base import Caller
+    from ._route import Route
 
 MAX_LIMIT: Final = 10_000
 _PAGE: Final = 200
@@ -47,40 +41,6 @@ MIN_CALL_TIME: Final = 1.0
 """A look gets this long even if the timeout is closer, so that `timeout=0` returns a result that exists."""
 OUTBOX_TIME: Final = 30.0
 """An unknown id that is younger than this may be that of a job which an entity's outbox is about to store."""
-
-
-# ---------------------------------------------------------------- the way to the store
-
-
-async def run(app: App, method: str, command: Command[T]) -> T:
-    """Await a command from Trio or asyncio. `method` names the caller for errors."""
-    if (running := running_app(app)) is not None:
-        return await running.bridge.call(partial(command, _control_of(running, method)))
-    return await in_thread(partial(_run_without_app, app, method, command))
-
-
-def run_sync(app: App, method: str, command: Command[T]) -> T:
-    """Like `run`, but block."""
-    if (running := running_elsewhere(app, method)) is not None:
-        return running.bridge.call_blocking(partial(command, _control_of(running, method)))
-    return _run_without_app(app, method, command)
-
-
-def _control_of(running: RunningApp, method: str) -> JobControl:
-    if running.jobs is None:
-        raise needs_table(f"{method}()")
-    return running.jobs.control
-
-
-def _run_without_app(app: App, method: str, command: Command[T]) -> T:
-    if (store := store_on_demand(app, f"{method}() cannot reach")) is None:
-        raise needs_table(f"{method}()")
-    if app.tester_ is not None:
-        app.tester_.empty_outbox_()
-    return run_blocking(command(store.control))
-
-
-# ---------------------------------------------------------------- commands
 
 
 async def get(job: JobDefinition, id: str, control: JobControl) -> JobInfo | None:
@@ -132,66 +92,26 @@ async def set_paused(job: JobDefinition, is_paused: bool, control: JobControl) -
     await control.set_paused(job.channel, job.capacity, is_paused=is_paused)
 
 
-# ---------------------------------------------------------------- results
-
-
-async def result(app: App, job: JobDefinition, id: str, within: float | timedelta | None) -> Any:
-    """Wait for a job's result, from Trio or asyncio."""
-    method = f"{job.name}.result"
-    if trio.lowlevel.in_trio_task():
-
-        async def call_on_trio(command: Command[T], seconds: float) -> T:
-            with trio.move_on_after(seconds):
-                return await run(app, method, command)
-            raise TimeoutError
-
-        return await _wait(app, job, id, within, call_on_trio, trio.sleep, trio.current_time)
-    import asyncio
-
-    async def call(command: Command[T], seconds: float) -> T:
-        async with asyncio.timeout(None if seconds == inf else seconds):
-            return await run(app, method, command)
-
-    return await _wait(app, job, id, within, call, asyncio.sleep, time.monotonic)
-
-
-def result_sync(app: App, job: JobDefinition, id: str, within: float | timedelta | None) -> Any:
-    """Like `result`, but block."""
-    method = f"{job.name}.result"
-    if (running := running_elsewhere(app, method)) is not None:
-        return running.bridge.call_blocking(partial(result, app, job, id, within))
-
-    async def call(command: Command[T], _: float) -> T:
-        return _run_without_app(app, method, command)
-
-    return run_blocking(_wait(app, job, id, within, call, sleep_blocking, time.monotonic))
-
-
-async def _wait(
-    app: App,
-    job: JobDefinition,
-    id: str,
-    within: float | timedelta | None,
-    call: Callable[[Command[JobDetails | None], float], Awaitable[JobDetails | None]],
-    sleep: Callable[[float], Awaitable[None]],
-    clock: Callable[[], float],
-) -> Any:
+async def result(route: Route, job: JobDefinition, id: str, within: float | timedelta | None, caller: Caller) -> Any:
+    """Wait for a job's result. Each look takes the route again, because the app may start or stop meanwhile."""
     seconds = to_optional_seconds(within)
     if seconds is not None and not is_number(seconds, 0, allow_inf=True):
         raise InvalidSetting(f"timeout must be a timedelta, seconds or None (got {within!r})")
     job.require_result()
+    feature, clock = f"{job.name}.result()", caller.clock
     began, with_arguments = clock(), False
     deadline = inf if seconds is None else began + seconds
     while True:
         problem: Exception | None = None
+        look = partial(_find, job, id, with_arguments)
         try:
-            found = await call(partial(_find, job, id, with_arguments), max(deadline - clock(), MIN_CALL_TIME))
-        except (*PERMANENT_ERRORS, StoreClosed, StoreUrlInvalid):
+            found = await caller.run(route.client(), feature, look, max(deadline - clock(), MIN_CALL_TIME))
+        except PERMANENT_ERRORS:
             raise
         except (LeasesError, TimeoutError) as error:
             problem, situation = error, "the store does not respond"
         else:
-            if found is None and not (clock() < deadline and _may_be_in_outbox(app, stored_id(id))):
+            if found is None and not (clock() < deadline and _may_be_in_outbox(route, stored_id(id))):
                 raise LookupError(f"Job {job.name} has no call with the id {id!r}. It is unknown or has expired.")
             situation = f"it is {'unknown' if found is None else found.state}"
             if found is not None and found.state == "succeeded":
@@ -203,10 +123,10 @@ async def _wait(
                 continue
         if (now := clock()) >= deadline:
             raise trio.TooSlowError(f"Job {job.name} {id} has no result after {seconds:g} s: {situation}") from problem
-        await sleep(min(deadline - now, MAX_POLL, max(MIN_POLL, (now - began) / 10)))
+        await caller.sleep(min(deadline - now, MAX_POLL, max(MIN_POLL, (now - began) / 10)))
 
 
-def _may_be_in_outbox(app: App, id: str) -> bool:
-    if not (app.registry_.entities and re.fullmatch("[0-9a-f]{24}", id)):
+def _may_be_in_outbox(route: Route, id: str) -> bool:
+    if not (route.registry.entities and re.fullmatch("[0-9a-f]{24}", id)):
         return False
     return abs(wall_time() - int(id[:11], 16) / 1000) < OUTBOX_TIME  # An id begins with its time.

@@ -37,8 +37,8 @@ def query_for(connection: object, *, is_async: bool) -> Query:
     raise TypeError(f"connection is blocking (got {name}). Use enqueue_sync(...) or enqueue_many_sync(...).")
 
 
-def check_in_test(connection: object, *, is_async: bool) -> None:
-    """Raise the `TypeError` that production would for an object of these libraries. Others may be test doubles."""
+def check_unused(connection: object, *, is_async: bool) -> None:
+    """Raise the `TypeError` of `query_for` for an object of these libraries. Others may be test doubles."""
     if connection.__class__.__module__.startswith(("psycopg", "asyncpg", "django.", "sqlalchemy.")):
         query_for(connection, is_async=is_async)
 

@@ -1,79 +1,193 @@
-"""Choose how a call reaches an app's jobs: in a test's store, through the running app, or by connecting on demand."""
+"""Choose the client of a call, once, and hand the call to it."""
 
 from __future__ import annotations
 
-import time
-from typing import TYPE_CHECKING, Final, TypeVar
-from weakref import WeakKeyDictionary
+from abc import abstractmethod
+from contextlib import contextmanager
+from functools import partial
+from typing import TYPE_CHECKING, TypeVar, final
 
-import trio
-
+from actors._core._current import current_cell
+from actors._errors import InvalidSetting, SystemStopped
 from actors.app._framework import Framework
-from leases._jobs._blocking import blocking_store
-from lifecycle._util._environment import simulated_environment
-from lifecycle._util._parse import backend_of, is_postgres_url
+from actors.app._settings import require_url
+from leases import StoreError
+from leases._jobs._blocking import blocking_store, no_fork
+from leases._jobs._control import run_blocking
+from lifecycle._util._environment import PerProcess, simulated_environment
+from lifecycle._util._parse import is_postgres_url
+from lifecycle._util._redact import redact
+
+from ._base import BLOCKING, Client, Command, async_caller
+from ._drivers import check_unused
+from ._on_demand import disconnect, on_demand
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Generator, Sequence
 
-    from actors.app._app import App
-    from actors.app._running import RunningApp
-    from leases._jobs._blocking import BlockingStore
+    from actors.app._queues import JobRequest
+    from actors.app._registry._definition import Registry
+    from actors.app._settings import AppSettings
+    from leases._jobs._control import JobDetails
+
+    from ._borrowed import Inserter
+    from ._running import RunningApp
 
 T = TypeVar("T")
 
-_unattended: Final[WeakKeyDictionary[App, BlockingStore]] = WeakKeyDictionary()
-"""The stores of a framework's tests outside `App.testing`. Their jobs never run."""
+
+class Override(Client):
+    """A client that takes all calls while it is installed, and decides how the app runs."""
+
+    @abstractmethod
+    def start_app(self) -> RunningApp:
+        """Return the running app, and start it if necessary. Raises like `App.open`."""
+
+    @abstractmethod
+    def adapt(self, settings: AppSettings) -> AppSettings:
+        """Return the settings with which the app runs."""
 
 
-def store_url(app: App) -> str:
-    """Return the URL on which the app is running, or else its configured one. Raises `InvalidSetting`."""
-    return app.store_() if (running := app.running_()) is None else running.url
+@final
+class Route:
+    """The way from the callers in this process to one app."""
 
+    def __init__(self, registry: Registry, settings: AppSettings) -> None:
+        self.registry: Registry = registry
+        self.settings: AppSettings = settings
+        self.override: Override | None = None
+        self.fallback: Client | None = None
+        """A client to use instead of connecting to the configured store, as a child process gets from its worker."""
+        self._running: PerProcess[tuple[RunningApp, ...]] = PerProcess()
+        self._inserter: Inserter | None = None
 
-def is_under_test(app: App) -> bool:
-    """Return whether a test has replaced the app's store with one that has no transactions to join."""
-    return app.tester_ is not None or (Framework.current.is_testing() and not is_postgres_url(store_url(app)))
+    # ---------------------------------------------------------------- the choice
 
+    def client(self) -> Client:
+        """Return the client for a call. Raises `InvalidSetting` if the app has no store."""
+        if self.override is not None:
+            return self.override
+        client = self.running() or self.fallback or on_demand(self.registry, self.configured_url())
+        return Framework.current.client(client)
 
-def running_app(app: App) -> RunningApp | None:
-    """Return the running app that takes the calls, or None if `store_on_demand` does."""
-    return app.running_() if app.tester_ is None else None
+    def blocking_client(self, method: str) -> Client:
+        """Like `client`, for the blocking twin of `method`. Raises `RuntimeError` in the running app's own thread."""
+        if (client := self.client()).needs_this_thread:
+            raise RuntimeError(f"{method}_sync() would block the app's event loop. Use `await {method}(...)`.")
+        return client
 
+    def configured_url(self) -> str:
+        """Return the store of the environment, the constructor or the web framework. Raises `InvalidSetting`."""
+        return require_url(self.registry.name, self.settings.default_store())
 
-def running_elsewhere(app: App, method: str) -> RunningApp | None:
-    """Like `running_app`, for the blocking twin of `method`. Raises `RuntimeError` in that app's own thread."""
-    if (running := running_app(app)) is not None and running.bridge.is_own_thread:
-        raise RuntimeError(f"{method}_sync() would block the app's event loop. Use `await {method}(...)`.")
-    return running
+    def disconnect(self) -> None:
+        """See `App.disconnect`."""
+        disconnect(self.registry)
+        self._inserter = None
 
+    # ---------------------------------------------------------------- the running app
 
-async def in_thread(function: Callable[[], T]) -> T:
-    """Await a blocking call from Trio or asyncio. A cancellation abandons it."""
-    if trio.lowlevel.in_trio_task():
-        return await trio.to_thread.run_sync(function, abandon_on_cancel=True)
-    import asyncio
+    def running(self) -> RunningApp | None:
+        """Return the app as it runs in this process. A test may open it several times, each in its own system."""
+        if not (running := self._running.get()):
+            return None
+        cell = current_cell()
+        return next((each for each in running if cell is not None and each.system is cell.system), running[-1])
 
-    return await asyncio.to_thread(function)
+    def started(self) -> RunningApp | None:
+        """Like `running`, for a caller that needs the app itself, which an override then starts."""
+        return self.running() if self.override is None else self.override.start_app()
 
+    def require_started(self, member: str) -> RunningApp:
+        """Like `started`, for a member of `App`. Raises `RuntimeError`."""
+        if (running := self.started()) is None:
+            raise RuntimeError(
+                f"app.{member} needs app {self.registry.name!r} to run in this process. Use `tenure run`, "
+                "`FastAPI(lifespan=app.lifespan)` or `async with app.open()`."
+            )
+        return running
 
-async def sleep_blocking(seconds: float) -> None:
-    """Sleep in a coroutine that `run_blocking` drives."""
-    time.sleep(seconds)  # noqa: ASYNC251
+    def settings_to_run(self, settings: AppSettings) -> AppSettings:
+        """Return `settings`, or what an override makes of them."""
+        return settings if self.override is None else self.override.adapt(settings)
 
+    @contextmanager
+    def using(self, running: RunningApp) -> Generator[None, None, None]:
+        """Send the calls to a running app during a block."""
+        self._running.set((*(self._running.get() or ()), running))
+        try:
+            yield
+        finally:
+            self._running.set(tuple(each for each in self._running.get() or () if each is not running))
 
-def store_on_demand(app: App, problem: str) -> BlockingStore | None:
-    """Return the job table, or None on etcd. For a store in memory, raises a `RuntimeError` that `problem` begins."""
-    if app.tester_ is not None:
-        return app.tester_.store_
-    if Framework.current.is_testing():
-        from leases._jobs._manual import ManualStore
+    # ---------------------------------------------------------------- calls
 
-        return _unattended[app] if app in _unattended else _unattended.setdefault(app, ManualStore(app.name))
-    url = app.store_()
-    if backend_of(url) == "memory" or simulated_environment() is not None:
-        raise RuntimeError(
-            f"{problem} an in-memory or simulated store, because app {app.name!r} is not running in this process. Make "
-            "the call inside `async with app.open()`, or in a synchronous test inside `with app.testing()`."
-        )
-    return blocking_store(url, app.name, app.registry_)
+    async def run(self, method: str, command: Command[T]) -> T:
+        """Await a command from Trio or asyncio. `method` names the caller for errors."""
+        client = self.client()
+        return await client.call(partial(client.run, f"{method}()", command))
+
+    def run_blocking(self, method: str, command: Command[T]) -> T:
+        """Like `run`, but block. `method` is the name of the caller's async twin."""
+        client = self.blocking_client(method)
+        return client.call_blocking(partial(client.run, f"{method}()", command))
+
+    async def enqueue(self, requests: Sequence[JobRequest], connection: object, *, is_batch: bool) -> list[str]:
+        """Store one job or a batch, from Trio or asyncio, and return the ids. Raises like `Job.enqueue`."""
+        client = self.client()
+        if connection is not None:
+            if not client.ignores_connection:
+                return await self._inserter_for(client).store(client, async_caller(), requests, connection)
+            check_unused(connection, is_async=True)
+        try:
+            return await client.call(partial(client.enqueue, requests, is_batch))
+        except SystemStopped as error:
+            raise requests[0].failure("the app has stopped", may_be_stored=True) from error
+
+    def enqueue_blocking(
+        self, method: str, requests: Sequence[JobRequest], connection: object, *, is_batch: bool
+    ) -> list[str]:
+        """Like `enqueue`, but block. Without `connection`, this joins the transaction of the web framework."""
+        client = self.blocking_client(method)
+        try:
+            connection = self._transaction(client) if connection is None else connection
+        except StoreError as error:
+            raise requests[0].failure(str(error)) from error
+        if connection is not None:
+            if not client.ignores_connection:
+                return run_blocking(self._inserter_for(client).store, client, BLOCKING, requests, connection)
+            check_unused(connection, is_async=False)
+        try:
+            return client.call_blocking(partial(client.enqueue, requests, is_batch))
+        except SystemStopped as error:
+            raise requests[0].failure("the app has stopped", may_be_stored=True) from error
+
+    def find_blocking(self, method: str, id: str) -> JobDetails | None:
+        """Return a job, even if it has not yet committed in the transaction of the web framework."""
+        client = self.blocking_client(method)
+        found = client.call_blocking(partial(client.run, f"{method}()", lambda control: control.find(id)))
+        if found is None and (connection := self._transaction(client)) is not None:
+            return run_blocking(self._inserter_for(client).find, client, id, connection)
+        return found
+
+    def _transaction(self, client: Client) -> object:
+        def is_reached_by(connection: object) -> bool:
+            return run_blocking(self._inserter_for(client).is_reached_by, client, connection)
+
+        return Framework.current.transaction(client.url, is_reached_by)
+
+    def _inserter_for(self, client: Client) -> Inserter:
+        """Return what stores jobs on the callers' connections. Raises `InvalidSetting` and `StoreUrlInvalid`."""
+        url, name, inserter = client.url, self.registry.name, self._inserter
+        if inserter is None or inserter.url != url:
+            if not is_postgres_url(url) or simulated_environment() is not None:
+                raise InvalidSetting(
+                    f"connection= needs a PostgreSQL store, but app {name!r} uses {redact(url, brief=True)}. Enqueue "
+                    "after the commit, without connection=. In a test, use `with app.testing()`."
+                )
+            blocking_store(url, name, self.registry)  # It checks the URL and the driver, and does not connect.
+            with no_fork:
+                from ._borrowed import Inserter
+
+            inserter = self._inserter = Inserter(self.registry, url)
+        return inserter

@@ -5,41 +5,51 @@ The caller opens no entity store, so it never owns a partition. See `_request_jo
 
 from __future__ import annotations
 
-import time
 from contextlib import nullcontext, suppress
 from functools import lru_cache, partial
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar, final
+from typing import TYPE_CHECKING, Any, Final, TypeVar, final
 
 import attrs
 import msgspec
 import trio
 
 from actors._core._reply import check_timeout
-from actors.app._client._route import in_thread, sleep_blocking, store_on_demand
+from actors.app._client._base import async_caller
 from actors.app._framework import Framework
 from actors.app._job import new_job_id
-from actors.app._queues import PERMANENT_ERRORS, needs_table
-from actors.entities._entities import EntityRef, decode_reply, encode_request_id
-from actors.entities._entity_type import EntityType
-from actors.entities._errors import RequestExpired, TooManyRequests, path_of, store_problem
-from actors.entities._hosts._protocol import Response, StoredRequest, decode_error
-from actors.entities._partition_map import GENERATED_ID_PREFIX, MAX_KEY_BYTES, MAX_VALUE_BYTES, encode_text
+from actors.entities import EntityRef
+from actors.entities._for_app import (
+    GENERATED_ID_PREFIX,
+    MAX_KEY_BYTES,
+    MAX_VALUE_BYTES,
+    EntityType,
+    RequestExpired,
+    Response,
+    StoredRequest,
+    TooManyRequests,
+    decode_error,
+    decode_reply,
+    encode_request_id,
+    encode_text,
+    path_of,
+    store_problem,
+)
 from actors.node import DeliveryUnknown, NotDelivered
-from leases import LeasesError, OutcomeUnknown, StoreUrlInvalid, open_store
-from leases._jobs._control import UNFINISHED_STATES, run_blocking
-from leases._jobs._protocol import open_job_store
+from leases import LeasesError, OutcomeUnknown, StoreUrlInvalid
+from leases._errors import PERMANENT_ERRORS
+from leases._jobs._control import UNFINISHED_STATES
 from leases._jobs._values import NewJob
-from lifecycle._util._environment import simulated_environment
 
 from ._request_jobs import request_job
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
+    from collections.abc import Callable
     from datetime import timedelta
 
-    from actors.app._app import App
-    from actors.app._client._commands import Command
+    from actors.app._client._base import Caller, Client, Command
+    from actors.app._client._route import Route
     from actors.app._registry._definition import JobDefinition
+    from actors.entities import EntitySettings
     from leases._jobs._control import JobDetails, QueueOverview
     from leases._jobs._values import WorkerRecord
 
@@ -57,15 +67,6 @@ rescue of its jobs would take most of the default timeout."""
 LAST_CALL_TIME: Final = 1.0
 
 
-class _Table(NamedTuple):
-    """The job table and the clock, as a thread, Trio, asyncio or a simulated host uses them."""
-
-    insert: Callable[[NewJob, float], Awaitable[bool]]
-    run: Callable[[Command[Any]], Awaitable[Any]]
-    sleep: Callable[[float], Awaitable[None]]
-    clock: Callable[[], float]
-
-
 @lru_cache(maxsize=256)
 def _describe(factory: Callable[[], Any]) -> tuple[EntityType, JobDefinition]:
     entity_type = EntityType(factory, MAX_VALUE_BYTES)
@@ -76,83 +77,47 @@ def _describe(factory: Callable[[], Any]) -> tuple[EntityType, JobDefinition]:
 class OnDemandRef(EntityRef[M]):
     """A ref that was made while the app was not running. Each call uses the app if it is running by then."""
 
-    __slots__ = ("_app", "_job")
+    __slots__ = ("_app_route", "_job", "_settings")
 
-    def __init__(self, app: App, cls: type[object], key: str, /) -> None:  # pyright: ignore[reportMissingSuperCall]
-        self._app = app
-        self._type, self._job = _describe(app.registry_.entities[cls])
+    def __init__(self, route: Route, settings: EntitySettings, cls: type[object], key: str, /) -> None:  # pyright: ignore[reportMissingSuperCall]
+        self._app_route = route
+        self._settings = settings
+        self._type, self._job = _describe(route.registry.entities[cls])
         self._entity = self._type.name, encode_text("An entity key", key, MAX_KEY_BYTES)
 
     def _scope(self) -> object:
-        return self._app if (running := self._app.running_()) is None else running.entities
+        return self._app_route if (running := self._app_route.running()) is None else running.entities
 
     def _local(self) -> EntityRef[M] | None:
-        app = self._app
-        if app.tester_ is None and app.running_() is None:
-            if Framework.current.is_testing():
-                raise RuntimeError(f"In a test, call {path_of(self._entity)} inside `with app.testing()`")
+        if (running := self._app_route.started()) is None:
             return None
-        if (entities := app.require_running_("ref()").entities) is None:
-            raise RuntimeError(f"The entities of app {app.name!r} have not started yet. Call them from an actor.")
-        return entities.ref(self._type.cls, self.key)
+        if running.entities is None:
+            name = running.registry.name
+            raise RuntimeError(f"The entities of app {name!r} have not started yet. Call them from an actor.")
+        return running.entities.ref(self._type.cls, self.key)
 
     def _request_blocking(
         self, method: str, msg: object, request_id: str | None, timeout: float | timedelta | None
     ) -> Any:
         if (local := self._local()) is not None:
             return local._request_blocking(method, msg, request_id, timeout)
-        if simulated_environment() is not None:
-            return trio.from_thread.run(self._request, msg, request_id, timeout)
-
-        async def directly(function: Callable[[], T]) -> T:
-            return function()
-
-        return run_blocking(self._call(self._connect(directly, sleep_blocking), msg, request_id, timeout))
+        client = self._app_route.client()
+        return client.call_blocking(partial(self._call, client, client.caller, msg, request_id, timeout))
 
     async def _request(self, msg: object, request_id: str | None, timeout: float | timedelta | None) -> Any:  # noqa: ASYNC109
         if (local := self._local()) is not None:
             return await local._request(msg, request_id, timeout)
-        if simulated_environment() is not None:
-            table = _Table(self._insert_simulated, self._run_simulated, trio.sleep, trio.current_time)
-        elif trio.lowlevel.in_trio_task():
-            table = self._connect(in_thread, trio.sleep)
-        else:
-            import asyncio
+        return await self._call(self._app_route.client(), async_caller(), msg, request_id, timeout)
 
-            table = self._connect(in_thread, asyncio.sleep)
-        return await self._call(table, msg, request_id, timeout)
-
-    def _connect(
-        self, call: Callable[[Callable[[], Any]], Awaitable[Any]], sleep: Callable[[float], Awaitable[None]]
-    ) -> _Table:
-        if (store := store_on_demand(self._app, f"Cannot reach {path_of(self._entity)} in")) is None:
-            raise needs_table("Calling an entity")
-
-        def insert(row: NewJob, deadline: float) -> Awaitable[bool]:
-            return call(partial(store.insert, row, deadline))
-
-        def run(command: Command[T]) -> Awaitable[T]:
-            return call(lambda: run_blocking(command(store.control)))
-
-        return _Table(insert, run, sleep, time.monotonic)
-
-    async def _insert_simulated(self, row: NewJob, _: float) -> bool:
-        async with open_store(self._app.store_()) as store:
-            return (jobs := await open_job_store(store, self._app.name)) is not None and not await jobs.insert([row])
-
-    async def _run_simulated(self, command: Command[T]) -> T:
-        async with open_store(self._app.store_()) as store:
-            jobs = await open_job_store(store, self._app.name)
-            assert jobs is not None
-            return await command(jobs.control)
-
-    async def _call(self, table: _Table, msg: object, request_id: str | None, within: float | timedelta | None) -> Any:
-        entity, settings = self._entity, self._app.entity_settings_()
+    async def _call(
+        self, client: Client, caller: Caller, msg: object, request_id: str | None, within: float | timedelta | None
+    ) -> Any:
+        entity, settings = self._entity, self._settings
         message_type, data = self._type.encode_message(entity[1], msg)
         seconds = min(settings.timeout if within is None else check_timeout(within), settings.request_window)
         encoded = GENERATED_ID_PREFIX + new_job_id().encode() if request_id is None else encode_request_id(request_id)
         request = StoredRequest(*entity, message_type.name, data, encoded, seconds)
-        response = await _PendingRequest(table, self._app.name, self._job, request).wait()
+        response = await _PendingRequest(client, caller, self._job, request).wait()
         if response.code == "ok":
             return decode_reply(entity, message_type, response.data)
         error = decode_error(response, entity, msg, message_type.name)
@@ -163,14 +128,14 @@ class OnDemandRef(EntityRef[M]):
 class _PendingRequest:
     """One request, from its insert to its response."""
 
-    def __init__(self, table: _Table, app: str, job: JobDefinition, request: StoredRequest) -> None:
-        self._table = table
-        self._app = app
+    def __init__(self, client: Client, caller: Caller, job: JobDefinition, request: StoredRequest) -> None:
+        self._client = client
+        self._caller = caller
         self._job = job
         self._request = request
         self._path = path_of((request.kind, request.key))
         self._id = new_job_id()
-        self._began = table.clock()
+        self._began = caller.clock()
         self._deadline = self._began + request.timeout
         self._is_stored = self._may_be_stored = False
         self._heartbeats: dict[WorkerRecord, float] = {}
@@ -178,9 +143,9 @@ class _PendingRequest:
 
     async def wait(self) -> Response:
         """Return the response, waiting out outages. Raises the errors of `EntityRef.ask` that no host reports."""
-        table, status = self._table, "no reply yet"
+        caller, status = self._caller, "no reply yet"
         try:
-            while (now := table.clock()) < self._deadline:
+            while (now := caller.clock()) < self._deadline:
                 try:
                     if (response := await self._step(now)) is not None:
                         return response
@@ -191,7 +156,7 @@ class _PendingRequest:
                     raise (DeliveryUnknown if self._may_be_stored else NotDelivered)(self._path, str(error)) from error
                 except LeasesError as error:
                     status, self._heartbeats = store_problem(error), {}
-                await table.sleep(min(self._deadline - now, MAX_POLL, max(MIN_POLL, (now - self._began) / 10)))
+                await caller.sleep(min(self._deadline - now, MAX_POLL, max(MIN_POLL, (now - self._began) / 10)))
         except (Exception, GeneratorExit):
             raise
         except BaseException:  # The caller was cancelled or interrupted.
@@ -207,10 +172,10 @@ class _PendingRequest:
             return None
         found = await self._find()
         if found is None or found.state not in UNFINISHED_STATES:
-            return self._response(found) if self._table.clock() < self._deadline else None
+            return self._response(found) if self._caller.clock() < self._deadline else None
         if found.state == "running" and now > self._began + WATCH_HOST_AFTER and not self._request.is_repeat:
             hosts = [each for each in await self._hosts() if each.name == found.worker]
-            self._heartbeats = {each: self._heartbeats.get(each, self._table.clock()) for each in hosts}
+            self._heartbeats = {each: self._heartbeats.get(each, self._caller.clock()) for each in hosts}
             if not hosts or now - min(self._heartbeats.values()) > MAX_SILENCE:
                 with suppress(LeasesError):
                     await self._cancel()
@@ -226,7 +191,7 @@ class _PendingRequest:
         row = NewJob(self._id, job.channel, msgspec.msgpack.encode(arguments), job.capacity, secret="request")
         try:
             self._may_be_stored = True
-            self._is_stored = await self._table.insert(row, self._deadline)
+            self._is_stored = await self._caller.call(self._client, partial(self._client.insert_request, row, seconds))
         except LeasesError as error:
             self._may_be_stored = doubt or isinstance(error, OutcomeUnknown)
             raise
@@ -259,7 +224,8 @@ class _PendingRequest:
                     status = f"an operator has paused the queue {self._job.name}"
                 elif not await self._hosts():
                     start = " ".join(Framework.current.command("run", "MODULE:APP"))
-                    status = f"no process of app {self._app!r} hosts {self._request.kind}; start one with `{start}`"
+                    app = self._client.registry.name
+                    status = f"no process of app {app!r} hosts {self._request.kind}; start one with `{start}`"
         if is_unsent:
             raise RequestExpired(self._path, f"it timed out after {self._request.timeout:g} s: {status}")
         raise trio.TooSlowError(
@@ -267,14 +233,16 @@ class _PendingRequest:
         )
 
     async def _find(self) -> JobDetails | None:
-        found: JobDetails | None = await self._table.run(lambda control: control.find(self._id, with_arguments=False))
-        return found
+        return await self._run(lambda control: control.find(self._id, with_arguments=False))
 
     async def _queue(self) -> list[QueueOverview]:
-        return [*await self._table.run(lambda control: control.overview(self._job.channel, with_counts=False))]
+        return [*await self._run(lambda control: control.overview(self._job.channel, with_counts=False))]
 
     async def _hosts(self) -> list[WorkerRecord]:
         return [worker for queue in await self._queue() for worker in queue.workers]
 
     async def _cancel(self) -> None:
-        await self._table.run(lambda control: control.cancel(self._job.channel, [self._id]))
+        await self._run(lambda control: control.cancel(self._job.channel, [self._id]))
+
+    async def _run(self, command: Command[T]) -> T:
+        return await self._caller.run(self._client, "Calling an entity", command)

@@ -18,16 +18,14 @@ from actors.app._current import current_job
 from actors.app._registry._definition import ENTITY_PREFIX, JobDefinition, Registry
 from actors.app._registry._tracing import Tracing
 from actors.app._retry import Retry
-from actors.entities._entity_type import stored_name_of
-from actors.entities._errors import path_of
-from actors.entities._hosts._protocol import Response, StoredRequest, error_response
+from actors.entities._for_app import Response, StoredRequest, error_response, path_of, stored_name_of
 from actors.node import DeliveryUnknown, NotDelivered
 from leases import LeasesError
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from actors.app._running import RunningApp
+    from actors.app._client._running import RunningApp
 
 CONCURRENCY: Final = 1000
 """High, because a request that waits for a busy key must not delay those of other keys."""

@@ -13,13 +13,15 @@ import trio
 
 from actors._errors import InvalidSetting
 from actors.app._registry._definition import check_name
-from actors.entities._partition_map import MAX_KEY_BYTES, encode_text
+from actors.entities._for_app import MAX_KEY_BYTES, encode_text
 from transport.wire._values import ValueCodec
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator, Callable
 
-    from actors.app._app import App
+    from actors.app._client._route import Route
+
+    from ._topic_feed import TopicFeed
 
 T = TypeVar("T")
 
@@ -52,8 +54,8 @@ class AppTopic(Generic[T]):
             assert await anext(lines) == "hello"
     """
 
-    def __init__(self, app: App, name: str, message_type: object, /) -> None:
-        self._app = app
+    def __init__(self, route: Route, name: str, message_type: object, /) -> None:
+        self._route = route
         self._name = check_name("topic", name)
         try:
             self._codec = ValueCodec(message_type, MAX_MESSAGE_BYTES)
@@ -63,7 +65,7 @@ class AppTopic(Generic[T]):
             raise InvalidSetting(f"Topic {name!r} would not deliver {omitted[0]}, because it has init=False")
 
     def __repr__(self) -> str:
-        return f"<AppTopic {self._name} of app {self._app.name}>"
+        return f"<AppTopic {self._name} of app {self._route.registry.name}>"
 
     @property
     def name(self) -> str:
@@ -88,9 +90,12 @@ class AppTopic(Generic[T]):
             TypeError, ValueError: `key` is not a string of up to 1024 bytes.
         """
         encoded = encode_text("A topic key", key, MAX_KEY_BYTES)
-        running = self._app.require_running_(f"topic({self._name!r}).subscribe()")
-        if (feed := running.feeds.get(self._name)) is None:
-            raise RuntimeError(f"The topics of app {self._app.name!r} have not started yet. Subscribe in an actor.")
+        running = self._route.require_started(f"topic({self._name!r}).subscribe()")
+        feed: TopicFeed | None = running.feeds.get(self._name)
+        if feed is None:
+            raise RuntimeError(
+                f"The topics of app {running.registry.name!r} have not started yet. Subscribe in an actor."
+            )
         subscriber = Subscriber(encoded, self._codec.decode, partial(running.bridge.call_soon, feed.warn_unreadable))
         try:
             await running.bridge.call(partial(feed.join, subscriber))
@@ -102,7 +107,7 @@ class AppTopic(Generic[T]):
     @property
     def outbox_(self) -> str:
         """The name of the outbox of its app's topics."""
-        return self._app.registry_.topic_outbox
+        return self._route.registry.topic_outbox
 
     def for_outbox_(self, key: bytes, message: object) -> bytes:
         """Return a message with its key, as it is stored. Raises `TypeError` and `ValueError`."""

@@ -19,7 +19,7 @@ import trio
 from actors._core._inbox import Inbox
 from actors._errors import SystemStopped
 from actors.app._table._retry import CallRetry
-from actors.entities._partition_map import decode_text
+from actors.entities._for_app import decode_text
 from leases import Changed, LeasesError
 from lifecycle._util._background import running
 
@@ -28,8 +28,8 @@ from ._topic_relay import batch_key, decode_batch
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from actors.app._client._running import RunningApp
     from actors.app._registry._definition import Registry
-    from actors.app._running import RunningApp
     from leases import Change, KeyValue, WatchStream
 
     from ._topic import Subscriber

@@ -28,8 +28,7 @@ from leases import NO_LEASE, Compare, LeasesError, NewerFormat, Put, RecordDamag
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from actors.entities._app_services import FencedWrite
-    from actors.entities._stores._protocol import StoredMessage
+    from actors.entities._for_app import FencedWrite, StoredMessage
     from actors.mq._channel._client_context import ClientContext
     from leases import KeyValue
 

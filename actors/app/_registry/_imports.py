@@ -11,21 +11,18 @@ from __future__ import annotations
 
 import inspect
 import sys
-from typing import TYPE_CHECKING, Any, ClassVar, Final, final
+from typing import Any, ClassVar, Final, final
 from weakref import WeakValueDictionary
 
 from actors.app._framework import Framework
 from lifecycle._util._tracebacks import module_of
 
-if TYPE_CHECKING:
-    from actors.app._app import App
-
 MAIN: Final = "__main__"
 MAIN_ALIAS: Final = "__mp_main__"
 """The `__name__` of the main script in a child, as in `multiprocessing`."""
 
-APPS: Final[WeakValueDictionary[tuple[str, str], App]] = WeakValueDictionary()
-"""The apps of this process by `Imports.key`."""
+APPS: Final[WeakValueDictionary[tuple[str, str], Any]] = WeakValueDictionary()
+"""Each `App` of this process, by `Imports.key`."""
 
 
 @final
@@ -35,12 +32,12 @@ class Imports:
     is_in_child: ClassVar[bool] = False
     """Whether this process is a child that is importing an app."""
 
-    def __init__(self, app: App) -> None:
+    def __init__(self, app: object, name: str) -> None:
         self.modules: dict[str, None] = {}
         self.script: tuple[str, str | None] | None = None
         """The path and package of the main script, if it takes part and importing it does not run the program."""
-        self.key: tuple[str, str] = self.record(), app.name
-        self.app: App = app
+        self.key: tuple[str, str] = self.record(), name
+        self._app = app
         APPS[self.key] = app
 
     def record(self) -> str:
@@ -67,7 +64,7 @@ class Imports:
         """Return the modules for a child to import, in order."""
         names = [*self.modules]
         main = vars(sys.modules[MAIN])
-        if self.script is not None and MAIN not in names and any(each is self.app for each in [*main.values()]):
+        if self.script is not None and MAIN not in names and any(each is self._app for each in [*main.values()]):
             names.insert(0, MAIN)  # It has called a factory.
         return [*Framework.current.child_imports(), *names]
 

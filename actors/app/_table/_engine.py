@@ -17,8 +17,9 @@ from actors._supervision._backoff import Backoff
 from actors._supervision._child import Child
 from actors._supervision._policy import one_for_one
 from actors.app._channels._import._importer import Importer
-from actors.app._queues import ENQUEUE_TIMEOUT, PERMANENT_ERRORS
+from actors.app._queues import ENQUEUE_TIMEOUT
 from leases import LeasesError
+from leases._errors import PERMANENT_ERRORS
 from leases._jobs._values import QueueDeclaration, WorkerDeclaration
 from lifecycle import scope_until
 from lifecycle._util._environment import id_random

@@ -7,16 +7,17 @@ cancelled, another sends the rest again. Repeating an insert is harmless, becaus
 from __future__ import annotations
 
 from collections import defaultdict
-from itertools import count
+from functools import partial
 from typing import TYPE_CHECKING, Final, final
 
 import trio
 
-from actors._supervision._backoff import Backoff
-from actors.app._queues import ENQUEUE_TIMEOUT, PERMANENT_ERRORS, EnqueueOutcome, JobQueues
-from leases import LeasesError, StoreClosed
+from actors.app._queues import ENQUEUE_BACKOFF, ENQUEUE_TIMEOUT, EnqueueRetry, JobQueues
+from leases import LeasesError
+from leases._errors import PERMANENT_ERRORS
+from leases._jobs._values import Inserted
 
-from ._retry import BACKOFF, CallRetry
+from ._retry import CallRetry
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Sequence
@@ -32,19 +33,17 @@ if TYPE_CHECKING:
 MAX_BATCH: Final = 500
 MAX_BATCH_BYTES: Final = 1_000_000
 
-FULL_BACKOFF: Final = Backoff(0.01, max=0.5, jitter=0.2)
-
 
 @final
 class _Entry:
     """One caller's job. `result` is whether it was stored, or the error of the insert."""
 
-    __slots__ = ("deadline", "outcome", "result", "row")
+    __slots__ = ("deadline", "result", "retry", "row")
 
-    def __init__(self, row: NewJob, outcome: EnqueueOutcome, deadline: float) -> None:
+    def __init__(self, row: NewJob, retry: EnqueueRetry, deadline: float) -> None:
         self.deadline = deadline
         self.row = row
-        self.outcome = outcome
+        self.retry = retry
         self.result: bool | LeasesError | None = None
 
 
@@ -68,9 +67,9 @@ class Enqueuer(JobQueues):
         """Only one caller at a time polls a full queue, and later ones wait behind it."""
 
     async def enqueue(self, request: JobRequest, within: float = ENQUEUE_TIMEOUT) -> None:
-        outcome, counts = EnqueueOutcome(request, self._uid), self._counters.of(request.channel)
+        retry, counts = EnqueueRetry([request], self._registry, self._uid), self._counters.of(request.channel)
         row = request.row(self._registry, self._stores.clock.now() if request.delay else 0.0)
-        entry, turn = _Entry(row, outcome, trio.current_time() + within), self._turns[request.channel]
+        entry, turn = _Entry(row, retry, trio.current_time() + within), self._turns[request.channel]
         counts.enqueueing += 1
         try:
             if not (is_behind := turn.locked()):
@@ -81,50 +80,37 @@ class Enqueuer(JobQueues):
                 if entry.result is True:
                     return
             with trio.move_on_at(entry.deadline):
-                if is_behind:
-                    outcome.refused()
-                elif await self._store(request, entry):
+                if not is_behind and await self._store(request, entry):
                     return
+                retry.refused(request.channel)
                 async with turn:
-                    for tries in count(1):
-                        if await self._store(request, entry, is_alone=True):
-                            return
-                        await trio.sleep(FULL_BACKOFF.delay(tries, self._stores.random))
+                    await retry.run(partial(self._insert_alone, request), trio.sleep, self._stores.random)
+                    return
         finally:
             self._pending.pop(entry, None)
             counts.enqueueing -= 1
-        raise outcome.timed_out() from outcome.error
+        raise retry.timed_out() from retry.error
 
     async def enqueue_all(self, requests: Sequence[JobRequest]) -> list[str]:
-        first, tries = requests[0], 0
-        outcome, counts = EnqueueOutcome(first, self._uid), self._counters.of(first.channel)
+        retry, counts = EnqueueRetry(requests, self._registry, self._uid), self._counters.of(requests[0].channel)
         counts.enqueueing += 1
         try:
             with trio.move_on_after(ENQUEUE_TIMEOUT):
-                while (ids := await self._insert_all(requests, outcome)) is None:  # noqa: ASYNC110
-                    await trio.sleep(FULL_BACKOFF.delay(tries := tries + 1, self._stores.random))
-                return ids
+                return await retry.run(partial(self._insert_all, requests), trio.sleep, self._stores.random)
         finally:
             counts.enqueueing -= 1
-        raise outcome.timed_out() from outcome.error
+        raise retry.timed_out() from retry.error
 
-    async def _insert_all(self, requests: Sequence[JobRequest], outcome: EnqueueOutcome) -> list[str] | None:
-        """Try once, and return the ids, or None to try again."""
-        now, doubt = self._stores.clock.now(), outcome.may_be_stored
-        rows = [each.row(self._registry, now) for each in requests]
-        outcome.may_be_stored = True  # A caller that times out during the call cannot know its outcome.
-        try:
-            inserted = await self._jobs.insert_all(rows)
-        except LeasesError as error:
-            outcome.may_be_stored = doubt
-            outcome.failed(error)
-            return None
-        outcome.may_be_stored = doubt
-        if inserted.full_queue:
-            outcome.batch_refused(requests, inserted.full_queue, self._registry)
-            return None
-        self._report(row for row, id in zip(rows, inserted.ids, strict=True) if row.id == id)
-        return inserted.ids
+    async def _insert_alone(self, request: JobRequest) -> Inserted:
+        is_refused = await self._insert([request.row(self._registry, self._stores.clock.now())])
+        return Inserted([], request.channel) if is_refused else Inserted([request.id])
+
+    async def _insert_all(self, requests: Sequence[JobRequest]) -> Inserted:
+        now = self._stores.clock.now()
+        inserted = await self._jobs.insert_all(rows := [each.row(self._registry, now) for each in requests])
+        if not inserted.full_queue:
+            self._report(row for row, id in zip(rows, inserted.ids, strict=True) if row.id == id)
+        return inserted
 
     async def put_some(self, requests: Sequence[JobRequest]) -> Sequence[int]:
         now, retry, tries = self._stores.clock.now(), CallRetry(self._stores, "enqueue the jobs of entities"), 0
@@ -133,7 +119,7 @@ class Enqueuer(JobQueues):
         while True:
             try:
                 refused = await self._insert(batch)
-            except (*PERMANENT_ERRORS, StoreClosed):
+            except PERMANENT_ERRORS:
                 raise
             except LeasesError as error:
                 await retry.wait(error)
@@ -142,23 +128,19 @@ class Enqueuer(JobQueues):
                 return stored
             text = "Jobs of entities are waiting in their outbox, because the queue of %s is full."
             self._stores.warnings.warning(f"{batch[0].queue} full", text, batch[0].queue)
-            await trio.sleep(FULL_BACKOFF.delay(tries := tries + 1, self._stores.random))
+            await trio.sleep(ENQUEUE_BACKOFF.delay(tries := tries + 1, self._stores.random))
 
-    async def _store(self, request: JobRequest, entry: _Entry, *, is_alone: bool = False) -> bool:
-        """Return whether the queue had room, retrying through outages. Raises `EnqueueFailed`."""
-        failures = 0
+    async def _store(self, request: JobRequest, entry: _Entry) -> bool:
+        """Return whether the queue had room, retrying through outages with other callers. Raises `EnqueueFailed`."""
         while True:
             if request.delay and request.at is not None:  # The delay shrinks while the caller waits.
                 entry.row = request.row(self._registry, self._stores.clock.now())
-            await (self._send([entry]) if is_alone else self._send_with_others(entry))
+            await self._send_with_others(entry)
             result, entry.result = entry.result, None
-            if result is True:
-                return True
             if not isinstance(result, LeasesError):
-                entry.outcome.refused()
-                return False
-            entry.outcome.failed(result)
-            await trio.sleep(BACKOFF.delay(failures := failures + 1, self._stores.random))
+                return bool(result)
+            entry.retry.failed(result)
+            await trio.sleep(entry.retry.next_delay(self._stores.random))
 
     async def _send_with_others(self, entry: _Entry) -> None:
         self._pending[entry] = None
@@ -183,9 +165,9 @@ class Enqueuer(JobQueues):
             del self._pending[entry]
 
     async def _send(self, batch: Sequence[_Entry]) -> None:
-        doubts = [each.outcome.may_be_stored for each in batch]
+        doubts = [each.retry.may_be_stored for each in batch]
         for each in batch:  # A caller that times out during the call cannot know its outcome.
-            each.outcome.may_be_stored = True
+            each.retry.may_be_stored = True
         failure: LeasesError | None = None
         refused: Collection[str] = ()
         try:
@@ -193,7 +175,7 @@ class Enqueuer(JobQueues):
         except LeasesError as error:
             failure = error
         for each, doubt in zip(batch, doubts, strict=True):
-            each.outcome.may_be_stored, each.result = doubt, failure or each.row.id not in refused
+            each.retry.may_be_stored, each.result = doubt, failure or each.row.id not in refused
 
     async def _insert(self, rows: Sequence[NewJob]) -> Collection[str]:
         refused = await self._jobs.insert(rows)

@@ -9,13 +9,14 @@ import attrs
 import trio
 
 from leases import Compacted, HoldingError, LeaseNotFound, LeasesError, ManagerClosed, RevisionNotReached, StoreClosed
+from leases._errors import PERMANENT_ERRORS
 from lifecycle._util._logs import get_logger
 from lifecycle._util._struct import replace
 
 from ._keys import DEAD
 from ._records import Meta, read
 from ._retention import ensure_lease, renew_lease, revoke_lease
-from ._retry import REFUSALS, StoreRetry
+from ._retry import StoreRetry
 from ._settings import CAPACITY_SETTINGS, WORKER_SETTINGS
 
 if TYPE_CHECKING:
@@ -150,7 +151,7 @@ class ChannelMembership:
                 if isinstance(error, LeaseNotFound) and name != "payloads":
                     return
                 if name == "member":
-                    self.is_refused = isinstance(error, REFUSALS)
+                    self.is_refused = isinstance(error, PERMANENT_ERRORS)
                 on_attempt()
                 await retry.wait(error)
             else:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final, TypeVar, final
 import trio
 
 from actors._supervision._backoff import Backoff
-from leases import CertificateRefused, LeaseContractViolation, LeasesError, LoginRefused, NotAStore, PermissionRefused
+from leases import LeasesError
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -15,9 +15,6 @@ if TYPE_CHECKING:
     from ._client_context import ClientContext
 
 T = TypeVar("T")
-
-REFUSALS: Final = (LoginRefused, PermissionRefused, CertificateRefused, NotAStore, LeaseContractViolation)
-"""Errors of calls that had no effect and need an operator. A `put` raises them; background work retries them."""
 
 _BACKOFF: Final = Backoff(0.02, max=2.0, jitter=0.5)
 

@@ -11,12 +11,12 @@ import trio
 from actors.mq._channel._engine import CHANNEL_ENDED, EndpointEngine
 from actors.mq._channel._members import ChannelMembers
 from actors.mq._channel._records import DeliveryOptions, PayloadRef, payload_name
-from actors.mq._channel._retry import REFUSALS
 from actors.mq._channel._settings import check_integer
 from actors.mq._errors import ChannelClosed, PayloadTooLarge, PutInterrupted, SettingRefused
 from actors.mq._payload._codec import pack
 from actors.mq._stats._local import ProducerSnapshot
 from leases import LeaseNotFound, LeasesError, ValueTooLarge
+from leases._errors import PERMANENT_ERRORS
 from lifecycle._util._background import running
 from lifecycle._util._contents import class_only
 from lifecycle._util._durations import to_optional_seconds, to_seconds
@@ -242,7 +242,7 @@ class ProducerEngine(EndpointEngine):
                 return
             except ValueTooLarge as error:
                 raise PayloadTooLarge(membership.name, error.size, error.limit) from error
-            except REFUSALS:
+            except PERMANENT_ERRORS:
                 raise
             except LeasesError as error:
                 is_lease_lost = isinstance(error, LeaseNotFound)

@@ -13,7 +13,6 @@ from actors.mq._channel._capacity import CapacityReservation, CapacityTracker
 from actors.mq._channel._conditional_writer import ConditionalWriter
 from actors.mq._channel._engine import CHANNEL_ENDED
 from actors.mq._channel._records import Meta, read
-from actors.mq._channel._retry import REFUSALS
 from leases import (
     Compare,
     CompareFailed,
@@ -25,6 +24,7 @@ from leases import (
     StoreError,
     StoreUnavailable,
 )
+from leases._errors import PERMANENT_ERRORS
 from lifecycle._util._backoff import backoff_delay
 
 if TYPE_CHECKING:
@@ -235,7 +235,7 @@ class GroupCommitter:
         except LeaseNotFound:
             for tracker, write_batch in group.write_batches.items():
                 tracker.on_not_applied(write_batch, {}, CHANNEL_ENDED)
-        except REFUSALS as error:
+        except PERMANENT_ERRORS as error:
             for tracker, write_batch in group.write_batches.items():
                 tracker.on_rejected(write_batch, error)
         except LeasesError as error:  # the transaction may have been applied

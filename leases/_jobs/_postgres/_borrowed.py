@@ -2,7 +2,7 @@
 
 Invariants:
 - The transaction can be long and serializable. So `insert_sql` takes no lock except on a duplicate, reads no job except
-  a duplicate, sends no notification, and leaves no setting changed.
+  a duplicate, sends no notification, and leaves no setting changed. Only a full queue leads to `duplicates_sql`.
 
 Design: Whatever would break that, which is creating and counting a queue, is done by `RESERVE` on one of Tenure's own
 connections. That also tells where the tables are. The insert is a function, because most drivers would plan a plain
@@ -187,6 +187,21 @@ def insert_arguments(
 @lru_cache(1024)
 def _fields(*values: object) -> str:
     return "\t".join(_escaped(str(value)) for value in values)
+
+
+def duplicates_sql(schema: str) -> str:
+    """Return a query with a `%s` for each of `duplicates_arguments`.
+
+    Its value has the places, from 1, of the jobs whose unique key is in use, with spaces.
+    """
+    return f"""SELECT coalesce(string_agg(place::text, ' '), '')
+        FROM unnest(string_to_array(%s, chr(10)), string_to_array(%s, chr(10))) WITH ORDINALITY new (name, key, place)
+        JOIN {_qualifier(schema)}tenure_jobs ON app = %s AND queue = name AND unique_key = key"""
+
+
+def duplicates_arguments(app: str, jobs: Sequence[NewJob]) -> tuple[str, str, str]:
+    queues, keys = (_escaped(job.queue) for job in jobs), (_escaped(job.unique_key) for job in jobs)
+    return "\n".join(queues), "\n".join(keys), _escaped(app)
 
 
 def has_id_sql(schema: str) -> str:

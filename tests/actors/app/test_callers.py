@@ -461,7 +461,7 @@ def producer(url, **options):
 
 @pytest.fixture
 def impatient(monkeypatch):
-    monkeypatch.setattr("actors.app._client._sender.ENQUEUE_TIMEOUT", 0.2)
+    monkeypatch.setattr("actors.app._client._on_demand.ENQUEUE_TIMEOUT", 0.2)
 
 
 def test_a_full_queue_is_reported_as_not_stored(url, request):

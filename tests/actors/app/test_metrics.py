@@ -24,7 +24,7 @@ async def test_outcomes_and_backlog(simulation, store):
             raise ValueError
 
     async with app.open():
-        metrics = ChannelMetrics(app.running_().queues.client)
+        metrics = ChannelMetrics(app.route_.running().queues.client)
         for outcome in "success", "success", "success", "failure":
             await work.enqueue(outcome)
         await trio.sleep(20)
@@ -51,7 +51,7 @@ async def test_a_retry_counts_as_a_failure_and_a_snooze_does_not(simulation, sto
             raise requests.pop()
 
     async with app.open():
-        metrics = ChannelMetrics(app.running_().queues.client)
+        metrics = ChannelMetrics(app.route_.running().queues.client)
         await work.enqueue()
         await trio.sleep(20)
         numbers = numbers_of(metrics.render()[1], "tenure_channels_")

@@ -1,0 +1,132 @@
+"""What every client of an app's jobs does, and the ways in which its caller can wait.
+
+Design: A client's work is written once, as coroutines. `Client.call` and `Client.call_blocking` take such a coroutine
+to the place where it runs: the event loop of the running app, or a thread, in which it never suspends.
+"""
+
+from __future__ import annotations
+
+import time
+from abc import ABC, abstractmethod
+from functools import partial
+from math import inf
+from typing import TYPE_CHECKING, ClassVar, Final, TypeAlias, TypeVar
+
+import trio
+
+from leases._jobs._control import run_blocking
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Sequence
+
+    from actors.app._queues import JobRequest
+    from actors.app._registry._definition import Registry
+    from leases._jobs._control import JobControl
+    from leases._jobs._values import NewJob
+
+T = TypeVar("T")
+Command: TypeAlias = "Callable[[JobControl], Awaitable[T]]"
+
+
+class Caller:
+    """How a caller waits. This one blocks, so its coroutines never suspend."""
+
+    is_async: ClassVar[bool] = False
+
+    def clock(self) -> float:
+        return time.monotonic()
+
+    async def sleep(self, seconds: float) -> None:
+        time.sleep(seconds)  # noqa: ASYNC251
+
+    async def call(self, client: Client, function: Callable[[], Awaitable[T]], seconds: float = inf) -> T:
+        """Wait for a coroutine of `client`. A caller that can be cancelled gets `TimeoutError` after `seconds`."""
+        return client.call_blocking(function)
+
+    async def run(self, client: Client, feature: str, command: Command[T], seconds: float = inf) -> T:
+        """Like `call`, for `Client.run`."""
+        return await self.call(client, partial(client.run, feature, command), seconds)
+
+
+class _OnTrio(Caller):
+    is_async = True
+
+    def clock(self) -> float:
+        return trio.current_time()
+
+    async def sleep(self, seconds: float) -> None:
+        await trio.sleep(seconds)
+
+    async def call(self, client: Client, function: Callable[[], Awaitable[T]], seconds: float = inf) -> T:
+        with trio.move_on_after(seconds):
+            return await client.call(function)
+        raise TimeoutError
+
+
+class _OnAsyncio(Caller):
+    is_async = True
+
+    async def sleep(self, seconds: float) -> None:
+        import asyncio
+
+        await asyncio.sleep(seconds)
+
+    async def call(self, client: Client, function: Callable[[], Awaitable[T]], seconds: float = inf) -> T:
+        import asyncio
+
+        async with asyncio.timeout(None if seconds == inf else seconds):
+            return await client.call(function)
+
+
+BLOCKING: Final = Caller()
+ON_TRIO: Final = _OnTrio()
+
+
+def async_caller() -> Caller:
+    """Return the way of waiting of the current task."""
+    return ON_TRIO if trio.lowlevel.in_trio_task() else _OnAsyncio()
+
+
+class Client(ABC):
+    """One way to the jobs of an app in the store `url`. Pass its abstract methods to `call` or `call_blocking`."""
+
+    caller: ClassVar[Caller] = BLOCKING
+    """How a coroutine waits inside `call` and `call_blocking`."""
+    ignores_connection: bool = False
+    """Whether it stores a job at once, even if that has a `connection=`."""
+
+    def __init__(self, registry: Registry, url: str) -> None:
+        self.registry: Registry = registry
+        self.url: str = url
+
+    async def call(self, function: Callable[[], Awaitable[T]]) -> T:
+        """Await `function()` from Trio or asyncio. A cancellation abandons it."""
+        if trio.lowlevel.in_trio_task():
+            return await trio.to_thread.run_sync(self.call_blocking, function, abandon_on_cancel=True)
+        import asyncio
+
+        return await asyncio.to_thread(self.call_blocking, function)
+
+    def call_blocking(self, function: Callable[[], Awaitable[T]]) -> T:
+        """Like `call`, but block."""
+        return run_blocking(function)
+
+    @property
+    def needs_this_thread(self) -> bool:
+        """Whether `call_blocking` would wait forever."""
+        return False
+
+    @abstractmethod
+    async def enqueue(self, requests: Sequence[JobRequest], is_batch: bool) -> list[str]:
+        """Store one job or a batch by the rules of `EnqueueRetry`, and return the ids. Raises like `Job.enqueue`.
+
+        A *batch* is stored in a transaction of its own, as a whole or not at all.
+        """
+
+    @abstractmethod
+    async def insert_request(self, row: NewJob, seconds: float) -> bool:
+        """Try once to store a request to an entity, and return whether its queue had room. Raises store errors."""
+
+    @abstractmethod
+    async def run(self, feature: str, command: Command[T]) -> T:
+        """Return the result of a command. Raises store errors, and `InvalidSetting` with `feature` on etcd."""
