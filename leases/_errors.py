@@ -22,6 +22,11 @@ def _clause(problem: str) -> str:
 class LeasesError(Exception):
     """Base class of all errors in this package."""
 
+    @property
+    def is_permanent_(self) -> bool:
+        """Whether it is one of `PERMANENT_ERRORS`."""
+        return isinstance(self, PERMANENT_ERRORS)
+
 
 class LeaseContractViolation(LeasesError, ValueError):
     """Base class for invalid arguments and API misuse. Retrying does not help."""

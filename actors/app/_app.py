@@ -31,8 +31,8 @@ from ._registry._definition import (
     check_loop,
     check_name,
 )
+from ._registry._hooks import Tracing
 from ._registry._imports import Imports
-from ._registry._tracing import Tracing
 from ._settings import AppSettings, check_count, environment_variable, require_url
 
 if TYPE_CHECKING:

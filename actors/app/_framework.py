@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, ClassVar, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar
 
 if TYPE_CHECKING:
     from collections.abc import Callable
-
-C = TypeVar("C")
 
 
 class Framework:
     """The answers without a framework. `actors.django` replaces `current` with a subclass."""
 
     current: ClassVar[Framework]
+    replace_client: Callable[[Any], Any] | None = None
+    """Returns the `Client` for a call, given the one that the app's route has chosen."""
 
     def store(self) -> str | None:
         """Return the URL for an app that has none."""
@@ -22,10 +22,6 @@ class Framework:
     def required_store(self) -> str | None:
         """Return a URL that takes the place of every app's configured one, as during the framework's tests."""
         return None
-
-    def client(self, chosen: C) -> C:
-        """Return the `Client` for a call, given the one that the app's route has chosen."""
-        return chosen
 
     def transaction(self, url: str, is_reached_by: Callable[[object], bool]) -> object:
         """Return the connection for a blocking enqueue into the store `url` without `connection=`, or None.

@@ -12,7 +12,6 @@ import msgspec
 from actors._errors import ActorError, InvalidSetting
 from actors._supervision._backoff import Backoff
 from leases import InstantStore, LeasesError, OutcomeUnknown, StoreClosed, StoreUrlInvalid
-from leases._errors import PERMANENT_ERRORS
 from leases._jobs._values import NewJob
 from lifecycle._util._error_classes import exported_from
 from lifecycle._util._struct import Struct
@@ -171,7 +170,7 @@ class EnqueueRetry:
             raise error
         self.error = error
         self.may_be_stored |= isinstance(error, OutcomeUnknown)
-        if isinstance(error, PERMANENT_ERRORS):
+        if error.is_permanent_:
             problem = "the app has stopped" if isinstance(error, StoreClosed) else str(error)
             raise self._requests[0].failure(problem, may_be_stored=self.may_be_stored) from error
 

@@ -27,7 +27,7 @@ from lifecycle._util._logs import get_logger
 
 from ._around_run import holding
 from ._attempt._attempts import Runner, job_handler, prepare
-from ._client._running import RunningApp
+from ._client._route import RunningApp
 from ._cron._scheduler import Scheduler
 from ._monitor._status import JobMonitor
 from ._queues import JobQueues, needs_table

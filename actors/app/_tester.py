@@ -50,8 +50,7 @@ if TYPE_CHECKING:
     from leases._jobs._values import ClaimedJob
 
     from ._client._base import Command
-    from ._client._route import Route
-    from ._client._running import RunningApp
+    from ._client._route import Route, RunningApp
     from ._registry._definition import JobDefinition
     from ._settings import AppSettings
 

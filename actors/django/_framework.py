@@ -10,6 +10,7 @@ from urllib.parse import quote, unquote, urlencode, urlsplit
 
 from django.db import DEFAULT_DB_ALIAS, connections
 
+from actors.app._client._testing import client_in_tests
 from actors.app._framework import Framework
 from lifecycle._util._parse import is_postgres_url
 
@@ -32,6 +33,7 @@ class Django(Framework):
     def __init__(self) -> None:
         self._store: tuple[dict[str, Any], str | None] = {}, None  # the last settings, and their URL
         self._is_shared: dict[tuple[str, str | None], bool] = {}
+        self.replace_client = lambda chosen: client_in_tests(chosen) if is_testing() else chosen
 
     def store(self) -> str | None:
         settings, (known, url) = connections.settings[DEFAULT_DB_ALIAS], self._store
@@ -43,13 +45,6 @@ class Django(Framework):
 
     def required_store(self) -> str | None:
         return "embedded:" if is_testing() else None
-
-    def client(self, chosen: Any) -> Any:
-        if not is_testing():
-            return chosen
-        from actors.app._client._testing import client_in_tests
-
-        return client_in_tests(chosen)
 
     def transaction(self, url: str, is_reached_by: Callable[[object], bool]) -> object:
         """Outside a transaction, Tenure's own connection is better: it wakes the workers, and waits out an outage."""

@@ -26,7 +26,6 @@ from actors.mq._channel._retry import StoreRetry
 from actors.mq._jobs._conversion import ID_HEADER, ORIGIN_HEADER, TIME_HEADER, TRACE_HEADER
 from actors.mq._payload._codec import SECRET_HEADER
 from leases import LeasesError, StoreUnavailable
-from leases._errors import PERMANENT_ERRORS
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -106,9 +105,9 @@ class ChannelQueues(JobQueues):
                 try:
                     self._producers[channel] = await self._open(channel)
                     self._open_errors.pop(channel, None)
-                except PERMANENT_ERRORS:
-                    raise
                 except LeasesError as error:
+                    if error.is_permanent_:
+                        raise
                     self._open_errors[channel] = error
                     retry = retry or StoreRetry(self.client.stores, repr(channel), "enqueue jobs")
                     await retry.wait(error)

@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from actors import System
-    from actors.app._client._running import RunningApp
+    from actors.app._client._route import RunningApp
     from actors.app._registry._definition import JobDefinition
     from actors.app._registry._imports import Imports
 

@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Final, cast, final
 from actors._errors import InvalidSetting
 from actors.app._queues import EnqueueRetry
 from leases import LeasesError, NotAStore
-from leases._errors import PERMANENT_ERRORS
 from leases._jobs._blocking import close_stores
 from leases._jobs._postgres._borrowed import (
     HAS_TABLES,
@@ -153,7 +152,7 @@ class Inserter:
         except LeasesError as error:
             text = "App %s cannot check its queues for an enqueue in a transaction: %s"
             _log.warning(text, self._registry.name, error)
-            if isinstance(error, NotAStore) or not isinstance(error, PERMANENT_ERRORS):  # A full pooler is silent.
+            if isinstance(error, NotAStore) or not error.is_permanent_:  # A full pooler is silent.
                 self._paused_until = time.monotonic() + PAUSE_AFTER_ERROR
             raise
         if not full and all(capacity > RECOUNT_FREELY for capacity, _ in queues.values()):

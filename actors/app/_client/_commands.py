@@ -15,7 +15,6 @@ import trio
 from actors._errors import InvalidSetting
 from actors.app._info import JobFailed, JobInfo, job_info, stored_id
 from leases import LeasesError
-from leases._errors import PERMANENT_ERRORS
 from leases._jobs._control import JOB_STATES, START
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._environment import wall_time
@@ -106,9 +105,9 @@ async def result(route: Route, job: JobDefinition, id: str, within: float | time
         look = partial(_find, job, id, with_arguments)
         try:
             found = await caller.run(route.client(), feature, look, max(deadline - clock(), MIN_CALL_TIME))
-        except PERMANENT_ERRORS:
-            raise
         except (LeasesError, TimeoutError) as error:
+            if isinstance(error, LeasesError) and error.is_permanent_:
+                raise
             problem, situation = error, "the store does not respond"
         else:
             if found is None and not (clock() < deadline and _may_be_in_outbox(route, stored_id(id))):

@@ -1,15 +1,17 @@
-"""Choose the client of a call, once, and hand the call to it."""
+"""Choose the client of a call, once, and hand the call to it. While the app runs in this process, it is the client."""
 
 from __future__ import annotations
 
 from abc import abstractmethod
 from contextlib import contextmanager
 from functools import partial
-from typing import TYPE_CHECKING, TypeVar, final
+from typing import TYPE_CHECKING, Any, TypeVar, final
 
 from actors._core._current import current_cell
 from actors._errors import InvalidSetting, SystemStopped
+from actors.aio._bridge import Bridge
 from actors.app._framework import Framework
+from actors.app._queues import needs_table
 from actors.app._settings import require_url
 from leases import StoreError
 from leases._jobs._blocking import blocking_store, no_fork
@@ -18,22 +20,66 @@ from lifecycle._util._environment import PerProcess, simulated_environment
 from lifecycle._util._parse import is_postgres_url
 from lifecycle._util._redact import redact
 
-from ._base import BLOCKING, Client, Command, async_caller
+from ._base import BLOCKING, ON_TRIO, Client, Command, async_caller
 from ._drivers import check_unused
 from ._on_demand import disconnect, on_demand
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Sequence
 
-    from actors.app._queues import JobRequest
+    from actors import Ref, System
+    from actors.app._queues import JobQueues, JobRequest
     from actors.app._registry._definition import Registry
     from actors.app._settings import AppSettings
+    from actors.entities import Entities
     from leases._jobs._control import JobDetails
+    from leases._jobs._protocol import JobStore
+    from leases._jobs._values import NewJob
 
     from ._borrowed import Inserter
-    from ._running import RunningApp
 
 T = TypeVar("T")
+
+
+@final
+class RunningApp(Client):
+    """The parts of a running app that its public methods use. Create it in the app's Trio run."""
+
+    caller = ON_TRIO
+
+    def __init__(self, registry: Registry, url: str, system: System, queues: JobQueues, jobs: JobStore | None) -> None:
+        super().__init__(registry, url)
+        self.system: System = system
+        self.bridge: Bridge = Bridge(system.name)
+        self.call, self.call_blocking = self.bridge.call, self.bridge.call_blocking  # type: ignore[method-assign]
+        self.queues: JobQueues = queues
+        self.jobs: JobStore | None = jobs
+        """The job table, or None if jobs are channel messages."""
+        self.entities: Entities | None = None
+        self.feeds: dict[str, Any] = {}
+        """The `TopicFeed` of each topic."""
+        self.actors: dict[str, Ref[Any]] = {}
+
+    @property
+    def needs_this_thread(self) -> bool:
+        return self.bridge.is_own_thread
+
+    async def enqueue(self, requests: Sequence[JobRequest], is_batch: bool) -> list[str]:
+        if is_batch:
+            return await self.queues.enqueue_all(requests)
+        await self.queues.enqueue(requests[0])
+        return [requests[0].id]
+
+    async def insert_request(self, row: NewJob, seconds: float) -> bool:
+        return not await self._table("Calling an entity").insert([row])
+
+    async def run(self, feature: str, command: Command[T]) -> T:
+        return await command(self._table(feature).control)
+
+    def _table(self, feature: str) -> JobStore:
+        if self.jobs is None:
+            raise needs_table(feature)
+        return self.jobs
 
 
 class Override(Client):
@@ -68,7 +114,7 @@ class Route:
         if self.override is not None:
             return self.override
         client = self.running() or self.fallback or on_demand(self.registry, self.configured_url())
-        return Framework.current.client(client)
+        return client if (replace := Framework.current.replace_client) is None else replace(client)
 
     def blocking_client(self, method: str) -> Client:
         """Like `client`, for the blocking twin of `method`. Raises `RuntimeError` in the running app's own thread."""

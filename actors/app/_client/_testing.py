@@ -7,7 +7,6 @@ from copy import copy
 from typing import TYPE_CHECKING, Final
 from weakref import WeakKeyDictionary
 
-from leases._jobs._manual import ManualStore
 from lifecycle._util._parse import is_postgres_url
 
 from ._on_demand import BlockingClient, Unreachable
@@ -15,6 +14,7 @@ from ._on_demand import BlockingClient, Unreachable
 if TYPE_CHECKING:
     from actors.app._queues import EnqueueRetry
     from actors.app._registry._definition import Registry
+    from leases._jobs._manual import ManualStore
     from leases._jobs._values import NewJob
 
     from ._base import Client
@@ -49,6 +49,8 @@ class ManualClient(BlockingClient):
 def client_in_tests(chosen: Client) -> Client:
     """Return the client for a framework's tests outside `App.testing`. Unless the app is running, no job runs."""
     if isinstance(chosen, Unreachable):
+        from leases._jobs._manual import ManualStore
+
         registry = chosen.registry
         store = _unattended.get(registry) or _unattended.setdefault(registry, ManualStore(registry.name))
         return ManualClient(registry, store)

@@ -36,11 +36,10 @@ from actors.entities._for_app import (
 )
 from actors.node import DeliveryUnknown, NotDelivered
 from leases import LeasesError, OutcomeUnknown, StoreUrlInvalid
-from leases._errors import PERMANENT_ERRORS
 from leases._jobs._control import UNFINISHED_STATES
 from leases._jobs._values import NewJob
 
-from ._request_jobs import request_job
+from ._request_jobs import TIMED_OUT, request_job
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -152,9 +151,10 @@ class _PendingRequest:
                     status = "no reply yet"
                 except StoreUrlInvalid:
                     raise
-                except PERMANENT_ERRORS as error:
-                    raise (DeliveryUnknown if self._may_be_stored else NotDelivered)(self._path, str(error)) from error
                 except LeasesError as error:
+                    if error.is_permanent_:
+                        cls = DeliveryUnknown if self._may_be_stored else NotDelivered
+                        raise cls(self._path, str(error)) from error
                     status, self._heartbeats = store_problem(error), {}
                 await caller.sleep(min(self._deadline - now, MAX_POLL, max(MIN_POLL, (now - self._began) / 10)))
         except (Exception, GeneratorExit):
@@ -172,7 +172,8 @@ class _PendingRequest:
             return None
         found = await self._find()
         if found is None or found.state not in UNFINISHED_STATES:
-            return self._response(found) if self._caller.clock() < self._deadline else None
+            response = self._response(found) if self._caller.clock() < self._deadline else None
+            return None if response == TIMED_OUT else response
         if found.state == "running" and now > self._began + WATCH_HOST_AFTER and not self._request.is_repeat:
             hosts = [each for each in await self._hosts() if each.name == found.worker]
             self._heartbeats = {each: self._heartbeats.get(each, self._caller.clock()) for each in hosts}

@@ -16,7 +16,7 @@ from actors._errors import ActorError, ActorStopped
 from actors._supervision._backoff import Backoff
 from actors.app._current import current_job
 from actors.app._registry._definition import ENTITY_PREFIX, JobDefinition, Registry
-from actors.app._registry._tracing import Tracing
+from actors.app._registry._hooks import Tracing
 from actors.app._retry import Retry
 from actors.entities._for_app import Response, StoredRequest, error_response, path_of, stored_name_of
 from actors.node import DeliveryUnknown, NotDelivered
@@ -25,7 +25,7 @@ from leases import LeasesError
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from actors.app._client._running import RunningApp
+    from actors.app._client._route import RunningApp
 
 CONCURRENCY: Final = 1000
 """High, because a request that waits for a busy key must not delay those of other keys."""
@@ -33,6 +33,8 @@ CAPACITY: Final = 100_000
 KEEP_REPLY: Final = 60.0
 MAX_LOST_HOSTS: Final = 2
 """A request is not run again after this many processes have died with it, which it may have caused."""
+TIMED_OUT: Final = error_response("it timed out on its host")
+"""A host's deadline can be a little earlier than the caller's, so that nothing applies after the caller has gone."""
 
 
 def request_jobs(registry: Registry, running: Callable[[], RunningApp]) -> list[JobDefinition]:
@@ -81,6 +83,8 @@ async def _serve(app: RunningApp, request: StoredRequest) -> Response:
     try:
         return Response(await app.entities.serve_(request, began + left, is_repeat=lost > 0))
     except (ActorError, ValueError, trio.TooSlowError) as error:
+        if type(error) is trio.TooSlowError:
+            return TIMED_OUT
         if app.system.stopping.is_set() and isinstance(error, (ActorStopped, NotDelivered, DeliveryUnknown)):
             raise ActorStopped(path_of((request.kind, request.key))) from error  # The job returns to its queue.
         return error_response(error.why if isinstance(error, DeliveryUnknown) else error)

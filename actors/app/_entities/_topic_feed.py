@@ -28,7 +28,7 @@ from ._topic_relay import batch_key, decode_batch
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from actors.app._client._running import RunningApp
+    from actors.app._client._route import RunningApp
     from actors.app._registry._definition import Registry
     from leases import Change, KeyValue, WatchStream
 

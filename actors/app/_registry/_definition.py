@@ -11,12 +11,13 @@ import inspect
 import re
 import sys
 import typing
+from inspect import isawaitable
 from types import GenericAlias
 from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias, final
 
 import attrs
 
-from actors._errors import InvalidSetting
+from actors._errors import DoNotRetry, InvalidSetting
 from actors._supervision._backoff import Backoff
 from actors.app._retry import MAX_DELAY
 from lifecycle._util._callables import call_target, layers, own_signature, wraps_async
@@ -26,10 +27,9 @@ from transport.wire._values import UnknownFields, ValueCodec, shown_value
 
 from ._hooks import Hooks
 from ._origin import origin_of
-from ._results import MAX_RESULT_BYTES, ResultCodec
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Awaitable, Callable, Mapping
 
     from actors import Child
     from lifecycle import Cron
@@ -48,6 +48,8 @@ DEFAULT_CONCURRENCY: Final = 8
 MAX_ARGUMENT_BYTES: Final = 16_000_000
 _NIL: Final = b"\xc0"
 _VARIADIC: Final = (inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD)
+
+MAX_RESULT_BYTES: Final = 1_000_000
 
 
 def check_name(what: str, name: object) -> str:
@@ -345,3 +347,35 @@ class ArgumentCodec:
         if problems:
             raise TypeError(f"Cannot call {self._name}: {'; '.join(problems)}")
         return args, kwargs
+
+
+@final
+class ResultCodec:
+    """The codec of a job's result, by its return annotation. The constructor raises `InvalidSetting`."""
+
+    def __init__(self, name: str, annotation: object, max_bytes: int) -> None:
+        self._name = name
+        prefix = f"Job {name} has keep_result, but its return type"
+        try:
+            self.codec: ValueCodec = ValueCodec(annotation, max_bytes)
+        except ValueError as error:
+            raise InvalidSetting(f"{prefix} cannot be serialized: {error}") from None
+        if omitted := self.codec.omitted_fields:
+            raise InvalidSetting(f"{prefix} would not be stored whole, because {omitted[0]} has init=False")
+
+    def call(self, function: Callable[[], object], keep: Callable[[bytes], None]) -> object:
+        """Call the job's function, and pass its serialized result to `keep`. Returns an awaitable if that does."""
+        result = function()
+        if isawaitable(result):
+            return self._await(result, keep)
+        keep(self._encode(result))
+        return None
+
+    async def _await(self, result: Awaitable[object], keep: Callable[[bytes], None]) -> None:
+        keep(self._encode(await result))
+
+    def _encode(self, result: object) -> bytes:
+        try:
+            return self.codec.encode(result)
+        except ValueError as error:
+            raise DoNotRetry(f"Job {self._name} returned a result that cannot be stored: {error}") from None

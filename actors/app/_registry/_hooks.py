@@ -1,26 +1,44 @@
-"""An app's hooks and tracer."""
+"""An app's hooks and tracer.
+
+The trace context goes from a job's enqueue to its attempts as W3C headers that are stored with the job. A tracer never
+decides what happens to a job: its errors are logged, and headers that are invalid are ignored.
+"""
 
 from __future__ import annotations
 
 import inspect
+import re
+import sys
 from contextlib import asynccontextmanager, contextmanager
-from typing import TYPE_CHECKING, Any, TypeAlias, final
+from typing import TYPE_CHECKING, Any, Final, TypeAlias, final
+
+import msgspec
 
 from actors._errors import InvalidSetting
+from actors._telemetry._tracing import TracedJob, TracedMessage
 from lifecycle._util._callables import call_target, layers, name_of, own_signature
-
-from ._tracing import Tracing
+from lifecycle._util._logs import get_logger
 
 if TYPE_CHECKING:
     from collections.abc import Callable
     from contextlib import AbstractAsyncContextManager, AbstractContextManager
 
+    from actors._telemetry._tracing import Tracer
     from actors.app._current import JobAttempt
 
     from ._definition import Loop
 
 AttemptHook: TypeAlias = "Callable[[JobAttempt], AbstractContextManager[object]]"
 RunHook: TypeAlias = "Callable[[], AbstractAsyncContextManager[object]]"
+
+MAX_TRACESTATE: Final = 512
+MAX_BAGGAGE: Final = 8192
+"""The bytes that the W3C requires a system to pass on. List members beyond them are dropped."""
+
+_TRACEPARENT: Final = re.compile(r"[0-9a-f]{2}-[0-9a-f]{32}-[0-9a-f]{16}-[0-9a-f]{2}")
+
+_decode: Final = msgspec.json.Decoder(dict[str, Any]).decode
+_log: Final = get_logger("tenure.app")
 
 
 @final
@@ -62,3 +80,97 @@ def _check_call(kind: str, hook: Any, expected: str, *arguments: object) -> None
         own_signature(hook, follow_wrapped=True).bind(*arguments)
     except TypeError:
         raise InvalidSetting(f"An {kind} hook must be a function that takes {expected} (got {hook!r})") from None
+
+
+@final
+class Tracing:
+    """The tracer of one app, as `App(tracer=)` selects it. The constructor raises `InvalidSetting`."""
+
+    def __init__(self, tracer: Any = "auto") -> None:
+        self._is_undecided: bool = tracer == "auto"
+        self._tracer: Tracer | None = None if self._is_undecided else tracer
+        self._has_logged = False
+        is_tracer = all(callable(getattr(tracer, name, None)) for name in ("traced", "telling", "handling"))
+        if self._tracer is not None and (not is_tracer or isinstance(tracer, type)):
+            raise InvalidSetting(
+                "tracer must be 'auto', None, or an actors.Tracer such as actors.tracing.OpenTelemetryTracer(provider) "
+                f"(got {tracer!r})"
+            )
+
+    def tracer(self) -> Tracer | None:
+        """Return the tracer, or None while tracing is off. Never imports OpenTelemetry before the application has."""
+        if self._is_undecided and "opentelemetry.trace" in sys.modules and _has_provider():
+            from actors.tracing import OpenTelemetryTracer
+
+            self._tracer, self._is_undecided = OpenTelemetryTracer(), False
+        return self._tracer
+
+    def enqueued(self, name: str, id: str) -> dict[str, str] | msgspec.UnsetType:
+        """Trace an enqueue in its caller's context, and return the headers to store with the job."""
+        if (tracer := self.tracer()) is None:
+            return msgspec.UNSET
+        told = TracedMessage(None, name, TracedJob(name, id), is_told=True)
+        try:
+            tracer.telling(told)
+        except Exception as error:
+            self._report(error)
+        return _valid(told.traceparent, told.tracestate, told.baggage) or msgspec.UNSET
+
+    def start(self, attempt: JobAttempt, stored: str) -> AbstractContextManager[object] | None:
+        """Enter the span of an attempt at a job with the `stored` headers, and return it for `end`."""
+        if (tracer := self.tracer()) is None:
+            return None
+        try:
+            found = _decode(stored) if stored else {}
+        except (msgspec.MsgspecError, UnicodeError):
+            found = {}
+        headers = _valid(found.get("traceparent"), found.get("tracestate"), found.get("baggage"))
+        job = TracedJob(attempt.name, attempt.id, attempt.attempt)
+        try:
+            span = tracer.handling(TracedMessage(None, attempt.name, job, is_told=True, **headers))
+            span.__enter__()
+        except Exception as error:
+            self._report(error)
+            return None
+        return span
+
+    def end(self, span: AbstractContextManager[object], error: BaseException | None) -> None:
+        """Leave a span, with the error of its attempt."""
+        traceback = None if error is None else error.__traceback__
+        try:
+            span.__exit__(None if error is None else type(error), error, traceback)
+        except Exception as raised:
+            if raised is not error:
+                self._report(raised)
+        if error is not None:  # A generator that it was thrown into has added its frames.
+            BaseException.with_traceback(error, traceback)
+
+    def _report(self, error: Exception) -> None:
+        if not self._has_logged:
+            self._has_logged = True
+            _log.warning("The tracer raised an error, so spans may be missing. This is logged once.", exc_info=error)
+
+
+def _has_provider() -> bool:
+    trace: Any = sys.modules["opentelemetry.trace"]
+    try:
+        return not isinstance(trace.get_tracer_provider(), (trace.ProxyTracerProvider, trace.NoOpTracerProvider))
+    except Exception:  # Another thread is still importing it, or its environment variable names no provider.
+        return False
+
+
+def _valid(traceparent: object, tracestate: object, baggage: object) -> dict[str, str]:
+    headers = {"baggage": _members(baggage, MAX_BAGGAGE)}
+    if isinstance(traceparent, str) and _TRACEPARENT.fullmatch(traceparent):
+        headers |= {"traceparent": traceparent, "tracestate": _members(tracestate, MAX_TRACESTATE)}
+    return {name: value for name, value in headers.items() if value}
+
+
+def _members(header: object, limit: int) -> str:
+    """Return those members of a comma-separated header that are printable ASCII and fit into `limit` bytes."""
+    kept: list[str] = []
+    for member in header.split(",") if isinstance(header, str) else ():
+        if len(member) <= limit and member.isascii() and member.isprintable():
+            kept.append(member)
+            limit -= len(member) + 1
+    return ",".join(kept)

@@ -19,7 +19,6 @@ from actors._supervision._policy import one_for_one
 from actors.app._channels._import._importer import Importer
 from actors.app._queues import ENQUEUE_TIMEOUT
 from leases import LeasesError
-from leases._errors import PERMANENT_ERRORS
 from leases._jobs._values import QueueDeclaration, WorkerDeclaration
 from lifecycle import scope_until
 from lifecycle._util._environment import id_random
@@ -102,7 +101,7 @@ class Engine:
             try:
                 return await call()
             except LeasesError as error:
-                if isinstance(error, PERMANENT_ERRORS) or trio.current_time() >= deadline:
+                if error.is_permanent_ or trio.current_time() >= deadline:
                     raise
                 await retry.wait(error)
 

@@ -14,7 +14,6 @@ import trio
 
 from actors.app._queues import ENQUEUE_BACKOFF, ENQUEUE_TIMEOUT, EnqueueRetry, JobQueues
 from leases import LeasesError
-from leases._errors import PERMANENT_ERRORS
 from leases._jobs._values import Inserted
 
 from ._retry import CallRetry
@@ -119,9 +118,9 @@ class Enqueuer(JobQueues):
         while True:
             try:
                 refused = await self._insert(batch)
-            except PERMANENT_ERRORS:
-                raise
             except LeasesError as error:
+                if error.is_permanent_:
+                    raise
                 await retry.wait(error)
                 continue
             if stored := [index for index, each in enumerate(batch) if each.id not in refused]:

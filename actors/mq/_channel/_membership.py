@@ -9,7 +9,6 @@ import attrs
 import trio
 
 from leases import Compacted, HoldingError, LeaseNotFound, LeasesError, ManagerClosed, RevisionNotReached, StoreClosed
-from leases._errors import PERMANENT_ERRORS
 from lifecycle._util._logs import get_logger
 from lifecycle._util._struct import replace
 
@@ -151,7 +150,7 @@ class ChannelMembership:
                 if isinstance(error, LeaseNotFound) and name != "payloads":
                     return
                 if name == "member":
-                    self.is_refused = isinstance(error, PERMANENT_ERRORS)
+                    self.is_refused = error.is_permanent_
                 on_attempt()
                 await retry.wait(error)
             else:

@@ -16,7 +16,6 @@ from actors.mq._errors import ChannelClosed, PayloadTooLarge, PutInterrupted, Se
 from actors.mq._payload._codec import pack
 from actors.mq._stats._local import ProducerSnapshot
 from leases import LeaseNotFound, LeasesError, ValueTooLarge
-from leases._errors import PERMANENT_ERRORS
 from lifecycle._util._background import running
 from lifecycle._util._contents import class_only
 from lifecycle._util._durations import to_optional_seconds, to_seconds
@@ -242,9 +241,9 @@ class ProducerEngine(EndpointEngine):
                 return
             except ValueTooLarge as error:
                 raise PayloadTooLarge(membership.name, error.size, error.limit) from error
-            except PERMANENT_ERRORS:
-                raise
             except LeasesError as error:
+                if error.is_permanent_:
+                    raise
                 is_lease_lost = isinstance(error, LeaseNotFound)
                 retry = retry or membership.retry("store payloads")
                 await retry.wait(error)

@@ -24,7 +24,6 @@ from leases import (
     StoreError,
     StoreUnavailable,
 )
-from leases._errors import PERMANENT_ERRORS
 from lifecycle._util._backoff import backoff_delay
 
 if TYPE_CHECKING:
@@ -235,12 +234,13 @@ class GroupCommitter:
         except LeaseNotFound:
             for tracker, write_batch in group.write_batches.items():
                 tracker.on_not_applied(write_batch, {}, CHANNEL_ENDED)
-        except PERMANENT_ERRORS as error:
-            for tracker, write_batch in group.write_batches.items():
-                tracker.on_rejected(write_batch, error)
-        except LeasesError as error:  # the transaction may have been applied
-            await self._retry.wait(error)
-            self._mark_in_doubt(group)
+        except LeasesError as error:
+            if error.is_permanent_:
+                for tracker, write_batch in group.write_batches.items():
+                    tracker.on_rejected(write_batch, error)
+            else:  # The transaction may have been applied.
+                await self._retry.wait(error)
+                self._mark_in_doubt(group)
         else:
             self._retry.reset()
             self._done(group, revision)

@@ -21,7 +21,7 @@ from tests.actors.entities._backup import assert_backup_restores
 from tests.leases.jobs._table import open_table
 
 from ._accounts import Add, Echo, Line, accounts, eventually
-from ._support import SIMULATED, start, tenure
+from ._support import SIMULATED, start, tenure, until
 
 APP = accounts(None).app
 
@@ -178,6 +178,41 @@ def test_a_timeout_in_an_outage_does_not_say_that_a_stored_request_had_no_effect
         assert type(outcome[0]) is trio.TooSlowError
         assert "is unavailable" in str(outcome[0])
         assert "no effect" not in str(outcome[0])
+
+    run_simulation(scenario, seeds=[0], check_replay=False)
+
+
+def test_a_request_that_times_out_first_on_its_host_is_a_timeout_for_its_caller():
+    async def scenario(simulation):
+        bank = accounts(SIMULATED)
+        _, outcome = await ask_from_another_host(simulation, Add(sleep=100), timeout=30)
+        await trio.sleep(1)
+        simulation.set_latency(0.3)  # The host then reads the time that is left a little late.
+        await start(simulation, "host", bank.app)
+        await until(lambda: bank.turns, 28)
+        simulation.set_latency(0.001)
+        await until(lambda: outcome)
+        assert type(outcome[0]) is trio.TooSlowError
+        assert outcome[1] >= 30
+
+    run_simulation(scenario, seeds=[0], check_replay=False)
+
+
+def test_a_simulated_host_enqueues_and_inspects_jobs_without_running_the_app():
+    async def scenario(simulation):
+        results = []
+
+        async def produce():
+            pay = accounts(SIMULATED).pay
+            results.append(await pay.result(await pay.enqueue("now")))
+
+        simulation.stop_store()
+        await simulation.start_host("producer", produce)
+        await trio.sleep(10)
+        simulation.start_store()
+        await start(simulation, "worker", accounts(SIMULATED).app)
+        await until(lambda: results)
+        assert results == [Line(7, "now")]
 
     run_simulation(scenario, seeds=[0], check_replay=False)
 
