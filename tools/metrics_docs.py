@@ -9,7 +9,7 @@ import sys
 from typing import Final
 
 from actors._telemetry._metrics import METRICS as ACTORS
-from actors.app._monitor._metrics import METRICS as JOBS
+from actors.app._monitor import METRICS as JOBS
 from actors.entities._metrics import METRICS as ENTITIES
 from actors.mq._stats._metrics import METRICS as CHANNELS
 from actors.node._metrics import METRICS as NODES

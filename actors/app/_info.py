@@ -1,4 +1,4 @@
-"""The public description of a stored job, and its conversion from a row. Sans-I/O."""
+"""The descriptions of a stored job, and their conversion from a row. Sans-I/O."""
 
 from __future__ import annotations
 
@@ -90,6 +90,25 @@ class JobFailed(ActorError):
         return f"Job {info.name} {info.id} has failed" + (f": {info.attempts[-1].error}" if info.attempts else "")
 
 
+@attrs.frozen(kw_only=True)
+class FailedJob:
+    """A job that has used up its attempts, as operators see it."""
+
+    id: str
+    arguments: dict[str, object]
+    """The arguments that the caller passed, by parameter name, as plain data with secrets masked."""
+    error: str
+    location: str = ""
+    """The application's line that raised the error, as `FILE:LINE in FUNCTION`, or empty if unknown."""
+    attempts: int
+    enqueued_at: float | None
+    failed_at: float | None = None
+    traceback: str = ""
+    """The last two are known only in the job table."""
+    position: object = attrs.field(repr=False)
+    """Its row or its dead letter, after which the next page begins."""
+
+
 def job_info(job: JobDefinition, details: JobDetails) -> JobInfo:
     """Describe one of the calls of `job`."""
     row = details.job
@@ -143,6 +162,11 @@ def stored_arguments(job: StoredJob) -> dict[str, bytes]:
     with suppress(msgspec.MsgspecError, UnicodeError):
         return _decode_arguments(job.arguments)
     return {}
+
+
+def shown_arguments(job: StoredJob, codec: ArgumentCodec | None) -> dict[str, object]:
+    """Return a row's arguments as plain data, with secrets masked."""
+    return {name: shown_argument(name, data, job.secret, codec) for name, data in stored_arguments(job).items()}
 
 
 def shown_argument(name: str, value: object, secret: str, codec: ArgumentCodec | None) -> object:

@@ -27,6 +27,7 @@ from lifecycle._util._logs import get_logger
 
 from ._around_run import holding
 from ._attempt._attempts import Runner, job_handler, prepare
+from ._channels._adapter import ChannelJobs
 from ._client._route import RunningApp
 from ._cron._scheduler import Scheduler
 from ._monitor._status import JobMonitor
@@ -95,7 +96,7 @@ async def serve(
             runners = {job.name: child_runner(pool) for job in in_children}
         on_open()
         stack.enter_context(route.using(app))
-        monitor = JobMonitor(client, registry.jobs)
+        monitor = JobMonitor(ChannelJobs(client), registry.jobs)
         stack.enter_context(system.showing_("jobs", monitor))
         stack.enter_context(observed("jobs", monitor))
 

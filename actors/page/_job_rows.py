@@ -10,8 +10,7 @@ from ._text import MAX_NAME, MAX_TEXT, public
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from actors.app._monitor._listing import JobView
-    from actors.app._monitor._status import FailedJob
+    from actors.app._monitor import FailedJob, JobView
 
 
 def _repr(length: int, items: int) -> reprlib.Repr:

@@ -16,7 +16,7 @@ from ._text import public
 
 if TYPE_CHECKING:
     from actors._core._system import System
-    from actors.app._monitor._status import JobMonitor, JobStatus
+    from actors.app._monitor import JobMonitor, JobStatus
 
 POLL_INTERVAL: Final = 2.0
 """Seconds between polls. Each poll counts the rows of the job table, or on etcd makes about ten calls per job."""
@@ -131,16 +131,12 @@ class JobsPanel:
         jobs, last, rates = await monitor.jobs(), self._last, None
         now = trio.current_time()
         if last is not None and 0 < now - last.at <= MAX_RATE_INTERVAL:
-            before = {job.channel: _finished(job) for job in last.jobs}
+            before = {job.channel: job.finished for job in last.jobs}
             # A counter goes backward when its channel is deleted.
-            counts = {job.channel: max(0, _finished(job) - before.get(job.channel, _finished(job))) for job in jobs}
+            counts = {job.channel: max(0, job.finished - before.get(job.channel, job.finished)) for job in jobs}
             rates = {channel: round(count / (now - last.at), 2) for channel, count in counts.items()}
         self._last = _Poll(jobs, now, WallClock.of_run().now(), rates)
         return self._last
-
-
-def _finished(job: JobStatus) -> int:
-    return 0 if job.snapshot is None else job.snapshot.finished
 
 
 def _state(job: JobStatus) -> str:

@@ -25,8 +25,7 @@ from ._text import public
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from actors.app._monitor._listing import JobBrowser
-    from actors.app._monitor._status import JobMonitor, JobStatus
+    from actors.app._monitor import JobBrowser, JobMonitor, JobStatus
     from leases._jobs._control import Position
     from transport import HttpRequest, HttpResponse
 

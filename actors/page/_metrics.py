@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from prometheus_client.metrics_core import Metric
 
     from actors import System
-    from actors.app._monitor._metrics import JobMetrics
+    from actors.app._monitor import JobMetrics
     from lifecycle import DiagnosticsSnapshot, MetadataWriter, Schedule, ScheduleSnapshot, ServiceLifecycle
     from lifecycle._metrics._discovery import ComponentKind
     from transport import HttpPage

@@ -115,7 +115,6 @@ class QueueOverview(Struct, frozen=True, kw_only=True):
     max_running: int | None
     running: int
     workers: tuple[WorkerRecord, ...]
-    scheduled: int = 0
     overdue: int = 0
     """The `SCHEDULED` jobs that are waiting: they are due, or a worker has declined them."""
     retrying: int = 0

@@ -22,6 +22,7 @@ MAX_SUSPECT_DELAY: Final = 300.0
 
 MAX_ATTEMPT_RECORDS: Final = 10
 CRASH_TEXT: Final = "Its process died, or was taken for dead"
+CRASH_SUFFIX: Final = ", and the process died during the last"
 
 KEEP_FINISHED: Final = 3600.0
 MAX_FINISHED: Final = 100_000
@@ -289,6 +290,17 @@ class StoredJob(Struct, frozen=True, kw_only=True):
     holds: bool = False
     """Whether it has its lock key. A copy that had it comes first among the copies with that key."""
     entity: str = ""
+
+    @property
+    def failed_deliveries(self) -> int:
+        """Its failures and crashes, as `UnackedMessage.failed_deliveries` counts them in a channel."""
+        return self.failures + max(0, self.crashes - 1) + (self.crashes > 2)
+
+    @property
+    def failure_reason(self) -> str:
+        """Why it has failed for good, in the words of release 0.2.0, for a job whose last attempt has no error."""
+        count, crashed = self.failed_deliveries, CRASH_SUFFIX if self.attempts and self.attempts[-1].crashed else ""
+        return ("1 delivery has failed" if count == 1 else f"{count} deliveries have failed") + crashed
 
 
 class HeldJob(NamedTuple):

@@ -1,1 +1,15 @@
-"""The operator's view of an app's jobs, for `tenure jobs`, the dashboard and the metrics."""
+"""The operator's view of an app's jobs, for the commands, the dashboard and the metrics. They import it from here."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from ._channels import ChannelJobs as ChannelJobs, ExportedQueue as ExportedQueue, export_jobs as export_jobs
+    from ._listing import JobBrowser as JobBrowser, JobView as JobView
+    from ._metrics import METRICS as METRICS, JobMetrics as JobMetrics
+    from ._status import FailedJob as FailedJob, JobMonitor as JobMonitor, JobStatus as JobStatus
+else:
+    from lifecycle._util._lazy import export_lazily
+
+    export_lazily()

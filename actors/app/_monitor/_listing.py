@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple, final
 
 import attrs
 
-from actors.app._info import attempts_of, shown_argument, stored_arguments, stored_id
+from actors.app._info import attempts_of, shown_arguments, stored_id
 from actors.app._queues import needs_table
 from actors.app._registry._definition import DEFAULT_CAPACITY
 from leases._jobs._control import START, UNFINISHED_STATES, Position
@@ -92,11 +92,12 @@ class JobBrowser:
     def __init__(self, monitor: JobMonitor) -> None:
         self._monitor = monitor
 
-    async def _control(self, feature: str) -> JobControl | None:
+    async def _control(self, feature: str, *, create: bool = False) -> JobControl | None:
         """Return None if no process has created the tables yet."""
         if not self._monitor.can_have_table:
             raise needs_table(feature)
-        return await self._monitor.control()
+        table = await self._monitor.table(create=create)
+        return None if table is None else table.control
 
     async def find(self, id: str) -> JobView | None:
         """Return the job with this id."""
@@ -106,7 +107,7 @@ class JobBrowser:
                 if job.failed and (found := await self._monitor.newest_failed(job, 1, id)):
                     return _failed_view(job, found[0])
             return None
-        control = await self._monitor.control()
+        control = await self._control("Finding a job")
         details = await control.find(id) if control is not None and id.isprintable() else None
         return None if control is None or details is None else (await self._views(control, [details]))[0]
 
@@ -136,9 +137,7 @@ class JobBrowser:
 
     async def set_paused(self, job: JobStatus, *, is_paused: bool) -> None:
         """Pause or resume a queue."""
-        if not self._monitor.can_have_table:
-            raise needs_table("Pausing a job")
-        control, definition = await self._monitor.control(create=True), self._monitor.definition(job.channel)
+        control, definition = await self._control("Pausing a job", create=True), self._monitor.definition(job.channel)
         assert control is not None
         capacity = DEFAULT_CAPACITY if definition is None else definition.capacity
         await control.set_paused(job.channel, capacity, is_paused=is_paused)
@@ -157,9 +156,7 @@ class JobBrowser:
             id=row.id,
             name=self._monitor.name_of(row.queue),
             state=state,
-            arguments={
-                name: shown_argument(name, data, row.secret, codec) for name, data in stored_arguments(row).items()
-            },
+            arguments=shown_arguments(row, codec),
             enqueued_at=row.enqueued_at,
             attempts=attempts_of(details),
             failures=row.failures,

@@ -6,32 +6,30 @@ The dashboard and `tenure jobs` are both built on this. It needs no running app.
 from __future__ import annotations
 
 from collections import defaultdict, deque
-from contextlib import suppress
 from math import inf
 from typing import TYPE_CHECKING, Final, final
 
 import attrs
 
+from actors.app._channels._adapter import ChannelCounts
 from actors.app._cron._ticks import MAX_LATENESS, first_open_tick, read_records, zone_name
-from actors.app._info import shown_argument
+from actors.app._info import FailedJob as FailedJob, shown_arguments
 from actors.app._registry._definition import CRON_PREFIX, ENTITY_PREFIX
-from actors.mq import ChannelNotFound, NoMessage
-from actors.mq._jobs._admin import letters_of_job, purge, redrive
-from actors.mq._jobs._conversion import ID_HEADER, QUEUE_ID_BASE, failed_message
-from actors.mq._payload._codec import SECRET_HEADER
 from leases._jobs._control import JOB_STATES, START
 from leases._jobs._protocol import ignore_step, open_job_store
-from leases._jobs._values import StoredJob
+from leases._jobs._values import AttemptRecord, State, StoredJob
 from lifecycle._metrics._histogram import Durations
+from lifecycle._util._struct import replace
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
+    from actors.app._channels._adapter import ChannelJobs
     from actors.app._cron._ticks import TickRecord
     from actors.app._registry._definition import ArgumentCodec, JobDefinition
-    from actors.mq import ChannelClient, ChannelSnapshot, FailedMessage
-    from leases._jobs._control import JobControl, JobState, QueueOverview
-    from leases._jobs._protocol import OnStep
+    from leases._jobs._control import JobState, QueueOverview
+    from leases._jobs._protocol import JobStore, OnStep
+    from leases._jobs._values import QueueRecord
 
     from ._listing import JobBrowser
     from ._metrics import JobMetrics
@@ -58,24 +56,36 @@ class JobStatus:
     channel: str
     is_defined: bool
     """False if the store has its queue, but this version of the app lacks the job."""
-    backlog: int = 0
-    """The unfinished jobs that are not running, including delayed ones and those that wait for a retry."""
     age: float | None = None
     """The most seconds for which a job that is waiting or running has been due."""
-    running: int = 0
-    failed: int = 0
+    finished: int = 0
+    """A counter of the jobs that have ended, for their rate."""
     workers: int = 0
     """The processes that serve it."""
     schedule: ScheduleStatus | None = None
     tick_overdue: float | None = None
     """For a schedule, the seconds since a tick that no process has enqueued, or 0."""
     states: dict[JobState, int] = attrs.field(factory=lambda: dict.fromkeys(JOB_STATES, 0))
-    """The stored jobs by state. On etcd, the whole backlog is waiting."""
+    """The stored jobs by state. In a channel, the whole backlog is waiting."""
     wait: float | None = None
     """The most seconds for which a waiting job has been due."""
     is_paused: bool = False
     queue: QueueOverview | None = attrs.field(default=None, repr=False)
-    snapshot: ChannelSnapshot | None = attrs.field(default=None, repr=False)
+    has_channel: bool = False
+
+    @property
+    def backlog(self) -> int:
+        """The unfinished jobs that are not running."""
+        return self.states["waiting"] + self.states["scheduled"] + self.states["retrying"]
+
+    @property
+    def running(self) -> int:
+        """The jobs that are claimed. Those of a dead process count until another process rescues them."""
+        return self.states["running"]
+
+    @property
+    def failed(self) -> int:
+        return self.states["failed"]
 
     @property
     def has_rows(self) -> bool:
@@ -94,42 +104,26 @@ class JobStatus:
 
     @property
     def is_unserved(self) -> bool:
-        """Whether it has a backlog that no process serves."""
-        return self.backlog > 0 and not self.workers
-
-
-@attrs.frozen(kw_only=True)
-class FailedJob:
-    """A job that has used up its attempts."""
-
-    id: str
-    arguments: dict[str, object]
-    """The arguments that the caller passed, by parameter name, as plain data with secrets masked."""
-    error: str
-    location: str = ""
-    """The application's line that raised the error, as `FILE:LINE in FUNCTION`, or empty if unknown."""
-    attempts: int
-    enqueued_at: float | None
-    failed_at: float | None = None
-    traceback: str = ""
-    """The last two are known only in the job table."""
-    letter: FailedMessage = attrs.field(repr=False)
+        """Whether it has unfinished jobs that no process serves."""
+        return self.backlog + self.running > 0 and not self.workers
 
 
 @final
 class JobMonitor:
     """The operator's view of an app. All methods raise store errors, and are safe to cancel and to repeat.
 
-    The cluster of `client` must be the app's name. Methods that take a `JobStatus` get it from `jobs`.
+    It reads the job table itself, after `channels`, which has the jobs on etcd and those of release 0.2.0 that no
+    process has moved yet. Methods that take a `JobStatus` get it from `jobs` or `named`.
     """
 
-    def __init__(self, client: ChannelClient, definitions: Mapping[str, JobDefinition]) -> None:
-        self.name = client.stores.cluster
-        self._client = client
+    def __init__(self, channels: ChannelJobs, definitions: Mapping[str, JobDefinition]) -> None:
+        self.name = channels.stores.cluster
+        self._channels = channels
+        self._store, self._clock = channels.stores.control, channels.stores.clock
         self._definitions = definitions
-        self._created_at = client.stores.clock.now()
-        self._control: JobControl | None = None
-        self.can_have_table: bool = hasattr(client.stores.control, "open_jobs_")
+        self._created_at = self._clock.now()
+        self._table: JobStore | None = None
+        self.can_have_table: bool = hasattr(self._store, "open_jobs_")
         self.durations: dict[str, Durations] = defaultdict(Durations)
         """Those of this process's attempts, by job name."""
         self.stacks: dict[str, Callable[[str], tuple[str, ...]]] = {}
@@ -149,12 +143,11 @@ class JobMonitor:
 
         return JobMetrics(self)
 
-    async def control(self, *, create: bool = False) -> JobControl | None:
-        """Return the calls of the job table, or None if the store has none."""
-        if self._control is None:  # An app can create the tables at any time.
-            table = await open_job_store(self._client.stores.control, self.name, create=create)
-            self._control = None if table is None else table.control
-        return self._control
+    async def table(self, *, create: bool = False) -> JobStore | None:
+        """Return the job table, or None if the store has none."""
+        if self._table is None:  # An app can create the tables at any time.
+            self._table = await open_job_store(self._store, self.name, create=create)
+        return self._table
 
     def definition(self, channel: str) -> JobDefinition | None:
         """Return the job of a queue, if this version of the app has it."""
@@ -176,15 +169,18 @@ class JobMonitor:
 
         The number of calls is constant, except that each real channel takes about ten.
         """
-        stores, definitions = self._client.stores, self._definitions.values()
-        await stores.directory.queue_ids()  # `channels` would omit a table that it cannot read.
-        snapshots = {each.name: each for each in await self._client.channels() if each.name is not None}
+        definitions = self._definitions.values()
+        channels = await self._channels.counts({job.channel: job.concurrency for job in definitions})
+        records = await read_records(self._store, self.name, [job.name for job in definitions if job.cron is not None])
+        table = await self.table()
+        rows = {each.name: each for each in await table.queues()} if table else {}
+        queues = {each.name: each for each in await table.control.overview(None, with_counts=True)} if table else {}
+
+        def counted(status: JobStatus) -> JobStatus:
+            name = status.channel
+            return _with_counts(status, channels.get(name), rows.get(name), queues.get(name))
+
         found: list[JobStatus] = []
-        records = await read_records(
-            stores.control, self.name, [job.name for job in definitions if job.cron is not None]
-        )
-        control = await self.control()
-        queues = {} if control is None else {each.name: each for each in await control.overview(None, with_counts=True)}
         for job in definitions:
             record = records.get(job.name)
             status = JobStatus(
@@ -194,31 +190,32 @@ class JobMonitor:
                 schedule=self._schedule(job, record),
                 tick_overdue=self._tick_overdue(job, record),
             )
-            found.append(
-                _with_counts(status, snapshots.pop(job.channel, None), queues.get(job.channel), job.concurrency)
-            )
-        for channel, snapshot in snapshots.items():
-            if snapshot.messages or snapshot.dead_letters.messages or snapshot.consumers:
-                name = channel.removeprefix(CRON_PREFIX)
-                name = channel if name in self._definitions or name in snapshots else name
-                status = JobStatus(name=name, channel=channel, is_defined=channel.startswith(ENTITY_PREFIX))
-                found.append(_with_counts(status, snapshot, queues.get(channel)))
+            found.append(counted(status))
+        others = {*channels, *rows} - {job.channel for job in definitions}
+        for channel in others:
+            name = channel.removeprefix(CRON_PREFIX)
+            name = channel if name in self._definitions or name in others else name
+            status = counted(JobStatus(name=name, channel=channel, is_defined=channel.startswith(ENTITY_PREFIX)))
+            if status.backlog or status.running or status.failed or status.workers:
+                found.append(status)
         return sorted(found, key=lambda each: each.name)
 
     async def failed(self, job: JobStatus, *, limit: int = 100, after: FailedJob | None = None) -> list[FailedJob]:
         """Return a page of failed jobs, oldest first. Only an empty page means that there are no more."""
-        try:
-            letters = await self._client.dead_letters(job.channel, limit=limit, after=after.letter if after else None)
-        except ChannelNotFound:
-            return []
-        return [self._failed_job(job, letter) for letter in letters]
+        last = after.position if after is not None and isinstance(after.position, StoredJob) else None
+        codec = self._codec(job)
+        found, is_last = ([], True) if last else await self._channels.failed(job.channel, codec, limit, after)
+        if is_last and (table := await self.table()) is not None:
+            rows = await table.page(job.channel, State.FAILED, limit - len(found), last)
+            return [*found, *(_failed_job(row, codec) for row in rows)]
+        return found
 
     async def newest_failed(self, job: JobStatus, limit: int, id: str | None = None) -> list[FailedJob]:
         """Return the last failed jobs, or those with this id, newest first. It reads all of a real channel's."""
-        if id is None and (control := await self.control()) is not None:
-            rows = await control.newest(job.channel, "failed", limit, START)
+        if id is None and (table := await self.table()) is not None:
+            rows = await table.control.newest(job.channel, "failed", limit, START)
             if len(rows) == limit:
-                return [self._failed_job(job, failed_message(each.job)) for each in rows]
+                return [_failed_job(each.job, self._codec(job)) for each in rows]
         found, last = deque[FailedJob](maxlen=limit), None
         while page := await self.failed(job, limit=_PAGE, after=last):
             found.extendleft(each for each in page if id in (None, each.id))
@@ -230,24 +227,18 @@ class JobMonitor:
 
         Raises `ConsumerPresent` while another process reads the dead letters of a real channel of this name.
         """
-        count, stores = 0, self._client.stores
-        for letter in await self._letter_ids(job, id):
-            with suppress(ChannelNotFound, NoMessage):
-                if (queue := await stores.directory.queue(job.channel)) is None:
-                    count += await self._client.redrive(job.channel, id=letter)
-                else:
-                    count += await redrive(stores, queue, letter, on_step)
+        table = await self.table()
+        count = await self._channels.change(job.channel, id, table, retry=True)
+        if table and (id is None or (await self._is_failed_row(job, id) and await table.control.has_room(job.channel))):
+            count += await table.retry(job.channel, id, on_step)
         return count
 
     async def discard(self, job: JobStatus, id: str | None = None, on_step: OnStep = ignore_step) -> int:
         """Delete one failed job or all, and return their number. Otherwise like `retry`."""
-        count, stores = 0, self._client.stores
-        for letter in await self._letter_ids(job, id):
-            with suppress(ChannelNotFound, NoMessage):
-                if (queue := await stores.directory.queue(job.channel)) is None:
-                    count += await self._client.purge(job.channel, dead_letters=True, id=letter)
-                else:
-                    count += await purge(stores, queue, dead_letters=True, letter_id=letter, on_step=on_step)
+        table = await self.table()
+        count = await self._channels.change(job.channel, id, table, retry=False)
+        if table and (id is None or await self._is_failed_row(job, id)):
+            count += await table.discard(job.channel, failed=True, id=id, on_step=on_step)
         return count
 
     async def candidates(self, jobs: Sequence[JobStatus], id: str | None) -> list[JobStatus]:
@@ -255,38 +246,39 @@ class JobMonitor:
         failing = [job for job in jobs if job.failed]
         if id is None or len(failing) < 2:
             return failing
-        if (queue := await self._client.stores.directory.queue_of_failed(id)) is not None:
+        if id.isprintable() and (table := await self.table()) and (queue := await table.queue_of_failed(id)):
             return [job for job in failing if job.channel == queue]
-        return [job for job in failing if job.snapshot is not None and job.snapshot.id < QUEUE_ID_BASE]
+        return [job for job in failing if job.has_channel]
 
     async def has_failed(self, job: JobStatus, id: str | None = None) -> bool:
         """Return whether there is a failed job with this id, or any."""
-        return bool(await (self.failed(job, limit=1) if id is None else self._letter_ids(job, id)))
+        if id is None:
+            return bool(await self.failed(job, limit=1))
+        return bool(await self._channels.letter_ids(job.channel, id)) or await self._is_failed_row(job, id)
 
     def why_not_retried(self, job: JobStatus) -> str:
         """Return the reason that failed jobs remain after `retry`."""
-        is_channel = job.snapshot is not None and job.snapshot.id < QUEUE_ID_BASE
-        return "its queue is full" + (", or a record is corrupt" if is_channel else "")
+        return "its queue is full" + (", or a record is corrupt" if job.has_channel else "")
 
-    async def _letter_ids(self, job: JobStatus, id: str | None) -> Sequence[str | None]:
-        """Return the ids of a job's dead letters. None stands for all."""
-        return [None] if id is None else await letters_of_job(self._client.stores, job.channel, id)
+    async def _is_failed_row(self, job: JobStatus, id: str) -> bool:
+        table = await self.table() if id.isprintable() else None  # PostgreSQL cannot compare a NUL.
+        row = None if table is None else await table.get(job.channel, id)
+        return row is not None and row.state == State.FAILED
 
-    def _failed_job(self, job: JobStatus, letter: FailedMessage) -> FailedJob:
-        definition = self.definition(job.channel)
-        return _failed_job(letter, None if definition is None else definition.arguments)
+    def _codec(self, job: JobStatus) -> ArgumentCodec | None:
+        return None if (definition := self.definition(job.channel)) is None else definition.arguments
 
     def _tick_overdue(self, job: JobDefinition, record: TickRecord | None) -> float | None:
         if job.cron is None:
             return None
-        now = self._client.stores.clock.now()
+        now = self._clock.now()
         return max(0.0, now - first_open_tick(job.cron, record, self._created_at, now))
 
     def _schedule(self, job: JobDefinition, record: TickRecord | None) -> ScheduleStatus | None:
         if job.cron is None:
             return None
         last_run = None if record is None else record.last_tick
-        upcoming = job.cron.after(self._client.stores.clock.now())
+        upcoming = job.cron.after(self._clock.now())
         next_run = None if upcoming == inf else upcoming
         return ScheduleStatus(
             expression=job.cron.expression, zone=zone_name(job.cron.zone), last_run=last_run, next_run=next_run
@@ -294,55 +286,52 @@ class JobMonitor:
 
 
 def _with_counts(
-    status: JobStatus, snapshot: ChannelSnapshot | None, queue: QueueOverview | None, concurrency: float = inf
+    status: JobStatus, channel: ChannelCounts | None, rows: QueueRecord | None, queue: QueueOverview | None
 ) -> JobStatus:
-    if snapshot is None:
-        return status
-    # A worker whose slots are all busy also holds the next jobs.
-    rows = snapshot.in_hand - sum(sub.in_hand for sub in snapshot.subs)
-    running = sum(min(sub.in_hand, concurrency) for sub in snapshot.subs)
-    running = int(min(running + min(rows, concurrency * max(1, len(snapshot.consumers))), snapshot.messages))
-    status = attrs.evolve(
-        status,
-        backlog=snapshot.messages - running,
-        age=snapshot.oldest,
-        running=running,
-        failed=snapshot.dead_letters.messages,
-        workers=len(snapshot.consumers),
-        snapshot=snapshot,
-    )
-    if queue is None:
-        states = status.states.copy()
-        states["waiting"], states["running"], states["failed"] = status.backlog, running, status.failed
-        return attrs.evolve(status, states=states, wait=status.age if status.backlog else None)
-    # The two were read at different times, so a difference can be negative.
-    retrying = min(queue.retrying, snapshot.messages)
-    scheduled = max(0, queue.scheduled - queue.overdue - retrying)
-    running = queue.running + int(sum(min(sub.in_hand, concurrency) for sub in snapshot.subs))
-    counts = max(0, snapshot.messages - scheduled - retrying - running), scheduled, retrying, running
-    # The jobs of a dead worker wait too, and so do the messages of a real channel.
-    waits = [queue.wait, *(sub.oldest for sub in snapshot.subs), None if status.workers else status.age]
+    """Return `status` with the sums of the job's channel and of its queue in the table."""
+    messages, states = channel or ChannelCounts(), status.states.copy()
+    states["waiting"], states["running"], states["failed"] = messages.waiting, messages.running, messages.failed
+    age, finished, workers = messages.oldest, messages.finished, [*messages.workers]
+    wait = age if messages.waiting else None
+    if rows is not None and queue is not None:
+        # `queue` was read later, so it only divides the scheduled jobs of `rows`. That way no job counts twice.
+        overdue = min(queue.overdue, rows.scheduled)
+        retrying = min(queue.retrying, rows.scheduled - overdue)
+        states["waiting"] += rows.waiting + overdue
+        states["scheduled"], states["retrying"] = rows.scheduled - overdue - retrying, retrying
+        states["running"] += rows.running
+        states["failed"] += rows.failed
+        states["succeeded"], states["cancelled"] = queue.succeeded, queue.cancelled
+        age, wait, finished = _longest(age, rows.oldest), _longest(wait, queue.wait), finished + rows.finished
+        names = [each.name for each in rows.workers]
+        workers = [*names, *(name for name in workers if name not in names)]
     return attrs.evolve(
         status,
-        states=dict(zip(JOB_STATES, (*counts, queue.succeeded, status.failed, queue.cancelled), strict=True)),
-        wait=max((max(0.0, each) for each in waits if each is not None), default=None),
-        is_paused=queue.is_paused,
+        states=states,
+        age=age,
+        wait=wait if workers else _longest(wait, age),  # The jobs of a dead process wait too, and must raise alerts.
+        finished=finished,
+        workers=min(1, len(workers)) if status.channel.startswith(CRON_PREFIX) else len(workers),
+        is_paused=queue is not None and queue.is_paused,
         queue=queue,
+        has_channel=channel is not None,
     )
 
 
-def _failed_job(letter: FailedMessage, codec: ArgumentCodec | None) -> FailedJob:
-    info, payload, secret = letter.fate, letter.payload, str(letter.headers.get(SECRET_HEADER, ""))
-    fields: dict[str, object] = payload if isinstance(payload, dict) else {}  # pyright: ignore[reportUnknownVariableType]
-    row = letter.position_ if isinstance(letter.position_, StoredJob) else None
+def _longest(*times: float | None) -> float | None:
+    return max((max(0.0, each) for each in times if each is not None), default=None)
+
+
+def _failed_job(row: StoredJob, codec: ArgumentCodec | None) -> FailedJob:
+    last = row.attempts[-1] if row.attempts else AttemptRecord()
     return FailedJob(
-        id=str(letter.headers.get(ID_HEADER, letter.id)),
-        arguments={name: shown_argument(name, value, secret, codec) for name, value in fields.items()},
-        error=letter.problem or ("" if info is None else info.error or info.reason),
-        location="" if info is None else info.location,
-        attempts=0 if info is None else info.deliveries,
-        enqueued_at=letter.put_at,
-        failed_at=None if row is None else row.at,
-        traceback=row.attempts[-1].traceback if row is not None and row.attempts else "",
-        letter=letter,
+        id=row.id,
+        arguments=shown_arguments(row, codec),
+        error=last.error or row.failure_reason,
+        location=last.location,
+        attempts=row.failed_deliveries,
+        enqueued_at=row.enqueued_at,
+        failed_at=row.at,
+        traceback=last.traceback,
+        position=replace(row, arguments=b"", attempts=()),
     )

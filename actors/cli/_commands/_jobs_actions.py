@@ -13,8 +13,7 @@ import attrs
 
 from actors.app._framework import Framework
 from actors.app._info import stored_id
-from actors.app._monitor._listing import JobBrowser, JobView
-from actors.app._monitor._status import FailedJob, JobMonitor, JobStatus
+from actors.app._monitor import ChannelJobs, FailedJob, JobBrowser, JobMonitor, JobStatus, JobView
 from actors.cli._format import columns, duration, printable, timestamp
 from actors.cli._help import UsageError, fail, join_sections
 from actors.mq import ConsumerPresent, open_channels
@@ -61,7 +60,7 @@ class JobsCommand:
     async def run(self) -> int:
         """Print the result and return the exit status. Raises `UsageError`, and channel and store errors."""
         async with open_channels(self.url, cluster=self.app.name) as client:
-            monitor = JobMonitor(client, self.app.registry_.jobs)
+            monitor = JobMonitor(ChannelJobs(client), self.app.registry_.jobs)
             job = None if self.name is None else await self._named(monitor, self.name)
             if (which := self.discard if self.retry is None else self.retry) is not None:
                 return await self._change(monitor, job, None if which == "all" else stored_id(which))
@@ -161,7 +160,8 @@ class JobsCommand:
             yield f"Warning: no process has enqueued the tick of {job.name} that was due {age} ago."
 
     def _warning(self, job: JobStatus) -> str:
-        problem = f"Warning: no process serves {job.name}, which has a backlog of {job.backlog:,}."
+        abandoned = f" and {counted(job.running)} of a dead process" if job.running else ""
+        problem = f"Warning: no process serves {job.name}, which has a backlog of {job.backlog:,}{abandoned}."
         if job.is_defined:
             store = f"TENURE_STORE={shlex.quote(redact(self.url))} " if self.store else ""
             worker = shlex.join(Framework.current.command("run", self.target))

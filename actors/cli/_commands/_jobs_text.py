@@ -12,8 +12,7 @@ from actors.cli._format import columns, duration, plain, printable, shortened, t
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
-    from actors.app._monitor._listing import JobView
-    from actors.app._monitor._status import FailedJob, JobStatus
+    from actors.app._monitor import FailedJob, JobStatus, JobView
     from leases._jobs._values import AttemptRecord
 
 _ARGUMENTS_WIDTH: Final = 40

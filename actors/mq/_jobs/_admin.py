@@ -15,17 +15,9 @@ from actors.mq._channel._keys import DEAD, ChannelKeys
 from actors.mq._channel._settings import FIXED_SETTINGS, ChannelSettings, stated
 from actors.mq._errors import ChannelDiffers, ChannelNotFound, NoMessage
 from actors.mq._stats._failed_messages import list_dead_letters
-from leases._jobs._protocol import ignore_step
 from leases._jobs._values import State, StoredJob
 
-from ._conversion import (
-    ID_HEADER,
-    STORED_SETTINGS,
-    copy_marker_key,
-    failed_message,
-    queue_settings,
-    stored_settings,
-)
+from ._conversion import STORED_SETTINGS, copy_marker_key, failed_message, queue_settings, stored_settings
 from ._transfers import imported_rows, sources
 
 if TYPE_CHECKING:
@@ -33,11 +25,10 @@ if TYPE_CHECKING:
 
     from actors.mq._channel._client_context import ClientContext
     from actors.mq._stats._failed_messages import FailedMessage
-    from leases._jobs._protocol import OnStep
+    from leases._jobs._protocol import JobStore
 
     from ._directory import Queue
 
-_PAGE: Final = 200
 _LAST_TOKEN: Final = 2**63 - 1
 
 
@@ -45,34 +36,23 @@ async def dead_letters(
     context: ClientContext, queue: Queue, limit: int, after: FailedMessage | None
 ) -> tuple[FailedMessage, ...]:
     """Return a page of the channel's dead letters and then of the failed jobs."""
-    letters: tuple[FailedMessage, ...] = ()
     last = after.position_ if after is not None and isinstance(after.position_, StoredJob) else None
-    if queue.channel is not None and last is None:
+    letters, is_last = await channel_letters(context, queue.channel if last is None else None, limit, after)
+    rows = await queue.table.page(queue.name, State.FAILED, limit - len(letters), last) if is_last else []
+    return *letters, *map(failed_message, rows)
+
+
+async def channel_letters(
+    context: ClientContext, channel: int | None, limit: int, after: FailedMessage | None
+) -> tuple[tuple[FailedMessage, ...], bool]:
+    """Return a page of a real channel's dead letters, and whether it is shorter than `limit` because it is the last."""
+    letters: tuple[FailedMessage, ...] = ()
+    if channel is not None:
         with suppress(ChannelNotFound):
-            letters = await list_dead_letters(context, queue.channel, limit, after)
-            if len(letters) == limit or (letters and await list_dead_letters(context, queue.channel, 1, letters[-1])):
-                return letters
-    return (
-        *letters,
-        *map(failed_message, await queue.table.page(queue.name, State.FAILED, limit - len(letters), last)),
-    )
-
-
-async def letters_of_job(context: ClientContext, name: str, id: str) -> list[str]:
-    """Return the ids of the dead letters that have this job id or message id. A crash can leave several in a channel.
-
-    The table takes one look-up. A real channel, as on etcd, has no index, so all of its dead letters are read.
-    """
-    queue = await context.directory.queue(name)
-    channel = await context.directory.inspector.named(name) if queue is None else queue.channel
-    found, last = list[str](), None
-    with suppress(ChannelNotFound):
-        while channel is not None and (page := await list_dead_letters(context, channel, _PAGE, last)):
-            found += [letter.id for letter in page if id in (letter.id, letter.headers.get(ID_HEADER))]
-            last = page[-1]
-    if queue is not None and (job := await queue.failed_job(id)) is not None:
-        found.append(job.id)
-    return found
+            letters = await list_dead_letters(context, channel, limit, after)
+            if len(letters) == limit or (letters and await list_dead_letters(context, channel, 1, letters[-1])):
+                return letters, False
+    return letters, True
 
 
 async def configure(context: ClientContext, queue: Queue, options: Mapping[str, Any]) -> None:
@@ -105,46 +85,56 @@ async def delete(context: ClientContext, queue: Queue) -> None:
     await queue.table.delete(queue.name)
 
 
-async def purge(
-    context: ClientContext, queue: Queue, *, dead_letters: bool, letter_id: str | None, on_step: OnStep = ignore_step
-) -> int:
+async def purge(context: ClientContext, queue: Queue, *, dead_letters: bool, letter_id: str | None) -> int:
     """Delete the unfinished jobs, the failed ones or one failed job, and return their number."""
     if letter_id is not None and (job := await queue.failed_job(letter_id)) is not None:
         if await queue.table.discard(queue.name, failed=True, id=job.id):
             return 1
         raise NoMessage(queue.name, letter_id)
-    count = 0
-    if queue.channel is not None and (not dead_letters or await _has_letters(context, queue.channel)):
-        with suppress(ChannelNotFound):
-            count = await _admin.purge(context, queue.channel, dead_letters=dead_letters, letter_id=letter_id)
+    count = await purge_channel(context, queue.channel, letter_id, dead_letters=dead_letters)
     if letter_id is None:
-        await _finish_import(context, queue)
-        return count + await queue.table.discard(queue.name, failed=dead_letters, on_step=on_step)
+        await finish_import(context, queue.table, queue.name)
+        return count + await queue.table.discard(queue.name, failed=dead_letters)
     if not count:
         raise NoMessage(queue.name, letter_id)
     return count
 
 
-async def redrive(context: ClientContext, queue: Queue, letter_id: str | None, on_step: OnStep = ignore_step) -> int:
+async def redrive(context: ClientContext, queue: Queue, letter_id: str | None) -> int:
     """Retry one failed job or all that fit, and return their number."""
     if letter_id is not None and (job := await queue.failed_job(letter_id)) is not None:
         return await queue.table.retry(queue.name, job.id) if await queue.table.control.has_room(queue.name) else 0
-    count = None
-    if queue.channel is not None and await _has_letters(context, queue.channel):
-        with suppress(ChannelNotFound):
-            count = await _admin.redrive(context, queue.channel, letter_id)
+    count = await redrive_channel(context, queue.channel, letter_id)
     if letter_id is None:
-        await _finish_import(context, queue)
-        return (count or 0) + await queue.table.retry(queue.name, on_step=on_step)
+        await finish_import(context, queue.table, queue.name)
+        return (count or 0) + await queue.table.retry(queue.name)
     if count is None:
         raise NoMessage(queue.name, letter_id)
     return count
 
 
-async def _finish_import(context: ClientContext, queue: Queue) -> None:
+async def purge_channel(
+    context: ClientContext, channel: int | None, letter_id: str | None, *, dead_letters: bool = True
+) -> int:
+    """Like `purge`, for a real channel alone."""
+    if channel is not None and (not dead_letters or await _has_letters(context, channel)):
+        with suppress(ChannelNotFound):
+            return await _admin.purge(context, channel, dead_letters=dead_letters, letter_id=letter_id)
+    return 0
+
+
+async def redrive_channel(context: ClientContext, channel: int | None, letter_id: str | None) -> int | None:
+    """Like `redrive`, for a real channel alone. Return None if it has no dead letters."""
+    if channel is not None and await _has_letters(context, channel):
+        with suppress(ChannelNotFound):
+            return await _admin.redrive(context, channel, letter_id)
+    return None
+
+
+async def finish_import(context: ClientContext, table: JobStore, queue: str) -> None:
     """Release the jobs that have left the channel and are still held, which a call for all jobs would miss."""
-    if rows := await imported_rows(context.control, queue.table, context.cluster, queue.name):
-        await queue.table.release_held([held.job.id for held in rows], rows[0].token)
+    if rows := await imported_rows(context.control, table, context.cluster, queue):
+        await table.release_held([held.job.id for held in rows], rows[0].token)
 
 
 async def _has_letters(context: ClientContext, channel: int) -> bool:

@@ -15,7 +15,7 @@ from actors.mq._errors import PayloadDamaged
 from actors.mq._payload._codec import SECRET_HEADER, Unpacked, unpack
 from actors.mq._stats._failed_messages import FailedMessage
 from actors.mq._stats._snapshots import ChannelSnapshot, DeadLettersSnapshot, MemberSnapshot
-from leases._jobs._values import WORKER_TTL
+from leases._jobs._values import CRASH_SUFFIX, WORKER_TTL
 from lifecycle._util._struct import replace
 
 if TYPE_CHECKING:
@@ -37,8 +37,7 @@ TRACE_HEADER: Final = "trace"
 """Its value is that of `NewJob.headers`."""
 CRON_PREFIX: Final = "cron:"
 
-_CRASHED: Final = ", and the process died during the last"
-_REASON: Final = re.compile(rf"(1 delivery has|\d+ deliveries have) failed({_CRASHED})?")
+_REASON: Final = re.compile(rf"(1 delivery has|\d+ deliveries have) failed({CRASH_SUFFIX})?")
 
 _decode_arguments: Final[Callable[[bytes], dict[str, bytes] | tuple[bytes, ...]]] = msgspec.msgpack.Decoder(
     dict[str, bytes] | tuple[bytes, ...]
@@ -133,16 +132,13 @@ def _content(arguments: bytes, headers: dict[str, Scalar]) -> Unpacked:
 
 
 def _cause(job: StoredJob, id_: str) -> DeadLetterInfo:
-    count = job.failures + max(0, job.crashes - 1) + (job.crashes > 2)  # as in `UnackedMessage.failed_deliveries`
-    reason = "1 delivery has failed" if count == 1 else f"{count} deliveries have failed"
+    count, reason = job.failed_deliveries, job.failure_reason
     if not job.attempts:
         return DeadLetterInfo(reason, count, "", 0, id_)
     last = job.attempts[-1]
     if _REASON.fullmatch(last.error):  # An imported dead letter without an exception has its reason there.
-        return DeadLetterInfo(last.error, count, "", 0, id_, "", last.error.endswith(_CRASHED))
-    if last.crashed:
-        reason += _CRASHED
-    elif last.error.partition(":")[0] == "DoNotRetry":
+        return DeadLetterInfo(last.error, count, "", 0, id_, "", last.error.endswith(CRASH_SUFFIX))
+    if last.error.partition(":")[0] == "DoNotRetry":
         reason = "its handler raised DoNotRetry"
     return DeadLetterInfo(reason, count, "", 0, id_, last.error, last.crashed, last.location)
 

@@ -83,24 +83,14 @@ class ChannelDirectory:
         """Return the queue with this name or id, or the one whose real channel has this id."""
         ids: dict[str, int] = {}
         with suppress(*_UNREADABLE):
-            if target is not None:
-                ids = await self.queue_ids()
+            if target is not None and (table := await self._open()) is not None:
+                ids = await table.queue_ids()
         if not ids or self._table is None:
             return None
         name = await self._name_of(target, ids) if isinstance(target, int) else target
         if name is None or name not in ids:
             return None
         return Queue(self._table, name, await self.inspector.named(name))
-
-    async def queue_ids(self) -> dict[str, int]:
-        """Return the ids in the table. Unlike the other methods, this raises PermissionRefused and NewerFormat."""
-        table = await self._open()
-        return {} if table is None else await table.queue_ids()
-
-    async def queue_of_failed(self, id: str) -> str | None:
-        """Return the name of the queue whose rows include a failed job with this id or message id."""
-        table = await self._open() if id.isprintable() else None
-        return None if table is None else await table.queue_of_failed(id)
 
     async def check_consumable(self, target: str | int | None) -> None:
         """Raise SettingRefused for a queue, whose jobs a consumer would never receive."""

@@ -192,7 +192,6 @@ def _counted(tx: JobTransaction, queue: int, overview: QueueOverview) -> QueueOv
     mean = f"SELECT avg(at - started_at) FROM (SELECT at, started_at {_KEPT_JOBS} {_NEWEST_FIRST})"
     return replace(
         overview,
-        scheduled=execute("SELECT scheduled FROM tenure_job_queues WHERE id = ?", (queue,)).fetchone()[0],
         overdue=declined,
         wait=None if due == inf else tx.now - due,
         retrying=count(_NOT_DUE, queue, tx.now, RETRYING),

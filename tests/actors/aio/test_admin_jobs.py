@@ -9,7 +9,7 @@ import trio
 
 from actors import aio
 from actors.app import App
-from actors.mq import KvClient
+from actors.app._monitor import ChannelJobs
 from tests._subprocess import TIMEOUT
 
 from ..page._served import write_token
@@ -110,17 +110,17 @@ async def test_the_backlog_of_a_removed_job_is_not_blamed_on_the_workers(tmp_pat
 
 
 async def test_the_store_is_polled_only_while_the_tab_is_open_and_an_outage_is_stale_data(autojump_clock, monkeypatch):
-    calls, state, channels = [], "up", KvClient.channels
+    calls, state, counts = [], "up", ChannelJobs.counts
 
-    async def faulty(self):
+    async def faulty(self, concurrency):
         calls.append(state)
         if state == "broken":
             raise OSError(SECRET)
         if state == "hung":
             await trio.sleep_forever()
-        return await channels(self)
+        return await counts(self, concurrency)
 
-    monkeypatch.setattr(KvClient, "channels", faulty)
+    monkeypatch.setattr(ChannelJobs, "counts", faulty)
     async with mounted() as (shop, client):
         await fail(shop, "a")
         await watch(client, tab="")

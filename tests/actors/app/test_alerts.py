@@ -13,7 +13,7 @@ import trio
 import yaml
 
 from actors.app import App
-from actors.mq import KvClient
+from actors.app._monitor import ChannelJobs
 from tests._prometheus import numbers_of
 from tests._subprocess import ROOT
 from tests.actors.aio.test_admin_access import client_of
@@ -102,10 +102,10 @@ async def nothing(*_):
 
 
 async def outage(_, __, monkeypatch):
-    async def broken(self):
+    async def broken(self, concurrency):
         raise OSError("no route")
 
-    monkeypatch.setattr(KvClient, "channels", broken)
+    monkeypatch.setattr(ChannelJobs, "counts", broken)
 
 
 SCENARIOS = [

@@ -20,7 +20,7 @@ from actors.cli import main
 from actors.mq import open_kv_client
 from tests._subprocess import TIMEOUT
 from tests.actors.cli._app import Order, app, charge, greet, refund
-from tests.actors.mq._job_rows import fail as fail_rows, write_channel
+from tests.actors.mq._job_rows import enqueue, fail as fail_rows, interrupt_transfer, working, write_channel
 from tests.examples.programs import python
 
 APP = "tests.actors.cli._app:app"
@@ -100,6 +100,34 @@ async def test_overview_shows_counts_and_unserved_backlogs(jobs, url):
         "name": "greet", "is_defined": True, "backlog": 1, "running": 0, "failed": 0, "processes": 0, "schedule": None,
         "is_paused": False,
     }  # fmt: skip
+
+
+async def test_running_jobs_are_counted_whatever_concurrency_the_code_has(jobs, url, other_app):
+    async def hang() -> None:
+        await release.wait()
+
+    deployed, release = App("shop"), trio.Event()
+    work = deployed.job(name="work", concurrency=4)(hang)
+    other_app.job(name="work", concurrency=1)(hang)
+    async with deployed.open():
+        for _ in range(4):
+            await work.enqueue()
+        await wait_until(jobs, lambda rows: rows[0]["states"]["running"] == 4, target="other:app")
+        text, (row,) = await jobs(target="other:app"), await jobs("--json", target="other:app")
+        release.set()
+    assert re.search(r"\nwork +0 +\S+ \w+ +4 +0 +1 +0 +0 +0\n", text)
+    assert (row["backlog"], row["running"], row["wait"]) == (0, 4, None)
+
+
+async def test_jobs_of_a_dead_worker_are_running_and_unserved(jobs, url, monkeypatch):
+    async with open_kv_client(url, cluster="shop") as kv:
+        async with working(await enqueue(kv.stores.control, "a", queue="greet"), "greet") as session:
+            await session.exchange(1, [], [("greet", 1)], None)
+        monkeypatch.setattr("leases._jobs._sqlite._workers.worker_ttl", lambda _: 0.0)
+        text, (row,) = await jobs(), await jobs("greet", "--json")
+    assert "Warning: no process serves greet, which has a backlog of 0 and 1 job of a dead process. Start one" in text
+    assert (row["backlog"], row["running"], row["states"]["running"], row["processes"]) == (0, 1, 1, 0)
+    assert row["wait"] > 0  # The alert JobsNotServed needs it.
 
 
 async def test_queue_of_a_removed_job_is_shown_with_a_command_that_deletes_it(jobs, url, other_app):
@@ -247,6 +275,32 @@ async def test_unmoved_dead_letters_are_found_by_either_id(jobs, url):
     for id in "b", letters[1].id, "d":
         assert await jobs("--retry", id, "--json") == {"retried": 1}
     assert await counts(jobs) == {"charge": (4, 0)}
+
+
+@pytest.mark.parametrize("action", ["retried", "discarded"])
+@pytest.mark.parametrize("store", ["sqlite", pytest.param("postgres", marks=pytest.mark.system)])
+async def test_unmoved_dead_letters_are_listed_and_changed_with_the_rows(jobs, url, request, store, action):
+    url = url if store == "sqlite" else request.getfixturevalue("postgres_schema")
+    option = "--retry" if action == "retried" else "--discard"
+    async with open_kv_client(url, cluster="shop") as kv:
+        await write_channel(kv, "charge", dead=["a", "b"])
+        await write_channel(kv, "greet", dead=["e", "f"])  # It gets no queue in the table.
+        await fail_rows(kv.stores.control, "c", "d", queue="charge")
+    for limit in 1, 2, 3, 6:
+        found = await jobs("--failed", "--json", "--limit", str(limit), "--store", url)
+        assert ([each["id"] for each in found["failed"]], found["more"]) == (list("abcdef")[:limit], 6 - limit)
+    for which, count in ("a", 1), ("c", 1), ("e", 1), ("all", 3):
+        assert await jobs(option, which, "--json", "--store", url) == {action: count}
+    rows = await jobs("--json", "--store", url)
+    assert [sum(row[key] for row in rows) for key in ("backlog", "failed")] == [6 * (action == "retried"), 0]
+
+
+async def test_discarding_all_failed_jobs_finishes_an_interrupted_import(jobs, url):
+    async with open_kv_client(url, cluster="shop") as kv:
+        await fail_rows(kv.stores.control, "a")
+        table = await interrupt_transfer(kv.stores.control, "import")
+        assert await jobs("--discard", "all", "--json") == {"discarded": 1}
+        assert [held.job.id for held in await table.held()] == ["import-unmarked"]
 
 
 async def test_unknown_names_get_suggestions(jobs, url):

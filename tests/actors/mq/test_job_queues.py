@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from actors import Child, one_for_one, open_system
-from actors.app._monitor._status import JobMonitor
+from actors.app._monitor import ChannelJobs, JobMonitor
 from actors.mq import (
     ChannelClosed,
     ChannelDiffers,
@@ -180,7 +180,7 @@ async def test_a_failed_job_is_located_among_queues_by_either_id(store, client):
     await enqueue(store, "waiting")
     await fail(store, "c", app="blog")
     await restore(table, [replace(await table.get("other", "b"), id="d", queue="third", message_id="0/f/1")], 9)
-    monitor = JobMonitor(client, {})
+    monitor = JobMonitor(ChannelJobs(client), {})
     jobs = await monitor.jobs()
     for id, names in {"a": ["work"], "b": ["other"], "0/f/1": ["third"], "waiting": [], "c": [], "\0": []}.items():
         assert [job.name for job in await monitor.candidates(jobs, id)] == names
@@ -260,4 +260,4 @@ async def test_a_role_without_privileges_on_the_job_tables_uses_its_channels(pos
         await write_channel(client, "own", dead=["a"])
         assert await client.redrive("own") == len(await client.channels()) == 1
         with pytest.raises(PermissionRefused):
-            await JobMonitor(client, {}).jobs()
+            await JobMonitor(ChannelJobs(client), {}).jobs()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from actors.mq import KvClient
+from actors.app._monitor import ChannelJobs
 from actors.page import PageSettings
 from benchmarks.page._browser import Tab, open_tab
 from transport import HttpSettings
@@ -150,7 +150,7 @@ async def test_workers_pages_cancel_and_pause(chromium, tmp_path):  # noqa: F811
 
 
 async def test_the_page_explains_disabled_actions_and_stale_data(chromium, monkeypatch):  # noqa: F811
-    async def broken(self):
+    async def broken(self, concurrency):
         raise OSError("no route")
 
     shop = Shop()
@@ -161,7 +161,7 @@ async def test_the_page_explains_disabled_actions_and_stale_data(chromium, monke
         assert await tab.run("document.querySelectorAll('#jobs .in-list button:disabled').length") == 4
         await press(tab, "#job-states a")
         with monkeypatch.context() as patch:
-            patch.setattr(KvClient, "channels", broken)
+            patch.setattr(ChannelJobs, "counts", broken)
             await shows(tab, "#stale", "Cannot read the store (no route). Showing the data of")
             await shows(tab, "#queues", "charge")
         await tab.until("!document.querySelector('#stale').checkVisibility()")

@@ -58,7 +58,7 @@ async def test_each_job_is_found_listed_and_counted_in_its_state(table):
     assert await control.find("unknown") is None
     other, queue = await control.overview(None, with_counts=True)
     assert (other.name, other.succeeded, other.workers) == ("other", 0, ())
-    assert (queue.running, queue.scheduled, queue.overdue, queue.retrying) == (1, 3, 1, 1)
+    assert (queue.running, queue.overdue, queue.retrying) == (1, 1, 1)
     assert (queue.succeeded, queue.cancelled, queue.recent_failures) == (2, 1, 1)
     assert (-0.01 < queue.wait < 60, 0 <= queue.mean_duration < 60) == (True, True)
     assert await (await table.other_client("bank")).control.find("waiting") is None
