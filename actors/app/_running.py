@@ -43,7 +43,6 @@ if TYPE_CHECKING:
     from actors.node import Cluster
     from leases._jobs._protocol import JobStore
 
-    from ._channels._import._importer import Importer
     from ._client._route import Route
     from ._registry._definition import JobDefinition, Registry
     from ._settings import AppSettings
@@ -96,7 +95,8 @@ async def serve(
             runners = {job.name: child_runner(pool) for job in in_children}
         on_open()
         stack.enter_context(route.using(app))
-        monitor = JobMonitor(ChannelJobs(client), registry.jobs)
+        channels = ChannelJobs(client)
+        monitor = JobMonitor(channels, registry.jobs)
         stack.enter_context(system.showing_("jobs", monitor))
         stack.enter_context(observed("jobs", monitor))
 
@@ -137,7 +137,8 @@ async def serve(
             # They stop in reverse order, so a long job does not delay a singleton's handover. Each may take the whole
             # shutdown timeout, and not only its share, before the actors that it uses stop.
             importer = None if engine is None else engine.importer
-            for name, body in _background_actors(registry, served, requests, worker, queues, leases, importer):
+            scheduler = partial(Scheduler, queues, leases, channels, jobs, importer)
+            for name, body in _background_actors(registry, served, requests, worker, scheduler, leases):
                 await supervision.start(Child(body, name=name, shutdown=system.within_))
         except (ActorStopped, SystemStopped):
             if not system.stopping.is_set():  # After a signal, the jobs that have started must be able to finish.
@@ -196,11 +197,14 @@ async def _start_engine(
 ) -> tuple[JobQueues, Callable[[JobDefinition, Runner], Any], Engine | None]:
     """Return the app's queues, a function that returns the body of a job's worker, and the job table's engine."""
     if jobs is not None:
+        from ._channels._import._importer import Importer
         from ._table._engine import Engine
+        from ._table._enqueuer import Enqueuer
 
-        engine = Engine(system, client, jobs, registry)
+        enqueuer = Enqueuer(client, jobs, registry)
+        engine = Engine(system, client.stores, jobs, registry, enqueuer, partial(Importer, client, jobs))
         await stack.enter_async_context(engine.running(served, threads))
-        return engine.queues, engine.worker, engine
+        return enqueuer, engine.worker, engine
     if threads is not None and registry.jobs:
         raise needs_table(f"threads={threads}", ", or remove threads and TENURE_THREADS and set each job's concurrency")
     for job in registry.jobs.values():
@@ -221,9 +225,8 @@ def _background_actors(
     served: frozenset[str] | None,
     requests: Sequence[JobDefinition],
     worker_of: Callable[[JobDefinition], Any],
-    queues: JobQueues,
+    scheduler_of: Callable[[JobDefinition], Scheduler],
     leases: Leases,
-    importer: Importer | None,
 ) -> Iterator[tuple[str, Any]]:
     """Yield the name and the body of each worker, scheduler and singleton, in start order."""
     jobs = registry.served_jobs(served)
@@ -231,7 +234,7 @@ def _background_actors(
         yield job.name, worker_of(job)
     for job in jobs:
         if job.cron is not None:
-            yield f"{job.name} schedule", Scheduler(job, queues, leases, importer)
+            yield f"{job.name} schedule", scheduler_of(job)
     for name, actor in registry.served_actors(served).items():
         if actor.is_singleton:
             yield name, Singleton(actor.child, leases, registry.name)

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import attrs
 
+from actors._store_retry import StoreRetry
 from leases import Compare, CompareFailed, Delete, Get, LeaseNotFound, OutcomeUnknown, Put
 from lifecycle._util._logs import get_logger
 
@@ -19,7 +20,6 @@ from ._channel._limits import MESSAGE_OVERHEAD, PrefixScan
 from ._channel._members import sub_order
 from ._channel._records import Batch, Meta, Origin, SubChannelRecord, batch_format, encode_packed, read, size_of
 from ._channel._retention import revoke_lease, revoke_retired_lease
-from ._channel._retry import StoreRetry
 from ._channel._settings import CAPACITY_SETTINGS, FIXED_SETTINGS, WORKER_SETTINGS, ChannelSettings, stated
 from ._consumer._backlog import Backlog, BacklogLimits
 from ._consumer._log_reader import decode

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, TypeVar, Unpack, overload
 
 import trio
 
+from actors._store_retry import StoreRetry
 from actors._supervision._backoff import Backoff
 from actors._workers._base import DEFAULT_BACKOFF, QueueWorkerBase
 from actors._workers._handler import JobHandler
@@ -19,7 +20,6 @@ from lifecycle._util._validation import is_number
 
 from ._channel._keys import ChannelKeys
 from ._channel._membership import FIRST_SUB
-from ._channel._retry import StoreRetry
 from ._channel._settings import ChannelSettings, check_integer
 from ._consumer._message import Message
 from ._consumer._receiver import ConsumerOptions

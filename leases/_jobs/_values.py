@@ -262,6 +262,11 @@ class QueueRecord(Struct, frozen=True, kw_only=True):
     """The failed jobs that `max_failed` has deleted."""
     workers: tuple[WorkerRecord, ...]
 
+    @property
+    def unfinished(self) -> int:
+        """The jobs that count toward its capacity."""
+        return self.waiting + self.scheduled + self.running
+
 
 class StoredJob(Struct, frozen=True, kw_only=True):
     """A whole row."""

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, final
 import trio
 
 from actors._errors import ActorError
+from actors._store_retry import StoreRetry
 from actors.app._queues import (
     ENQUEUE_TIMEOUT,
     EnqueueRetry,
@@ -22,7 +23,6 @@ from actors.app._queues import (
 )
 from actors.app._registry._definition import CRON_PREFIX
 from actors.mq import ChannelError, ChannelSettings, ClientClosed, Outgoing, PutInterrupted
-from actors.mq._channel._retry import StoreRetry
 from actors.mq._jobs._conversion import ID_HEADER, ORIGIN_HEADER, TIME_HEADER, TRACE_HEADER
 from actors.mq._payload._codec import SECRET_HEADER
 from leases import LeasesError, StoreUnavailable

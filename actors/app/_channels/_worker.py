@@ -30,12 +30,12 @@ from transport.wire._values import UnknownFields
 from ._queues import channel_options
 
 if TYPE_CHECKING:
+    from actors._store_retry import StoreRetry
     from actors._workers._base import WorkerRun
     from actors._workers._process import Attempt
     from actors.app._attempt._attempts import Call, Runner
     from actors.app._registry._definition import JobDefinition
     from actors.mq import ChannelClient, Message
-    from actors.mq._channel._retry import StoreRetry
 
 REPORT_AFTER: Final = 0.5
 """Seconds after which a job that has not ended is written to the store as running, for operators."""

@@ -10,21 +10,21 @@ import msgspec
 import trio
 
 from actors._core._inbox import Inbox
+from actors._store_retry import CallRetry
 from actors.app._queues import EnqueueFailed, JobRequest
-from actors.mq import ChannelError, ChannelNotFound
-from actors.mq._channel._retry import StoreRetry
 from leases import NO_LEASE, InstantStore, LeasesError, Put
-from leases._jobs._protocol import open_job_store
 from leases._jobs._values import QueueDeclaration
 from lifecycle._util._rate_limited_log import RateLimitedLog
 
 from ._ticks import CHECK_INTERVAL, is_displaced, plan, read_record, record_key
 
 if TYPE_CHECKING:
+    from actors.app._channels._adapter import ChannelJobs
     from actors.app._channels._import._importer import Importer
     from actors.app._queues import JobQueues
     from actors.app._registry._definition import JobDefinition
     from leases import Leases
+    from leases._jobs._protocol import JobStore
 
     from ._ticks import TickRecord
 
@@ -43,11 +43,19 @@ MAX_UNFINISHED_AGE: Final = 60.0
 class Scheduler:
     """An actor body. Its progress is kept here, so that a restart does not count as downtime."""
 
-    def __init__(self, job: JobDefinition, queues: JobQueues, leases: Leases, importer: Importer | None) -> None:
+    def __init__(
+        self,
+        queues: JobQueues,
+        leases: Leases,
+        channels: ChannelJobs,
+        table: JobStore | None,
+        importer: Importer | None,
+        job: JobDefinition,
+    ) -> None:
         assert job.cron is not None
         self._job, self._cron = job, job.cron
-        self._queues, self._stores, self._leases = queues, queues.client.stores, leases
-        self._importer = importer
+        self._queues, self._stores, self._leases = queues, channels.stores, leases
+        self._channels, self._table, self._importer = channels, table, importer
         self._waited = 0.0
         """Seconds that it has left the schedule to a worker of release 89f4a21d since it last advanced."""
         self._key = record_key(self._stores.cluster, job.name)
@@ -78,12 +86,12 @@ class Scheduler:
                 scope.deadline = min(limit, inbox.context.system.deadline.end)
 
     async def _run(self, stopping: trio.Event) -> None:
-        retry, clock = StoreRetry(self._stores, repr(self._job.channel), "enqueue a tick"), self._stores.clock
+        retry, clock = CallRetry(self._stores, f"enqueue a tick of {self._job.name}"), self._stores.clock
         while await self._wait_for_turn(stopping):
             is_last = stopping.is_set()
             try:
                 await self._advance(is_last)
-            except (LeasesError, ChannelError, EnqueueFailed) as error:
+            except (LeasesError, EnqueueFailed) as error:
                 if stopping.is_set():
                     text = "Schedule %s stops, and leaves any tick that is due to another process: %s"
                     self._warnings.warning("stopping", text, self._job.name, error)
@@ -149,26 +157,25 @@ class Scheduler:
 
     async def _is_overloaded(self, ticks: int) -> bool:
         """Return whether the runs take so much longer than the interval that their queue would grow forever."""
-        try:
-            queue = await self._queues.client.channel(self._job.channel)
-        except ChannelNotFound:
-            await self._recreate_queue()
-            return False
+        count, oldest = await self._unfinished()
         # A process that starts finds an old backlog because of the downtime, and must still add the latest tick.
-        if self._is_first or queue.messages - self._job.concurrency < MAX_UNFINISHED:
-            return False
-        if (queue.oldest or 0) <= MAX_UNFINISHED_AGE:
+        if self._is_first or count - self._job.concurrency < MAX_UNFINISHED or (oldest or 0) <= MAX_UNFINISHED_AGE:
             return False
         text = "Skipping %s of %s, because %d earlier ones have not finished. Run it less often, or set timeout=."
         skipped = "a tick" if ticks == 1 else f"{ticks} ticks"
-        self._warnings.warning("overloaded", text, skipped, self._job.name, queue.messages)
+        self._warnings.warning("overloaded", text, skipped, self._job.name, count)
         return True
 
-    async def _recreate_queue(self) -> None:
-        """Declare a queue that an operator has deleted. An insert would create it without its limit on running jobs."""
-        job, stores = self._job, self._stores
-        if (table := await open_job_store(stores.control, stores.cluster, create=False)) is not None:
-            await table.declare([QueueDeclaration(job.channel, job.capacity, job.concurrency, is_served=True)])
+    async def _unfinished(self) -> tuple[int, float | None]:
+        """Return the number of unfinished runs, and the most seconds for which one has been due."""
+        job, table = self._job, self._table
+        if table is None:
+            return await self._channels.unfinished(job.channel)
+        for queue in await table.queues(job.channel):
+            return queue.unfinished, queue.oldest
+        # An operator has deleted the queue. An insert would create it without its limit on running jobs.
+        await table.declare([QueueDeclaration(job.channel, job.capacity, job.concurrency, is_served=True)])
+        return 0, None
 
     def _request(self, tick: float) -> JobRequest:
         job_id = f"{self._job.name}-{datetime.fromtimestamp(tick, UTC):%Y%m%dT%H%M%SZ}"

@@ -18,7 +18,7 @@ import trio
 
 from actors._core._inbox import Inbox
 from actors._errors import SystemStopped
-from actors.app._table._retry import CallRetry
+from actors._store_retry import CallRetry
 from actors.entities._for_app import decode_text
 from leases import Changed, LeasesError
 from lifecycle._util._background import running

@@ -28,8 +28,8 @@ from leases import NO_LEASE, Compare, LeasesError, NewerFormat, Put, RecordDamag
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from actors._store_retry import StoreContext
     from actors.entities._for_app import FencedWrite, StoredMessage
-    from actors.mq._channel._client_context import ClientContext
     from leases import KeyValue
 
 FORMAT: Final = 1
@@ -55,7 +55,7 @@ def decode_batch(store: str, item: KeyValue) -> list[tuple[bytes, tuple[bytes, b
 class TopicRelay:
     """The `Relay` of an app's topics. It also serves those that only another version of the app has."""
 
-    def __init__(self, context: ClientContext) -> None:
+    def __init__(self, context: StoreContext) -> None:
         self._context = context
         self._revisions: dict[str, int] = {}
         """By key, the revision of this relay's last batch, if that has left the outbox. It saves the read."""

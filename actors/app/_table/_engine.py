@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING, Final, Never, final
 import trio
 
 from actors._core._shutdown_order import SHUTDOWN_POLL_INTERVAL
+from actors._store_retry import CallRetry
 from actors._supervision._backoff import Backoff
 from actors._supervision._child import Child
 from actors._supervision._policy import one_for_one
-from actors.app._channels._import._importer import Importer
 from actors.app._queues import ENQUEUE_TIMEOUT
 from leases import LeasesError
 from leases._jobs._values import QueueDeclaration, WorkerDeclaration
@@ -24,11 +24,8 @@ from lifecycle import scope_until
 from lifecycle._util._environment import id_random
 from lifecycle._util._logs import get_logger
 
-from ._enqueuer import Enqueuer
 from ._fetcher import Fetcher
 from ._heartbeat import Heartbeat
-from ._metrics import Counters
-from ._retry import CallRetry
 from ._slots import Slots, Threads
 from ._worker import JobWorker
 
@@ -36,10 +33,13 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 
     from actors import Supervision, System
+    from actors._store_retry import StoreContext
     from actors.app._attempt._attempts import Runner
+    from actors.app._channels._import._importer import Importer
     from actors.app._registry._definition import JobDefinition, Registry
-    from actors.mq import ChannelClient
     from leases._jobs._protocol import JobStore
+
+    from ._enqueuer import Enqueuer
 
 _STRATEGY: Final = one_for_one(max_restarts=1000, within=5.0, backoff=Backoff(0.01, max=2.0))
 
@@ -55,14 +55,20 @@ _log = get_logger("tenure.mq")
 class Engine:
     """An app's use of the job table in this process. `fetcher` and `importer` are None if it serves no jobs."""
 
-    def __init__(self, system: System, client: ChannelClient, jobs: JobStore, registry: Registry) -> None:
-        self._counters = Counters(client)
-        self.queues: Enqueuer = Enqueuer(client, jobs, registry, self._counters)
+    def __init__(
+        self,
+        system: System,
+        stores: StoreContext,
+        jobs: JobStore,
+        registry: Registry,
+        queues: Enqueuer,
+        importer_of: Callable[[Sequence[JobDefinition], Callable[[str, bool], None]], Importer],
+    ) -> None:
+        self._queues, self._counters, self._importer_of = queues, queues.counters, importer_of
         self.fetcher: Fetcher | None = None
         self.importer: Importer | None = None
         self._system = system
-        self._client = client
-        self._stores = client.stores
+        self._stores = stores
         self._jobs = jobs
         self._registry = registry
         self._workers: list[JobWorker] = []
@@ -78,9 +84,6 @@ class Engine:
         """Run the actors under the workers, which must have stopped when the block ends. Raises store errors."""
         await self._declare(served)
         async with AsyncExitStack() as stack:
-            # The client renews leases during a shutdown only while it has an endpoint.
-            with self._client.children.register(self._close).opening():
-                pass
             children = await self._serving(stack, served, threads) if served else []
             supervision = await self._system.supervise(_STRATEGY, *children, name=f"{self._registry.name} jobs")
             supervision.before_stop_(self._outlast_workers)
@@ -115,13 +118,13 @@ class Engine:
         worker = WorkerDeclaration(id_random().getrandbits(62) + 1, self._stores.instance, names, most)
         session = await stack.enter_async_context(self._jobs.worker(worker))
         self.fetcher = fetcher = Fetcher(self._system, self._stores, session, slots, threads, self._counters)
-        self.queues.on_stored = fetcher.hint
+        self._queues.on_stored = fetcher.hint
         for name in names:
             self._counters.add_consumer(name)
         heartbeat = Heartbeat(self._stores, self._jobs, session, fetcher, self._counters)
         within, children = self._system.within_, list[Child[Never]]()
         if imported := [job for job in served if not job.is_request]:
-            self.importer = Importer(self._client, self._jobs, imported, fetcher)
+            self.importer = self._importer_of(imported, fetcher.set_suspended)
             await self._call_at_start("look for jobs of an earlier release", self.importer.load)
             children.append(Child(self.importer, name="importer", shutdown=within))
         return [
@@ -129,9 +132,6 @@ class Engine:
             Child(heartbeat, name="heartbeat", shutdown=within),
             Child(fetcher, name="fetcher", shutdown=within),
         ]
-
-    async def _close(self) -> None:
-        """Do nothing: `running` ends before the client closes."""
 
     async def _outlast_workers(self) -> None:
         system, fetcher = self._system, self.fetcher

@@ -12,11 +12,12 @@ from typing import TYPE_CHECKING, Final, final
 
 import trio
 
+from actors._store_retry import CallRetry
 from actors.app._queues import ENQUEUE_BACKOFF, ENQUEUE_TIMEOUT, EnqueueRetry, JobQueues
 from leases import LeasesError
 from leases._jobs._values import Inserted
 
-from ._retry import CallRetry
+from ._metrics import Counters
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Sequence
@@ -27,7 +28,6 @@ if TYPE_CHECKING:
     from leases._jobs._protocol import JobStore
     from leases._jobs._values import NewJob
 
-    from ._metrics import Counters
 
 MAX_BATCH: Final = 500
 MAX_BATCH_BYTES: Final = 1_000_000
@@ -50,12 +50,12 @@ class _Entry:
 class Enqueuer(JobQueues):
     """The queues of an app in the job table. `on_stored` gets the hints for this process's own fetcher."""
 
-    def __init__(self, client: ChannelClient, jobs: JobStore, registry: Registry, counters: Counters) -> None:
+    def __init__(self, client: ChannelClient, jobs: JobStore, registry: Registry) -> None:
         super().__init__(client)
         self.on_stored: Callable[[str | None], None] = lambda _: None
         self._jobs = jobs
         self._registry = registry
-        self._counters = counters
+        self.counters: Counters = Counters(client)
         self._stores = client.stores
         self._uid = client.stores.control.uid
         self._pending: dict[_Entry, None] = {}
@@ -64,9 +64,15 @@ class Enqueuer(JobQueues):
         self._has_company = False
         self._turns = defaultdict[str, trio.Lock](trio.Lock)
         """Only one caller at a time polls a full queue, and later ones wait behind it."""
+        # The client renews leases during a shutdown only while it has an endpoint.
+        with client.children.register(self._close).opening():
+            pass
+
+    async def _close(self) -> None:
+        """Do nothing: the engine stops before the client closes."""
 
     async def enqueue(self, request: JobRequest, within: float = ENQUEUE_TIMEOUT) -> None:
-        retry, counts = EnqueueRetry([request], self._registry, self._uid), self._counters.of(request.channel)
+        retry, counts = EnqueueRetry([request], self._registry, self._uid), self.counters.of(request.channel)
         row = request.row(self._registry, self._stores.clock.now() if request.delay else 0.0)
         entry, turn = _Entry(row, retry, trio.current_time() + within), self._turns[request.channel]
         counts.enqueueing += 1
@@ -91,7 +97,7 @@ class Enqueuer(JobQueues):
         raise retry.timed_out() from retry.error
 
     async def enqueue_all(self, requests: Sequence[JobRequest]) -> list[str]:
-        retry, counts = EnqueueRetry(requests, self._registry, self._uid), self._counters.of(requests[0].channel)
+        retry, counts = EnqueueRetry(requests, self._registry, self._uid), self.counters.of(requests[0].channel)
         counts.enqueueing += 1
         try:
             with trio.move_on_after(ENQUEUE_TIMEOUT):
@@ -183,7 +189,7 @@ class Enqueuer(JobQueues):
 
     def _report(self, stored: Iterable[NewJob]) -> None:
         for row in stored:
-            counts = self._counters.of(row.queue)
+            counts = self.counters.of(row.queue)
             counts.put += 1
             counts.put_bytes += len(row.arguments)
             self.on_stored(None if row.delay else row.queue)

@@ -19,20 +19,20 @@ from typing import TYPE_CHECKING, Final, Never, final
 import trio
 
 from actors._core._inbox import Inbox
+from actors._store_retry import CallRetry
 from actors._workers._process import Attempt, process_jobs
 from actors.app._attempt._attempts import flag_cancelled
 from leases import LeasesError
 from leases._jobs._values import Settlement
 from lifecycle._util._background import running
 
-from ._retry import CallRetry
 from ._slots import Claim, allot
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
     from actors import System
-    from actors.mq._channel._client_context import ClientContext
+    from actors._store_retry import StoreContext
     from leases._jobs._protocol import WorkerSession
     from leases._jobs._values import ClaimedJob
 
@@ -65,7 +65,7 @@ class Fetcher:
     def __init__(
         self,
         system: System,
-        stores: ClientContext,
+        stores: StoreContext,
         session: WorkerSession,
         queues: Iterable[Slots],
         threads: Threads,
@@ -127,16 +127,12 @@ class Fetcher:
                 self._ready[slots] = None
                 self._wake_at(self._pause_until)
 
-    def suspend(self, queue: str) -> None:
-        """Claim no more jobs of a queue until `resume`. Running ones continue."""
+    def set_suspended(self, queue: str, is_suspended: bool) -> None:
+        """Stop or resume claiming the jobs of a queue. Running ones continue."""
         if queue in self.queues:
-            self.queues[queue].is_suspended = True
-
-    def resume(self, queue: str) -> None:
-        """Undo `suspend`."""
-        if queue in self.queues:
-            self.queues[queue].is_suspended = False
-            self.wake()
+            self.queues[queue].is_suspended = is_suspended
+            if not is_suspended:
+                self.wake()
 
     def rejoin(self) -> None:
         """Make the next call a `join`."""

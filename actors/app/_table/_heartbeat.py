@@ -7,14 +7,13 @@ from typing import TYPE_CHECKING, Final, Never, final
 import trio
 
 from actors._core._inbox import Inbox
+from actors._store_retry import CallRetry
 from leases import LeasesError
 from lifecycle._util._background import running
 from lifecycle._util._logs import get_logger
 
-from ._retry import CallRetry
-
 if TYPE_CHECKING:
-    from actors.mq._channel._client_context import ClientContext
+    from actors._store_retry import StoreContext
     from leases._jobs._protocol import JobStore, WorkerSession
 
     from ._fetcher import Fetcher
@@ -38,7 +37,7 @@ class Heartbeat:
     """An actor body. Its tasks are separate, so that a slow query delays no heartbeat."""
 
     def __init__(
-        self, stores: ClientContext, jobs: JobStore, session: WorkerSession, fetcher: Fetcher, counters: Counters
+        self, stores: StoreContext, jobs: JobStore, session: WorkerSession, fetcher: Fetcher, counters: Counters
     ) -> None:
         self._stores = stores
         self._jobs = jobs

@@ -36,9 +36,9 @@ from transport.wire._values import UnknownFields
 from ._slots import Claim
 
 if TYPE_CHECKING:
+    from actors._store_retry import StoreContext
     from actors.app._attempt._attempts import Runner
     from actors.app._registry._definition import JobDefinition
-    from actors.mq._channel._client_context import ClientContext
 
     from ._fetcher import Fetcher
     from ._metrics import Counters
@@ -60,7 +60,7 @@ class JobWorker(QueueWorkerBase[Claim]):
     """An actor body that serves one job of one running app. It has tasks only while it has jobs."""
 
     def __init__(
-        self, job: JobDefinition, fetcher: Fetcher, stores: ClientContext, counters: Counters, runner: Runner
+        self, job: JobDefinition, fetcher: Fetcher, stores: StoreContext, counters: Counters, runner: Runner
     ) -> None:
         super().__init__(runner.handler(job, attrgetter("call")), job.concurrency, job.backoff)
         self._prepare = runner.prepare

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 import attrs
 import trio
 
+from actors._store_retry import StoreRetry
 from actors.mq._errors import ChannelClosed, ChannelDiffers, ChannelError, ChannelNotFound
 from leases import LeaseNotFound, LeasesError, ManagerClosed, StoreClosed
 from lifecycle._util._background import running
@@ -17,7 +18,6 @@ from lifecycle._util._text import MAX_LINE, describe_error
 from ._join import find_channel, join_channel
 from ._records import Meta, read
 from ._retention import revoke_lease
-from ._retry import StoreRetry
 from ._settings import CAPACITY_SETTINGS, WORKER_SETTINGS, ChannelSettings, settings_of, stated
 
 if TYPE_CHECKING:

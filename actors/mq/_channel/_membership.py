@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal
 import attrs
 import trio
 
+from actors._store_retry import StoreRetry
 from leases import Compacted, HoldingError, LeaseNotFound, LeasesError, ManagerClosed, RevisionNotReached, StoreClosed
 from lifecycle._util._logs import get_logger
 from lifecycle._util._struct import replace
@@ -15,7 +16,6 @@ from lifecycle._util._struct import replace
 from ._keys import DEAD
 from ._records import Meta, read
 from ._retention import ensure_lease, renew_lease, revoke_lease
-from ._retry import StoreRetry
 from ._settings import CAPACITY_SETTINGS, WORKER_SETTINGS
 
 if TYPE_CHECKING:

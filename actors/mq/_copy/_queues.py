@@ -23,7 +23,7 @@ import msgspec
 import trio
 
 from actors.mq._channel._keys import name_key
-from actors.mq._jobs._conversion import QUEUE_ID_BASE, copy_marker_key, unfinished
+from actors.mq._jobs._conversion import QUEUE_ID_BASE, copy_marker_key
 from actors.mq._jobs._transfers import imported_rows, unexported_rows
 from leases import NO_LEASE, Compare, Delete, Put, RecordDamaged
 from leases._jobs._protocol import open_job_store
@@ -74,7 +74,7 @@ class SourceQueue:
 
     @property
     def unfinished(self) -> int:
-        return unfinished(self.record) + sum(job.state != State.FAILED for job in self.held)
+        return self.record.unfinished + sum(job.state != State.FAILED for job in self.held)
 
     @property
     def failed(self) -> int:
@@ -288,7 +288,7 @@ def _part(app: str, queue: str, number: int) -> str:
 
 
 def _is_used(queue: QueueRecord) -> bool:
-    return any((unfinished(queue), queue.failed, queue.finished, queue.workers))
+    return any((queue.unfinished, queue.failed, queue.finished, queue.workers))
 
 
 def _is_same(job: StoredJob, copy: StoredJob) -> bool:

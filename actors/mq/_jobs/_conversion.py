@@ -49,11 +49,6 @@ def copy_marker_key(app: str, queue: str) -> str:
     return f"apps/{app}/copies/{queue}"
 
 
-def unfinished(queue: QueueRecord) -> int:
-    """Return the number of jobs that count toward a queue's capacity."""
-    return queue.waiting + queue.scheduled + queue.running
-
-
 def stored_settings(queue: QueueRecord) -> dict[str, Any]:
     """Return those of `STORED_SETTINGS` that an operator has set."""
     stored = msgspec.json.decode(queue.settings or "{}", type=dict[str, Any])
@@ -90,7 +85,7 @@ def queue_snapshot(queue: QueueRecord, channel: ChannelSnapshot | None) -> Chann
         channel,
         settings=settings,
         age=_greater(channel.age, queue.age),
-        messages=channel.messages + unfinished(queue),
+        messages=channel.messages + queue.unfinished,
         size=channel.size + queue.size,
         in_hand=channel.in_hand + (queue.running if queue.workers else 0),  # A dead worker's jobs are waiting.
         oldest=_greater(channel.oldest, queue.oldest),

@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, final
 
 import attrs
 
+from actors._store_retry import StoreRetry
 from actors.mq._channel._keys import PAGE_SIZE, ChannelKeys, name_key
 from actors.mq._channel._membership import FIRST_SUB
 from actors.mq._channel._records import Meta, read
-from actors.mq._channel._retry import StoreRetry
 from actors.mq._channel._settings import settings_of
 from actors.mq._stats._revision_reader import LAST
 from leases import Changed, Compacted, LeasesError, StoreError, WatchLost

@@ -13,14 +13,12 @@ from actors._errors import ActorError
 from actors.app._channels._queues import channel_options
 from actors.app._registry._definition import ENTITY_PREFIX
 from actors.mq import ChannelSettings, open_channels
-from actors.mq._jobs._conversion import unfinished
 from actors.mq._jobs._transfers import sources
 from actors.mq._transfer import LockLost, hold_transfer_lock
 from leases._jobs._protocol import open_job_store
 from leases._jobs._values import UNFINISHED, WORKER_TTL
 
-from ._settings import exported_settings, import_settings
-from ._transfer import Transfer
+from ._transfer import Transfer, exported_settings, import_settings
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -86,7 +84,7 @@ async def export_jobs(store: CoordinationStore, app: str | None) -> list[Exporte
 
 def _has_jobs(queue: QueueRecord) -> bool:
     """Requests to entities stay behind, and expire."""
-    return bool(unfinished(queue) or queue.failed) and not queue.name.startswith(ENTITY_PREFIX)
+    return bool(queue.unfinished or queue.failed) and not queue.name.startswith(ENTITY_PREFIX)
 
 
 async def _refuse_awaited_jobs(app: str, table: JobStore, queues: Iterable[QueueRecord]) -> None:

@@ -25,21 +25,19 @@ import attrs
 import trio
 
 from actors._core._inbox import Inbox
+from actors._store_retry import StoreRetry
 from actors.app._channels._queues import channel_options
 from actors.mq import ChannelError, ChannelNotFound, ChannelSettings
-from actors.mq._channel._retry import StoreRetry
 from actors.mq._jobs._transfers import marker_key, sources
 from actors.mq._transfer import ChannelState, ChannelWatch, LockLost, hold_transfer_lock
 from leases import LeasesError
 
-from ._settings import import_settings
-from ._transfer import Transfer
+from ._transfer import Transfer, import_settings
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Callable, Iterable
 
     from actors.app._registry._definition import JobDefinition
-    from actors.app._table._fetcher import Fetcher
     from actors.mq import ChannelClient
     from actors.mq._transfer import TransferLock
     from leases._jobs._protocol import JobStore
@@ -81,10 +79,19 @@ class _Queue:
 
 @final
 class Importer:
-    """An actor body for the `jobs` that a process serves. Call `load` before the fetcher starts, and stop it last."""
+    """An actor body for the `jobs` that a process serves. Call `load` before it claims any, and stop it last.
 
-    def __init__(self, client: ChannelClient, table: JobStore, jobs: Iterable[JobDefinition], fetcher: Fetcher) -> None:
-        self._client, self._stores, self._table, self._fetcher = client, client.stores, table, fetcher
+    `suspend` gets a queue, and whether the process must not claim its jobs from now on.
+    """
+
+    def __init__(
+        self,
+        client: ChannelClient,
+        table: JobStore,
+        jobs: Iterable[JobDefinition],
+        suspend: Callable[[str, bool], None],
+    ) -> None:
+        self._client, self._stores, self._table, self._suspend = client, client.stores, table, suspend
         by_name = {job.channel: job for job in jobs}
         self._watch = ChannelWatch(self._stores, by_name, self._on_change)
         self._queues = {name: _Queue(job, self._watch.states[name]) for name, job in by_name.items()}
@@ -172,7 +179,7 @@ class Importer:
         stands_by = queue.job.cron is not None and queue.has_channel and not queue.is_consumer
         if (stands_by or queue.has_head_start) != queue.is_suspended:
             queue.is_suspended = not queue.is_suspended
-            (self._fetcher.suspend if queue.is_suspended else self._fetcher.resume)(queue.channel.name)
+            self._suspend(queue.channel.name, queue.is_suspended)
 
     async def _follow(self, queue: _Queue) -> None:
         retry = StoreRetry(self._stores, repr(queue.channel.name), "move its jobs into the job table")

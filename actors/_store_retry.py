@@ -1,0 +1,97 @@
+"""The one policy for store errors in background work: warn (rate limited), back off and try again."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, Protocol, TypeVar
+
+import trio
+
+from leases import LeasesError
+
+from ._supervision._backoff import Backoff
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+    from random import Random
+
+    from leases import CoordinationStore
+    from lifecycle._util._rate_limited_log import RateLimitedLog
+    from lifecycle._util._wall_clock import WallClock
+
+T = TypeVar("T")
+
+BACKOFF: Final = Backoff(0.02, max=1.0, jitter=0.5)
+_CHANNEL_BACKOFF: Final = Backoff(0.02, max=2.0, jitter=0.5)
+
+
+class StoreContext(Protocol):
+    """A process's store, with the clock, randomness and log of its work there. An app's `cluster` is its name."""
+
+    @property
+    def control(self) -> CoordinationStore: ...
+    @property
+    def clock(self) -> WallClock: ...
+    @property
+    def random(self) -> Random: ...
+    @property
+    def warnings(self) -> RateLimitedLog: ...
+    @property
+    def cluster(self) -> str: ...
+    @property
+    def instance(self) -> str: ...
+
+
+class CallRetry:
+    """The state of one operation. `action` completes the sentence "App NAME cannot ..." in the log."""
+
+    __slots__ = ("_backoff", "_context", "_failures", "_problem")
+
+    def __init__(self, context: StoreContext, action: str, subject: str = "", backoff: Backoff = BACKOFF) -> None:
+        self._context = context
+        self._problem = f"{subject or f'App {context.cluster}'} cannot {action}"
+        self._backoff = backoff
+        self._failures = 0
+
+    @property
+    def is_failing(self) -> bool:
+        """Whether the last try has failed."""
+        return self._failures > 0
+
+    def warn(self, error: Exception) -> None:
+        """Log the error, unless the same kind was logged recently for this operation."""
+        kind = type(error).__name__
+        self._context.warnings.warning(f"{self._problem}: {kind}", "%s, retrying. %s: %s", self._problem, kind, error)
+
+    async def wait(self, error: Exception) -> None:
+        """Log the error and back off."""
+        self.warn(error)
+        await self.sleep()
+
+    async def sleep(self) -> None:
+        """Back off. The delay grows with each consecutive failure."""
+        self._failures += 1
+        await trio.sleep(self._backoff.delay(self._failures, self._context.random))
+
+    def reset(self) -> None:
+        """Record a success."""
+        self._failures = 0
+
+    async def call(self, operation: Callable[[], Awaitable[T]]) -> T:
+        """Repeat an idempotent store call until it succeeds."""
+        while True:
+            try:
+                result = await operation()
+            except LeasesError as error:
+                await self.wait(error)
+            else:
+                self.reset()
+                return result
+
+
+class StoreRetry(CallRetry):
+    """The same for an operation on a channel."""
+
+    __slots__ = ()
+
+    def __init__(self, context: StoreContext, channel: str, action: str) -> None:
+        super().__init__(context, action, f"Channel {channel}:", _CHANNEL_BACKOFF)
