@@ -10,7 +10,7 @@ from ._text import MAX_NAME, MAX_TEXT, public
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from actors.app._monitor import FailedJob, JobView
+    from actors.app._monitor import JobView
 
 
 def _repr(length: int, items: int) -> reprlib.Repr:
@@ -36,16 +36,16 @@ def _lines(lines: list[str], *, redacted: bool) -> list[str]:
     return [""] if redacted and lines else lines
 
 
-def failed_row(job: FailedJob) -> dict[str, object]:
+def failed_row(job: JobView) -> dict[str, object]:
     """Return an item of `/jobs/failed.json`."""
     return {
         "id": public(job.id),
         "enqueued_at": job.enqueued_at,
-        "failed_at": job.failed_at,
-        "attempts": job.attempts,
+        "failed_at": job.time,
+        "attempts": job.failures,
         "arguments": _arguments(job.arguments),
         "error": job.error,
-        "location": job.location,
+        "location": job.attempts[-1].location,
     }
 
 

@@ -6,11 +6,12 @@ from contextlib import suppress
 from math import inf
 from typing import TYPE_CHECKING, Final, NamedTuple, final
 
-from actors.app._info import FailedJob, shown_argument
+from actors.app._info import JobView, shown_argument
 from actors.mq import ChannelNotFound, FailedMessage, NoMessage
 from actors.mq._jobs._admin import channel_letters, finish_import, purge_channel, redrive_channel
 from actors.mq._jobs._conversion import ID_HEADER
 from actors.mq._payload._codec import SECRET_HEADER
+from leases._jobs._values import AttemptRecord
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -58,12 +59,12 @@ class ChannelJobs:
         return 0, None
 
     async def failed(
-        self, queue: str, codec: ArgumentCodec | None, limit: int, after: FailedJob | None
-    ) -> tuple[list[FailedJob], bool]:
+        self, queue: str, name: str, codec: ArgumentCodec | None, limit: int, after: JobView | None
+    ) -> tuple[list[JobView], bool]:
         """Return a page of a channel's failed jobs, oldest first, and whether the rest of `limit` is left for rows."""
-        last = after.position if after is not None and isinstance(after.position, FailedMessage) else None
+        last = after.source if after is not None and isinstance(after.source, FailedMessage) else None
         letters, is_last = await channel_letters(self.stores, await self._inspector.named(queue), limit, last)
-        return [_failed_job(letter, codec) for letter in letters], is_last
+        return [_failed_job(letter, name, codec) for letter in letters], is_last
 
     async def letter_ids(self, queue: str, id: str) -> list[str]:
         """Return the ids of the dead letters that have this job id or message id. A crash can leave several.
@@ -100,15 +101,17 @@ def _counts(channel: ChannelSnapshot, concurrency: float) -> ChannelCounts:
     return ChannelCounts(channel.messages - running, running, failed, channel.finished, channel.oldest, workers)
 
 
-def _failed_job(letter: FailedMessage, codec: ArgumentCodec | None) -> FailedJob:
+def _failed_job(letter: FailedMessage, job: str, codec: ArgumentCodec | None) -> JobView:
     info, payload, secret = letter.fate, letter.payload, str(letter.headers.get(SECRET_HEADER, ""))
     fields: dict[str, object] = payload if isinstance(payload, dict) else {}  # pyright: ignore[reportUnknownVariableType]
-    return FailedJob(
+    error = letter.problem or ("" if info is None else info.error or info.reason)
+    return JobView(
         id=str(letter.headers.get(ID_HEADER, letter.id)),
+        name=job,
+        state="failed",
         arguments={name: shown_argument(name, value, secret, codec) for name, value in fields.items()},
-        error=letter.problem or ("" if info is None else info.error or info.reason),
-        location="" if info is None else info.location,
-        attempts=0 if info is None else info.deliveries,
         enqueued_at=letter.put_at,
-        position=letter,
+        attempts=(AttemptRecord(error=error, location="" if info is None else info.location),),
+        failures=0 if info is None else info.deliveries,
+        source=letter,
     )

@@ -8,7 +8,7 @@ if TYPE_CHECKING:
     from ._channels import ChannelJobs as ChannelJobs, ExportedQueue as ExportedQueue, export_jobs as export_jobs
     from ._listing import JobBrowser as JobBrowser, JobView as JobView
     from ._metrics import METRICS as METRICS, JobMetrics as JobMetrics
-    from ._status import FailedJob as FailedJob, JobMonitor as JobMonitor, JobStatus as JobStatus
+    from ._status import JobMonitor as JobMonitor, JobStatus as JobStatus
 else:
     from lifecycle._util._lazy import export_lazily
 

@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final, Literal, NamedTuple, final
+from typing import TYPE_CHECKING, Final, final
 
-import attrs
-
-from actors.app._info import attempts_of, shown_arguments, stored_id
+from actors.app._info import JobView as JobView, Reason, attempts_of, shown_arguments, stored_id
 from actors.app._queues import needs_table
 from actors.app._registry._definition import DEFAULT_CAPACITY
 from leases._jobs._control import START, UNFINISHED_STATES, Position
-from leases._jobs._values import AttemptRecord, State
+from leases._jobs._values import State
 from transport.wire._values import MASK
 
 if TYPE_CHECKING:
@@ -20,66 +18,9 @@ if TYPE_CHECKING:
     from actors.app._registry._definition import JobDefinition
     from leases._jobs._control import JobControl, JobDetails, JobState, QueueOverview
 
-    from ._status import FailedJob, JobMonitor, JobStatus
+    from ._status import JobMonitor, JobStatus
 
 CANCEL_STEP: Final = 500
-
-
-class Reason(NamedTuple):
-    """Why a job does not start or end. `text` has no application data, and `detail` may."""
-
-    code: Literal["paused", "not_served", "lock", "newer_code", "limit", "isolation", "queued", "no_worker"]
-    text: str
-    detail: str = ""
-
-
-@attrs.frozen(kw_only=True)
-class JobView:
-    """A job for operators, with plain data and masked secrets. Times are seconds since the epoch."""
-
-    id: str
-    name: str
-    state: JobState
-    arguments: dict[str, object]
-    enqueued_at: float | None
-    attempts: tuple[AttemptRecord, ...]
-    failures: int
-    """Those since it was enqueued or retried. `attempts` has at most ten, and also earlier ones."""
-    time: float | None = None
-    """When it is due, has started or has finished, according to its state."""
-    scheduled_at: float | None = None
-    priority: int = 0
-    is_cancelling: bool = False
-    result: tuple[object] | None = None
-    lock_key: str = ""
-    unique_key: str = ""
-    holder: str = ""
-    """The id of another job that has its lock key."""
-    reason: Reason | None = None
-    position: Position | None = None
-
-    def fields(self) -> dict[str, object]:
-        """Return its simple values under their names in JSON. Those that do not apply are None."""
-        name = {"running": "started_at"}.get(self.state, "due_at" if self.state in UNFINISHED_STATES else "finished_at")
-        return {
-            "id": self.id,
-            "job": self.name,
-            **{key: getattr(self, key) for key in ("state", "is_cancelling", "priority", "failures")},
-            **{key: getattr(self, key) for key in ("enqueued_at", "scheduled_at")},
-            **{key: self.time if key == name else None for key in ("due_at", "started_at", "finished_at")},
-            **{key: getattr(self, key) or None for key in ("lock_key", "unique_key", "holder")},
-        }
-
-    @property
-    def error(self) -> str:
-        """The error of its last failed attempt, unless it has succeeded since."""
-        errors = [error for each in self.attempts if (error := each.problem)]
-        return errors[-1] if errors and self.state != "succeeded" else ""
-
-    @property
-    def worker(self) -> str:
-        """The process of its last attempt."""
-        return self.attempts[-1].worker if self.attempts else ""
 
 
 @final
@@ -105,7 +46,7 @@ class JobBrowser:
         if not self._monitor.can_have_table:
             for job in await self._monitor.jobs():
                 if job.failed and (found := await self._monitor.newest_failed(job, 1, id)):
-                    return _failed_view(job, found[0])
+                    return found[0]
             return None
         control = await self._control("Finding a job")
         details = await control.find(id) if control is not None and id.isprintable() else None
@@ -117,7 +58,7 @@ class JobBrowser:
         """Return a page of one queue or all, in one state or all. Only an empty page means that there are no more."""
         if state == "failed" and not self._monitor.can_have_table:
             jobs = [each for each in await self._monitor.jobs() if each.failed] if job is None else [job]
-            views = [_failed_view(one, each) for one in jobs for each in await self._monitor.newest_failed(one, limit)]
+            views = [each for one in jobs for each in await self._monitor.newest_failed(one, limit)]
             return views[:limit] if after == START else []
         if (control := await self._control("Listing jobs that have not failed")) is None:
             return []
@@ -205,16 +146,3 @@ def _reason(details: JobDetails, queue: QueueOverview, job: JobDefinition | None
         return Reason("isolation", "It was running in two crashes, and each process runs one such job at a time.")
     threads = ", or its processes are at their limit of threads" if job is None or not job.is_async else ""
     return Reason("queued", f"It is about to start after the jobs before it{threads}.")
-
-
-def _failed_view(job: JobStatus, failed: FailedJob) -> JobView:
-    attempt = AttemptRecord(error=failed.error, location=failed.location)
-    return JobView(
-        id=failed.id,
-        name=job.name,
-        state="failed",
-        arguments=failed.arguments,
-        enqueued_at=failed.enqueued_at,
-        attempts=(attempt,),
-        failures=failed.attempts,
-    )

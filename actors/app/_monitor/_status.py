@@ -13,7 +13,7 @@ import attrs
 
 from actors.app._channels._adapter import ChannelCounts
 from actors.app._cron._ticks import MAX_LATENESS, first_open_tick, read_records, zone_name
-from actors.app._info import FailedJob as FailedJob, shown_arguments
+from actors.app._info import JobView, shown_arguments
 from actors.app._registry._definition import CRON_PREFIX, ENTITY_PREFIX
 from leases._jobs._control import JOB_STATES, START
 from leases._jobs._protocol import ignore_step, open_job_store
@@ -22,7 +22,7 @@ from lifecycle._metrics._histogram import Durations
 from lifecycle._util._struct import replace
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Callable, Container, Mapping, Sequence
 
     from actors.app._channels._adapter import ChannelJobs
     from actors.app._cron._ticks import TickRecord
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 _PAGE: Final = 200
 
 
-@attrs.frozen(kw_only=True)
+@attrs.frozen
 class ScheduleStatus:
     """A cron schedule. Times are seconds since the epoch."""
 
@@ -175,48 +175,32 @@ class JobMonitor:
         table = await self.table()
         rows = {each.name: each for each in await table.queues()} if table else {}
         queues = {each.name: each for each in await table.control.overview(None, with_counts=True)} if table else {}
-
-        def counted(status: JobStatus) -> JobStatus:
-            name = status.channel
-            return _with_counts(status, channels.get(name), rows.get(name), queues.get(name))
-
-        found: list[JobStatus] = []
-        for job in definitions:
-            record = records.get(job.name)
-            status = JobStatus(
-                name=job.name,
-                channel=job.channel,
-                is_defined=True,
-                schedule=self._schedule(job, record),
-                tick_overdue=self._tick_overdue(job, record),
-            )
-            found.append(counted(status))
-        others = {*channels, *rows} - {job.channel for job in definitions}
-        for channel in others:
-            name = channel.removeprefix(CRON_PREFIX)
-            name = channel if name in self._definitions or name in others else name
-            status = counted(JobStatus(name=name, channel=channel, is_defined=channel.startswith(ENTITY_PREFIX)))
-            if status.backlog or status.running or status.failed or status.workers:
+        found, names = list[JobStatus](), {*channels, *rows, *(job.channel for job in definitions)}
+        for name in names:
+            status = self._without_counts(name, names, records.get(self.name_of(name)))
+            status = _with_counts(status, channels.get(name), rows.get(name), queues.get(name))
+            if self.definition(name) or status.backlog or status.running or status.failed or status.workers:
                 found.append(status)
         return sorted(found, key=lambda each: each.name)
 
-    async def failed(self, job: JobStatus, *, limit: int = 100, after: FailedJob | None = None) -> list[FailedJob]:
+    async def failed(self, job: JobStatus, *, limit: int = 100, after: JobView | None = None) -> list[JobView]:
         """Return a page of failed jobs, oldest first. Only an empty page means that there are no more."""
-        last = after.position if after is not None and isinstance(after.position, StoredJob) else None
-        codec = self._codec(job)
-        found, is_last = ([], True) if last else await self._channels.failed(job.channel, codec, limit, after)
+        last = after.source if after is not None and isinstance(after.source, StoredJob) else None
+        found, is_last = list[JobView](), True
+        if last is None:
+            found, is_last = await self._channels.failed(job.channel, job.name, self._codec(job), limit, after)
         if is_last and (table := await self.table()) is not None:
             rows = await table.page(job.channel, State.FAILED, limit - len(found), last)
-            return [*found, *(_failed_job(row, codec) for row in rows)]
+            found += [self._failed_job(job, row) for row in rows]
         return found
 
-    async def newest_failed(self, job: JobStatus, limit: int, id: str | None = None) -> list[FailedJob]:
+    async def newest_failed(self, job: JobStatus, limit: int, id: str | None = None) -> list[JobView]:
         """Return the last failed jobs, or those with this id, newest first. It reads all of a real channel's."""
         if id is None and (table := await self.table()) is not None:
             rows = await table.control.newest(job.channel, "failed", limit, START)
             if len(rows) == limit:
-                return [_failed_job(each.job, self._codec(job)) for each in rows]
-        found, last = deque[FailedJob](maxlen=limit), None
+                return [self._failed_job(job, each.job) for each in rows]
+        found, last = deque[JobView](maxlen=limit), None
         while page := await self.failed(job, limit=_PAGE, after=last):
             found.extendleft(each for each in page if id in (None, each.id))
             last = page[-1]
@@ -268,21 +252,32 @@ class JobMonitor:
     def _codec(self, job: JobStatus) -> ArgumentCodec | None:
         return None if (definition := self.definition(job.channel)) is None else definition.arguments
 
-    def _tick_overdue(self, job: JobDefinition, record: TickRecord | None) -> float | None:
-        if job.cron is None:
-            return None
-        now = self._clock.now()
-        return max(0.0, now - first_open_tick(job.cron, record, self._created_at, now))
-
-    def _schedule(self, job: JobDefinition, record: TickRecord | None) -> ScheduleStatus | None:
-        if job.cron is None:
-            return None
-        last_run = None if record is None else record.last_tick
-        upcoming = job.cron.after(self._clock.now())
-        next_run = None if upcoming == inf else upcoming
-        return ScheduleStatus(
-            expression=job.cron.expression, zone=zone_name(job.cron.zone), last_run=last_run, next_run=next_run
+    def _failed_job(self, job: JobStatus, row: StoredJob) -> JobView:
+        last = row.attempts[-1] if row.attempts else AttemptRecord()
+        return JobView(
+            id=row.id,
+            name=job.name,
+            state="failed",
+            arguments=shown_arguments(row, self._codec(job)),
+            enqueued_at=row.enqueued_at,
+            attempts=(replace(last, error=last.error or row.failure_reason),),
+            failures=row.failed_deliveries,
+            time=row.at,
+            source=replace(row, arguments=b"", attempts=()),
         )
+
+    def _without_counts(self, channel: str, channels: Container[str], record: TickRecord | None) -> JobStatus:
+        if (job := self.definition(channel)) is None:
+            name = channel.removeprefix(CRON_PREFIX)
+            name = channel if name in self._definitions or name in channels else name
+            return JobStatus(name=name, channel=channel, is_defined=channel.startswith(ENTITY_PREFIX))
+        if (cron := job.cron) is None:
+            return JobStatus(name=job.name, channel=channel, is_defined=True)
+        now, last_run = self._clock.now(), None if record is None else record.last_tick
+        next_run = None if (upcoming := cron.after(now)) == inf else upcoming
+        schedule = ScheduleStatus(cron.expression, zone_name(cron.zone), last_run, next_run)
+        overdue = max(0.0, now - first_open_tick(cron, record, self._created_at, now))
+        return JobStatus(name=job.name, channel=channel, is_defined=True, schedule=schedule, tick_overdue=overdue)
 
 
 def _with_counts(
@@ -320,18 +315,3 @@ def _with_counts(
 
 def _longest(*times: float | None) -> float | None:
     return max((max(0.0, each) for each in times if each is not None), default=None)
-
-
-def _failed_job(row: StoredJob, codec: ArgumentCodec | None) -> FailedJob:
-    last = row.attempts[-1] if row.attempts else AttemptRecord()
-    return FailedJob(
-        id=row.id,
-        arguments=shown_arguments(row, codec),
-        error=last.error or row.failure_reason,
-        location=last.location,
-        attempts=row.failed_deliveries,
-        enqueued_at=row.enqueued_at,
-        failed_at=row.at,
-        traceback=last.traceback,
-        position=replace(row, arguments=b"", attempts=()),
-    )

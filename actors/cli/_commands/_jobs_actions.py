@@ -13,7 +13,7 @@ import attrs
 
 from actors.app._framework import Framework
 from actors.app._info import stored_id
-from actors.app._monitor import ChannelJobs, FailedJob, JobBrowser, JobMonitor, JobStatus, JobView
+from actors.app._monitor import ChannelJobs, JobBrowser, JobMonitor, JobStatus, JobView
 from actors.cli._format import columns, duration, printable, timestamp
 from actors.cli._help import UsageError, fail, join_sections
 from actors.mq import ConsumerPresent, open_channels
@@ -195,26 +195,26 @@ class JobsCommand:
         print(json.dumps(view_json(job), indent=2) if self.as_json else "\n".join(map(printable, details(job))))
 
     async def _list_failed(self, monitor: JobMonitor, jobs: list[JobStatus]) -> None:
-        limit, found = self.limit or DEFAULT_LIMIT, list[tuple[str, FailedJob]]()
+        limit, found = self.limit or DEFAULT_LIMIT, list[JobView]()
         for job in jobs:
             last = None
             while job.failed and (room := min(_PAGE, limit - len(found))):
                 if not (batch := await monitor.failed(job, limit=room, after=last)):
                     break
-                found += [(job.name, each) for each in batch]
+                found += batch
                 last = batch[-1]
         more = max(0, sum(job.failed for job in jobs) - limit) if len(found) == limit else 0
         if self.as_json:
-            print(json.dumps({"failed": [failed_json(*each) for each in found], "more": more}, indent=2))
+            print(json.dumps({"failed": [*map(failed_json, found)], "more": more}, indent=2))
         elif not found:
             print("No failed jobs.")
         else:
-            print(*("\n".join(map(printable, failed_lines(*each))) for each in found), sep="\n\n", end="\n\n")
+            print(*("\n".join(map(printable, failed_lines(each))) for each in found), sep="\n\n", end="\n\n")
             if more:
                 print(f"{more:,} more not shown; raise --limit{'' if self.name else ' or name a job'} to see them.")
             if more and monitor.can_have_table:
                 print(f"List the newest with: {self._command('--list', 'failed')}")
-            if any(each.traceback for _, each in found):
+            if any(each.attempts[-1].traceback for each in found):
                 print(f"Show the tracebacks of one with: {self._command('--show', 'ID')}")
             print(f"Retry one with: {self._command('--retry', 'ID')} (or --retry all)")
 

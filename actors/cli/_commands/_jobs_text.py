@@ -12,7 +12,7 @@ from actors.cli._format import columns, duration, plain, printable, shortened, t
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
-    from actors.app._monitor import FailedJob, JobStatus, JobView
+    from actors.app._monitor import JobStatus, JobView
     from leases._jobs._values import AttemptRecord
 
 _ARGUMENTS_WIDTH: Final = 40
@@ -120,24 +120,26 @@ def view_json(job: JobView) -> object:
     return plain(fields, as_json=True)
 
 
-def failed_lines(name: str, job: FailedJob) -> Iterator[str]:
+def failed_lines(job: JobView) -> Iterator[str]:
     """Yield the lines of `--failed` for one job."""
     yield job.id
-    yield f"  job:        {name}"
+    yield f"  job:        {job.name}"
     yield f"  enqueued:   {timestamp(job.enqueued_at)}"
-    if job.failed_at is not None:
-        yield f"  failed:     {timestamp(job.failed_at)}"
-    yield f"  attempts:   {job.attempts:,}"
+    if job.time is not None:
+        yield f"  failed:     {timestamp(job.time)}"
+    yield f"  attempts:   {job.failures:,}"
     yield f"  arguments:  {_arguments(job.arguments)}"
     yield f"  error:      {job.error}"
-    if job.location:
-        yield f"  location:   {job.location}"
+    if location := job.attempts[-1].location:
+        yield f"  location:   {location}"
 
 
-def failed_json(name: str, job: FailedJob) -> object:
+def failed_json(job: JobView) -> object:
     """Return a failed job as a JSON value."""
-    names = "enqueued_at", "failed_at", "attempts", "arguments", "error", "location", "traceback"
-    return plain({"id": job.id, "job": name, **{key: getattr(job, key) for key in names}}, as_json=True)
+    times, last = {"enqueued_at": job.enqueued_at, "failed_at": job.time}, job.attempts[-1]
+    cause = {"error": last.error, "location": last.location, "traceback": last.traceback}
+    fields = {"id": job.id, "job": job.name, **times, "attempts": job.failures, "arguments": job.arguments, **cause}
+    return plain(fields, as_json=True)
 
 
 def status_json(job: JobStatus) -> object:
