@@ -30,8 +30,8 @@ MIDNIGHT = datetime(2030, 1, 1, tzinfo=UTC)
 class Schedule:
     """An app with one schedule. `ticks` has the seconds since midnight of each run's tick."""
 
-    def __init__(self, expression, duration=lambda _: 0, **options):
-        self.app = App("shop", store=SIMULATED)
+    def __init__(self, expression, duration=lambda _: 0, store=SIMULATED, **options):
+        self.app = App("shop", store=store)
         self.ticks, self.ids, self.spans = [], [], []
 
         @self.app.cron(expression, **options)
@@ -355,8 +355,9 @@ async def test_a_tick_waits_for_its_predecessor_unless_runs_may_overlap(simulati
     assert any(earlier[1] > later[0] for earlier, later in pairwise(sorted(schedule.spans))) == overlap
 
 
-async def test_a_run_that_hangs_leaves_a_bounded_backlog(simulation):
-    schedule = Schedule("*/10 * * * * *", lambda tick: 305 if tick == 10 else 0)
+@pytest.mark.parametrize("store", [SIMULATED, "etcd://store:2379"])
+async def test_a_run_that_hangs_leaves_a_bounded_backlog(simulation, store):
+    schedule = Schedule("*/10 * * * * *", lambda tick: 305 if tick == 10 else 0, store)
     await start(simulation, "east", schedule.app)
     await trio.sleep(335)
     assert schedule.ticks == [*range(10, 120, 10), 320, 330]

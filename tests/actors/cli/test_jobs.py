@@ -22,6 +22,7 @@ from tests._subprocess import TIMEOUT
 from tests.actors.cli._app import Order, app, charge, greet, refund
 from tests.actors.mq._job_rows import enqueue, fail as fail_rows, interrupt_transfer, working, write_channel
 from tests.examples.programs import python
+from tests.leases._etcd import EtcdServer
 
 APP = "tests.actors.cli._app:app"
 
@@ -225,6 +226,21 @@ async def test_postgres(jobs, postgres_schema, monkeypatch):
     for _ in range(2):  # The first call must not have created the tables.
         assert "no coordination store" in await jobs(status=2)
     await check_retry_and_discard(jobs)
+
+
+async def test_etcd(jobs, monkeypatch):
+    with EtcdServer("default", name="jobs") as server:
+        monkeypatch.setenv("TENURE_STORE", server.url("shop"))
+        async with app.open(jobs="none"):
+            pass
+        await check_retry_and_discard(jobs)
+        async with open_kv_client(server.url("shop"), cluster="shop") as kv:
+            await kv.purge("charge")
+            await kv.purge("refund")
+        (id,) = await fail(jobs, (charge, "e"))
+        (listed,) = (await jobs("--list", "failed", "--json"))["jobs"]
+        assert listed == await jobs("--show", id, "--json")
+        assert (listed["job"], listed["failures"], listed["arguments"]) == ("charge", 1, {"text": "e"})
 
 
 async def test_retry_into_a_full_queue_is_not_an_unknown_id(jobs, url):
