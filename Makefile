@@ -36,7 +36,7 @@ SOURCES := lifecycle leases transport actors _tenure examples benchmarks
 COMPILE := { $(BIN)/python -W ignore -m compileall -qq -j 0 $(VENV)/lib $(SOURCES) || true; }
 ASYNCHRONOUS := $(shell grep -rlwsE --include='*.py' 'async|await|trio|BaseException' $(SOURCES))
 
-.PHONY: help demo servers test test-system test-all coverage check bench soak docs clean
+.PHONY: help demo servers test test-system test-all coverage check sql bench soak docs clean
 .NOTPARALLEL:
 
 help:
@@ -46,6 +46,7 @@ help:
 	@echo "make test-all     run both sets of tests, with all seeds, examples and sweep points"
 	@echo "make coverage     measure the branch coverage of make test, with all parameter sets"
 	@echo "make check        run the linters, the type checkers, the import rules and the conformance check"
+	@echo "make sql          rewrite the rendered PostgreSQL scripts in sql/"
 	@echo "make bench        run the benchmarks"
 	@echo "make soak         run the long fault-injection, failover and scale tests"
 	@echo "make docs         build the documentation in build/docs"
@@ -78,10 +79,14 @@ endif
 check: $(VENV)/.dev $(VENV)/.linted
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
+	$(BIN)/python -m tools.postgres_scripts --check
 	$(BIN)/mypy
 	$(BIN)/basedpyright --pythonpath $(BIN)/python
 	$(BIN)/lint-imports
 	$(BIN)/python -m tools.conformance
+
+sql: $(VENV)/.test
+	$(BIN)/python -m tools.postgres_scripts
 
 bench: $(VENV)/.test servers
 	@mkdir -p $(RESULTS)

@@ -1,0 +1,1819 @@
+DO $create$ DECLARE command text; is_new boolean; existing name[]; BEGIN
+PERFORM pg_advisory_xact_lock(92794621620837);
+is_new := NOT EXISTS (SELECT 1 FROM pg_tables WHERE schemaname = current_schema() AND tablename = 'tenure_job_meta');
+existing := ARRAY(SELECT proname FROM pg_proc WHERE proname IN ('tenure_job_declare_e274f893', 'tenure_job_configure_526ee15a', 'tenure_job_apps_44d9edd1', 'tenure_job_now_2b9f7ebd', 'tenure_job_queue_ids_e68e55f2', 'tenure_job_queues_f98a4264', 'tenure_job_delete_queue_9395301c', 'tenure_job_get_be716bac', 'tenure_job_queue_of_failed_b2ca745a', 'tenure_job_page_b54ba024', 'tenure_job_retry_927a94a4', 'tenure_job_discard_36a4ffb3', 'tenure_job_clean_up_cdff9c5a', 'tenure_job_copy_a0d2be9c', 'tenure_job_hold_stored_58533af2', 'tenure_job_held_edfeaea3', 'tenure_job_release_held_22d62658', 'tenure_job_drop_held_f55521e8', 'tenure_job_insert_8790e613', 'tenure_job_all_or_none_0e44d77d', 'tenure_job_find_2c1cb950', 'tenure_job_newest_4b6b0811', 'tenure_job_cancel_a649e33b', 'tenure_job_cancelled_99b3853a', 'tenure_job_has_room_bfa43b3c', 'tenure_job_pause_4efcb6b6', 'tenure_job_overview_88c36a13', 'tenure_job_reserve_0e17e4f8', 'tenure_job_enqueue_548b993c', 'tenure_job_join_af227d8d', 'tenure_job_exchange_74bb6304', 'tenure_job_survey_43cb1b60', 'tenure_job_beat_2b507a47', 'tenure_job_leave_6a2ddd4a') AND pronamespace = (SELECT oid FROM pg_namespace WHERE nspname = current_schema()));
+IF is_new THEN
+CREATE TABLE tenure_job_meta (format bigint NOT NULL, id text PRIMARY KEY, confirmations bigint NOT NULL)
+    WITH (vacuum_truncate = off);
+CREATE TABLE tenure_job_queues (      -- every insert and claim reads it, and no ordinary job writes it
+    app text COLLATE "C",
+    name text COLLATE "C",
+    id integer NOT NULL,
+    created_at float8 NOT NULL,
+    capacity bigint NOT NULL,
+    full_until float8,                -- NULL if it has room; otherwise inserts are refused until then, and then count
+    max_running bigint,
+    max_failed bigint,
+    paused boolean NOT NULL DEFAULT false,
+    settings text NOT NULL DEFAULT '',
+    PRIMARY KEY (app, name)
+) WITH (vacuum_truncate = off);
+CREATE UNIQUE INDEX tenure_job_queues_by_id ON tenure_job_queues (id);
+CREATE TABLE tenure_job_counts (
+    app text COLLATE "C",
+    queue text COLLATE "C",
+    finished bigint NOT NULL DEFAULT 0,
+    dropped bigint NOT NULL DEFAULT 0,
+    PRIMARY KEY (app, queue)
+) WITH (fillfactor = 50, vacuum_truncate = off);
+CREATE TABLE tenure_job_workers (
+    app text COLLATE "C",
+    id bigint,
+    epoch bigint NOT NULL,
+    joined_at float8 NOT NULL,
+    beat_at float8 NOT NULL,
+    healthy_since float8 NOT NULL,
+    server_started timestamptz NOT NULL,  -- as of the last join; it differs after a restart or a failover
+    table_id oid NOT NULL,                -- as of the last join; it differs after a restore from a dump
+    threads bigint NOT NULL,
+    name json NOT NULL,
+    queues text[] NOT NULL,
+    PRIMARY KEY (app, id)
+) WITH (fillfactor = 50, vacuum_truncate = off);
+CREATE TABLE tenure_jobs (
+    at float8 NOT NULL,               -- the time by which the jobs of a state are sorted
+    enqueued_at float8 NOT NULL,
+    scheduled_at float8 NOT NULL,
+    started_at float8,
+    owner bigint,                     -- the worker that runs it, or from which it was rescued
+    runs integer NOT NULL DEFAULT 0,  -- its claims; the fencing token
+    failures integer NOT NULL DEFAULT 0,
+    crashes integer NOT NULL DEFAULT 0,
+    state smallint NOT NULL,          -- 0 scheduled, 1 ready, 2 suspect, 3 running, 4 incoming, 5 blocked, 6 held, 7 failed, 8 succeeded, 9 cancelled
+    rank smallint NOT NULL,           -- the negated priority
+    holds boolean NOT NULL DEFAULT false,  -- whether it has its lock key
+    is_cancelled boolean NOT NULL DEFAULT false,
+    app text COLLATE "C",
+    id text COLLATE "C",
+    queue text COLLATE "C" NOT NULL,
+    secret text NOT NULL,             -- the parameters whose arguments may hold secrets
+    module text,                      -- of the job's function
+    unique_key text COLLATE "C",      -- the first claim clears it
+    lock_key text COLLATE "C",
+    headers text,                     -- for tracing
+    entity bytea,                     -- to tell of its end
+    message_id text COLLATE "C",      -- in the channel that it was imported from
+    source text COLLATE "C",          -- of a held job
+    token bigint,
+    is_held_failed boolean,           -- whether a held job is released as failed
+    replaced_numbers float8[],        -- the columns of the failed job that a held one has replaced
+    replaced_texts text[],
+    expires_at float8,                -- of a job that was cancelled or keeps its result
+    attempts json[],                  -- a success adds a record that has only the worker
+    result bytea,                     -- of an unfinished job, why the last worker has declined it
+    arguments bytea NOT NULL,
+    PRIMARY KEY (app, id) WITH (deduplicate_items = off)  -- a job's versions die too soon for that to pay
+) WITH (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_threshold = 10000, vacuum_index_cleanup = on,
+    autovacuum_vacuum_cost_delay = 0, vacuum_truncate = off, toast.autovacuum_vacuum_scale_factor = 0.02,
+    toast.autovacuum_vacuum_cost_delay = 0, toast.vacuum_truncate = off);
+CREATE INDEX tenure_jobs_by_queue ON tenure_jobs (app, state, queue, rank, at, id) WHERE state < 7;
+CREATE INDEX tenure_jobs_by_time ON tenure_jobs (app, state, expires_at, at)
+    WHERE state = 0 OR state = 4 OR state >= 8;
+CREATE INDEX tenure_jobs_failed ON tenure_jobs (app, queue, at, id) WHERE state = 7;
+CREATE INDEX tenure_jobs_delayed ON tenure_jobs (app, queue, (CASE WHEN result IS NOT NULL THEN 2 WHEN failures + crashes > 0 THEN 1 ELSE 0 END), enqueued_at, at, id)
+    WHERE state = 0;
+CREATE INDEX tenure_jobs_kept ON tenure_jobs (app, state, queue, at, id, expires_at) WHERE expires_at IS NOT NULL;
+CREATE INDEX tenure_jobs_by_message ON tenure_jobs (app, message_id) WHERE message_id IS NOT NULL;
+CREATE UNIQUE INDEX tenure_jobs_by_unique_key ON tenure_jobs (app, queue, unique_key) WHERE unique_key IS NOT NULL;
+CREATE INDEX tenure_jobs_by_lock_key ON tenure_jobs (app, lock_key, holds DESC, at, id) WHERE lock_key IS NOT NULL AND (state < 6 OR holds);
+INSERT INTO tenure_job_meta VALUES (1, left(encode(sha256(uuid_send(gen_random_uuid())), 'hex'), 16), 0);
+CREATE DOMAIN tenure_job_lock_timeout bigint CHECK (set_config('statement_timeout', '0', true) = '0');
+END IF;
+IF 'tenure_job_declare_e274f893' <> ALL (existing) THEN
+CREATE PROCEDURE tenure_job_declare_e274f893(INOUT reply bytea, app_ text, names text[], capacities bigint[], limits bigint[], served bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+DECLARE
+    settings text; clock float8 := date_part('epoch', clock_timestamp()); 
+BEGIN
+    IF NOT (current_setting('transaction_isolation') = 'read committed'
+        AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
+        COMMIT;
+        SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+        PERFORM set_config('client_min_messages', 'warning', true),
+        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true);
+    END IF;
+    settings := set_config('lock_timeout', lock_timeout::text, true);
+    settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true);
+    FOR i IN 1 .. cardinality(names) LOOP
+        IF NOT EXISTS (SELECT FROM tenure_job_queues WHERE app = app_ AND name = names[i]) THEN
+            PERFORM pg_advisory_xact_lock('tenure_job_meta'::regclass::oid::integer, 0);
+            INSERT INTO tenure_job_queues (app, name, id, created_at, capacity, max_running)
+            SELECT app_, names[i], coalesce(max(id), 0) + 1, clock, capacities[i], nullif(limits[i], -1) FROM tenure_job_queues
+            ON CONFLICT (app, name) DO NOTHING;
+            INSERT INTO tenure_job_counts (app, queue) VALUES (app_, names[i]) ON CONFLICT (app, queue) DO NOTHING;
+        END IF;
+    END LOOP;
+    FOR i IN 1 .. cardinality(names) LOOP
+        CONTINUE WHEN served[i] = 0;
+        UPDATE tenure_job_queues SET capacity = capacities[i], max_running = nullif(limits[i], -1),
+            full_until = CASE WHEN capacity = capacities[i] THEN full_until ELSE 0 END
+        WHERE app = app_ AND name = names[i] AND (capacity, coalesce(max_running, -1)) <> (capacities[i], limits[i]);
+        IF FOUND THEN
+            reply := int8send(1);
+        END IF;
+    END LOOP;
+    COMMIT;
+END $$;
+END IF;
+IF 'tenure_job_configure_526ee15a' <> ALL (existing) THEN
+CREATE PROCEDURE tenure_job_configure_526ee15a(INOUT reply bytea, app_ text, queue_ text, capacity_ bigint, max_failed_ bigint, settings_ text, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+DECLARE
+    settings text; clock float8 := date_part('epoch', clock_timestamp()); 
+BEGIN
+    IF NOT (current_setting('transaction_isolation') = 'read committed'
+        AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
+        COMMIT;
+        SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+        PERFORM set_config('client_min_messages', 'warning', true),
+        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true);
+    END IF;
+    settings := set_config('lock_timeout', lock_timeout::text, true);
+    settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true);
+    UPDATE tenure_job_queues q SET capacity = coalesce(capacity_, capacity),
+        full_until = CASE WHEN capacity <> capacity_ THEN 0 ELSE full_until END,
+        max_failed = coalesce(max_failed_, max_failed), settings = coalesce(settings_, q.settings)
+    WHERE app = app_ AND name = queue_;
+    reply := int8send(FOUND::integer);
+    COMMIT;
+END $$;
+END IF;
+IF 'tenure_job_apps_44d9edd1' <> ALL (existing) THEN
+CREATE FUNCTION tenure_job_apps_44d9edd1(app_ text) RETURNS bytea LANGUAGE plpgsql STABLE
+    SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
+DECLARE clock float8 := date_part('epoch', clock_timestamp()); 
+BEGIN
+    IF pg_is_in_recovery() THEN
+        RAISE read_only_sql_transaction USING MESSAGE = 'the server is a standby';
+    END IF;
+    RETURN (SELECT string_agg(int8send(octet_length(app)) || textsend(app) || int8send(queues), '')
+        FROM (SELECT app, count(*) AS queues FROM tenure_job_queues GROUP BY app) apps);
+END $$;
+END IF;
+IF 'tenure_job_now_2b9f7ebd' <> ALL (existing) THEN
+CREATE FUNCTION tenure_job_now_2b9f7ebd(app_ text) RETURNS bytea LANGUAGE plpgsql STABLE
+    SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
+DECLARE clock float8 := date_part('epoch', clock_timestamp()); 
+BEGIN
+    IF pg_is_in_recovery() THEN
+        RAISE read_only_sql_transaction USING MESSAGE = 'the server is a standby';
+    END IF;RETURN int8send((clock * 1e6)::bigint);
+END $$;
+END IF;
+IF 'tenure_job_queue_ids_e68e55f2' <> ALL (existing) THEN
+CREATE FUNCTION tenure_job_queue_ids_e68e55f2(app_ text) RETURNS bytea LANGUAGE plpgsql STABLE
+    SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
+DECLARE clock float8 := date_part('epoch', clock_timestamp()); 
+BEGIN
+    IF pg_is_in_recovery() THEN
+        RAISE read_only_sql_transaction USING MESSAGE = 'the server is a standby';
+    END IF;
+    RETURN (SELECT string_agg(int8send(octet_length(name)) || textsend(name) || int8send(id), '') FROM tenure_job_queues WHERE app = app_);
+END $$;
+END IF;
+IF 'tenure_job_queues_f98a4264' <> ALL (existing) THEN
+CREATE FUNCTION tenure_job_queues_f98a4264(app_ text, name_ text, ttl float8) RETURNS bytea LANGUAGE plpgsql STABLE
+    SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
+DECLARE clock float8 := date_part('epoch', clock_timestamp()); current tenure_job_queues; queue_ text; counts record; failed record; totals record; records json[] := '{}';
+BEGIN
+    IF pg_is_in_recovery() THEN
+        RAISE read_only_sql_transaction USING MESSAGE = 'the server is a standby';
+    END IF;
+    FOR current IN SELECT * FROM tenure_job_queues WHERE app = app_ AND (name = name_ OR name_ IS NULL) LOOP
+        queue_ := current.name;
+        SELECT coalesce(sum(n) FILTER (WHERE one NOT IN (0, 3)), 0) AS waiting,
+            coalesce(sum(n) FILTER (WHERE one = 0), 0) AS scheduled,
+            coalesce(sum(n) FILTER (WHERE one = 3), 0) AS running,
+            coalesce(round(sum(n * (SELECT avg(octet_length(arguments)) FROM (
+                SELECT arguments FROM tenure_jobs WHERE app = app_ AND state = one AND state < 7 AND queue = queue_ AND rank = ranks.rank ORDER BY state, queue, rank, at, id LIMIT 1000) sample))), 0)
+                AS size,
+            clock - min((SELECT CASE WHEN one <> 0 OR at <= clock THEN least(at, clock) END
+                FROM tenure_jobs WHERE app = app_ AND state = one AND state < 7 AND queue = queue_ AND rank = ranks.rank ORDER BY state, queue, rank, at, id LIMIT 1)) AS oldest
+        INTO counts FROM generate_series(0, 5) states (one), LATERAL (
+            SELECT rank, count(*) AS n FROM (SELECT rank FROM tenure_jobs WHERE app = app_ AND state = one AND state < 7 AND queue = queue_ ORDER BY rank, at) sorted
+            GROUP BY rank) ranks;
+        SELECT count(*) AS n, clock - min(least(at, clock)) AS oldest INTO failed
+        FROM (SELECT at FROM tenure_jobs WHERE app = app_ AND state = 7 AND queue = queue_ ORDER BY at, id) sorted;
+        SELECT finished, dropped INTO totals FROM tenure_job_counts WHERE app = app_ AND queue = queue_;
+        records := records || json_build_object(
+            'name', queue_, 'id', current.id, 'age', greatest(clock - current.created_at, 0)::numeric,
+            'capacity', current.capacity,
+            'max_running', current.max_running, 'max_failed', current.max_failed, 'settings', current.settings,
+            'waiting', counts.waiting, 'scheduled', counts.scheduled, 'running', counts.running, 'size', counts.size,
+            'oldest', counts.oldest::numeric, 'failed', failed.n, 'oldest_failed', failed.oldest::numeric,
+            'finished', coalesce(totals.finished, 0), 'dropped', coalesce(totals.dropped, 0));
+    END LOOP;
+    RETURN textsend(json_build_array(records, ARRAY(SELECT json_build_array(id, name, joined_at::numeric, beat_at::numeric, queues)
+        FROM tenure_job_workers WHERE app = app_ AND beat_at > clock - ttl ORDER BY joined_at, id))::text);
+END $$;
+END IF;
+IF 'tenure_job_delete_queue_9395301c' <> ALL (existing) THEN
+CREATE PROCEDURE tenure_job_delete_queue_9395301c(INOUT reply bytea, app_ text, queue_ text, ttl float8, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+DECLARE
+    settings text; clock float8 := date_part('epoch', clock_timestamp()); jobs tid[]; n bigint; most bigint; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
+BEGIN
+    IF NOT (current_setting('transaction_isolation') = 'read committed'
+        AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
+        COMMIT;
+        SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+        PERFORM set_config('client_min_messages', 'warning', true),
+        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true);
+    END IF;
+    settings := set_config('lock_timeout', lock_timeout::text, true);
+    settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true);
+    PERFORM pg_advisory_xact_lock('tenure_job_workers'::regclass::oid::integer, hashtext(app_));
+    jobs := ARRAY(SELECT ctid FROM tenure_jobs WHERE app = app_ AND state = 6 AND queue = queue_ ORDER BY state, queue, rank, at, id FOR UPDATE);
+    SELECT array_agg(id) FILTER (WHERE entity IS NOT NULL) INTO reported FROM tenure_jobs WHERE ctid = ANY (jobs);
+        IF reported <> '{}' AND to_regclass('tenure_entity_meta') IS NOT NULL THEN
+            INSERT INTO tenure_entity_messages (id, partition, kind, key, message_type, due, attempts, error, data)
+            SELECT uuid_send(gen_random_uuid()),
+                kind || '/' || mod(parts[1]::numeric, (SELECT partitions FROM tenure_entity_meta WHERE id > '')),
+                kind, decode(parts[3], 'hex'), 'tenure:JobEnded', 0, 0, '',
+                decode('95', 'hex') || decode('c6', 'hex') || int4send(octet_length(textsend(wanted.id))) || textsend(wanted.id) || decode('c6', 'hex') || int4send(octet_length(textsend(queue))) || textsend(queue)
+                    || set_byte('0', 0, state) || decode('c6', 'hex') || int4send(octet_length(textsend(attempt))) || textsend(attempt) || decode('c6', 'hex') || int4send(octet_length(result)) || result
+            FROM unnest(reported) wanted (id), LATERAL (
+                SELECT queue, string_to_array(encode(entity, 'escape'), ' ') AS parts,
+                    CASE WHEN state < 7 THEN 9 ELSE state END AS state,
+                    coalesce(CASE WHEN state = 7 THEN attempts[cardinality(attempts)]::text END, '{}')
+                        AS attempt,
+                    coalesce(CASE WHEN state = 8 THEN result END, '') AS result
+                FROM tenure_jobs WHERE app = app_ AND id = wanted.id AND is_held_failed IS NOT TRUE LIMIT 1
+            ) job_end, convert_from(decode(parts[2], 'hex'), 'UTF8') kind;
+        END IF;
+        WITH deleted AS (DELETE FROM tenure_jobs WHERE ctid = ANY (jobs) RETURNING lock_key)
+        SELECT count(*), array_agg(DISTINCT lock_key) INTO n, keys FROM deleted;
+        WITH holders AS (
+            UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
+                SELECT (SELECT CASE WHEN NOT holds AND (state <> 0 OR at <= clock) THEN ctid END
+                    FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1)
+                FROM unnest(keys) key))
+            RETURNING id, queue, state, at)
+        SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
+        INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
+    SELECT max_running INTO most FROM tenure_job_queues WHERE app = app_ AND name = queue_ FOR UPDATE;
+    reply := int8send(FOUND::integer);
+    IF most IS NULL OR NOT EXISTS (
+        SELECT FROM tenure_job_workers WHERE app = app_ AND beat_at > clock - ttl AND queue_ = ANY (queues))
+    THEN
+        DELETE FROM tenure_job_queues WHERE app = app_ AND name = queue_;
+        DELETE FROM tenure_job_counts WHERE app = app_ AND queue = queue_;
+    END IF;
+    COMMIT;
+END $$;
+END IF;
+IF 'tenure_job_get_be716bac' <> ALL (existing) THEN
+CREATE FUNCTION tenure_job_get_be716bac(app_ text, queue_ text, id_ text) RETURNS bytea LANGUAGE plpgsql STABLE
+    SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
+DECLARE clock float8 := date_part('epoch', clock_timestamp()); 
+BEGIN
+    IF pg_is_in_recovery() THEN
+        RAISE read_only_sql_transaction USING MESSAGE = 'the server is a standby';
+    END IF;
+    RETURN (SELECT float8send(j.at) || float8send(j.enqueued_at) || float8send(j.scheduled_at) || int4send(j.failures)
+            || int4send(j.crashes) || int2send((j.state)::smallint) || int2send(j.rank) || boolsend(j.holds)
+            || int8send(octet_length(j.id)) || textsend(j.id) || int8send(octet_length(j.queue)) || textsend(j.queue) || int8send(octet_length(j.secret)) || textsend(j.secret)
+            || int8send(octet_length(coalesce(j.message_id, ''))) || textsend(coalesce(j.message_id, '')) || int8send(octet_length(coalesce(j.module, ''))) || textsend(coalesce(j.module, '')) || int8send(octet_length(coalesce(j.headers, ''))) || textsend(coalesce(j.headers, '')) || int8send(octet_length(coalesce(j.lock_key, ''))) || textsend(coalesce(j.lock_key, '')) || int8send(octet_length(coalesce(j.unique_key, ''))) || textsend(coalesce(j.unique_key, '')) || int8send(octet_length(coalesce(array_to_json(j.attempts)::text, '[]'))) || textsend(coalesce(array_to_json(j.attempts)::text, '[]'))
+            || int8send(coalesce(octet_length(j.entity), 0)) || coalesce(j.entity, '')
+            || int8send(octet_length(j.arguments)) || j.arguments FROM tenure_jobs j WHERE ctid = (SELECT ctid FROM tenure_jobs WHERE app = app_ AND id = id_ AND queue = queue_ AND state + 0 <> 6
+        UNION ALL
+        (SELECT ctid FROM tenure_jobs WHERE app = app_ AND message_id BETWEEN id_ AND id_ AND queue = queue_
+            AND state + 0 = 7 ORDER BY message_id)
+        LIMIT 1));
+END $$;
+END IF;
+IF 'tenure_job_queue_of_failed_b2ca745a' <> ALL (existing) THEN
+CREATE FUNCTION tenure_job_queue_of_failed_b2ca745a(app_ text, id_ text) RETURNS bytea LANGUAGE plpgsql STABLE
+    SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
+DECLARE clock float8 := date_part('epoch', clock_timestamp()); 
+BEGIN
+    IF pg_is_in_recovery() THEN
+        RAISE read_only_sql_transaction USING MESSAGE = 'the server is a standby';
+    END IF;
+    RETURN (SELECT int8send(octet_length(queue)) || textsend(queue) FROM (
+        SELECT queue FROM tenure_jobs WHERE app = app_ AND id = id_ AND state + 0 = 7 UNION ALL
+        (SELECT queue FROM tenure_jobs WHERE app = app_ AND message_id BETWEEN id_ AND id_ AND state + 0 = 7
+            ORDER BY message_id)
+    ) matches LIMIT 1);
+END $$;
+END IF;
+IF 'tenure_job_page_b54ba024' <> ALL (existing) THEN
+CREATE FUNCTION tenure_job_page_b54ba024(app_ text, queue_ text, one bigint, most bigint, after_rank bigint, after_at float8, after_id text) RETURNS bytea LANGUAGE plpgsql STABLE
+    SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
+DECLARE clock float8 := date_part('epoch', clock_timestamp()); j tenure_jobs; parts bytea[] := '{}'; size bigint := 0;
+BEGIN
+    IF pg_is_in_recovery() THEN
+        RAISE read_only_sql_transaction USING MESSAGE = 'the server is a standby';
+    END IF;
+    IF one = 7 THEN
+        FOR j IN SELECT * FROM tenure_jobs WHERE app = app_ AND state = 7 AND queue = queue_ AND (at, id) > (after_at, after_id) ORDER BY at, id LIMIT most LOOP
+            parts := parts || (float8send(j.at) || float8send(j.enqueued_at) || float8send(j.scheduled_at) || int4send(j.failures)
+            || int4send(j.crashes) || int2send((j.state)::smallint) || int2send(j.rank) || boolsend(j.holds)
+            || int8send(octet_length(j.id)) || textsend(j.id) || int8send(octet_length(j.queue)) || textsend(j.queue) || int8send(octet_length(j.secret)) || textsend(j.secret)
+            || int8send(octet_length(coalesce(j.message_id, ''))) || textsend(coalesce(j.message_id, '')) || int8send(octet_length(coalesce(j.module, ''))) || textsend(coalesce(j.module, '')) || int8send(octet_length(coalesce(j.headers, ''))) || textsend(coalesce(j.headers, '')) || int8send(octet_length(coalesce(j.lock_key, ''))) || textsend(coalesce(j.lock_key, '')) || int8send(octet_length(coalesce(j.unique_key, ''))) || textsend(coalesce(j.unique_key, '')) || int8send(octet_length(coalesce(array_to_json(j.attempts)::text, '[]'))) || textsend(coalesce(array_to_json(j.attempts)::text, '[]'))
+            || int8send(coalesce(octet_length(j.entity), 0)) || coalesce(j.entity, '')
+            || int8send(octet_length(j.arguments)) || j.arguments);
+            size := size + octet_length(j.arguments);
+            EXIT WHEN size >= 16777216;
+        END LOOP;
+    ELSIF one < 6 THEN
+        FOR j IN SELECT * FROM tenure_jobs WHERE app = app_ AND state = one AND state < 7 AND queue = queue_ AND (rank, at, id) > (after_rank, after_at, after_id)
+            ORDER BY state, queue, rank, at, id LIMIT most
+        LOOP
+            parts := parts || (float8send(j.at) || float8send(j.enqueued_at) || float8send(j.scheduled_at) || int4send(j.failures)
+            || int4send(j.crashes) || int2send((j.state)::smallint) || int2send(j.rank) || boolsend(j.holds)
+            || int8send(octet_length(j.id)) || textsend(j.id) || int8send(octet_length(j.queue)) || textsend(j.queue) || int8send(octet_length(j.secret)) || textsend(j.secret)
+            || int8send(octet_length(coalesce(j.message_id, ''))) || textsend(coalesce(j.message_id, '')) || int8send(octet_length(coalesce(j.module, ''))) || textsend(coalesce(j.module, '')) || int8send(octet_length(coalesce(j.headers, ''))) || textsend(coalesce(j.headers, '')) || int8send(octet_length(coalesce(j.lock_key, ''))) || textsend(coalesce(j.lock_key, '')) || int8send(octet_length(coalesce(j.unique_key, ''))) || textsend(coalesce(j.unique_key, '')) || int8send(octet_length(coalesce(array_to_json(j.attempts)::text, '[]'))) || textsend(coalesce(array_to_json(j.attempts)::text, '[]'))
+            || int8send(coalesce(octet_length(j.entity), 0)) || coalesce(j.entity, '')
+            || int8send(octet_length(j.arguments)) || j.arguments);
+            size := size + octet_length(j.arguments);
+            EXIT WHEN size >= 16777216;
+        END LOOP;
+    END IF;
+    RETURN (SELECT string_agg(part, '') FROM unnest(parts) part);
+END $$;
+END IF;
+IF 'tenure_job_retry_927a94a4' <> ALL (existing) THEN
+CREATE PROCEDURE tenure_job_retry_927a94a4(INOUT reply bytea, app_ text, queue_ text, id_ text, started float8, room bigint, most bigint, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+DECLARE
+    settings text; clock float8 := date_part('epoch', clock_timestamp()); n bigint := 0; job tid;
+BEGIN
+    IF NOT (current_setting('transaction_isolation') = 'read committed'
+        AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
+        COMMIT;
+        SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+        PERFORM set_config('client_min_messages', 'warning', true),
+        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true);
+    END IF;
+    settings := set_config('lock_timeout', lock_timeout::text, true);
+    settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true);
+    IF id_ IS NOT NULL THEN
+        UPDATE tenure_jobs SET state = CASE WHEN lock_key IS NULL THEN 1 ELSE 4 END,
+            rank = 0, failures = 0, crashes = 0, at = clock WHERE ctid = (SELECT ctid FROM tenure_jobs WHERE app = app_ AND id = id_ AND queue = queue_ AND state + 0 = 7
+        UNION ALL
+        (SELECT ctid FROM tenure_jobs WHERE app = app_ AND message_id BETWEEN id_ AND id_ AND queue = queue_
+            AND state + 0 = 7 ORDER BY message_id)
+        LIMIT 1) AND state + 0 = 7;
+        n := FOUND::integer;
+    ELSE
+        IF started IS NULL THEN
+            PERFORM pg_advisory_xact_lock('tenure_job_queues'::regclass::oid::integer, hashtext(app_ || '/' || queue_));
+            SELECT capacity INTO room FROM tenure_job_queues WHERE app = app_ AND name = queue_;
+            room := greatest(room - (SELECT count(*) FROM generate_series(0, 5) states (one), LATERAL (
+            SELECT FROM tenure_jobs WHERE app = app_ AND state = one AND state < 7 AND queue = queue_
+            ORDER BY state, queue, rank, at, id LIMIT coalesce(room, 0)) counted), 0);
+        END IF;
+        FOR job IN SELECT ctid FROM tenure_jobs WHERE app = app_ AND state = 7 AND queue = queue_ AND at NOT BETWEEN coalesce(started, 'infinity') AND clock + 1
+            ORDER BY at, id LIMIT least(room, most) FOR UPDATE
+        LOOP
+            UPDATE tenure_jobs SET state = CASE WHEN lock_key IS NULL THEN 1 ELSE 4 END,
+            rank = 0, failures = 0, crashes = 0, at = clock + n * 1e-06::float8 WHERE ctid = job;
+            n := n + FOUND::integer;
+        END LOOP;
+        IF n = room AND n > 0 THEN
+            UPDATE tenure_job_queues SET full_until = 0 WHERE app = app_ AND name = queue_;
+        END IF;
+    END IF;
+    reply := float8send(coalesce(started, clock)) || int8send(coalesce(room - n, 0)) || int8send(n);
+    COMMIT;
+END $$;
+END IF;
+IF 'tenure_job_discard_36a4ffb3' <> ALL (existing) THEN
+CREATE PROCEDURE tenure_job_discard_36a4ffb3(INOUT reply bytea, app_ text, queue_ text, is_failed boolean, id_ text, started float8, most bigint, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+DECLARE
+    settings text; clock float8 := date_part('epoch', clock_timestamp()); jobs tid[]; n bigint; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
+BEGIN
+    IF NOT (current_setting('transaction_isolation') = 'read committed'
+        AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
+        COMMIT;
+        SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+        PERFORM set_config('client_min_messages', 'warning', true),
+        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true);
+    END IF;
+    settings := set_config('lock_timeout', lock_timeout::text, true);
+    settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true);
+    IF id_ IS NOT NULL THEN
+        DELETE FROM tenure_jobs WHERE ctid = (SELECT ctid FROM tenure_jobs WHERE app = app_ AND id = id_ AND queue = queue_ AND state + 0 = 7
+        UNION ALL
+        (SELECT ctid FROM tenure_jobs WHERE app = app_ AND message_id BETWEEN id_ AND id_ AND queue = queue_
+            AND state + 0 = 7 ORDER BY message_id)
+        LIMIT 1) AND state + 0 = 7;
+        GET DIAGNOSTICS n = ROW_COUNT;
+    ELSIF is_failed THEN
+        jobs := ARRAY(SELECT ctid FROM tenure_jobs WHERE app = app_ AND state = 7 AND queue = queue_ AND at NOT BETWEEN coalesce(started, 'infinity') AND clock + 1
+            ORDER BY at, id LIMIT most FOR UPDATE);
+        DELETE FROM tenure_jobs WHERE ctid = ANY (jobs);
+        GET DIAGNOSTICS n = ROW_COUNT;
+    ELSE
+        LOOP
+            PERFORM pg_advisory_xact_lock('tenure_job_workers'::regclass::oid::integer, hashtext(app_));
+            jobs := ARRAY(SELECT job FROM generate_series(5, 0, -1) states (one), LATERAL (
+                SELECT ctid AS job FROM tenure_jobs WHERE app = app_ AND state = one AND state < 7 AND queue = queue_ AND enqueued_at NOT BETWEEN coalesce(started, 'infinity') AND clock + 1
+                ORDER BY state, queue, rank, at, id LIMIT most FOR UPDATE SKIP LOCKED) locked LIMIT most);
+            EXIT WHEN jobs <> '{}';
+            COMMIT AND CHAIN;
+        settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true) || set_config('lock_timeout', lock_timeout::text, true);
+        PERFORM set_config('client_min_messages', 'warning', true),
+        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true);
+            EXIT WHEN ARRAY(SELECT job FROM generate_series(5, 0, -1) states (one), LATERAL (
+                SELECT ctid AS job FROM tenure_jobs WHERE app = app_ AND state = one AND state < 7 AND queue = queue_ AND enqueued_at NOT BETWEEN coalesce(started, 'infinity') AND clock + 1
+                ORDER BY state, queue, rank, at, id LIMIT 1 FOR UPDATE ) locked LIMIT 1) = '{}';
+            COMMIT AND CHAIN;
+        settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true) || set_config('lock_timeout', lock_timeout::text, true);
+        PERFORM set_config('client_min_messages', 'warning', true),
+        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true);
+        END LOOP;
+        SELECT array_agg(id) FILTER (WHERE entity IS NOT NULL) INTO reported FROM tenure_jobs WHERE ctid = ANY (jobs);
+        IF reported <> '{}' AND to_regclass('tenure_entity_meta') IS NOT NULL THEN
+            INSERT INTO tenure_entity_messages (id, partition, kind, key, message_type, due, attempts, error, data)
+            SELECT uuid_send(gen_random_uuid()),
+                kind || '/' || mod(parts[1]::numeric, (SELECT partitions FROM tenure_entity_meta WHERE id > '')),
+                kind, decode(parts[3], 'hex'), 'tenure:JobEnded', 0, 0, '',
+                decode('95', 'hex') || decode('c6', 'hex') || int4send(octet_length(textsend(wanted.id))) || textsend(wanted.id) || decode('c6', 'hex') || int4send(octet_length(textsend(queue))) || textsend(queue)
+                    || set_byte('0', 0, state) || decode('c6', 'hex') || int4send(octet_length(textsend(attempt))) || textsend(attempt) || decode('c6', 'hex') || int4send(octet_length(result)) || result
+            FROM unnest(reported) wanted (id), LATERAL (
+                SELECT queue, string_to_array(encode(entity, 'escape'), ' ') AS parts,
+                    CASE WHEN state < 7 THEN 9 ELSE state END AS state,
+                    coalesce(CASE WHEN state = 7 THEN attempts[cardinality(attempts)]::text END, '{}')
+                        AS attempt,
+                    coalesce(CASE WHEN state = 8 THEN result END, '') AS result
+                FROM tenure_jobs WHERE app = app_ AND id = wanted.id AND is_held_failed IS NOT TRUE LIMIT 1
+            ) job_end, convert_from(decode(parts[2], 'hex'), 'UTF8') kind;
+        END IF;
+        WITH deleted AS (DELETE FROM tenure_jobs WHERE ctid = ANY (jobs) RETURNING lock_key)
+        SELECT count(*), array_agg(DISTINCT lock_key) INTO n, keys FROM deleted;
+        WITH holders AS (
+            UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
+                SELECT (SELECT CASE WHEN NOT holds AND (state <> 0 OR at <= clock) THEN ctid END
+                    FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1)
+                FROM unnest(keys) key))
+            RETURNING id, queue, state, at)
+        SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
+        INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
+    END IF;
+    IF n > 0 AND id_ IS NULL AND NOT is_failed THEN
+        UPDATE tenure_job_queues SET full_until = 0 WHERE app = app_ AND name = queue_ AND full_until > 0;
+        UPDATE tenure_job_counts SET finished = finished + n WHERE app = app_ AND queue = queue_;
+    END IF;
+    reply := float8send(coalesce(started, clock)) || int8send(n);
+    COMMIT;
+END $$;
+END IF;
+IF 'tenure_job_clean_up_cdff9c5a' <> ALL (existing) THEN
+CREATE PROCEDURE tenure_job_clean_up_cdff9c5a(INOUT reply bytea, app_ text, oldest float8, cutoff float8, keep float8, min_keep float8, max_finished bigint, most bigint, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+DECLARE
+    settings text; clock float8 := date_part('epoch', clock_timestamp()); visited bigint := 0; n bigint := 0; queue_ text; kept bigint; excess bigint := 0; drops bytea := ''; expired bigint; has_more boolean := false;
+BEGIN
+    IF NOT (current_setting('transaction_isolation') = 'read committed'
+        AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
+        COMMIT;
+        SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+        PERFORM set_config('client_min_messages', 'warning', true),
+        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true);
+    END IF;
+    settings := set_config('lock_timeout', lock_timeout::text, true);
+    settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true);
+    IF pg_try_advisory_xact_lock('tenure_job_counts'::regclass::oid::integer, hashtext(app_)) THEN
+        IF oldest IS NULL THEN
+            visited := pg_stat_get_xact_tuples_returned('tenure_jobs_by_time'::regclass);
+            SELECT at INTO oldest FROM tenure_jobs WHERE app = app_ AND state = 8 AND expires_at IS NULL ORDER BY state, expires_at, at LIMIT 1;
+            IF oldest < clock - min_keep THEN
+                SELECT at INTO cutoff FROM tenure_jobs WHERE app = app_ AND state = 8 AND expires_at IS NULL AND at >= oldest
+                ORDER BY expires_at DESC, at DESC OFFSET max_finished LIMIT 1;
+                cutoff := greatest(cutoff, clock - keep);
+            END IF;
+            visited := pg_stat_get_xact_tuples_returned('tenure_jobs_by_time'::regclass) - visited;
+        END IF;
+        IF oldest <= cutoff THEN
+            WITH deleted AS (
+                DELETE FROM tenure_jobs WHERE ctid = ANY (ARRAY(SELECT ctid FROM tenure_jobs WHERE app = app_ AND state = 8 AND expires_at IS NULL
+                    AND at BETWEEN oldest AND least(cutoff, clock - min_keep)
+                    ORDER BY state, expires_at, at LIMIT most FOR UPDATE SKIP LOCKED))
+                RETURNING at)
+            SELECT count(*), coalesce(max(at), oldest) INTO n, oldest FROM deleted;
+        END IF;
+        FOR one IN 8 .. 9 LOOP
+            DELETE FROM tenure_jobs WHERE ctid = ANY (ARRAY(SELECT ctid FROM tenure_jobs
+                WHERE app = app_ AND state = one AND state >= 8 AND expires_at <= clock - min_keep
+                ORDER BY state, expires_at, at LIMIT most FOR UPDATE SKIP LOCKED));
+            GET DIAGNOSTICS expired = ROW_COUNT;
+            has_more := has_more OR expired = most;
+        END LOOP;
+        FOR queue_, kept IN SELECT name, max_failed FROM tenure_job_queues WHERE app = app_ AND max_failed < 4611686018427387904
+            ORDER BY name
+        LOOP
+            SELECT count(*) - kept INTO excess FROM (SELECT FROM tenure_jobs WHERE app = app_ AND state = 7 AND queue = queue_ ORDER BY at, id LIMIT kept + most) jobs;
+            CONTINUE WHEN excess <= 0;
+            DELETE FROM tenure_jobs WHERE ctid = ANY (ARRAY(SELECT ctid FROM tenure_jobs WHERE ctid = ANY (ARRAY(
+                SELECT ctid FROM tenure_jobs WHERE app = app_ AND state = 7 AND queue = queue_ ORDER BY at, id LIMIT excess)) FOR UPDATE SKIP LOCKED));
+            GET DIAGNOSTICS excess = ROW_COUNT;
+            CONTINUE WHEN excess = 0;
+            UPDATE tenure_job_counts SET dropped = dropped + excess WHERE app = app_ AND queue = queue_;
+            drops := drops || int8send(octet_length(queue_)) || textsend(queue_) || int8send(excess);
+            EXIT WHEN excess = most;
+        END LOOP;
+    END IF;
+    reply := float8send(coalesce(oldest, 0)) || float8send(coalesce(cutoff, 0)) || int8send(visited) || int8send(n)
+        || boolsend(has_more OR excess = most) || drops;
+    COMMIT;
+END $$;
+END IF;
+IF 'tenure_job_copy_a0d2be9c' <> ALL (existing) THEN
+CREATE PROCEDURE tenure_job_copy_a0d2be9c(INOUT reply bytea, app_ text, ids text[], queues text[], states bigint[], times float8[], enqueue_times float8[], scheduled_times float8[],
+    ranks bigint[], failure_counts bigint[], crash_counts bigint[], secrets text[], message_ids text[], records text[],
+    data bytea[], modules text[], header_texts text[], lock_keys text[], unique_keys text[], holders bigint[],
+    entities bytea[], capacity_ bigint, source_ text, token_ bigint, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+DECLARE
+    settings text; clock float8 := date_part('epoch', clock_timestamp()); queue_ text; next record; n bigint := 0; has_key boolean; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
+BEGIN
+    IF NOT (current_setting('transaction_isolation') = 'read committed'
+        AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
+        COMMIT;
+        SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+        PERFORM set_config('client_min_messages', 'warning', true),
+        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true);
+    END IF;
+    settings := set_config('lock_timeout', lock_timeout::text, true);
+    settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true);
+    FOREACH queue_ IN ARRAY queues LOOP
+        IF NOT EXISTS (SELECT FROM tenure_job_queues WHERE app = app_ AND name = queue_) THEN
+            PERFORM pg_advisory_xact_lock('tenure_job_meta'::regclass::oid::integer, 0);
+            INSERT INTO tenure_job_queues (app, name, id, created_at, capacity, max_running)
+            SELECT app_, queue_, coalesce(max(id), 0) + 1, clock, capacity_, NULL FROM tenure_job_queues
+            ON CONFLICT (app, name) DO NOTHING;
+            INSERT INTO tenure_job_counts (app, queue) VALUES (app_, queue_) ON CONFLICT (app, queue) DO NOTHING;
+        END IF;
+    END LOOP;
+    keys := array_remove(lock_keys, '');
+    IF keys <> '{}' THEN
+        PERFORM pg_advisory_xact_lock('tenure_job_workers'::regclass::oid::integer, hashtext(app_));
+    END IF;
+    FOR next IN SELECT * FROM unnest(ids, queues, states, times, enqueue_times, scheduled_times, ranks, failure_counts,
+        crash_counts, secrets, message_ids, records, data, modules, header_texts, lock_keys, unique_keys, holders,
+        entities)
+        job (id, queue, state, at, enqueued_at, scheduled_at, rank, failures, crashes, secret, message_id, attempts,
+            arguments, module, headers, lock_key, unique_key, holds, entity)
+    LOOP
+        has_key := next.holds = 1 AND next.lock_key <> '' AND next.state <> 7
+            AND (SELECT holds AND id <> next.id FROM tenure_jobs WHERE app = app_ AND lock_key = next.lock_key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1) IS NOT TRUE;
+        INSERT INTO tenure_jobs AS j (app, id, state, source, token, is_held_failed, queue, at, enqueued_at, scheduled_at, rank, failures, crashes, secret, message_id, attempts, arguments, module, headers, lock_key, unique_key, holds, entity)
+        VALUES (app_, next.id,
+            CASE WHEN source_ IS NOT NULL THEN 6 WHEN next.state = 7 THEN 7
+                ELSE CASE WHEN next.at > clock THEN 0 WHEN next.lock_key <> '' AND NOT has_key THEN 4
+        WHEN next.crashes >= 2 THEN 2 ELSE 1 END END,
+            source_, token_, CASE WHEN source_ IS NOT NULL THEN next.state = 7 END,
+            next.queue, next.at, next.enqueued_at, next.scheduled_at, next.rank, next.failures, next.crashes,
+            next.secret, nullif(next.message_id, ''), ARRAY(SELECT json_array_elements(next.attempts::json)),
+            next.arguments, nullif(next.module, ''), nullif(next.headers, ''), nullif(next.lock_key, ''),
+            NULL, has_key, next.entity)
+        ON CONFLICT (app, id) DO UPDATE
+        SET (state, source, token, is_held_failed, queue, at, enqueued_at, scheduled_at, rank, failures, crashes, secret, message_id, attempts, arguments, module, headers, lock_key, unique_key, holds, entity) = (excluded.state, excluded.source, excluded.token,
+            excluded.is_held_failed, excluded.queue, excluded.at, excluded.enqueued_at, excluded.scheduled_at, excluded.rank, excluded.failures, excluded.crashes, excluded.secret, excluded.message_id, excluded.attempts, excluded.arguments, excluded.module, excluded.headers, excluded.lock_key, excluded.unique_key, excluded.holds, excluded.entity),
+            replaced_numbers = CASE WHEN j.source = source_ AND j.token < token_ THEN j.replaced_numbers
+                ELSE ARRAY[j.at, j.enqueued_at, j.scheduled_at, j.rank, j.failures, j.crashes] END,
+            replaced_texts = CASE WHEN j.source = source_ AND j.token < token_ THEN j.replaced_texts
+                ELSE ARRAY[j.queue, j.message_id, array_to_json(j.attempts)::text] END
+        WHERE source_ IS NOT NULL AND (j.source = source_ AND j.token < token_
+            OR next.state <> 7 AND (j.state = 7 OR j.is_held_failed));
+        CONTINUE WHEN NOT FOUND;
+        n := n + 1;
+        CONTINUE WHEN next.unique_key = '' OR next.state = 7;
+        BEGIN
+            UPDATE tenure_jobs SET unique_key = next.unique_key WHERE app = app_ AND id = next.id;
+        EXCEPTION WHEN unique_violation THEN
+        END;
+    END LOOP;
+    WITH holders AS (
+            UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
+                SELECT (SELECT CASE WHEN NOT holds AND (state <> 0 OR at <= clock) THEN ctid END
+                    FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1)
+                FROM unnest(keys) key))
+            RETURNING id, queue, state, at)
+        SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
+        INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
+    IF n < cardinality(ids) THEN
+        UPDATE tenure_job_meta SET confirmations = confirmations + 1 WHERE id > '';
+    END IF;
+    reply := int8send(n);
+    COMMIT;
+END $$;
+END IF;
+IF 'tenure_job_hold_stored_58533af2' <> ALL (existing) THEN
+CREATE PROCEDURE tenure_job_hold_stored_58533af2(INOUT reply bytea, app_ text, queue_ text, most bigint, source_ text, token_ bigint, ttl float8, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+DECLARE
+    settings text; clock float8 := date_part('epoch', clock_timestamp()); job tid; jobs tid[]; j tenure_jobs; parts bytea[] := '{}'; size bigint := 0; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
+BEGIN
+    IF NOT (current_setting('transaction_isolation') = 'read committed'
+        AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
+        COMMIT;
+        SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+        PERFORM set_config('client_min_messages', 'warning', true),
+        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true);
+    END IF;
+    settings := set_config('lock_timeout', lock_timeout::text, true);
+    settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true);
+    PERFORM pg_advisory_xact_lock('tenure_job_workers'::regclass::oid::integer, hashtext(app_));
+    IF ARRAY(SELECT id FROM tenure_job_workers WHERE app = app_ AND beat_at > clock - ttl)
+        && ARRAY(SELECT owner FROM tenure_jobs WHERE app = app_ AND state = 3 AND queue = queue_
+            ORDER BY state, queue, rank, at, id) THEN
+        most := 0;
+    END IF;
+    jobs := ARRAY(
+        SELECT first.ctid FROM generate_series(0, 5) states (one), LATERAL (
+            SELECT ctid, rank, at, id FROM tenure_jobs WHERE app = app_ AND state = one AND state < 7 AND queue = queue_ ORDER BY state, queue, rank, at, id LIMIT most FOR NO KEY UPDATE) first
+        ORDER BY rank, at, id
+    ) || ARRAY(SELECT ctid FROM tenure_jobs WHERE app = app_ AND state = 7 AND queue = queue_ ORDER BY at, id LIMIT most FOR UPDATE);
+    IF ARRAY(SELECT id FROM tenure_job_workers WHERE app = app_ AND beat_at > clock - ttl)
+        && ARRAY(SELECT owner FROM tenure_jobs WHERE app = app_ AND state = 3 AND queue = queue_
+            ORDER BY state, queue, rank, at, id) THEN
+        jobs := '{}';
+    END IF;
+    FOREACH job IN ARRAY jobs LOOP
+        EXIT WHEN cardinality(parts) >= most;
+        SELECT * INTO STRICT j FROM tenure_jobs WHERE ctid = job;
+        UPDATE tenure_jobs SET state = 6, owner = NULL, source = source_, token = token_,
+            is_held_failed = state = 7 WHERE ctid = job;
+        keys := keys || j.lock_key;
+        parts := parts || (float8send(j.at) || float8send(j.enqueued_at) || float8send(j.scheduled_at) || int4send(j.failures)
+            || int4send(j.crashes) || int2send((j.state)::smallint) || int2send(j.rank) || boolsend(j.holds)
+            || int8send(octet_length(j.id)) || textsend(j.id) || int8send(octet_length(j.queue)) || textsend(j.queue) || int8send(octet_length(j.secret)) || textsend(j.secret)
+            || int8send(octet_length(coalesce(j.message_id, ''))) || textsend(coalesce(j.message_id, '')) || int8send(octet_length(coalesce(j.module, ''))) || textsend(coalesce(j.module, '')) || int8send(octet_length(coalesce(j.headers, ''))) || textsend(coalesce(j.headers, '')) || int8send(octet_length(coalesce(j.lock_key, ''))) || textsend(coalesce(j.lock_key, '')) || int8send(octet_length(coalesce(j.unique_key, ''))) || textsend(coalesce(j.unique_key, '')) || int8send(octet_length(coalesce(array_to_json(j.attempts)::text, '[]'))) || textsend(coalesce(array_to_json(j.attempts)::text, '[]'))
+            || int8send(coalesce(octet_length(j.entity), 0)) || coalesce(j.entity, '')
+            || int8send(octet_length(j.arguments)) || j.arguments);
+            size := size + octet_length(j.arguments);
+            EXIT WHEN size >= 16777216;
+    END LOOP;
+    WITH holders AS (
+            UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
+                SELECT (SELECT CASE WHEN NOT holds AND (state <> 0 OR at <= clock) THEN ctid END
+                    FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1)
+                FROM unnest(keys) key))
+            RETURNING id, queue, state, at)
+        SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
+        INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
+    reply := (SELECT string_agg(part, '') FROM unnest(parts) part);
+    COMMIT;
+END $$;
+END IF;
+IF 'tenure_job_held_edfeaea3' <> ALL (existing) THEN
+CREATE FUNCTION tenure_job_held_edfeaea3(app_ text, source_ text) RETURNS SETOF bytea LANGUAGE plpgsql STABLE
+    SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
+DECLARE clock float8 := date_part('epoch', clock_timestamp()); 
+BEGIN
+    IF pg_is_in_recovery() THEN
+        RAISE read_only_sql_transaction USING MESSAGE = 'the server is a standby';
+    END IF;
+    RETURN QUERY SELECT float8send(j.at) || float8send(j.enqueued_at) || float8send(j.scheduled_at) || int4send(j.failures)
+            || int4send(j.crashes) || int2send((CASE WHEN is_held_failed THEN 7 ELSE CASE WHEN at > clock THEN 0 WHEN lock_key IS NOT NULL AND NOT holds THEN 4
+        WHEN crashes >= 2 THEN 2 ELSE 1 END END)::smallint) || int2send(j.rank) || boolsend(j.holds)
+            || int8send(octet_length(j.id)) || textsend(j.id) || int8send(octet_length(j.queue)) || textsend(j.queue) || int8send(octet_length(j.secret)) || textsend(j.secret)
+            || int8send(octet_length(coalesce(j.message_id, ''))) || textsend(coalesce(j.message_id, '')) || int8send(octet_length(coalesce(j.module, ''))) || textsend(coalesce(j.module, '')) || int8send(octet_length(coalesce(j.headers, ''))) || textsend(coalesce(j.headers, '')) || int8send(octet_length(coalesce(j.lock_key, ''))) || textsend(coalesce(j.lock_key, '')) || int8send(octet_length(coalesce(j.unique_key, ''))) || textsend(coalesce(j.unique_key, '')) || int8send(octet_length(coalesce(array_to_json(j.attempts)::text, '[]'))) || textsend(coalesce(array_to_json(j.attempts)::text, '[]'))
+            || int8send(coalesce(octet_length(j.entity), 0)) || coalesce(j.entity, '')
+            || int8send(octet_length(j.arguments)) || j.arguments || int8send(octet_length(source)) || textsend(source) || int8send(token)
+    FROM (SELECT * FROM tenure_jobs WHERE app = app_ AND state = 6 AND (source = source_ OR source_ IS NULL) ORDER BY state, queue, rank, at, id) j;
+END $$;
+END IF;
+IF 'tenure_job_release_held_22d62658' <> ALL (existing) THEN
+CREATE PROCEDURE tenure_job_release_held_22d62658(INOUT reply bytea, app_ text, ids text[], token_ bigint, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+DECLARE
+    settings text; clock float8 := date_part('epoch', clock_timestamp()); id_ text;
+BEGIN
+    IF NOT (current_setting('transaction_isolation') = 'read committed'
+        AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
+        COMMIT;
+        SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+        PERFORM set_config('client_min_messages', 'warning', true),
+        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true);
+    END IF;
+    settings := set_config('lock_timeout', lock_timeout::text, true);
+    settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true);
+    FOREACH id_ IN ARRAY ids LOOP
+        UPDATE tenure_jobs SET state = CASE WHEN is_held_failed THEN 7 ELSE CASE WHEN at > clock THEN 0 WHEN lock_key IS NOT NULL AND NOT holds THEN 4
+        WHEN crashes >= 2 THEN 2 ELSE 1 END END, source = NULL, token = NULL, is_held_failed = NULL, replaced_numbers = NULL, replaced_texts = NULL
+        WHERE app = app_ AND id = id_ AND state + 0 = 6 AND token = coalesce(token_, token);
+    END LOOP;
+    COMMIT;
+END $$;
+END IF;
+IF 'tenure_job_drop_held_f55521e8' <> ALL (existing) THEN
+CREATE PROCEDURE tenure_job_drop_held_f55521e8(INOUT reply bytea, app_ text, source_ text, below bigint, ids text[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+DECLARE
+    settings text; clock float8 := date_part('epoch', clock_timestamp()); jobs tid[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
+BEGIN
+    IF NOT (current_setting('transaction_isolation') = 'read committed'
+        AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
+        COMMIT;
+        SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+        PERFORM set_config('client_min_messages', 'warning', true),
+        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true);
+    END IF;
+    settings := set_config('lock_timeout', lock_timeout::text, true);
+    settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true);
+    PERFORM pg_advisory_xact_lock('tenure_job_workers'::regclass::oid::integer, hashtext(app_));
+    jobs := ARRAY(SELECT ctid FROM tenure_jobs WHERE app = app_ AND state = 6 AND source = source_ AND token < below
+        AND (ids IS NULL OR array_position(ids, id) IS NOT NULL) ORDER BY state, queue, rank, at, id FOR UPDATE);
+    keys := ARRAY(SELECT lock_key FROM tenure_jobs WHERE ctid = ANY (jobs) AND holds);
+    DELETE FROM tenure_jobs WHERE ctid = ANY (jobs) AND replaced_numbers IS NULL;
+    UPDATE tenure_jobs SET state = 7, at = replaced_numbers[1], enqueued_at = replaced_numbers[2],
+        scheduled_at = replaced_numbers[3], rank = replaced_numbers[4], failures = replaced_numbers[5],
+        crashes = replaced_numbers[6], queue = replaced_texts[1], message_id = replaced_texts[2],
+        attempts = ARRAY(SELECT json_array_elements(replaced_texts[3]::json)), unique_key = NULL, holds = false,
+        source = NULL, token = NULL, is_held_failed = NULL, replaced_numbers = NULL, replaced_texts = NULL
+    WHERE ctid = ANY (jobs);
+    WITH holders AS (
+            UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
+                SELECT (SELECT CASE WHEN NOT holds AND (state <> 0 OR at <= clock) THEN ctid END
+                    FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1)
+                FROM unnest(keys) key))
+            RETURNING id, queue, state, at)
+        SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
+        INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
+    reply := int8send((holder_ids IS NOT NULL)::integer);
+    COMMIT;
+END $$;
+END IF;
+IF 'tenure_job_insert_8790e613' <> ALL (existing) THEN
+CREATE PROCEDURE tenure_job_insert_8790e613(INOUT reply bytea, app_ text, ids text[], queues text[], ranks bigint[], delays float8[], times float8[], secrets text[], data bytea[], modules text[], header_texts text[], lock_keys text[], entities bytea[], capacities bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+DECLARE
+    settings text; clock float8 := date_part('epoch', clock_timestamp()); next record; current tenure_job_queues; room bigint; is_counted boolean; has_repeat boolean := false; began float8 := clock;
+BEGIN
+    IF NOT (current_setting('transaction_isolation') = 'read committed'
+        AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
+        COMMIT;
+        SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+        PERFORM set_config('client_min_messages', 'warning', true),
+        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true);
+    END IF;
+    settings := set_config('lock_timeout', lock_timeout::text, true);
+    settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true);
+    reply := '';
+    FOR next IN SELECT * FROM unnest(queues, capacities) wanted (name, capacity) LOOP
+        IF NOT EXISTS (SELECT FROM tenure_job_queues WHERE app = app_ AND name = next.name) THEN
+            PERFORM pg_advisory_xact_lock('tenure_job_meta'::regclass::oid::integer, 0);
+            INSERT INTO tenure_job_queues (app, name, id, created_at, capacity, max_running)
+            SELECT app_, next.name, coalesce(max(id), 0) + 1, clock, next.capacity, NULL FROM tenure_job_queues
+            ON CONFLICT (app, name) DO NOTHING;
+            INSERT INTO tenure_job_counts (app, queue) VALUES (app_, next.name) ON CONFLICT (app, queue) DO NOTHING;
+        END IF;
+    END LOOP;
+    FOR next IN
+        SELECT *, lead(queue) OVER (ORDER BY queue COLLATE "C", place) IS DISTINCT FROM queue AS is_last
+        FROM unnest(ids, queues, ranks, delays, times, secrets, data, modules, header_texts, lock_keys, entities) WITH ORDINALITY job (id, queue, rank, delay, scheduled_at, secret, arguments, module, headers, lock_key, entity, place)
+        ORDER BY queue COLLATE "C", place
+    LOOP
+        IF EXISTS (SELECT FROM tenure_jobs WHERE app = app_ AND id = next.id) THEN
+            has_repeat := true;
+        ELSE
+            IF room IS NULL THEN
+                PERFORM pg_advisory_xact_lock('tenure_job_queues'::regclass::oid::integer, hashtext(app_ || '/' || next.queue));
+                SELECT * INTO current FROM tenure_job_queues WHERE app = app_ AND name = next.queue;
+                IF NOT FOUND THEN
+                    RAISE serialization_failure USING MESSAGE = 'the queue has just been deleted';
+                END IF;
+                clock := date_part('epoch', clock_timestamp());
+                is_counted := (current.full_until BETWEEN clock AND clock + current.capacity * 3e-06)
+                    IS NOT TRUE;
+                room := 0;
+                IF is_counted THEN
+                    room := current.capacity - (SELECT count(*) FROM generate_series(0, 5) states (one), LATERAL (
+            SELECT FROM tenure_jobs WHERE app = app_ AND state = one AND state < 7 AND queue = next.queue
+            ORDER BY state, queue, rank, at, id LIMIT current.capacity) counted);
+                END IF;
+            END IF;
+            IF room > 0 THEN
+                INSERT INTO tenure_jobs (app, id, queue, state, rank, at, enqueued_at, scheduled_at, secret, arguments,
+            module, headers, lock_key, entity, unique_key)
+        SELECT app_, id, queue,
+            CASE WHEN delay > 0 THEN 0 WHEN lock_key IS NULL THEN 1 ELSE 4 END, rank,
+            began + delay + (place - 1) * 1e-06::float8, began, coalesce(scheduled_at, began + delay), secret, arguments,
+            module, headers, lock_key, entity, NULL
+        FROM (VALUES (next.id, next.queue, next.rank, next.delay, next.scheduled_at, next.secret, next.arguments, next.module, next.headers, next.lock_key, next.entity, next.place)) job (id, queue, rank, delay, scheduled_at, secret, arguments, module, headers, lock_key, entity, place) WHERE true
+        ON CONFLICT (app, id) DO NOTHING;
+                room := room - FOUND::integer;
+                has_repeat := has_repeat OR NOT FOUND;
+            ELSIF NOT EXISTS (SELECT FROM tenure_jobs WHERE app = app_ AND id = next.id) THEN
+                reply := reply || int8send(next.place - 1);
+            ELSE
+                has_repeat := true;
+            END IF;
+        END IF;
+        IF next.is_last AND room IS NOT NULL THEN
+            current.full_until := CASE WHEN room > 0 OR current.capacity <= 100 THEN NULL
+                WHEN current.capacity <= 10000 THEN 0
+                ELSE clock + current.capacity * 3e-06 END;
+            UPDATE tenure_job_queues SET full_until = current.full_until
+            WHERE app = app_ AND name = next.queue AND is_counted AND full_until IS DISTINCT FROM current.full_until;
+            room := NULL;
+        END IF;
+    END LOOP;
+    IF has_repeat THEN
+        UPDATE tenure_job_meta SET confirmations = confirmations + 1 WHERE id > '';
+    END IF;
+    COMMIT;
+END $$;
+END IF;
+IF 'tenure_job_all_or_none_0e44d77d' <> ALL (existing) THEN
+CREATE PROCEDURE tenure_job_all_or_none_0e44d77d(INOUT reply bytea, app_ text, ids text[], queues text[], ranks bigint[], delays float8[], times float8[], secrets text[], data bytea[], modules text[], header_texts text[], lock_keys text[], entities bytea[], capacities bigint[], unique_keys text[], count_per_job float8, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+DECLARE
+    settings text; clock float8 := date_part('epoch', clock_timestamp()); next record; current tenure_job_queues; room bigint; is_counted boolean; existing text; added text[] := '{}';
+    duplicates bytea[] := '{}';
+BEGIN
+    IF NOT (current_setting('transaction_isolation') = 'read committed'
+        AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
+        COMMIT;
+        SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+        PERFORM set_config('client_min_messages', 'warning', true),
+        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true);
+    END IF;
+    settings := set_config('lock_timeout', lock_timeout::text, true);
+    settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true);
+    FOR next IN SELECT DISTINCT ON (name) * FROM unnest(queues, capacities) wanted (name, capacity) LOOP
+        IF NOT EXISTS (SELECT FROM tenure_job_queues WHERE app = app_ AND name = next.name) THEN
+            PERFORM pg_advisory_xact_lock('tenure_job_meta'::regclass::oid::integer, 0);
+            INSERT INTO tenure_job_queues (app, name, id, created_at, capacity, max_running)
+            SELECT app_, next.name, coalesce(max(id), 0) + 1, clock, next.capacity, NULL FROM tenure_job_queues
+            ON CONFLICT (app, name) DO NOTHING;
+            INSERT INTO tenure_job_counts (app, queue) VALUES (app_, next.name) ON CONFLICT (app, queue) DO NOTHING;
+        END IF;
+    END LOOP;
+    FOR next IN SELECT * FROM unnest(ids, queues, ranks, delays, times, secrets, data, modules, header_texts, lock_keys, entities, unique_keys) WITH ORDINALITY job (id, queue, rank, delay, scheduled_at, secret, arguments, module, headers, lock_key, entity, unique_key, place)
+        ORDER BY queue COLLATE "C", unique_key COLLATE "C", place
+    LOOP
+        LOOP
+            INSERT INTO tenure_jobs (app, id, queue, state, rank, at, enqueued_at, scheduled_at, secret, arguments,
+            module, headers, lock_key, entity, unique_key)
+        SELECT app_, id, queue,
+            CASE WHEN delay > 0 THEN 0 WHEN lock_key IS NULL THEN 1 ELSE 4 END, rank,
+            clock + delay + (place - 1) * 1e-06::float8, clock, coalesce(scheduled_at, clock + delay), secret, arguments,
+            module, headers, lock_key, entity, next.unique_key
+        FROM (VALUES (next.id, next.queue, next.rank, next.delay, next.scheduled_at, next.secret, next.arguments, next.module, next.headers, next.lock_key, next.entity, next.place)) job (id, queue, rank, delay, scheduled_at, secret, arguments, module, headers, lock_key, entity, place) WHERE true
+        ON CONFLICT DO NOTHING;
+            IF FOUND THEN
+                added := added || next.queue;
+                EXIT;
+            END IF;
+            EXIT WHEN EXISTS (SELECT FROM tenure_jobs WHERE app = app_ AND id = next.id);
+            SELECT id INTO existing FROM tenure_jobs WHERE app = app_ AND queue = next.queue
+            AND unique_key BETWEEN next.unique_key AND next.unique_key ORDER BY unique_key LIMIT 1 FOR KEY SHARE;
+            CONTINUE WHEN NOT FOUND;
+            duplicates := duplicates || (int8send(next.place - 1) || int8send(octet_length(existing)) || textsend(existing));
+            EXIT;
+        END LOOP;
+    END LOOP;
+    FOR next IN SELECT queue, count(*) AS n FROM unnest(added) job (queue) GROUP BY queue ORDER BY queue COLLATE "C"
+    LOOP
+        IF (SELECT full_until IS NULL AND capacity > count_per_job * next.n FROM tenure_job_queues
+            WHERE app = app_ AND name = next.queue) IS NOT TRUE
+        THEN
+            PERFORM pg_advisory_xact_lock('tenure_job_queues'::regclass::oid::integer, hashtext(app_ || '/' || next.queue));
+                SELECT * INTO current FROM tenure_job_queues WHERE app = app_ AND name = next.queue;
+                IF NOT FOUND THEN
+                    RAISE serialization_failure USING MESSAGE = 'the queue has just been deleted';
+                END IF;
+                clock := date_part('epoch', clock_timestamp());
+                is_counted := (current.full_until BETWEEN clock AND clock + current.capacity * 3e-06)
+                    IS NOT TRUE;
+            room := -1;
+            IF is_counted THEN
+                room := current.capacity - (SELECT count(*) FROM generate_series(0, 5) states (one), LATERAL (
+            SELECT FROM tenure_jobs WHERE app = app_ AND state = one AND state < 7 AND queue = next.queue
+            ORDER BY state, queue, rank, at, id LIMIT least(current.capacity, 1e18) + 1) counted);
+            END IF;
+            IF room < 0 THEN
+                ROLLBACK AND CHAIN;
+        settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true) || set_config('lock_timeout', lock_timeout::text, true);
+        PERFORM set_config('client_min_messages', 'warning', true),
+        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true);
+                reply := int8send(-1) || int8send(octet_length(next.queue)) || textsend(next.queue);
+                room := room + next.n;
+            END IF;
+            current.full_until := CASE WHEN room > 0 OR current.capacity <= 100 THEN NULL
+                WHEN current.capacity <= 10000 THEN 0
+                ELSE clock + current.capacity * 3e-06 END;
+            UPDATE tenure_job_queues SET full_until = current.full_until
+            WHERE app = app_ AND name = next.queue AND is_counted AND full_until IS DISTINCT FROM current.full_until;
+            EXIT WHEN reply IS NOT NULL;
+        END IF;
+    END LOOP;
+    IF added = '{}' THEN
+        settings := set_config('synchronous_commit', 'off', true);
+        COMMIT AND CHAIN;
+        settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true) || set_config('lock_timeout', lock_timeout::text, true);
+        PERFORM set_config('client_min_messages', 'warning', true),
+        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true);
+        PERFORM FROM tenure_job_meta WHERE id > '' FOR KEY SHARE;
+    END IF;
+    IF reply IS NULL AND duplicates <> '{}' THEN
+        SELECT string_agg(part, '') INTO reply FROM unnest(duplicates) part;
+    END IF;
+    COMMIT;
+END $$;
+END IF;
+IF 'tenure_job_find_2c1cb950' <> ALL (existing) THEN
+CREATE FUNCTION tenure_job_find_2c1cb950(app_ text, id_ text, with_arguments boolean) RETURNS bytea LANGUAGE plpgsql STABLE
+    SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
+DECLARE clock float8 := date_part('epoch', clock_timestamp()); j tenure_jobs; worker text; holder text;
+BEGIN
+    IF pg_is_in_recovery() THEN
+        RAISE read_only_sql_transaction USING MESSAGE = 'the server is a standby';
+    END IF;
+    SELECT * INTO j FROM tenure_jobs WHERE app = app_ AND id = id_;
+    IF NOT FOUND OR j.state = 6 OR j.expires_at <= clock THEN
+        RETURN NULL;
+    ELSIF NOT with_arguments THEN
+        j.arguments := '';
+    END IF;
+    worker := coalesce(CASE j.state
+            WHEN 3 THEN (
+                SELECT format('{"worker": %s}', name) FROM tenure_job_workers WHERE app = app_ AND id = j.owner)
+            WHEN 8 THEN j.attempts[cardinality(j.attempts)]::text END, '{}'); holder := coalesce(CASE WHEN j.lock_key IS NOT NULL AND j.state < 6 AND NOT j.holds
+            THEN (SELECT CASE WHEN holds THEN id END FROM tenure_jobs WHERE app = app_ AND lock_key = j.lock_key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1) END, '');
+    RETURN float8send(clock) || float8send(coalesce(j.started_at, 'NaN')) || boolsend(j.is_cancelled)
+            || int8send(octet_length(worker)) || textsend(worker) || int8send(octet_length(holder)) || textsend(holder) || int8send(coalesce(octet_length(j.result), 0))
+            || coalesce(j.result, '') || float8send(j.at) || float8send(j.enqueued_at) || float8send(j.scheduled_at) || int4send(j.failures)
+            || int4send(j.crashes) || int2send((j.state)::smallint) || int2send(j.rank) || boolsend(j.holds)
+            || int8send(octet_length(j.id)) || textsend(j.id) || int8send(octet_length(j.queue)) || textsend(j.queue) || int8send(octet_length(j.secret)) || textsend(j.secret)
+            || int8send(octet_length(coalesce(j.message_id, ''))) || textsend(coalesce(j.message_id, '')) || int8send(octet_length(coalesce(j.module, ''))) || textsend(coalesce(j.module, '')) || int8send(octet_length(coalesce(j.headers, ''))) || textsend(coalesce(j.headers, '')) || int8send(octet_length(coalesce(j.lock_key, ''))) || textsend(coalesce(j.lock_key, '')) || int8send(octet_length(coalesce(j.unique_key, ''))) || textsend(coalesce(j.unique_key, '')) || int8send(octet_length(coalesce(array_to_json(j.attempts)::text, '[]'))) || textsend(coalesce(array_to_json(j.attempts)::text, '[]'))
+            || int8send(coalesce(octet_length(j.entity), 0)) || coalesce(j.entity, '')
+            || int8send(octet_length(j.arguments)) || j.arguments;
+END $$;
+END IF;
+IF 'tenure_job_newest_4b6b0811' <> ALL (existing) THEN
+CREATE FUNCTION tenure_job_newest_4b6b0811(app_ text, name_ text, states bigint[], causes bigint[], most bigint, after_time float8, after_at float8, after_id text,
+    below_at float8, below_id text) RETURNS SETOF bytea LANGUAGE plpgsql STABLE
+    SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
+DECLARE clock float8 := date_part('epoch', clock_timestamp()); j tenure_jobs; worker text; holder text; queue_ text; one bigint; rank_ integer; due float8; job tid; jobs tid[] := '{}';
+    size bigint := 0;
+BEGIN
+    IF pg_is_in_recovery() THEN
+        RAISE read_only_sql_transaction USING MESSAGE = 'the server is a standby';
+    END IF;
+    FOR queue_ IN SELECT name FROM tenure_job_queues WHERE app = app_ AND (name = name_ OR name_ IS NULL) LOOP
+        FOREACH one IN ARRAY states LOOP
+            IF one = 7 THEN
+                jobs := jobs || ARRAY(SELECT ctid FROM tenure_jobs WHERE app = app_ AND state = 7 AND queue = queue_ AND (at, id) < (below_at, below_id)
+                    ORDER BY at DESC, id DESC LIMIT most);
+            ELSIF one > 7 THEN
+                jobs := jobs || ARRAY(SELECT ctid FROM tenure_jobs WHERE app = app_ AND state = one AND queue = queue_ AND expires_at IS NOT NULL AND expires_at > clock AND (at, id) < (below_at, below_id)
+                    ORDER BY at DESC, id DESC LIMIT most);
+            ELSE
+                rank_ := -32769;
+                due := CASE WHEN one = 0 THEN clock ELSE 'infinity' END;
+                LOOP
+                    SELECT rank INTO rank_ FROM tenure_jobs WHERE app = app_ AND state = one AND state < 7 AND queue = queue_ AND rank > rank_ ORDER BY state, queue, rank, at, id LIMIT 1;
+                    EXIT WHEN NOT FOUND;
+                    jobs := jobs || ARRAY(SELECT ctid FROM tenure_jobs WHERE app = app_ AND state = one AND state < 7 AND queue = queue_ AND rank = rank_ AND at <= least(due, below_at)
+                        AND (at < below_at OR id < below_id) ORDER BY at DESC, id DESC LIMIT most);
+                END LOOP;
+            END IF;
+        END LOOP;
+        FOREACH one IN ARRAY causes LOOP
+            jobs := jobs || ARRAY(SELECT ctid FROM tenure_jobs WHERE app = app_ AND state = 0 AND queue = queue_ AND at > clock AND (CASE WHEN result IS NOT NULL THEN 2 WHEN failures + crashes > 0 THEN 1 ELSE 0 END) = one
+                AND (enqueued_at, at, id) < (after_time, after_at, after_id)
+                ORDER BY enqueued_at DESC, at DESC, id DESC LIMIT most);
+        END LOOP;
+    END LOOP;
+    IF 8 = ANY (states) THEN
+        jobs := jobs || ARRAY(SELECT ctid FROM tenure_jobs WHERE app = app_ AND state = 8 AND expires_at IS NULL AND (queue = name_ OR name_ IS NULL)
+            AND at <= below_at AND (at < below_at OR id < below_id)
+            ORDER BY expires_at DESC, at DESC FETCH FIRST (most) ROWS WITH TIES);
+    END IF;
+    FOR job IN SELECT ctid FROM tenure_jobs WHERE ctid = ANY (jobs)
+        ORDER BY CASE WHEN state = 0 AND at > clock THEN enqueued_at ELSE at END DESC, at DESC, id DESC
+        LIMIT most
+    LOOP
+        SELECT * INTO j FROM tenure_jobs WHERE ctid = job;
+        IF j.state = 8 THEN
+            j.result := NULL;
+        END IF;
+        worker := coalesce(CASE j.state
+            WHEN 3 THEN (
+                SELECT format('{"worker": %s}', name) FROM tenure_job_workers WHERE app = app_ AND id = j.owner)
+            WHEN 8 THEN j.attempts[cardinality(j.attempts)]::text END, '{}'); holder := coalesce(CASE WHEN j.lock_key IS NOT NULL AND j.state < 6 AND NOT j.holds
+            THEN (SELECT CASE WHEN holds THEN id END FROM tenure_jobs WHERE app = app_ AND lock_key = j.lock_key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1) END, '');
+        RETURN NEXT float8send(clock) || float8send(coalesce(j.started_at, 'NaN')) || boolsend(j.is_cancelled)
+            || int8send(octet_length(worker)) || textsend(worker) || int8send(octet_length(holder)) || textsend(holder) || int8send(coalesce(octet_length(j.result), 0))
+            || coalesce(j.result, '') || float8send(j.at) || float8send(j.enqueued_at) || float8send(j.scheduled_at) || int4send(j.failures)
+            || int4send(j.crashes) || int2send((j.state)::smallint) || int2send(j.rank) || boolsend(j.holds)
+            || int8send(octet_length(j.id)) || textsend(j.id) || int8send(octet_length(j.queue)) || textsend(j.queue) || int8send(octet_length(j.secret)) || textsend(j.secret)
+            || int8send(octet_length(coalesce(j.message_id, ''))) || textsend(coalesce(j.message_id, '')) || int8send(octet_length(coalesce(j.module, ''))) || textsend(coalesce(j.module, '')) || int8send(octet_length(coalesce(j.headers, ''))) || textsend(coalesce(j.headers, '')) || int8send(octet_length(coalesce(j.lock_key, ''))) || textsend(coalesce(j.lock_key, '')) || int8send(octet_length(coalesce(j.unique_key, ''))) || textsend(coalesce(j.unique_key, '')) || int8send(octet_length(coalesce(array_to_json(j.attempts)::text, '[]'))) || textsend(coalesce(array_to_json(j.attempts)::text, '[]'))
+            || int8send(coalesce(octet_length(j.entity), 0)) || coalesce(j.entity, '')
+            || int8send(octet_length(j.arguments)) || j.arguments;
+        size := size + octet_length(j.arguments);
+        EXIT WHEN size >= 16777216;
+    END LOOP;
+END $$;
+END IF;
+IF 'tenure_job_cancel_a649e33b' <> ALL (existing) THEN
+CREATE PROCEDURE tenure_job_cancel_a649e33b(INOUT reply bytea, app_ text, queue_ text, ids text[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+DECLARE
+    settings text; clock float8 := date_part('epoch', clock_timestamp()); id_ text; next record; ended text[]; rest text[]; n bigint := 0; has_passed boolean := false;
+    reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
+BEGIN
+    IF NOT (current_setting('transaction_isolation') = 'read committed'
+        AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
+        COMMIT;
+        SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+        PERFORM set_config('client_min_messages', 'warning', true),
+        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true);
+    END IF;
+    settings := set_config('lock_timeout', lock_timeout::text, true);
+    settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true);
+    WHILE ids <> '{}' LOOP
+        PERFORM pg_advisory_xact_lock('tenure_job_workers'::regclass::oid::integer, hashtext(app_));
+        WITH cancelled AS (
+            UPDATE tenure_jobs SET state = 9, at = clock, expires_at = clock + 604800.0, is_cancelled = true,
+            owner = NULL, holds = false, unique_key = NULL WHERE ctid = ANY (ARRAY(
+                SELECT job FROM unnest(ids) wanted (id), LATERAL (SELECT ctid AS job FROM tenure_jobs WHERE app = app_ AND id = wanted.id
+                    AND queue = queue_ AND state + 0 < 6 AND state + 0 <> 3
+                    FOR UPDATE SKIP LOCKED) locked))
+            RETURNING id, lock_key, entity)
+        SELECT array_agg(id), array_agg(DISTINCT lock_key), array_agg(id) FILTER (WHERE entity IS NOT NULL) INTO ended, keys, reported FROM cancelled;
+        IF reported <> '{}' AND to_regclass('tenure_entity_meta') IS NOT NULL THEN
+            INSERT INTO tenure_entity_messages (id, partition, kind, key, message_type, due, attempts, error, data)
+            SELECT uuid_send(gen_random_uuid()),
+                kind || '/' || mod(parts[1]::numeric, (SELECT partitions FROM tenure_entity_meta WHERE id > '')),
+                kind, decode(parts[3], 'hex'), 'tenure:JobEnded', 0, 0, '',
+                decode('95', 'hex') || decode('c6', 'hex') || int4send(octet_length(textsend(wanted.id))) || textsend(wanted.id) || decode('c6', 'hex') || int4send(octet_length(textsend(queue))) || textsend(queue)
+                    || set_byte('0', 0, state) || decode('c6', 'hex') || int4send(octet_length(textsend(attempt))) || textsend(attempt) || decode('c6', 'hex') || int4send(octet_length(result)) || result
+            FROM unnest(reported) wanted (id), LATERAL (
+                SELECT queue, string_to_array(encode(entity, 'escape'), ' ') AS parts,
+                    CASE WHEN state < 7 THEN 9 ELSE state END AS state,
+                    coalesce(CASE WHEN state = 7 THEN attempts[cardinality(attempts)]::text END, '{}')
+                        AS attempt,
+                    coalesce(CASE WHEN state = 8 THEN result END, '') AS result
+                FROM tenure_jobs WHERE app = app_ AND id = wanted.id AND is_held_failed IS NOT TRUE LIMIT 1
+            ) job_end, convert_from(decode(parts[2], 'hex'), 'UTF8') kind;
+        END IF;
+        WITH holders AS (
+            UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
+                SELECT (SELECT CASE WHEN NOT holds AND (state <> 0 OR at <= clock) THEN ctid END
+                    FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1)
+                FROM unnest(keys) key))
+            RETURNING id, queue, state, at)
+        SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
+        INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
+        has_passed := has_passed OR holder_ids IS NOT NULL;
+        IF ended IS NOT NULL THEN
+            n := n + cardinality(ended);
+            UPDATE tenure_job_queues SET full_until = 0 WHERE app = app_ AND name = queue_ AND full_until > 0;
+        END IF;
+        rest := '{}';
+        FOREACH id_ IN ARRAY ARRAY(SELECT unnest(ids) EXCEPT SELECT unnest(ended)) LOOP
+            SELECT state, owner INTO next FROM tenure_jobs WHERE app = app_ AND id = id_ AND queue = queue_;
+            CONTINUE WHEN NOT FOUND OR next.state >= 6;
+            COMMIT AND CHAIN;
+        settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true) || set_config('lock_timeout', lock_timeout::text, true);
+        PERFORM set_config('client_min_messages', 'warning', true),
+        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true);
+            IF next.state = 3 THEN
+                PERFORM pg_advisory_xact_lock(next.owner);
+                UPDATE tenure_jobs SET is_cancelled = true
+                WHERE app = app_ AND id = id_ AND owner = next.owner AND state + 0 = 3;
+                n := n + FOUND::integer;
+                CONTINUE WHEN FOUND;
+            ELSE
+                PERFORM FROM tenure_jobs WHERE app = app_ AND id = id_ FOR UPDATE;
+            END IF;
+            rest := rest || id_;
+        END LOOP;
+        ids := rest;
+        IF ids <> '{}' THEN
+            COMMIT AND CHAIN;
+        settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true) || set_config('lock_timeout', lock_timeout::text, true);
+        PERFORM set_config('client_min_messages', 'warning', true),
+        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true);
+        END IF;
+    END LOOP;
+    reply := int8send(n) || int8send(has_passed::integer);
+    COMMIT;
+END $$;
+END IF;
+IF 'tenure_job_cancelled_99b3853a' <> ALL (existing) THEN
+CREATE FUNCTION tenure_job_cancelled_99b3853a(app_ text, ids text[]) RETURNS bytea LANGUAGE plpgsql STABLE
+    SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
+DECLARE clock float8 := date_part('epoch', clock_timestamp()); 
+BEGIN
+    IF pg_is_in_recovery() THEN
+        RAISE read_only_sql_transaction USING MESSAGE = 'the server is a standby';
+    END IF;
+    RETURN (SELECT string_agg(int8send(octet_length(claim.id)) || textsend(claim.id), '') FROM unnest(ids) claim (id)
+        WHERE (SELECT is_cancelled FROM tenure_jobs WHERE app = app_ AND id = claim.id));
+END $$;
+END IF;
+IF 'tenure_job_has_room_bfa43b3c' <> ALL (existing) THEN
+CREATE FUNCTION tenure_job_has_room_bfa43b3c(app_ text, queue_ text) RETURNS bytea LANGUAGE plpgsql STABLE
+    SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
+DECLARE clock float8 := date_part('epoch', clock_timestamp()); most bigint;
+BEGIN
+    IF pg_is_in_recovery() THEN
+        RAISE read_only_sql_transaction USING MESSAGE = 'the server is a standby';
+    END IF;
+    SELECT capacity INTO most FROM tenure_job_queues
+    WHERE app = app_ AND name = queue_ AND (full_until IS NOT NULL OR capacity <= 10000);
+    IF NOT FOUND THEN
+        RETURN int8send(1);
+    END IF;
+    RETURN int8send(((SELECT count(*) FROM generate_series(0, 5) states (one), LATERAL (
+            SELECT FROM tenure_jobs WHERE app = app_ AND state = one AND state < 7 AND queue = queue_
+            ORDER BY state, queue, rank, at, id LIMIT most) counted) < most)::integer);
+END $$;
+END IF;
+IF 'tenure_job_pause_4efcb6b6' <> ALL (existing) THEN
+CREATE PROCEDURE tenure_job_pause_4efcb6b6(INOUT reply bytea, app_ text, queue_ text, capacity_ bigint, is_paused boolean, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+DECLARE
+    settings text; clock float8 := date_part('epoch', clock_timestamp()); 
+BEGIN
+    IF NOT (current_setting('transaction_isolation') = 'read committed'
+        AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
+        COMMIT;
+        SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+        PERFORM set_config('client_min_messages', 'warning', true),
+        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true);
+    END IF;
+    settings := set_config('lock_timeout', lock_timeout::text, true);
+    settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true);
+    IF NOT EXISTS (SELECT FROM tenure_job_queues WHERE app = app_ AND name = queue_) THEN
+            PERFORM pg_advisory_xact_lock('tenure_job_meta'::regclass::oid::integer, 0);
+            INSERT INTO tenure_job_queues (app, name, id, created_at, capacity, max_running)
+            SELECT app_, queue_, coalesce(max(id), 0) + 1, clock, capacity_, NULL FROM tenure_job_queues
+            ON CONFLICT (app, name) DO NOTHING;
+            INSERT INTO tenure_job_counts (app, queue) VALUES (app_, queue_) ON CONFLICT (app, queue) DO NOTHING;
+        END IF;
+    UPDATE tenure_job_queues SET paused = is_paused WHERE app = app_ AND name = queue_;
+    COMMIT;
+END $$;
+END IF;
+IF 'tenure_job_overview_88c36a13' <> ALL (existing) THEN
+CREATE FUNCTION tenure_job_overview_88c36a13(app_ text, name_ text, with_counts boolean, ttl float8) RETURNS bytea LANGUAGE plpgsql STABLE
+    SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
+DECLARE clock float8 := date_part('epoch', clock_timestamp()); current tenure_job_queues; queue_ text; one bigint; rank_ integer; due float8; first float8; declined bigint;
+    fields jsonb; records jsonb[] := '{}';
+BEGIN
+    IF pg_is_in_recovery() THEN
+        RAISE read_only_sql_transaction USING MESSAGE = 'the server is a standby';
+    END IF;
+    FOR current IN SELECT * FROM tenure_job_queues WHERE app = app_ AND (name = name_ OR name_ IS NULL) LOOP
+        queue_ := current.name;
+        one := 3;
+        fields := jsonb_build_object('name', queue_, 'is_paused', current.paused, 'max_running', current.max_running,
+            'running', (SELECT count(*) FROM (SELECT FROM tenure_jobs WHERE app = app_ AND state = one AND state < 7 AND queue = queue_ ORDER BY rank, at) sorted));
+        IF with_counts THEN
+            SELECT count(*), min(scheduled_at) INTO declined, first
+            FROM (SELECT scheduled_at FROM tenure_jobs WHERE app = app_ AND state = 0 AND queue = queue_ AND at > clock AND (CASE WHEN result IS NOT NULL THEN 2 WHEN failures + crashes > 0 THEN 1 ELSE 0 END) = 2 ORDER BY enqueued_at) sorted;
+            FOREACH one IN ARRAY ARRAY[1, 2, 4, 5] LOOP
+                rank_ := -32769;
+                LOOP
+                    SELECT rank, at INTO rank_, due FROM tenure_jobs WHERE app = app_ AND state = one AND state < 7 AND queue = queue_ AND rank > rank_ ORDER BY state, queue, rank, at, id LIMIT 1;
+                    EXIT WHEN NOT FOUND;
+                    first := least(first, due);
+                END LOOP;
+            END LOOP;
+            one := 0;
+            fields := fields || jsonb_build_object(
+                'scheduled', (SELECT count(*) FROM (SELECT FROM tenure_jobs WHERE app = app_ AND state = one AND state < 7 AND queue = queue_ ORDER BY rank, at) sorted));
+            one := 9;
+            fields := fields || jsonb_build_object('overdue', declined, 'wait', (clock - first)::numeric,
+                'retrying', (SELECT count(*) FROM (SELECT FROM tenure_jobs WHERE app = app_ AND state = 0 AND queue = queue_ AND at > clock AND (CASE WHEN result IS NOT NULL THEN 2 WHEN failures + crashes > 0 THEN 1 ELSE 0 END) = 1 ORDER BY enqueued_at) sorted),
+                'recent_failures', (SELECT count(*) FROM (
+                    SELECT FROM tenure_jobs WHERE app = app_ AND state = 7 AND queue = queue_ AND at > clock - 60.0 ORDER BY at DESC, id DESC) sorted),
+                'cancelled', (SELECT count(*) FROM (SELECT FROM tenure_jobs WHERE app = app_ AND state = one AND queue = queue_ AND expires_at IS NOT NULL AND expires_at > clock ORDER BY at DESC, id DESC) sorted));
+            one := 8;
+            fields := fields || jsonb_build_object(
+                'succeeded', (SELECT count(*) FROM (SELECT FROM tenure_jobs WHERE app = app_ AND state = one AND queue = queue_ AND expires_at IS NOT NULL AND expires_at > clock ORDER BY at DESC, id DESC) sorted),
+                'mean_duration', (SELECT avg(at - started_at)::numeric FROM (
+                    SELECT at, started_at FROM tenure_jobs WHERE app = app_ AND state = one AND queue = queue_ AND expires_at IS NOT NULL AND expires_at > clock ORDER BY at DESC, id DESC LIMIT 1000) sample));
+        END IF;
+        records := records || fields;
+    END LOOP;
+    RETURN textsend(json_build_array(records, ARRAY(SELECT json_build_array(id, name, joined_at::numeric, beat_at::numeric, queues)
+        FROM tenure_job_workers WHERE app = app_ AND beat_at > clock - ttl ORDER BY joined_at, id),
+        ARRAY(SELECT json_build_array(queue, count(*), (clock - min(at))::numeric) FROM (
+            SELECT queue, at FROM tenure_jobs WHERE app = app_ AND with_counts AND state = 0 AND expires_at IS NULL AND at <= clock
+            ORDER BY state, expires_at, at) overdue GROUP BY queue),
+        ARRAY(SELECT json_build_array(queue, count(*), avg(at - started_at)::numeric) FROM (
+            SELECT queue, at, started_at FROM tenure_jobs WHERE app = app_ AND state = 8 AND expires_at IS NULL AND with_counts ORDER BY state, expires_at, at) done GROUP BY queue)
+    )::text);
+END $$;
+END IF;
+IF 'tenure_job_reserve_0e17e4f8' <> ALL (existing) THEN
+CREATE PROCEDURE tenure_job_reserve_0e17e4f8(INOUT reply bytea, app_ text, names text[], capacities bigint[], amounts bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+DECLARE
+    settings text; clock float8 := date_part('epoch', clock_timestamp()); next record; current tenure_job_queues; room bigint; is_counted boolean; refused text := '';
+BEGIN
+    IF NOT (current_setting('transaction_isolation') = 'read committed'
+        AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
+        COMMIT;
+        SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+        PERFORM set_config('client_min_messages', 'warning', true),
+        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true);
+    END IF;
+    settings := set_config('lock_timeout', lock_timeout::text, true);
+    settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true);
+    FOR i IN 1 .. cardinality(names) LOOP
+        IF NOT EXISTS (SELECT FROM tenure_job_queues WHERE app = app_ AND name = names[i]) THEN
+            PERFORM pg_advisory_xact_lock('tenure_job_meta'::regclass::oid::integer, 0);
+            INSERT INTO tenure_job_queues (app, name, id, created_at, capacity, max_running)
+            SELECT app_, names[i], coalesce(max(id), 0) + 1, clock, capacities[i], NULL FROM tenure_job_queues
+            ON CONFLICT (app, name) DO NOTHING;
+            INSERT INTO tenure_job_counts (app, queue) VALUES (app_, names[i]) ON CONFLICT (app, queue) DO NOTHING;
+        END IF;
+    END LOOP;
+    FOR next IN SELECT * FROM unnest(names, amounts) wanted (queue, n) WHERE n > 0 LOOP
+        PERFORM pg_advisory_xact_lock('tenure_job_queues'::regclass::oid::integer, hashtext(app_ || '/' || next.queue));
+                SELECT * INTO current FROM tenure_job_queues WHERE app = app_ AND name = next.queue;
+                IF NOT FOUND THEN
+                    RAISE serialization_failure USING MESSAGE = 'the queue has just been deleted';
+                END IF;
+                clock := date_part('epoch', clock_timestamp());
+                is_counted := (current.full_until BETWEEN clock AND clock + current.capacity * 3e-06)
+                    IS NOT TRUE;
+        room := 0;
+        IF is_counted THEN
+            room := current.capacity - (SELECT count(*) FROM generate_series(0, 5) states (one), LATERAL (
+            SELECT FROM tenure_jobs WHERE app = app_ AND state = one AND state < 7 AND queue = next.queue
+            ORDER BY state, queue, rank, at, id LIMIT current.capacity) counted);
+        END IF;
+        current.full_until := CASE WHEN room > 0 OR current.capacity <= 100 THEN NULL
+                WHEN current.capacity <= 10000 THEN 0
+                ELSE clock + current.capacity * 3e-06 END;
+            UPDATE tenure_job_queues SET full_until = current.full_until
+            WHERE app = app_ AND name = next.queue AND is_counted AND full_until IS DISTINCT FROM current.full_until;
+        IF room < next.n THEN
+            refused := next.queue;
+            EXIT;
+        END IF;
+    END LOOP;
+    SELECT convert_to(json_build_array(current_database(), current_schema(), id, refused)::text, 'UTF8') INTO reply
+    FROM tenure_job_meta;
+    COMMIT;
+END $$;
+END IF;
+IF 'tenure_job_enqueue_548b993c' <> ALL (existing) THEN
+CREATE FUNCTION tenure_job_enqueue_548b993c(location text, lines text, body bytea) RETURNS bytea LANGUAGE plpgsql AS $$
+DECLARE
+    job text[] := string_to_array(lines, E'\t', ''); clock float8 := date_part('epoch', clock_timestamp());
+    data bytea; line text; path text; existing text; reply bytea;
+BEGIN
+    IF location = concat(current_database(), '/', current_schema()) AND cardinality(job) = 17
+        AND job[9] IS NULL
+    THEN
+        INSERT INTO tenure_jobs (app, id, queue, state, rank, at, enqueued_at, scheduled_at, secret,
+                module, headers, lock_key, unique_key, arguments)
+            SELECT job[13], job[2], job[14], job[11]::smallint, job[12]::smallint,
+                clock + job[5]::float8, clock,
+                coalesce(job[6]::float8, clock + job[5]::float8), coalesce(job[15], ''),
+                job[16], job[7], job[8], job[9], body FROM tenure_job_queues WHERE app = job[13] AND name = job[14]
+                AND full_until IS NULL AND capacity > job[10]::float8 AND NOT EXISTS (SELECT FROM tenure_job_meta WHERE format <> 1 OR id <> job[17]);
+        IF FOUND THEN
+            RETURN NULL;
+        END IF;
+    END IF;
+    IF NOT starts_with(location, current_database() || '/') THEN
+        RETURN 't';
+    END IF;
+    data := body;
+    path := current_setting('search_path');
+    location := substr(location, length(current_database()) + 2);
+    PERFORM set_config('search_path', quote_ident(location), true) WHERE location <> '';
+    FOREACH line IN ARRAY string_to_array(lines, E'\n') LOOP
+        job := string_to_array(line, E'\t', '');
+        reply := CASE WHEN EXISTS (SELECT FROM tenure_job_meta WHERE format <> 1 OR id <> job[17]) THEN 't'::bytea
+            WHEN job[10] IS NOT NULL AND NOT EXISTS (SELECT FROM tenure_job_queues WHERE app = job[13] AND name = job[14]
+                AND full_until IS NULL AND capacity > job[10]::float8)
+            THEN 'r' END;
+        EXIT WHEN reply IS NOT NULL;
+    END LOOP;
+    FOREACH line IN ARRAY string_to_array(CASE WHEN reply IS NULL THEN lines ELSE '' END, E'\n') LOOP
+        job := string_to_array(line, E'\t', '');
+        body := substr(data, job[3]::integer, job[4]::integer);
+        LOOP
+            INSERT INTO tenure_jobs (app, id, queue, state, rank, at, enqueued_at, scheduled_at, secret,
+                module, headers, lock_key, unique_key, arguments)
+            SELECT job[13], job[2], job[14], job[11]::smallint, job[12]::smallint,
+                clock + job[5]::float8, clock,
+                coalesce(job[6]::float8, clock + job[5]::float8), coalesce(job[15], ''),
+                job[16], job[7], job[8], job[9], body
+            ON CONFLICT (app, queue, unique_key) WHERE unique_key IS NOT NULL DO NOTHING;
+            EXIT WHEN FOUND;
+            EXECUTE 'SELECT id FROM tenure_jobs WHERE app = $1 AND queue = $2 AND unique_key = $3 FOR KEY SHARE'
+            INTO existing USING job[13], job[14], job[9];
+            CONTINUE WHEN existing IS NULL;
+            reply := coalesce(reply, '') || int8send(job[1]::bigint) || int8send(octet_length(existing)) || textsend(existing);
+            EXIT;
+        END LOOP;
+    END LOOP;
+    PERFORM set_config('search_path', path, true);
+    RETURN reply;
+END $$;
+END IF;
+IF 'tenure_job_join_af227d8d' <> ALL (existing) THEN
+CREATE PROCEDURE tenure_job_join_af227d8d(INOUT reply bytea, app_ text, me bigint, epoch_ bigint, name_ text, queues_ text[], threads_ bigint, ids text[], tokens bigint[],
+    ttl float8, own_connections bigint, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+DECLARE
+    settings text; clock float8 := date_part('epoch', clock_timestamp()); returned bigint := 0; lost bytea; i integer; queue_ text; most bigint; room bigint; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
+BEGIN
+    IF NOT (current_setting('transaction_isolation') = 'read committed'
+        AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
+        COMMIT;
+        SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+        PERFORM set_config('client_min_messages', 'warning', true),
+        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true);
+    END IF;
+    settings := set_config('lock_timeout', lock_timeout::text, true);
+    settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true);
+    PERFORM pg_advisory_xact_lock(me);
+    clock := date_part('epoch', clock_timestamp());
+    INSERT INTO tenure_job_workers AS w
+    VALUES (app_, me, epoch_, clock, clock, clock, pg_postmaster_start_time(), 'tenure_job_workers'::regclass,
+        threads_, name_::json, queues_)
+    ON CONFLICT (app, id) DO UPDATE
+    SET epoch = epoch_, server_started = excluded.server_started, table_id = excluded.table_id,
+        healthy_since = CASE WHEN (w.server_started = pg_postmaster_start_time() AND w.table_id = w.tableoid) THEN w.healthy_since ELSE clock END
+    WHERE w.epoch <= epoch_;
+    IF FOUND THEN
+        WITH ended AS (
+            UPDATE tenure_jobs SET state = 9, at = clock, expires_at = clock + 604800.0, is_cancelled = true,
+            owner = NULL, holds = false, unique_key = NULL, attempts = attempts
+            WHERE ctid = ANY (ARRAY(
+            SELECT ctid FROM tenure_jobs WHERE app = app_ AND state = 3 AND owner = me ORDER BY state, queue, rank, at, id))
+        AND owner = me AND runs IS DISTINCT FROM tokens[array_position(ids, id)] AND is_cancelled RETURNING id, lock_key, entity)
+        SELECT keys || array_agg(lock_key), array_agg(id) FILTER (WHERE entity IS NOT NULL) INTO keys, reported FROM ended;
+        IF reported <> '{}' AND to_regclass('tenure_entity_meta') IS NOT NULL THEN
+            INSERT INTO tenure_entity_messages (id, partition, kind, key, message_type, due, attempts, error, data)
+            SELECT uuid_send(gen_random_uuid()),
+                kind || '/' || mod(parts[1]::numeric, (SELECT partitions FROM tenure_entity_meta WHERE id > '')),
+                kind, decode(parts[3], 'hex'), 'tenure:JobEnded', 0, 0, '',
+                decode('95', 'hex') || decode('c6', 'hex') || int4send(octet_length(textsend(wanted.id))) || textsend(wanted.id) || decode('c6', 'hex') || int4send(octet_length(textsend(queue))) || textsend(queue)
+                    || set_byte('0', 0, state) || decode('c6', 'hex') || int4send(octet_length(textsend(attempt))) || textsend(attempt) || decode('c6', 'hex') || int4send(octet_length(result)) || result
+            FROM unnest(reported) wanted (id), LATERAL (
+                SELECT queue, string_to_array(encode(entity, 'escape'), ' ') AS parts,
+                    CASE WHEN state < 7 THEN 9 ELSE state END AS state,
+                    coalesce(CASE WHEN state = 7 THEN attempts[cardinality(attempts)]::text END, '{}')
+                        AS attempt,
+                    coalesce(CASE WHEN state = 8 THEN result END, '') AS result
+                FROM tenure_jobs WHERE app = app_ AND id = wanted.id AND is_held_failed IS NOT TRUE LIMIT 1
+            ) job_end, convert_from(decode(parts[2], 'hex'), 'UTF8') kind;
+        END IF;
+        UPDATE tenure_jobs SET state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END, owner = NULL WHERE ctid = ANY (ARRAY(
+            SELECT ctid FROM tenure_jobs WHERE app = app_ AND state = 3 AND owner = me ORDER BY state, queue, rank, at, id))
+        AND owner = me AND runs IS DISTINCT FROM tokens[array_position(ids, id)];
+        GET DIAGNOSTICS returned = ROW_COUNT;
+        IF keys IS NOT NULL THEN
+            PERFORM pg_advisory_xact_lock('tenure_job_workers'::regclass::oid::integer, hashtext(app_));
+            WITH holders AS (
+            UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
+                SELECT (SELECT CASE WHEN NOT holds AND (state <> 0 OR at <= clock) THEN ctid END
+                    FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1)
+                FROM unnest(keys) key))
+            RETURNING id, queue, state, at)
+        SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
+        INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
+        END IF;
+        FOR i, queue_, most IN SELECT place, job.* FROM unnest(ids) WITH ORDINALITY claim (id, place), LATERAL (
+                SELECT queue, (SELECT max_running FROM tenure_job_queues WHERE app = app_ AND name = queue)
+                FROM tenure_jobs WHERE app = app_ AND id = claim.id LIMIT 1) job
+            ORDER BY max_running IS NOT NULL, place
+        LOOP
+            IF most IS NOT NULL THEN
+                room := 1;
+                PERFORM pg_advisory_xact_lock('tenure_jobs'::regclass::oid::integer, hashtext(app_));
+                SELECT least(room, most - count(*)) INTO room FROM (SELECT FROM tenure_jobs
+                    WHERE app = app_ AND state = 3 AND queue = queue_ ORDER BY state, queue, rank, at, id LIMIT most) running;
+                CONTINUE WHEN room < 1;
+            END IF;
+            UPDATE tenure_jobs SET state = 3, crashes = crashes - 1,
+                attempts = attempts[:cardinality(attempts) - 1]
+            WHERE app = app_ AND id = ids[i] AND owner = me AND runs = tokens[i] AND state <> 3;
+        END LOOP;
+    END IF;
+    SELECT string_agg(int8send(octet_length(claim.id)) || textsend(claim.id), '') INTO lost FROM unnest(ids, tokens) claim (id, runs)
+    WHERE (SELECT owner = me AND runs = claim.runs AND state = 3 FROM tenure_jobs
+        WHERE app = app_ AND id = claim.id) IS NOT TRUE;
+    SELECT int8send(returned + coalesce(cardinality(keys), 0)) || int8send(coalesce(sum(threads + own_connections), 0)::bigint)
+        || int8send(current_setting('max_connections')::bigint) || coalesce(lost, '')
+    INTO reply FROM tenure_job_workers WHERE beat_at > clock - ttl;
+    COMMIT;
+END $$;
+END IF;
+IF 'tenure_job_exchange_74bb6304' <> ALL (existing) THEN
+CREATE PROCEDURE tenure_job_exchange_74bb6304(INOUT reply bytea, app_ text, me bigint, epoch_ bigint, ids text[], tokens bigint[],
+    other_ids text[], other_tokens bigint[], other_delays float8[], other_failures text[], other_results bytea[],
+    other_keeps float8[],
+    queues text[], states bigint[], rooms bigint[], lows bigint[], highs bigint[], floors float8[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+DECLARE
+    settings text; clock float8 := date_part('epoch', clock_timestamp()); worker json; ended record; room bigint; is_paused boolean; most bigint; n bigint; budget bigint;
+    freed text; is_reported boolean; success json; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
+BEGIN
+    IF NOT (current_setting('transaction_isolation') = 'read committed'
+        AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
+        COMMIT;
+        SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+        PERFORM set_config('client_min_messages', 'warning', true),
+        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true);
+    END IF;
+    settings := set_config('lock_timeout', lock_timeout::text, true);
+    settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true);
+    PERFORM pg_advisory_xact_lock(me);
+    clock := date_part('epoch', clock_timestamp());
+    SELECT name INTO worker FROM tenure_job_workers w WHERE app = app_ AND id = me AND epoch = epoch_ AND (w.server_started = pg_postmaster_start_time() AND w.table_id = w.tableoid);
+    IF NOT FOUND THEN
+    IF pg_is_in_recovery() THEN
+        RAISE read_only_sql_transaction USING MESSAGE = 'the server is a standby';
+    END IF;
+        COMMIT;
+        RETURN;
+    END IF;
+    success := format('{"worker": %s}', worker);
+    IF ids IS NOT NULL THEN
+        WITH done AS (
+        UPDATE tenure_jobs SET state = 8, at = clock + (place - 1) * 1e-06::float8, owner = NULL,
+            arguments = '', holds = false, result = NULL, attempts = attempts || success
+        FROM (SELECT place, (SELECT ctid FROM tenure_jobs WHERE app = app_ AND id = claim.id AND runs = claim.runs)
+            FROM unnest(ids, tokens) WITH ORDINALITY claim (id, runs, place) OFFSET 0) settled (place, version)
+        WHERE ctid = version
+        AND owner = me AND state + 0 = 3 RETURNING id, lock_key, entity)
+        SELECT array_agg(lock_key) FILTER (WHERE lock_key IS NOT NULL), array_agg(id) FILTER (WHERE entity IS NOT NULL) INTO keys, reported
+        FROM done WHERE lock_key IS NOT NULL OR entity IS NOT NULL;
+    END IF;
+    IF other_ids IS NOT NULL THEN
+        FOR ended IN SELECT *, delay = 0 AND failure = '' AS is_returned, (failure = 'crash')::integer AS crash
+            FROM unnest(other_ids, other_tokens, other_delays, other_failures, other_results, other_keeps)
+                WITH ORDINALITY claim (id, runs, delay, failure, result, keep, place)
+        LOOP
+            UPDATE tenure_jobs SET owner = NULL, holds = holds AND ended.delay IS NOT NULL AND NOT is_cancelled,
+                state = CASE WHEN ended.keep IS NOT NULL THEN 8 WHEN is_cancelled THEN 9
+                    WHEN ended.delay IS NULL THEN 7
+                    ELSE CASE WHEN clock + ended.delay > clock THEN 0 WHEN lock_key IS NOT NULL AND NOT holds THEN 4
+        WHEN crashes + ended.crash >= 2 THEN 2 ELSE 1 END END,
+                at = CASE WHEN is_cancelled THEN clock WHEN ended.is_returned THEN at
+                    ELSE clock + coalesce(ended.delay, 0) + (ended.place - 1) * 1e-06::float8 END,
+                expires_at = clock + coalesce(ended.keep, CASE WHEN is_cancelled THEN 604800.0 END),
+                result = ended.result,
+                failures = failures + (ended.failure <> '')::integer - ended.crash, crashes = crashes + ended.crash,
+                attempts = CASE WHEN ended.keep IS NOT NULL THEN attempts || success
+                    WHEN ended.failure = '' THEN attempts
+                    WHEN ended.crash = 1 THEN attempts[cardinality(attempts) - 8:] || format(
+            '%s"worker": %s, "started_at": %s, "ended_at": %s, "crashed": true}',
+            '{', worker, started_at::numeric, clock::numeric)::json
+                    ELSE attempts[cardinality(attempts) - 8:] || format(
+            '%s"worker": %s, "started_at": %s, "ended_at": %s, "crashed": false}',
+            left(ended.failure, -1) || ', ', worker, started_at::numeric, clock::numeric)::json END
+            WHERE app = app_ AND id = ended.id AND owner = me AND runs = ended.runs AND state + 0 = 3
+            RETURNING CASE WHEN NOT holds THEN lock_key END, entity IS NOT NULL AND state >= 7
+            INTO freed, is_reported;
+            IF is_reported THEN
+                reported := reported || ended.id;
+            END IF;
+            IF freed IS NOT NULL THEN
+                keys := keys || freed;
+            END IF;
+        END LOOP;
+    END IF;
+    IF reported <> '{}' AND to_regclass('tenure_entity_meta') IS NOT NULL THEN
+            INSERT INTO tenure_entity_messages (id, partition, kind, key, message_type, due, attempts, error, data)
+            SELECT uuid_send(gen_random_uuid()),
+                kind || '/' || mod(parts[1]::numeric, (SELECT partitions FROM tenure_entity_meta WHERE id > '')),
+                kind, decode(parts[3], 'hex'), 'tenure:JobEnded', 0, 0, '',
+                decode('95', 'hex') || decode('c6', 'hex') || int4send(octet_length(textsend(wanted.id))) || textsend(wanted.id) || decode('c6', 'hex') || int4send(octet_length(textsend(queue))) || textsend(queue)
+                    || set_byte('0', 0, state) || decode('c6', 'hex') || int4send(octet_length(textsend(attempt))) || textsend(attempt) || decode('c6', 'hex') || int4send(octet_length(result)) || result
+            FROM unnest(reported) wanted (id), LATERAL (
+                SELECT queue, string_to_array(encode(entity, 'escape'), ' ') AS parts,
+                    CASE WHEN state < 7 THEN 9 ELSE state END AS state,
+                    coalesce(CASE WHEN state = 7 THEN attempts[cardinality(attempts)]::text END, '{}')
+                        AS attempt,
+                    coalesce(CASE WHEN state = 8 THEN result END, '') AS result
+                FROM tenure_jobs WHERE app = app_ AND id = wanted.id AND is_held_failed IS NOT TRUE LIMIT 1
+            ) job_end, convert_from(decode(parts[2], 'hex'), 'UTF8') kind;
+        END IF;
+    IF keys IS NOT NULL THEN
+        PERFORM pg_advisory_xact_lock('tenure_job_workers'::regclass::oid::integer, hashtext(app_));
+        clock := date_part('epoch', clock_timestamp());
+        WITH holders AS (
+            UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
+                SELECT (SELECT CASE WHEN NOT holds AND (state <> 0 OR at <= clock) THEN ctid END
+                    FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1)
+                FROM unnest(keys) key))
+            RETURNING id, queue, state, at)
+        SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
+        INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
+        FOR i IN 1 .. coalesce(cardinality(holder_ids), 0) LOOP
+            FOREACH n IN ARRAY array_positions(queues, holder_queues[i]) LOOP
+                floors[n] := least(floors[n], holder_times[i]);
+            END LOOP;
+        END LOOP;
+    END IF;
+    reply := float8send(clock);
+    FOR i IN 1 .. cardinality(queues) LOOP
+        IF rooms[i] > 0 THEN
+            SELECT paused, max_running INTO is_paused, most FROM tenure_job_queues
+            WHERE app = app_ AND name = queues[i];
+            room := CASE WHEN is_paused THEN 0 ELSE rooms[i] END;
+            IF most IS NOT NULL THEN
+                PERFORM pg_advisory_xact_lock('tenure_jobs'::regclass::oid::integer, hashtext(app_));
+                SELECT least(room, most - count(*)) INTO room FROM (SELECT FROM tenure_jobs
+                    WHERE app = app_ AND state = 3 AND queue = queues[i] ORDER BY state, queue, rank, at, id LIMIT most) running;
+            END IF;
+        END IF;
+        budget := 67108864 - octet_length(reply);
+        IF room > 0 AND budget > 0 THEN
+            WITH claimed AS (
+                UPDATE tenure_jobs SET state = 3, owner = me, runs = runs + 1, started_at = clock,
+                    unique_key = NULL
+                WHERE ctid = ANY (ARRAY(SELECT ctid FROM (
+                    SELECT ctid, sum(size) OVER (ROWS UNBOUNDED PRECEDING) - size AS before FROM (
+                        SELECT ctid, octet_length(arguments) AS size FROM tenure_jobs
+                        WHERE app = app_ AND state = states[i] AND state < 7 AND queue = queues[i]
+                            AND rank BETWEEN lows[i] AND highs[i] AND at >= floors[i]
+                        ORDER BY state, queue, rank, at, id LIMIT room FOR UPDATE SKIP LOCKED) locked) sized
+                    WHERE before < budget))
+                RETURNING rank, at, scheduled_at, runs, failures, crashes, holds, arguments,
+                    id || E'\n' || coalesce(module, '') || E'\n' || coalesce(headers, '')
+                        || E'\n' || coalesce(encode(entity, 'escape'), '') AS names)
+            SELECT room - count(*), reply || (int4send(count(*)::integer) || boolsend(room > count(*)) || boolsend(most IS NOT NULL)) || coalesce(string_agg(
+                int2send(rank) || float8send(at) || float8send(scheduled_at) || int4send(runs)
+                || int4send(failures) || int4send(crashes) || boolsend(holds) || int4send(octet_length(names))
+                || int4send(octet_length(arguments)) || textsend(names) || arguments, ''), '')
+            INTO room, reply FROM claimed;
+        ELSE
+            reply := reply || (int4send(0::integer) || boolsend(room > 0) || boolsend(most IS NOT NULL));
+        END IF;
+    END LOOP;
+    IF holder_ids IS NOT NULL THEN
+        SELECT reply || string_agg(int2send(state) || float8send(at) || int8send(octet_length(id)) || textsend(id) || int8send(octet_length(queue)) || textsend(queue), '')
+        INTO reply FROM unnest(holder_ids, holder_queues, holder_states, holder_times) holder (id, queue, state, at);
+    END IF;
+    COMMIT;
+END $$;
+END IF;
+IF 'tenure_job_survey_43cb1b60' <> ALL (existing) THEN
+CREATE PROCEDURE tenure_job_survey_43cb1b60(INOUT reply bytea, app_ text, looked float8, since float8, queues text[], lows bigint[], highs bigint[], floors float8[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+DECLARE
+    settings text; clock float8 := date_part('epoch', clock_timestamp()); due float8; promoted bigint := 0; visited bigint; head record; last text := ''; heads bytea[] := '{}';
+    incoming float8; is_urgent boolean := false; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[]; jobs tid[]; reached float8; seen bigint := 0;
+BEGIN
+    IF NOT (current_setting('transaction_isolation') = 'read committed'
+        AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
+        COMMIT;
+        SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+        PERFORM set_config('client_min_messages', 'warning', true),
+        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true);
+    END IF;
+    settings := set_config('lock_timeout', lock_timeout::text, true);
+    settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true);
+    IF pg_is_in_recovery() THEN
+        RAISE read_only_sql_transaction USING MESSAGE = 'the server is a standby';
+    END IF;
+    visited := pg_stat_get_xact_tuples_returned('tenure_jobs_by_queue'::regclass)
+        + pg_stat_get_xact_tuples_returned('tenure_jobs_by_time'::regclass);
+    SELECT at INTO due FROM tenure_jobs WHERE app = app_ AND state = 0 AND expires_at IS NULL AND at >= since ORDER BY state, expires_at, at LIMIT 1;
+    IF due <= clock THEN
+        visited := visited - (pg_stat_get_xact_tuples_returned('tenure_jobs_by_queue'::regclass)
+        + pg_stat_get_xact_tuples_returned('tenure_jobs_by_time'::regclass));
+        settings := set_config('synchronous_commit', 'off', true);
+        UPDATE tenure_jobs SET state = CASE WHEN at > clock THEN 0 WHEN lock_key IS NOT NULL AND NOT holds THEN 4
+        WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
+            SELECT ctid FROM tenure_jobs WHERE app = app_ AND state = 0 AND expires_at IS NULL AND at >= since AND at BETWEEN due AND clock ORDER BY state, expires_at, at LIMIT 1000
+            FOR NO KEY UPDATE SKIP LOCKED));
+        GET DIAGNOSTICS promoted = ROW_COUNT;
+        SELECT at INTO due FROM tenure_jobs WHERE app = app_ AND state = 0 AND expires_at IS NULL AND at >= since AND at >= due ORDER BY state, expires_at, at LIMIT 1;
+        visited := visited + pg_stat_get_xact_tuples_returned('tenure_jobs_by_queue'::regclass)
+        + pg_stat_get_xact_tuples_returned('tenure_jobs_by_time'::regclass);
+    END IF;
+    SELECT at INTO incoming FROM tenure_jobs WHERE app = app_ AND state = 4 AND expires_at IS NULL AND at >= since ORDER BY state, expires_at, at LIMIT 1;
+    IF FOUND THEN
+        visited := visited - (pg_stat_get_xact_tuples_returned('tenure_jobs_by_queue'::regclass)
+        + pg_stat_get_xact_tuples_returned('tenure_jobs_by_time'::regclass));
+        IF promoted > 0 THEN
+            COMMIT AND CHAIN;
+        settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true) || set_config('lock_timeout', lock_timeout::text, true);
+        PERFORM set_config('client_min_messages', 'warning', true),
+        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true);
+        END IF;
+        settings := set_config('synchronous_commit', 'off', true);
+        PERFORM pg_advisory_xact_lock('tenure_job_workers'::regclass::oid::integer, hashtext(app_));
+        SELECT array_agg(ctid), array_agg(DISTINCT lock_key), max(at) INTO jobs, keys, reached
+        FROM (SELECT ctid, lock_key, at FROM tenure_jobs WHERE app = app_ AND state = 4 AND expires_at IS NULL AND at >= incoming ORDER BY state, expires_at, at LIMIT 1000) oldest;
+        IF cardinality(jobs) = 1000 AND cardinality(keys) < 500 THEN
+            SELECT keys || array_agg(lock_key), coalesce(sum(n), 0), CASE WHEN count(*) = 1000 THEN max(first)
+                WHEN sum(n) = 50000 THEN max(latest) ELSE clock - 0.1 END
+            INTO keys, seen, looked FROM (
+                SELECT lock_key, min(at) AS first, max(at) AS latest, count(*) AS n FROM (
+                    SELECT lock_key, at FROM tenure_jobs WHERE app = app_ AND state = 4 AND expires_at IS NULL AND at >= greatest(reached, looked)
+                    ORDER BY state, expires_at, at LIMIT 50000) ahead
+                GROUP BY lock_key ORDER BY first LIMIT 1000) others;
+        END IF;
+        WITH holders AS (
+            UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
+                SELECT (SELECT CASE WHEN NOT holds AND (state <> 0 OR at <= clock) THEN ctid END
+                    FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1)
+                FROM unnest(keys) key))
+            RETURNING id, queue, state, at)
+        SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
+        INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
+        UPDATE tenure_jobs SET state = 5 WHERE ctid = ANY (jobs);
+        is_urgent := holder_ids IS NOT NULL OR seen = 50000;
+        SELECT at INTO incoming FROM tenure_jobs WHERE app = app_ AND state = 4 AND expires_at IS NULL AND at >= incoming ORDER BY state, expires_at, at LIMIT 1;
+        visited := visited + pg_stat_get_xact_tuples_returned('tenure_jobs_by_queue'::regclass)
+        + pg_stat_get_xact_tuples_returned('tenure_jobs_by_time'::regclass);
+    END IF;
+    FOR i IN 1 .. coalesce(cardinality(queues), 0) LOOP
+        CONTINUE WHEN queues[i] = last;
+        SELECT state, queue, rank, at INTO head FROM tenure_jobs
+        WHERE app = app_ AND state = 1 AND queue = queues[i] AND rank BETWEEN lows[i] AND highs[i]
+            AND at >= floors[i] ORDER BY state, queue, rank, at, id LIMIT 1;
+        CONTINUE WHEN NOT FOUND;
+        heads := heads || (int2send(head.state) || int2send(head.rank) || float8send(head.at) || int8send(octet_length(head.queue)) || textsend(head.queue));
+        last := head.queue;
+    END LOOP;
+    FOR one IN CASE WHEN queues IS NULL THEN 1 ELSE 2 END .. 2 LOOP
+        last := '';
+        LOOP
+            SELECT state, queue, rank, at INTO head FROM tenure_jobs
+            WHERE app = app_ AND state = one AND state < 7 AND queue > last ORDER BY state, queue, rank, at, id LIMIT 1;
+            EXIT WHEN NOT FOUND;
+            heads := heads || (int2send(head.state) || int2send(head.rank) || float8send(head.at) || int8send(octet_length(head.queue)) || textsend(head.queue));
+            last := head.queue;
+        END LOOP;
+    END LOOP;
+    reply := float8send(clock) || float8send(coalesce(due, 'infinity')) || int8send(promoted)
+        || int8send(pg_stat_get_xact_tuples_returned('tenure_jobs_by_queue'::regclass)
+        + pg_stat_get_xact_tuples_returned('tenure_jobs_by_time'::regclass) - visited - cardinality(heads))
+        || float8send(coalesce(incoming, 'infinity')) || float8send(looked) || boolsend(is_urgent);
+    IF cardinality(heads) > 0 THEN
+        SELECT reply || string_agg(part, '') INTO reply FROM unnest(heads) part;
+    END IF;
+    COMMIT;
+END $$;
+END IF;
+IF 'tenure_job_beat_2b507a47' <> ALL (existing) THEN
+CREATE PROCEDURE tenure_job_beat_2b507a47(INOUT reply bytea, app_ text, me bigint, had_error boolean, max_gap float8, ttl float8, finished_queues text[], amounts bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+DECLARE
+    settings text; clock float8 := date_part('epoch', clock_timestamp()); since float8; is_member boolean; dead record; n bigint; rescued bigint := 0; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
+BEGIN
+    IF NOT (current_setting('transaction_isolation') = 'read committed'
+        AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
+        COMMIT;
+        SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+        PERFORM set_config('client_min_messages', 'warning', true),
+        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true);
+    END IF;
+    settings := set_config('lock_timeout', lock_timeout::text, true);
+    settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true);
+    UPDATE tenure_job_workers w SET beat_at = clock, healthy_since = CASE
+        WHEN had_error OR clock - beat_at NOT BETWEEN 0 AND max_gap OR NOT (w.server_started = pg_postmaster_start_time() AND w.table_id = w.tableoid)
+        THEN clock ELSE healthy_since END
+    WHERE app = app_ AND id = me RETURNING healthy_since, (w.server_started = pg_postmaster_start_time() AND w.table_id = w.tableoid) INTO since, is_member;
+    IF since <= clock - ttl THEN
+        FOR dead IN SELECT id, name FROM tenure_job_workers WHERE app = app_ AND beat_at <= clock - ttl LOOP
+            CONTINUE WHEN NOT pg_try_advisory_xact_lock(dead.id);
+            DELETE FROM tenure_job_workers WHERE ctid = (SELECT ctid FROM tenure_job_workers
+                WHERE app = app_ AND id = dead.id AND beat_at <= clock - ttl FOR UPDATE SKIP LOCKED);
+            CONTINUE WHEN NOT FOUND;
+            WITH ended AS (
+            UPDATE tenure_jobs SET state = 9, at = clock, expires_at = clock + 604800.0, is_cancelled = true,
+            owner = NULL, holds = false, unique_key = NULL, attempts = attempts[cardinality(attempts) - 8:] || format(
+            '%s"worker": %s, "started_at": %s, "ended_at": %s, "crashed": true}',
+            '{', dead.name, started_at::numeric, clock::numeric)::json
+            WHERE ctid = ANY (ARRAY(
+            SELECT ctid FROM tenure_jobs WHERE app = app_ AND state = 3 AND owner = dead.id ORDER BY state, queue, rank, at, id))
+        AND owner = dead.id AND is_cancelled RETURNING id, lock_key, entity)
+        SELECT keys || array_agg(lock_key), array_agg(id) FILTER (WHERE entity IS NOT NULL) INTO keys, reported FROM ended;
+        IF reported <> '{}' AND to_regclass('tenure_entity_meta') IS NOT NULL THEN
+            INSERT INTO tenure_entity_messages (id, partition, kind, key, message_type, due, attempts, error, data)
+            SELECT uuid_send(gen_random_uuid()),
+                kind || '/' || mod(parts[1]::numeric, (SELECT partitions FROM tenure_entity_meta WHERE id > '')),
+                kind, decode(parts[3], 'hex'), 'tenure:JobEnded', 0, 0, '',
+                decode('95', 'hex') || decode('c6', 'hex') || int4send(octet_length(textsend(wanted.id))) || textsend(wanted.id) || decode('c6', 'hex') || int4send(octet_length(textsend(queue))) || textsend(queue)
+                    || set_byte('0', 0, state) || decode('c6', 'hex') || int4send(octet_length(textsend(attempt))) || textsend(attempt) || decode('c6', 'hex') || int4send(octet_length(result)) || result
+            FROM unnest(reported) wanted (id), LATERAL (
+                SELECT queue, string_to_array(encode(entity, 'escape'), ' ') AS parts,
+                    CASE WHEN state < 7 THEN 9 ELSE state END AS state,
+                    coalesce(CASE WHEN state = 7 THEN attempts[cardinality(attempts)]::text END, '{}')
+                        AS attempt,
+                    coalesce(CASE WHEN state = 8 THEN result END, '') AS result
+                FROM tenure_jobs WHERE app = app_ AND id = wanted.id AND is_held_failed IS NOT TRUE LIMIT 1
+            ) job_end, convert_from(decode(parts[2], 'hex'), 'UTF8') kind;
+        END IF;
+            UPDATE tenure_jobs SET crashes = crashes + 1,
+                state = CASE WHEN crashes + 1 >= 2 THEN 0 ELSE 1 END,
+                at = CASE WHEN crashes + 1 < 2 THEN at
+                    ELSE clock + least(2 ^ least(crashes + 1 - 2, 30), 300.0) END,
+                attempts = attempts[cardinality(attempts) - 8:] || format(
+            '%s"worker": %s, "started_at": %s, "ended_at": %s, "crashed": true}',
+            '{', dead.name, started_at::numeric, clock::numeric)::json
+            WHERE ctid = ANY (ARRAY(
+            SELECT ctid FROM tenure_jobs WHERE app = app_ AND state = 3 AND owner = dead.id ORDER BY state, queue, rank, at, id))
+        AND owner = dead.id;
+            GET DIAGNOSTICS n = ROW_COUNT;
+            rescued := rescued + n;
+        END LOOP;
+        IF keys IS NOT NULL THEN
+            PERFORM pg_advisory_xact_lock('tenure_job_workers'::regclass::oid::integer, hashtext(app_));
+            WITH holders AS (
+            UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
+                SELECT (SELECT CASE WHEN NOT holds AND (state <> 0 OR at <= clock) THEN ctid END
+                    FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1)
+                FROM unnest(keys) key))
+            RETURNING id, queue, state, at)
+        SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
+        INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
+        END IF;
+    END IF;
+    FOR i IN 1 .. cardinality(finished_queues) LOOP
+        UPDATE tenure_job_counts SET finished = finished + amounts[i] WHERE app = app_ AND queue = finished_queues[i];
+    END LOOP;
+    reply := int8send((is_member IS TRUE)::integer) || int8send(rescued + coalesce(cardinality(keys), 0));
+    COMMIT;
+END $$;
+END IF;
+IF 'tenure_job_leave_6a2ddd4a' <> ALL (existing) THEN
+CREATE PROCEDURE tenure_job_leave_6a2ddd4a(INOUT reply bytea, app_ text, me bigint, finished_queues text[], amounts bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+DECLARE
+    settings text; clock float8 := date_part('epoch', clock_timestamp()); returned bigint; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
+BEGIN
+    IF NOT (current_setting('transaction_isolation') = 'read committed'
+        AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
+        COMMIT;
+        SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+        PERFORM set_config('client_min_messages', 'warning', true),
+        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true);
+    END IF;
+    settings := set_config('lock_timeout', lock_timeout::text, true);
+    settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true);
+    PERFORM pg_advisory_xact_lock(me);
+    clock := date_part('epoch', clock_timestamp());
+    DELETE FROM tenure_job_workers WHERE app = app_ AND id = me;
+    WITH ended AS (
+            UPDATE tenure_jobs SET state = 9, at = clock, expires_at = clock + 604800.0, is_cancelled = true,
+            owner = NULL, holds = false, unique_key = NULL, attempts = attempts
+            WHERE ctid = ANY (ARRAY(
+            SELECT ctid FROM tenure_jobs WHERE app = app_ AND state = 3 AND owner = me ORDER BY state, queue, rank, at, id))
+        AND owner = me AND is_cancelled RETURNING id, lock_key, entity)
+        SELECT keys || array_agg(lock_key), array_agg(id) FILTER (WHERE entity IS NOT NULL) INTO keys, reported FROM ended;
+        IF reported <> '{}' AND to_regclass('tenure_entity_meta') IS NOT NULL THEN
+            INSERT INTO tenure_entity_messages (id, partition, kind, key, message_type, due, attempts, error, data)
+            SELECT uuid_send(gen_random_uuid()),
+                kind || '/' || mod(parts[1]::numeric, (SELECT partitions FROM tenure_entity_meta WHERE id > '')),
+                kind, decode(parts[3], 'hex'), 'tenure:JobEnded', 0, 0, '',
+                decode('95', 'hex') || decode('c6', 'hex') || int4send(octet_length(textsend(wanted.id))) || textsend(wanted.id) || decode('c6', 'hex') || int4send(octet_length(textsend(queue))) || textsend(queue)
+                    || set_byte('0', 0, state) || decode('c6', 'hex') || int4send(octet_length(textsend(attempt))) || textsend(attempt) || decode('c6', 'hex') || int4send(octet_length(result)) || result
+            FROM unnest(reported) wanted (id), LATERAL (
+                SELECT queue, string_to_array(encode(entity, 'escape'), ' ') AS parts,
+                    CASE WHEN state < 7 THEN 9 ELSE state END AS state,
+                    coalesce(CASE WHEN state = 7 THEN attempts[cardinality(attempts)]::text END, '{}')
+                        AS attempt,
+                    coalesce(CASE WHEN state = 8 THEN result END, '') AS result
+                FROM tenure_jobs WHERE app = app_ AND id = wanted.id AND is_held_failed IS NOT TRUE LIMIT 1
+            ) job_end, convert_from(decode(parts[2], 'hex'), 'UTF8') kind;
+        END IF;
+    UPDATE tenure_jobs SET state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END, owner = NULL WHERE ctid = ANY (ARRAY(
+            SELECT ctid FROM tenure_jobs WHERE app = app_ AND state = 3 AND owner = me ORDER BY state, queue, rank, at, id))
+        AND owner = me;
+    GET DIAGNOSTICS returned = ROW_COUNT;
+    IF keys IS NOT NULL THEN
+            PERFORM pg_advisory_xact_lock('tenure_job_workers'::regclass::oid::integer, hashtext(app_));
+            WITH holders AS (
+            UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
+                SELECT (SELECT CASE WHEN NOT holds AND (state <> 0 OR at <= clock) THEN ctid END
+                    FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1)
+                FROM unnest(keys) key))
+            RETURNING id, queue, state, at)
+        SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
+        INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
+        END IF;
+    FOR i IN 1 .. cardinality(finished_queues) LOOP
+        UPDATE tenure_job_counts SET finished = finished + amounts[i] WHERE app = app_ AND queue = finished_queues[i];
+    END LOOP;
+    reply := int8send(returned + coalesce(cardinality(keys), 0));
+    COMMIT;
+END $$;
+END IF;
+
+FOR command IN
+    WITH copies (object, owner, acl) AS (
+        SELECT 'TABLE ' || name, relowner, coalesce(relacl, acldefault('r', relowner))
+        FROM pg_class, unnest(ARRAY['tenure_job_meta', 'tenure_job_queues', 'tenure_job_counts', 'tenure_job_workers', 'tenure_jobs']) name WHERE oid = 'tenure_store'::regclass AND is_new
+        UNION ALL
+        SELECT 'ROUTINE ' || added.oid::regprocedure, proowner, coalesce(proacl, acldefault('f', proowner))
+        FROM pg_proc, (SELECT oid FROM pg_proc WHERE proname IN ('tenure_job_declare_e274f893', 'tenure_job_configure_526ee15a', 'tenure_job_apps_44d9edd1', 'tenure_job_now_2b9f7ebd', 'tenure_job_queue_ids_e68e55f2', 'tenure_job_queues_f98a4264', 'tenure_job_delete_queue_9395301c', 'tenure_job_get_be716bac', 'tenure_job_queue_of_failed_b2ca745a', 'tenure_job_page_b54ba024', 'tenure_job_retry_927a94a4', 'tenure_job_discard_36a4ffb3', 'tenure_job_clean_up_cdff9c5a', 'tenure_job_copy_a0d2be9c', 'tenure_job_hold_stored_58533af2', 'tenure_job_held_edfeaea3', 'tenure_job_release_held_22d62658', 'tenure_job_drop_held_f55521e8', 'tenure_job_insert_8790e613', 'tenure_job_all_or_none_0e44d77d', 'tenure_job_find_2c1cb950', 'tenure_job_newest_4b6b0811', 'tenure_job_cancel_a649e33b', 'tenure_job_cancelled_99b3853a', 'tenure_job_has_room_bfa43b3c', 'tenure_job_pause_4efcb6b6', 'tenure_job_overview_88c36a13', 'tenure_job_reserve_0e17e4f8', 'tenure_job_enqueue_548b993c', 'tenure_job_join_af227d8d', 'tenure_job_exchange_74bb6304', 'tenure_job_survey_43cb1b60', 'tenure_job_beat_2b507a47', 'tenure_job_leave_6a2ddd4a') AND pronamespace = (SELECT oid FROM pg_namespace WHERE nspname = current_schema()) AND proname <> ALL (existing)) added
+        WHERE proname = 'tenure_confirm_1' AND pronamespace = (SELECT oid FROM pg_namespace WHERE nspname = current_schema())
+    )
+    SELECT format('GRANT %s ON %s TO %s', privilege_type, object, coalesce(nullif(grantee, 0)::regrole::text, 'PUBLIC'))
+    FROM copies, aclexplode(acl)
+    UNION ALL
+    SELECT format('ALTER %s OWNER TO %s', object, owner::regrole)
+    FROM (SELECT object, owner FROM copies
+        UNION ALL (SELECT 'DOMAIN tenure_job_lock_timeout', owner FROM copies WHERE is_new LIMIT 1)) objects
+    WHERE pg_has_role(owner, 'USAGE') AND has_schema_privilege(owner, current_schema(), 'CREATE')
+LOOP
+    EXECUTE command;
+END LOOP;
+END $create$;
