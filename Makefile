@@ -22,7 +22,10 @@ export PATH := $(PATH):$(CURDIR)/.servers/bin
 VENV := .venv
 BIN := $(VENV)/bin
 IS_SUPPORTED := 'import sys; sys.exit(sys.version_info < (3, 11))'
-PYTEST := $(BIN)/python -m pytest --timeout=400
+TIMEOUT := --timeout=400
+PYTEST := $(BIN)/python -m pytest $(TIMEOUT)
+# `make test-all` records its results here for `make rerun`.
+TEST_RESULTS := build/test-results.jsonl
 SCENARIOS := tests/acceptance/test_scenarios.py
 # Disabled rules: 9xx requires a checkpoint in every function, but the docstrings say which functions have one. 124 forbids
 # an async function without an await, which a handler may be. 114 needs a list of the functions that take a task_status.
@@ -36,7 +39,7 @@ SOURCES := lifecycle leases transport actors _tenure examples benchmarks
 COMPILE := { $(BIN)/python -W ignore -m compileall -qq -j 0 $(VENV)/lib $(SOURCES) || true; }
 ASYNCHRONOUS := $(shell grep -rlwsE --include='*.py' 'async|await|trio|BaseException' $(SOURCES))
 
-.PHONY: help demo servers test test-system test-all coverage check sql bench soak docs clean
+.PHONY: help demo servers test test-system test-all rerun coverage check check-fast check-slow sql bench soak docs clean
 .NOTPARALLEL:
 
 help:
@@ -44,8 +47,10 @@ help:
 	@echo "make test         run the tests, with real etcd, Redis, PostgreSQL and beanstalkd"
 	@echo "make test-system  run the acceptance, browser, network namespace and long real-time tests"
 	@echo "make test-all     run both sets of tests, with all seeds, examples and sweep points"
+	@echo "make rerun        rerun the failures of make test-all alone, and label them repeatable or intermittent"
 	@echo "make coverage     measure the branch coverage of make test, with all parameter sets"
-	@echo "make check        run the linters, the type checkers, the import rules and the conformance check"
+	@echo "make check        run make check-fast, then flake8-async, the type checkers and the conformance check"
+	@echo "make check-fast   run Ruff, the import rules and the consistency checks"
 	@echo "make sql          rewrite the rendered PostgreSQL scripts in sql/"
 	@echo "make bench        run the benchmarks"
 	@echo "make soak         run the long fault-injection, failover and scale tests"
@@ -58,17 +63,19 @@ demo: $(VENV)/.core
 servers:
 	@.ci/servers || echo "Tests that need a missing server will be skipped." >&2
 
-test: SELECT := -m "not system" --parameter-sets=4
-coverage: SELECT := -m "not system" --cov --cov-report=term --cov-report=html
+test: SELECT := -m "not system and not consistency" --parameter-sets=4
+coverage: SELECT := -m "not system and not consistency" --cov --cov-report=term --cov-report=html
 test-system: SELECT := -m system
-test-all: export TENURE_TEST_FULL := 1
-test test-system test-all coverage: export XDG_CACHE_HOME := $(CURDIR)/build/cache
-test test-system test-all coverage: export npm_config_cache := $(CURDIR)/build/cache/npm
+test-all: PYTEST += -p tools.rerun --record-results=$(TEST_RESULTS)
+test-all rerun: export TENURE_TEST_FULL := 1
+test test-system test-all rerun coverage: export XDG_CACHE_HOME := $(CURDIR)/build/cache
+test test-system test-all rerun coverage: export npm_config_cache := $(CURDIR)/build/cache/npm
 test coverage: $(VENV)/.test servers
 	$(PYTEST) $(SELECT) $(WORKERS) $(ARGS)
 
 # The acceptance scenarios start about a hundred processes and check delays, so they do not run beside other tests.
 test-system test-all: $(VENV)/.test servers
+	@rm -f $(TEST_RESULTS)
 ifeq ($(ARGS),)
 	status=0; $(PYTEST) $(SCENARIOS) || status=$$?; \
 	$(PYTEST) $(SELECT) $(WORKERS) --ignore=$(SCENARIOS) && exit $$status
@@ -76,13 +83,21 @@ else
 	$(PYTEST) $(SELECT) $(WORKERS) $(ARGS)
 endif
 
-check: $(VENV)/.dev $(VENV)/.linted
+rerun: $(VENV)/.test
+	$(BIN)/python -m tools.rerun $(TEST_RESULTS) $(TIMEOUT) $(ARGS)
+
+check: check-fast check-slow
+
+check-fast: $(VENV)/.dev
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
+	$(BIN)/lint-imports
 	$(BIN)/python -m tools.postgres_scripts --check
+	$(PYTEST) -q -m consistency tests/project
+
+check-slow: $(VENV)/.dev $(VENV)/.linted
 	$(BIN)/mypy
 	$(BIN)/basedpyright --pythonpath $(BIN)/python
-	$(BIN)/lint-imports
 	$(BIN)/python -m tools.conformance
 
 sql: $(VENV)/.test

@@ -59,10 +59,11 @@ SYSTEM_PATHS = (
     "tests/soak",
     "tests/actors/core/test_tree.py::test_trees_may_be_4096_levels_deep",
     "tests/actors/core/test_tree.py::test_a_deep_tree_is_dumped_and_reported_on",
-    # These run Sphinx, the type checkers or the benchmark commands.
+    # These run Sphinx, make, the type checkers or the benchmark commands.
     "tests/project/test_docs_build.py",
     "tests/project/test_benchmarks.py",
     "tests/project/test_tooling.py",
+    "tests/project/test_ci.py",
     "tests/typing",
 )
 SYSTEM_FIXTURES = frozenset({"installed_wheel", "tiny_disk"})
@@ -85,6 +86,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", 'row("suite:ID"): the row of a conformance suite that the test proves')
+    config.addinivalue_line("markers", "consistency: quick, and runs in `make check` instead of `make test`")
     config.addinivalue_line("markers", "slow: takes many seconds; starts first, and implies `system`")
     config.addinivalue_line("markers", "system: runs in `make test-system` instead of `make test`")
 
@@ -146,7 +148,10 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    if (
+    if item.get_closest_marker("consistency"):
+        if not item.nodeid.startswith("tests/project/"):
+            raise pytest.UsageError(f"{item.nodeid}: `make check` runs consistency tests only in tests/project")
+    elif (
         item.nodeid.startswith(SYSTEM_PATHS)
         or item.get_closest_marker("slow")
         or SYSTEM_FIXTURES.intersection(getattr(item, "fixturenames", ()))

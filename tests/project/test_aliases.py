@@ -11,6 +11,8 @@ import pytest
 from actors.mq import Message
 from tools.conformance import ROOT
 
+pytestmark = pytest.mark.consistency
+
 ALIASES = [
     ("actors", "Later", "DeferredReply"),
     ("actors", "NotInHand", "NotCurrentMessage"),

@@ -9,6 +9,8 @@ import pytest
 
 from . import _snapshot
 
+pytestmark = pytest.mark.consistency
+
 RELEASES = sorted(Path(__file__).with_name("released").glob("*.json"))
 
 # These members never existed. The snapshot also records attributes that a constructor sets on other objects.

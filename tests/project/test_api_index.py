@@ -4,7 +4,11 @@ from __future__ import annotations
 
 import re
 
+import pytest
+
 from tools.api_index import PAGE, ROOT, page, public_modules
+
+pytestmark = pytest.mark.consistency
 
 
 def test_api_index_is_up_to_date() -> None:

@@ -7,12 +7,15 @@ import sys
 import tomllib
 from importlib.metadata import packages_distributions
 
+import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
 from tools.conformance import ROOT
 
 from ._snapshot import PACKAGES, syntax_nodes
+
+pytestmark = pytest.mark.consistency
 
 
 def requirements():

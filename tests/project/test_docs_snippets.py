@@ -80,6 +80,7 @@ def is_used(page, name):
     return any(used.search(block["text"]) for block in blocks if name not in (block["before"] or ""))
 
 
+@pytest.mark.consistency
 @pytest.mark.parametrize("page", PAGES, ids=name_of)
 def test_every_block_is_run_by_a_test(page) -> None:
     text, unused = page.read_text(), []
@@ -99,6 +100,7 @@ def test_every_block_is_run_by_a_test(page) -> None:
     assert len(re.findall(r"^\s*```", text, re.MULTILINE)) == 2 * (len(blocks) + text.count("```{"))
 
 
+@pytest.mark.consistency
 @pytest.mark.parametrize("page", PAGES, ids=name_of)
 def test_page_links_resolve(page: Path) -> None:
     prose = re.sub(r"^```.*?^```$", "", page.read_text(), flags=re.MULTILINE | re.DOTALL)
@@ -111,6 +113,7 @@ def flags():
     return cli_flags()
 
 
+@pytest.mark.consistency
 @pytest.mark.parametrize("page", [*PAGES, *ROOT.glob("*.md")], ids=name_of)
 def test_commands_in_prose_exist(page, flags) -> None:
     prose = re.sub(r"^```.*?^```$", "", page.read_text(), flags=re.MULTILINE | re.DOTALL)

@@ -66,6 +66,7 @@ def run(*command: str, cwd: Path) -> str:
     return done.stdout
 
 
+@pytest.mark.consistency
 @pytest.mark.parametrize("package", PACKAGES)
 def test_exported_names_are_unique_and_public(package: str) -> None:
     names = exported(package)
@@ -73,6 +74,7 @@ def test_exported_names_are_unique_and_public(package: str) -> None:
     assert [name for name in names if name.startswith("_")] == []
 
 
+@pytest.mark.consistency
 @pytest.mark.parametrize("package", PACKAGES)
 def test_exported_name_is_documented(package: str) -> None:
     def is_documented(name: str) -> bool:
@@ -116,6 +118,7 @@ def public_members(cls: type[object]) -> Iterator[tuple[str, object]]:
                 yield name, value
 
 
+@pytest.mark.consistency
 @pytest.mark.parametrize("package", PACKAGES)
 def test_the_public_methods_of_an_exported_class_are_documented(package: str) -> None:
     values = {name: getattr(importlib.import_module(package), name) for name in exported(package)}

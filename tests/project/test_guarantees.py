@@ -11,6 +11,8 @@ import pytest
 from tests.project.test_aliases import ALIASES
 from tools.conformance import ROOT
 
+pytestmark = pytest.mark.consistency
+
 GUARANTEES = (ROOT / "docs/guarantees.md").read_text()
 INDEX = (ROOT / "tests/README.md").read_text()
 UPGRADING = (ROOT / "docs/upgrading.md").read_text()

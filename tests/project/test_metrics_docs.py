@@ -14,6 +14,8 @@ from lifecycle._metrics._metric import Metric
 from tools.conformance import ROOT
 from tools.metrics_docs import CATALOG, DASHBOARD, METRICS_BY_COLLECTOR, PAGE, catalog_text, dashboard_text, page
 
+pytestmark = pytest.mark.consistency
+
 METRICS = [metric for metrics in METRICS_BY_COLLECTOR.values() for metric in metrics]
 SAMPLES = {
     name

@@ -9,6 +9,7 @@ import pytest
 from tools.mutations import ROOT, Mutation, check, load
 
 
+@pytest.mark.consistency
 def test_every_mutation_applies_and_names_an_existing_test():
     problems = []
     for each in load():

@@ -134,7 +134,7 @@ OWN_NAMES = {("leases/_membership/_membership.py", "_state"), ("lifecycle/_tasks
 """Names of Tenure's own that are used outside their module, and that Trio also has."""
 
 
-@pytest.mark.system
+@pytest.mark.consistency
 def test_source_uses_only_listed_names():
     files = [path for package in (*PACKAGES, "_tenure") for path in (ROOT / package).rglob("*.py")]
     used = {(str(path.relative_to(ROOT)), name) for path in files for name in used_names(path.read_bytes())}

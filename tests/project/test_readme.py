@@ -21,6 +21,7 @@ BLOCKS = re.findall(r"^```(\w*)\n(.*?)^```$", README, re.MULTILINE | re.DOTALL)
 COMMANDS = [line for language, block in BLOCKS if language == "sh" for line in block.splitlines() if "make" in line]
 
 
+@pytest.mark.consistency
 def test_every_block_is_of_a_kind_that_a_test_runs() -> None:
     languages = [language for language, _ in BLOCKS]
     files = [step for step in steps(ROOT / "README.md") if isinstance(step, File)]
@@ -68,6 +69,7 @@ def test_readme_make_target_exists(line: str) -> None:
     assert status == 0, errors
 
 
+@pytest.mark.consistency
 def test_readme_links_resolve() -> None:
     pages = {page for page in re.findall(r"\]\(([^)#]+)\)", README) if "://" not in page}
     assert {page for page in pages if not (ROOT / page).exists()} == set()

@@ -45,11 +45,6 @@ def lint_imports(root: Path) -> subprocess.CompletedProcess[str]:
     return run(sys.executable, "-c", program, "--no-cache", cwd=root)
 
 
-def test_the_direction_of_imports_is_kept(tmp_path: Path) -> None:
-    result = lint_imports(copy(tmp_path, "pyproject.toml", "tools", *PACKAGES))
-    assert result.returncode == 0, result.stdout + result.stderr
-
-
 @pytest.mark.parametrize(
     ("importer", "imported"),
     [
@@ -92,6 +87,7 @@ def plant(root: Path, module: str) -> Path:
     return path
 
 
+@pytest.mark.consistency
 def test_importing_actors_loads_little() -> None:
     clients = {"trio_websocket", "cattrs", "msgspec", "prometheus_client", "structlog", "opentelemetry"}
     heavy = clients | {"hypothesis", "pytest"}
@@ -147,6 +143,7 @@ def test_make_refuses_an_environment_with_an_old_python_and_keeps_it(tmp_path):
     assert [path.name for path in tmp_path.glob(".venv/**/*")] == ["bin", "python"]
 
 
+@pytest.mark.consistency
 def test_system_test_paths_exist() -> None:
     assert [path for path in SYSTEM_PATHS if not (ROOT / path.partition("::")[0]).exists()] == []
 
@@ -157,6 +154,13 @@ def test_markers_select_system_tests(tmp_path: Path, mark: str, is_system: bool)
     assert ("2 passed" if is_system else "2 deselected") in result.stdout
 
 
+def test_a_consistency_test_that_make_check_would_miss_stops_the_run(tmp_path: Path) -> None:
+    result = run(sys.executable, "-m", "pytest", "tests", cwd=with_test(tmp_path, "consistency"))
+    assert result.returncode == pytest.ExitCode.USAGE_ERROR
+    assert "runs consistency tests only in tests/project" in result.stderr
+
+
+@pytest.mark.consistency
 @pytest.mark.parametrize("name", ["run", "programs", "servers", "smoke"])
 def test_ci_script_is_executable_and_parses(name: str) -> None:
     script = ROOT / ".ci" / name
