@@ -19,9 +19,9 @@ from itertools import count
 from pathlib import Path
 
 import psycopg
-import pytest
 import trio
 
+from tests._missing import skip_or_fail
 from tests._ports import free_ports
 from tests._temp_dirs import quick_place
 
@@ -44,7 +44,7 @@ def require_postgres():
     path = os.environ.get("TENURE_TEST_POSTGRES") or os.pathsep.join([*os.get_exec_path(), *map(str, packaged)])
     initdb = shutil.which("initdb", path=path)
     if initdb is None:
-        _missing("PostgreSQL was not found: run `make servers`, or set TENURE_TEST_POSTGRES")
+        skip_or_fail("PostgreSQL was not found: run `make servers`, or set TENURE_TEST_POSTGRES")
     return Path(initdb).resolve().parent
 
 
@@ -129,7 +129,7 @@ class PostgresServer:
     def pooler(self, mode="transaction", databases="*", **settings):
         """Run PgBouncer in front of this server, and yield its endpoint. It knows only the user `tenure`."""
         path = os.pathsep.join([*os.get_exec_path(), "/usr/sbin", str(UNPACKED.parent / "bin")])
-        program = shutil.which("pgbouncer", path=path) or _missing("PgBouncer was not found: run `make servers`")
+        program = shutil.which("pgbouncer", path=path) or skip_or_fail("PgBouncer was not found: run `make servers`")
         (port,) = free_ports(1)
         users, config = self.place / "users", self.place / f"pooler-{port}.ini"
         users.write_text('"tenure" ""\n')
@@ -201,10 +201,6 @@ async def until(url, query):
     while not await trio.to_thread.run_sync(sql, url, query):
         assert time.monotonic() < deadline, query
         await trio.to_thread.run_sync(time.sleep, 0.01)
-
-
-def _missing(problem):
-    (pytest.fail if os.environ.get("CI") else pytest.skip)(problem)
 
 
 def _is_listening(port):

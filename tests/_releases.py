@@ -6,8 +6,7 @@ import io
 import subprocess
 import zipfile
 
-import pytest
-
+from tests._missing import skip_or_fail
 from tests._subprocess import ROOT
 
 RELEASES = ("859bd7e", "7741e77", "89f4a21d", "6c548342")
@@ -15,13 +14,13 @@ RELEASES = ("859bd7e", "7741e77", "89f4a21d", "6c548342")
 
 
 def extract_release(commit, folder):
-    """Write the packages of a release into `folder` and return it, or skip the test if the commit is missing."""
+    """Write a release's packages into `folder` and return it, or call `skip_or_fail` if the commit is missing."""
     packages = ["actors", "leases", "lifecycle", "transport", *(["_tenure"] if commit != "859bd7e" else [])]
     try:
         command = ["git", "archive", "--format=zip", commit, *packages]
         archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=True).stdout
     except (OSError, subprocess.CalledProcessError):
-        pytest.skip(f"needs git and a clone that contains commit {commit}")
+        skip_or_fail(f"needs git and a clone that contains commit {commit}; in a shallow one, `git fetch --unshallow`")
     with zipfile.ZipFile(io.BytesIO(archive)) as files:
         files.extractall(folder)
     return folder

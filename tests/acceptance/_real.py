@@ -14,9 +14,9 @@ from pathlib import Path
 from subprocess import PIPE, run
 
 import msgspec
-import pytest
 import trio
 
+from tests._missing import skip_or_fail
 from tests._ports import free_port
 from tests._postgres import require_postgres
 from tests._subprocess import ROOT, environment
@@ -44,7 +44,7 @@ def require_programs(scenario):
     for name in scenario.servers:
         checks[name]()
     if scenario.deployment == "containers" and (not shutil.which("unshare") or run([*IN_CONTAINER, "true"]).returncode):
-        (pytest.fail if os.environ.get("CI") else pytest.skip)("cannot create a network namespace with unshare and ip")
+        skip_or_fail("cannot create a network namespace with unshare and ip")
 
 
 class Program:

@@ -19,12 +19,12 @@ import time
 import urllib.parse
 import weakref
 from pathlib import Path
-from typing import TYPE_CHECKING, Literal, NoReturn
+from typing import TYPE_CHECKING, Literal
 
-import pytest
 import trio
 
 from actors.testing import eventually
+from tests._missing import skip_or_fail
 from tests._ports import free_ports
 from tests._scale import scaled
 from tests._temp_dirs import quick_place
@@ -61,14 +61,8 @@ def require_etcd(binary: Binary) -> Path:
     """Return the etcd executable. If there is none, skip the test, or fail it when CI is set."""
     path = find_etcd(binary)
     if path is None:
-        _missing(f"etcd ({binary}) was not found: run `make servers`, or check the TENURE_TEST_ETCD variables")
+        skip_or_fail(f"etcd ({binary}) was not found: run `make servers`, or check the TENURE_TEST_ETCD variables")
     return path
-
-
-def _missing(reason: str) -> NoReturn:
-    if os.environ.get("CI"):
-        pytest.fail(reason)
-    pytest.skip(reason)
 
 
 class EtcdServer(EtcdQueries):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import importlib
 import inspect
 from typing import TYPE_CHECKING
 
@@ -47,8 +46,6 @@ def backend(request: pytest.FixtureRequest) -> Backend:
     server: EtcdServer = request.getfixturevalue(
         "etcd_alternate" if request.param == "etcd-alternate" else "etcd_default"
     )
-    if not hasattr(importlib.import_module("leases.etcd"), "EtcdStore"):
-        pytest.skip("leases.etcd has no store yet")
     return Backend(request.param, server)
 
 

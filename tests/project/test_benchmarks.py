@@ -35,6 +35,7 @@ from benchmarks.page import __main__ as page
 from benchmarks.tubes import __main__ as tubes, _cases as _tubes_cases
 from benchmarks.tubes._clients import Client, cycles
 from benchmarks.tubes._server import ServerProcess
+from tests._missing import skip_or_fail
 from tests._subprocess import Child
 
 FIGURE_KEYS = {
@@ -361,7 +362,7 @@ def test_the_command_for_leases_gives_every_key(lease_figures: Callable[[], tupl
     found, output = lease_figures()
     left_out = found["environment"]["left_out"]
     if "etcd" in left_out:
-        pytest.skip(left_out["etcd"])
+        skip_or_fail(left_out["etcd"])
     assert left_out == {}
     assert [key for key in EMBEDDED_KEYS | ETCD_KEYS if found[key] is None] == []
     assert {"gateway.put", "etcd3py.put", "tenure.keepalive_etcd"} <= set(found["cpu"])
@@ -432,7 +433,7 @@ def test_the_command_for_channels_gives_every_key(channel_figures: Callable[[], 
     found, output = channel_figures()
     left_out = found["environment"]["left_out"]
     if "servers" in left_out:
-        pytest.skip(left_out["servers"])
+        skip_or_fail(left_out["servers"])
     assert set(left_out) <= {"jetstream", "huey", "hiredis"}
     assert "etcd.1K.confirmed" in found["flows"]
     assert "hiredis" in left_out or found["streams_hiredis_cpu"] > 0
@@ -515,7 +516,7 @@ def test_the_command_for_tubes_gives_every_key(tube_figures: Callable[[], tuple[
     try:
         _tubes_cases.beanstalkd()
     except CaseFailed as missing:
-        pytest.skip(str(missing))
+        skip_or_fail(str(missing))
     found, output = tube_figures()
     assert found["environment"]["left_out"] == {}
     assert [key for key in TUBE_KEYS if found[key] is None] == []

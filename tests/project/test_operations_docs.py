@@ -24,6 +24,7 @@ from actors.mq import open_channels
 from actors.testing import FailingFiles, run_virtual
 from leases import ClaimLost, LeaseLost, MemoryStore, StoreUnavailable, open_leases
 from lifecycle import LaneTaskTimedOut, PersistFailed, open_runtime, persist
+from tests._missing import skip_or_fail
 from tests._postgres import sql
 from tests._subprocess import TIMEOUT, environment
 from tests.project.tutorial_runner import DATABASE_URL, marked_blocks
@@ -188,8 +189,9 @@ def test_postgresql_setup_and_grants(postgres) -> None:
 
 
 @pytest.mark.system
-@pytest.mark.skipif(not shutil.which("sqlite3"), reason="needs the sqlite3 program")
 def test_sqlite_backup_commands_run(tmp_path: Path) -> None:
+    if not shutil.which("sqlite3"):
+        skip_or_fail("needs the sqlite3 program")
     commands = re.findall(r"\| `(sqlite3 .+?)` \|", (ROOT / "docs/operations/sqlite.md").read_text())
     trio.run(fill, f"sqlite:{tmp_path}/state.db")
     assert shell("\n".join([*commands, "sqlite3 restored.db < backup.sql"]), tmp_path) == "ok\n"

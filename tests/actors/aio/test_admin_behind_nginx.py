@@ -15,6 +15,7 @@ from websockets.sync.client import connect
 
 from actors.cli import main
 from benchmarks.page._browser import open_tab
+from tests._missing import skip_or_fail
 from tests._ports import free_port
 
 from ..page._served import TOKEN, write_token
@@ -53,7 +54,7 @@ def folder(tmp_path_factory):
 def url(folder):
     nginx = shutil.which("nginx", path=f"{os.environ['PATH']}:/usr/sbin")
     if nginx is None:
-        (pytest.fail if os.environ.get("CI") else pytest.skip)("nginx is not installed")
+        skip_or_fail("nginx is not installed")
     app, port = "tests.actors.aio._protected_app:app", free_port()
 
     def is_listening():

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-import os
 import re
 from importlib.util import find_spec
 
 import pytest
+
+from tests._missing import skip_or_fail
 
 from ._server import load, serving, wait_for
 
@@ -15,7 +16,7 @@ pytestmark = pytest.mark.system
 
 def test_preloaded_application_serves_and_drains_in_every_worker(tmp_path):
     if not (find_spec("gunicorn") and find_spec("uvicorn_worker")):
-        (pytest.fail if os.environ.get("CI") else pytest.skip)("gunicorn and uvicorn-worker are not installed")
+        skip_or_fail("gunicorn and uvicorn-worker are not installed")
     with serving("gunicorn", "tests.actors.aio._preloaded_app:app", tmp_path) as server:
         assert server.client.post("/fork").json() == 3
         with load(lambda number: server.client.post(f"/jobs/{number}")) as accepted:

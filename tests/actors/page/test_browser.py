@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import AsyncGenerator, Generator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -13,6 +12,7 @@ from actors import Child, one_for_one
 from actors.entities import open_entities
 from actors.page import PageSettings, _sampler
 from benchmarks.page._browser import NoBrowser, Tab, browser, open_tab
+from tests._missing import skip_or_fail
 from tests._temp_dirs import quick_place
 
 from .._systems import Doer, Note, Recorder, busy
@@ -32,9 +32,7 @@ def chromium() -> Generator[str]:
         with browser(quick_place()) as address:
             yield address
     except NoBrowser as missing:
-        if os.environ.get("CI"):
-            pytest.fail(str(missing))
-        pytest.skip(str(missing))
+        skip_or_fail(str(missing))
 
 
 @pytest.fixture(autouse=True)

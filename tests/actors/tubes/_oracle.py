@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 import pytest
 import trio
 
+from tests._missing import skip_or_fail
 from tests._ports import free_port
 from tests.leases._etcd import _bound_to_this_process
 
@@ -29,10 +30,7 @@ def require_beanstalkd() -> Path:
     """Return the executable. If it is missing, skip the test, or fail it when CI=true."""
     found = shutil.which("beanstalkd")
     if found is None:
-        reason = "beanstalkd was not found on PATH: run `make servers`"
-        if os.environ.get("CI"):
-            pytest.fail(reason)
-        pytest.skip(reason)
+        skip_or_fail("beanstalkd was not found on PATH: run `make servers`")
     return Path(found)
 
 

@@ -17,10 +17,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-import pytest
 import trio
 
 from actors.testing import eventually
+from tests._missing import skip_or_fail
 from tests._ports import free_port
 from tests._temp_dirs import quick_place
 
@@ -41,12 +41,9 @@ def find_redis() -> Path | None:
 def require_redis() -> Path:
     """Return the server executable. If there is none, skip the test, or fail it when CI is set."""
     path = find_redis()
-    if path is not None:
-        return path
-    reason = "there is no Redis: apt install redis-server (or valkey-server)"
-    if os.environ.get("CI"):
-        pytest.fail(reason)
-    pytest.skip(reason)
+    if path is None:
+        skip_or_fail("there is no Redis: apt install redis-server (or valkey-server)")
+    return path
 
 
 class RedisServer:

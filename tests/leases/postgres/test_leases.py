@@ -10,6 +10,7 @@ import pytest
 import trio
 
 from leases import open_payloads, open_store
+from tests._missing import skip_or_fail
 from tests._postgres import PostgresServer, sql, until
 from tests._subprocess import Child, environment
 
@@ -47,7 +48,7 @@ trio.run(main)
 def faketime(clock):
     """Return the environment of a process whose wall clock has the offset that is in the file `clock`."""
     if not (libraries := sorted(Path("/usr/lib").glob("*/faketime/libfaketime.so.1"))):
-        pytest.skip("a wall clock of one's own needs libfaketime: apt install libfaketime")
+        skip_or_fail("changing a process's wall clock needs libfaketime: apt install libfaketime")
     names = "LD_PRELOAD", "FAKETIME_TIMESTAMP_FILE", "FAKETIME_NO_CACHE", "DONT_FAKE_MONOTONIC"
     return dict(zip(names, map(str, (libraries[0], clock, 1, 1)), strict=True))
 

@@ -9,8 +9,9 @@ import sys
 from contextlib import asynccontextmanager, closing, contextmanager
 from pathlib import Path
 
-import pytest
 import trio
+
+from tests._missing import skip_or_fail
 
 CHILD = (sys.executable, str(Path(__file__).with_name("_child.py")))
 
@@ -28,7 +29,7 @@ def restore_from_dump(tool, source, target):
     elif shutil.which("sqlite3"):
         subprocess.run(["sqlite3", target], input=subprocess.check_output(["sqlite3", source, ".dump"]), check=True)
     else:
-        pytest.skip("the sqlite3 shell is not installed")
+        skip_or_fail("the sqlite3 shell is not installed")
 
 
 @contextmanager

@@ -16,6 +16,7 @@ import trio
 import trustme
 
 from actors.testing import eventually
+from tests._missing import skip_or_fail
 from tests.project.tutorial_runner import marked_blocks
 from tests.transport.link.test_nodes import Node, accepting, contexts
 from transport.link import StaleIncarnation, TcpAddress, TlsFailed
@@ -127,8 +128,9 @@ async def test_probes_and_other_protocols_cause_no_warning_and_are_not_quoted(ca
 
 
 @pytest.mark.system
-@pytest.mark.skipif(not shutil.which("openssl"), reason="needs openssl")
 async def test_documented_certificates_pass_strict_verification(tmp_path):
+    if not shutil.which("openssl"):
+        skip_or_fail("needs openssl")
     (block,) = marked_blocks("test_documented_certificates_pass_strict_verification")
     authority, *per_node = block.replace("\\\n", " ").replace("10.0.0.5", "127.0.0.1").splitlines()
     for command in (authority, *per_node, *(line.replace("bank", "shop") for line in per_node)):

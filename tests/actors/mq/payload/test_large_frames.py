@@ -16,6 +16,7 @@ from benchmarks.channels._servers import servers
 from benchmarks.channels._tables import flow_lines, flows
 from benchmarks.channels._traffic import WorkerPool
 from leases import MemoryStore
+from tests._missing import skip_or_fail
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -34,7 +35,7 @@ def running_servers() -> Iterator[Servers]:
         with servers() as found:
             yield found
     except CaseFailed as missing:
-        pytest.skip(str(missing))
+        skip_or_fail(str(missing))
 
 
 @pytest.mark.slow

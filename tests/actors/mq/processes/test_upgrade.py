@@ -14,7 +14,7 @@ import trio
 
 from actors.mq import DeliveryOver
 from actors.testing import eventually
-from tools.conformance import ROOT
+from tests._releases import extract_release
 
 from . import _released_member
 from ._released_member import TTL, number_of, outgoing
@@ -28,14 +28,7 @@ TIMEOUT = 60
 @pytest.fixture(scope="module")
 def release(tmp_path_factory):
     """A directory with the released packages."""
-    command = ["git", "archive", RELEASE, "actors", "leases", "lifecycle", "transport"]
-    try:
-        archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=True).stdout
-    except (OSError, subprocess.CalledProcessError):
-        pytest.skip(f"needs a git checkout that contains commit {RELEASE}")
-    directory = tmp_path_factory.mktemp("release")
-    subprocess.run(["tar", "x"], input=archive, cwd=directory, check=True)
-    return directory
+    return extract_release(RELEASE, tmp_path_factory.mktemp("release"))
 
 
 def released(release, site, command, **options):

@@ -15,6 +15,8 @@ from typing import TYPE_CHECKING
 import pytest
 import trio
 
+from tests._missing import skip_or_fail
+
 if TYPE_CHECKING:
     from collections.abc import Generator
     from typing import Self
@@ -28,7 +30,7 @@ class Network:
     def __init__(self, *hosts: str) -> None:
         missing = [package for tool, package in TOOLS.items() if shutil.which(tool) is None]
         if missing:
-            pytest.skip(f"hosts of their own need {' and '.join(missing)}: apt install {' '.join(missing)}")
+            skip_or_fail(f"network namespaces need {' and '.join(missing)}: apt install {' '.join(missing)}")
         if os.geteuid() != 0:
             pytest.skip("hosts of their own need root, to make network namespaces")
         self._mark = f"tenure-{secrets.token_hex(3)}"

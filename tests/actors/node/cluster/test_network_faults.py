@@ -8,10 +8,10 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-import pytest
 import trio
 
 from actors.testing import eventually
+from tests._missing import skip_or_fail
 from tests._ports import free_port
 from tests.actors.node.cluster._network import Network
 from tests.actors.node.cluster._processes import START, Peer, peer
@@ -112,7 +112,7 @@ async def test_paused_node_keeps_its_peers() -> None:
 
 async def test_jumps_of_the_wall_clock_change_nothing(tmp_path: Path) -> None:
     if not (library := sorted(Path("/usr/lib").glob("*/faketime/libfaketime.so.1"))):  # noqa: ASYNC240
-        pytest.skip("a wall clock of one's own needs libfaketime: apt install libfaketime")
+        skip_or_fail("changing a process's wall clock needs libfaketime: apt install libfaketime")
     clock = tmp_path / "clock"
     clock.write_text("+0")
     environment = {

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import fcntl
-import os
 import shutil
 import socket
 import subprocess
@@ -14,7 +13,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-import pytest
+from tests._missing import skip_or_fail
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Sequence
@@ -44,21 +43,14 @@ def _wait_until_it_listens(process: subprocess.Popen[bytes]) -> None:
             time.sleep(0.01)
         else:
             return
-    missing(f"port {PORT} cannot be used: the server ended with status {process.returncode}")
+    skip_or_fail(f"port {PORT} cannot be used: the server ended with status {process.returncode}")
 
 
 def fetch(command: Sequence[str], folder: Path) -> None:
     """Download a published test suite."""
     program = shutil.which(command[0])
     if program is None:
-        missing(f"there is no {command[0]}")
+        skip_or_fail(f"there is no {command[0]}")
     done = subprocess.run([program, *command[1:]], cwd=folder, capture_output=True, text=True, check=False)
     if done.returncode:
-        missing(f"the suite cannot be fetched: {(done.stderr or done.stdout).strip()[-500:]}")
-
-
-def missing(why: str) -> None:
-    """Skip the test for a missing dependency, or fail where all dependencies are required."""
-    if os.environ.get("CI") == "true":
-        pytest.fail(why)
-    pytest.skip(why)
+        skip_or_fail(f"the suite cannot be fetched: {(done.stderr or done.stdout).strip()[-500:]}")
