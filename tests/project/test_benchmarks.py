@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gc
 import json
+import shutil
 import socket
 import subprocess
 import sys
@@ -36,7 +37,7 @@ from benchmarks.tubes import __main__ as tubes, _cases as _tubes_cases
 from benchmarks.tubes._clients import Client, cycles
 from benchmarks.tubes._server import ServerProcess
 from tests._missing import skip_or_fail
-from tests._subprocess import Child
+from tests._subprocess import ROOT, Child
 
 FIGURE_KEYS = {
     "tell_vs_channel",
@@ -628,19 +629,40 @@ def test_the_command_for_jobs_measures_operators(tmp_path: Path) -> None:
 
 
 @pytest.mark.system
+@pytest.mark.usefixtures("postgres")
 def test_the_command_for_jobs_measures_scale_and_a_baseline(tmp_path: Path) -> None:
-    target, checkout = tmp_path / "figures.json", Path(jobs.__file__).parents[2]
+    target, baseline, imported = tmp_path / "figures.json", tmp_path / "baseline", tmp_path / "imported"
+    shutil.copytree(ROOT / "actors", baseline / "actors", ignore=shutil.ignore_patterns("__pycache__"))
+    with (baseline / "actors/app/__init__.py").open("a") as module:
+        module.write(f"\nopen({str(imported)!r}, 'w').close()\n")
     keys = ["--only", "postgres_*_cost", "*_million_*", "sqlite_idle_300", "sqlite_sync_vs_baseline"]
     keys += ["--skip", "*10x*", "*_operate_*"]
-    assert jobs.main(["--quick", "--scale", "0.001", "--baseline", str(checkout), *keys, "--json", str(target)]) == 0
+    assert jobs.main(["--quick", "--scale", "0.001", "--baseline", str(baseline), *keys, "--json", str(target)]) == 0
     found = json.loads(target.read_text())
-    assert "postgres_backlog_10x_cost" not in found
-    for key in "sqlite_million_megabytes", "sqlite_idle_300", "sqlite_sync_vs_baseline":
-        assert found[key] > 0
-    if "postgres" not in found["environment"]["left_out"]:
-        for key in "delayed", "unserved_paced", "locked", "snapshot", "start_300", "process", "unique", "lock":
-            assert found[f"postgres_{key}_cost"] > 0
-        assert 1 <= found["postgres_million_connections"] <= 5
+    assert found["environment"]["left_out"] == {}
+    assert imported.exists(), "the baseline's processes ran the code of this checkout"
+
+    # With one round, each figure follows from the rates of its cases, whatever the machine's speed.
+    cpu, wall, obstacles = found["cpu"], found["wall"], ("delayed", "unserved", "locked", "snapshot")
+    kinds = {"process": "def", "unique": "plain", "lock": "plain", "one_lock": "plain"}
+    expected = {
+        "sqlite_sync_vs_baseline": cpu["sqlite.sync"] / cpu["baseline_sqlite.sync"],
+        "sqlite_idle_300": 100 * wall["sqlite.idle_300"] / cpu["sqlite.idle_300"],
+        "postgres_start_300_cost": wall["postgres.start_3"] / wall["postgres.start_300"],
+    }
+    for name in obstacles:
+        expected[f"postgres_{name}_cost"] = cpu["postgres.behind_nothing"] / cpu[f"postgres.behind_{name}"]
+    for name, plain in kinds.items():
+        expected[f"postgres_{name}_cost"] = cpu[f"postgres.kind_{plain}"] / cpu[f"postgres.kind_{name}"]
+    assert {key: found[key] for key in expected} == pytest.approx(expected)
+
+    paced = {f"postgres_{name}_paced_cost" for name in obstacles}
+    sizes = {"sqlite_million_megabytes", "postgres_million_megabytes"}
+    figures = {key for key in found if key.startswith(jobs.STORES)}
+    assert figures == {*expected, *paced, *sizes, "postgres_million_connections"}
+    assert all(found[key] > 0 for key in paced)
+    assert all(0.1 < found[key] < 100 for key in sizes), "a thousand jobs take a few megabytes"
+    assert 1 <= found["postgres_million_connections"] <= 5
 
 
 def test_the_command_for_the_page_gives_every_key(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -112,15 +112,39 @@ async def test_errors_their_causes_and_logs_have_no_secret(opener, caplog, tmp_p
 
 
 @pytest.mark.parametrize(
-    "command",
-    ["{}", "channels {}", "channels embedded: a {}", "channels --stoer={}", "migrate {}", "run {}", "jobs {}",
-     "nodes {}", "tree {}", "report {}", "entities list {}", "entities import sqlite:a {}"],
-)  # fmt: skip
-def test_commands_do_not_repeat_a_secret(command, capsys, tmp_path, monkeypatch):
+    ("command", "status", "message"),
+    [
+        ("{}", 2, "tenure: unknown command 'postgresql://{host}/shop?...'"),
+        ("channels {}", 1, "tenure channels: postgresql://{host}/shop is unavailable"),
+        ("channels embedded: a {}", 2, "tenure channels: unrecognized arguments: postgresql://{host}/shop?..."),
+        ("channels embedded: --stoer={}", 2, "tenure channels: unrecognized arguments: "),
+        ("migrate {}", 1, "tenure migrate: postgresql://{host}/shop is unavailable"),
+        ("run {}", 2, "tenure run: postgresql://{host}/shop?...: no module named postgresql"),
+        ("jobs {}", 2, "tenure jobs: postgresql://{host}/shop?...: no module named postgresql"),
+        ("nodes {}", 1, "tenure nodes: postgresql://{host}/shop is unavailable"),
+        ("tree {}", 2, "tenure tree: 'postgresql://{host}/shop?...' is not a valid dashboard URL"),
+        ("report {}", 2, "tenure report: postgresql://{host}/shop?... cannot be read"),
+        ("entities list {}", 1, "tenure entities list: postgresql://{host}/shop is unavailable"),
+        ("entities import sqlite:a {}", 2, "tenure entities import: URL must come before FILE"),
+    ],
+)
+def test_commands_do_not_repeat_a_secret(command, status, message, capsys, tmp_path, monkeypatch):
+    def run(string):
+        found = main([word.format(string) for word in command.split()])
+        output = "".join(capsys.readouterr())
+        assert_hidden(output, string)
+        return found, output
+
     monkeypatch.chdir(tmp_path)
+    # The expected error shows that the string reached the code in question, and was not lost to a mistyped command.
+    host = f"127.0.0.1:{free_port()}"
+    found, output = run(f"postgresql://{host}/shop?password=hunterswordfish")
+    assert (found, output[: len(message.format(host=host))]) == (status, message.format(host=host))
     for form in FORMS:
         if "password:" in form:
             continue
-        for string in strings(form, ["hunter '\"swordfish"]):
-            assert main([word.format(string) for word in command.split()]) != 0
-            assert_hidden("".join(capsys.readouterr()), string)
+        # argparse takes an unknown option with a space for a positional argument.
+        for string in strings(form, ["hunter '\"swordfish", "hunter'\"swordfish"]):
+            found, output = run(string)
+            assert found in (1, 2), output
+            assert output.startswith(message.partition(": ")[0] + ": "), output
