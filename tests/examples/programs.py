@@ -6,7 +6,6 @@ import json
 import re
 import socket
 import subprocess
-import time
 from collections import Counter
 from collections.abc import Callable, Generator, Mapping, Sequence
 from contextlib import contextmanager
@@ -14,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from tests import _fork_server
+from tests._polling import wait_for
 from tests._ports import free_port
 from tests._subprocess import TIMEOUT, collect, environment, start
 from tools.conformance import ROOT
@@ -57,11 +57,14 @@ def demo(*arguments: str | Path) -> tuple[int, str, str]:
 
 def until(condition: Callable[[], object], process: subprocess.Popen[str]) -> None:
     """Wait until the condition holds, while the process runs."""
-    deadline = time.monotonic() + TIMEOUT
-    while not condition():
+
+    def holds() -> bool:
+        if condition():
+            return True
         assert process.poll() is None, f"the program has ended: {collect(process)}"
-        assert time.monotonic() < deadline
-        time.sleep(0.005)
+        return False
+
+    wait_for(holds, poll=0.005)
 
 
 def counted(checkpoint: Path) -> int:

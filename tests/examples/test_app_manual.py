@@ -10,7 +10,8 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests.actors.aio._server import serving, wait_for
+from tests._polling import wait_for
+from tests.actors.aio._server import serving
 from tools.conformance import ROOT
 
 from .test_shop import PATIENCE, python  # noqa: F401

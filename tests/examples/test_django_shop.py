@@ -15,9 +15,9 @@ from contextlib import ExitStack, suppress
 import httpx2
 import pytest
 
+from tests._polling import wait_for
 from tests._ports import free_ports
 from tests._postgres import PostgresServer, sql
-from tests.actors.aio._server import wait_for
 from tests.actors.django.conftest import database_settings
 from tests.project.tutorial_runner import follow
 from tools.conformance import ROOT

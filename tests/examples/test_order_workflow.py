@@ -12,8 +12,8 @@ from random import Random
 
 import pytest
 
+from tests._polling import wait_for
 from tests._subprocess import ROOT
-from tests.actors.aio._server import wait_for
 
 from .test_shop import check_backup, only_sqlite, order_id, python, start, variables  # noqa: F401 (fixtures)
 

@@ -24,8 +24,9 @@ import httpx2
 import pytest
 import trio
 
+from tests._polling import wait_for
 from tests._postgres import PostgresServer
-from tests.actors.aio._server import load, serving, wait_for
+from tests.actors.aio._server import load, serving
 from tests.actors.entities._backup import assert_backup_restores
 from tests.actors.node.cluster._network import Network
 from tools.conformance import ROOT

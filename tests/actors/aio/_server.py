@@ -9,12 +9,12 @@ import re
 import signal
 import subprocess
 import sys
-import time
 from concurrent.futures import ThreadPoolExecutor
 
 import attrs
 import httpx2
 
+from tests._polling import wait_for
 from tools.conformance import ROOT
 
 SERVERS = {
@@ -24,14 +24,6 @@ SERVERS = {
     "hypercorn-trio": "hypercorn --bind 127.0.0.1:0 --worker-class trio",
     "gunicorn": "gunicorn --preload --no-control-socket --bind 127.0.0.1:0 -w 2 -k uvicorn_worker.UvicornWorker",
 }
-
-
-def wait_for(condition, timeout=50):
-    deadline = time.monotonic() + timeout
-    while not (value := condition()):
-        assert time.monotonic() < deadline, "timed out"
-        time.sleep(0.02)
-    return value
 
 
 @attrs.define

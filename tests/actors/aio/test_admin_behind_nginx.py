@@ -16,12 +16,13 @@ from websockets.sync.client import connect
 from actors.cli import main
 from benchmarks.page._browser import open_tab
 from tests._missing import skip_or_fail
+from tests._polling import wait_for
 from tests._ports import free_port
 
 from ..page._served import TOKEN, write_token
 from ..page.test_browser import chromium  # noqa: F401 (a fixture)
 from ._protected_app import KEY
-from ._server import serving, wait_for
+from ._server import serving
 
 pytestmark = pytest.mark.system
 

@@ -8,8 +8,9 @@ from importlib.util import find_spec
 import pytest
 
 from tests._missing import skip_or_fail
+from tests._polling import wait_for
 
-from ._server import load, serving, wait_for
+from ._server import load, serving
 
 pytestmark = pytest.mark.system
 

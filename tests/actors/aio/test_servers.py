@@ -11,7 +11,9 @@ import pytest
 from websockets.exceptions import ConnectionClosed, InvalidStatus
 from websockets.sync.client import connect
 
-from ._server import load, serving, wait_for
+from tests._polling import wait_for
+
+from ._server import load, serving
 
 pytestmark = pytest.mark.system
 

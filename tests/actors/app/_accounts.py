@@ -10,6 +10,7 @@ import trio
 from actors import Backoff, Request, handles
 from actors.app import App, JobEnded, current_job
 from actors.entities import Entity
+from tests._polling import until
 from tests._subprocess import TIMEOUT
 
 
@@ -118,10 +119,7 @@ def accounts(url, **options):
 
 async def eventually(read, accepts=bool, within=TIMEOUT):
     """Return the first result of `await read()` that is accepted."""
-    with trio.fail_after(within):
-        while not accepts(found := await read()):  # noqa: ASYNC110
-            await trio.sleep(0.02)
-    return found
+    return await until(read, within, accepts=accepts)
 
 
 async def ends_of(ref, count):

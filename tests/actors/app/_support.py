@@ -13,7 +13,7 @@ from actors import Request
 from actors.mq import open_kv_client
 from leases import LeasesError
 from lifecycle import RuntimeConfig, open_runtime
-from tests._subprocess import TIMEOUT
+from tests._polling import until as until
 
 SIMULATED = "postgresql://store/shop"
 
@@ -27,12 +27,6 @@ class Order:
 @dataclass
 class Get(Request[str]):
     pass
-
-
-async def until(condition, within=TIMEOUT):
-    with trio.fail_after(within):
-        while not condition():  # noqa: ASYNC110
-            await trio.sleep(0.02)
 
 
 async def serve(app, options, body=None):

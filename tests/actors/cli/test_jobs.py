@@ -18,7 +18,7 @@ import trio
 from actors.app import App
 from actors.cli import main
 from actors.mq import open_kv_client
-from tests._subprocess import TIMEOUT
+from tests._polling import until
 from tests.actors.cli._app import Order, app, charge, greet, refund
 from tests.actors.mq._job_rows import enqueue, fail as fail_rows, interrupt_transfer, working, write_channel
 from tests.examples.programs import python
@@ -60,9 +60,7 @@ def other_app(monkeypatch):
 
 
 async def wait_until(jobs, condition, **options):
-    with trio.fail_after(TIMEOUT):
-        while not condition(await jobs("--json", **options)):  # noqa: ASYNC110
-            await trio.sleep(0.02)
+    await until(lambda: jobs("--json", **options), accepts=condition)
 
 
 async def fail(jobs, *calls):

@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 import signal
-import time
 
 import django
 import pytest
 
 from actors.django._framework import postgres_url, sqlite_url
 from leases.postgres._url import PostgresUrl
+from tests._polling import wait_for
 from tests._postgres import sql
-from tests._subprocess import TIMEOUT
 
 from .conftest import database_settings
 
@@ -20,10 +19,7 @@ on_postgres = pytest.mark.parametrize("project", ["postgresql"], indirect=True)
 
 
 def wait_for_error(child, text):
-    deadline = time.monotonic() + TIMEOUT
-    while text not in "".join(child.errors):
-        assert time.monotonic() < deadline, child.errors
-        time.sleep(0.02)
+    wait_for(lambda: text in "".join(child.errors), describe=lambda: "".join(child.errors))
 
 
 def test_the_backend_keeps_its_contract_and_tests_reach_no_real_store(project):

@@ -23,6 +23,7 @@ from actors.app import App
 from actors.cli import main
 from actors.entities import Entity
 from actors.mq import open_kv_client
+from tests._polling import until
 from tests.actors.app._support import failed_jobs
 from transport.wire import register_type
 
@@ -170,8 +171,7 @@ async def shown(capsys, *arguments):
 
 
 async def wait_for_failure(url, job):
-    while not await failed_jobs(url, job, "crm"):  # noqa: ASYNC110
-        await trio.sleep(0.02)
+    await until(lambda: failed_jobs(url, job, "crm"))
 
 
 async def test_failed_job_shows_no_secret(app, tmp_path, capsys, caplog):

@@ -38,12 +38,6 @@ async def retry(function, *arguments):
             await trio.sleep(0.02)
 
 
-async def eventually(condition):
-    with trio.fail_after(TIMEOUT):
-        while not condition():  # noqa: ASYNC110
-            await trio.sleep(0.01)
-
-
 async def receive(stream, count):
     changes = []
     with trio.fail_after(TIMEOUT):

@@ -11,10 +11,11 @@ import trio
 
 from leases import open_payloads, open_store
 from tests._missing import skip_or_fail
+from tests._polling import until as eventually
 from tests._postgres import PostgresServer, sql, until
 from tests._subprocess import Child, environment
 
-from ._helpers import eventually, put, receive
+from ._helpers import put, receive
 
 pytestmark = pytest.mark.system
 

@@ -27,9 +27,10 @@ from leases import (
     open_leases,
     open_store,
 )
+from tests._polling import until as eventually
 from tests._postgres import PostgresServer, sql, until
 
-from ._helpers import TIMEOUT, connect, eventually, fails, losses, put, receive, retry, writes_blocked
+from ._helpers import TIMEOUT, connect, fails, losses, put, receive, retry, writes_blocked
 
 pytestmark = [pytest.mark.system, pytest.mark.usefixtures("frequent_checks")]
 

@@ -22,10 +22,11 @@ from leases import (
     open_store,
 )
 from leases.postgres import _routines
+from tests._polling import until as eventually
 from tests._postgres import sql, until
 from tests._scale import scaled
 
-from ._helpers import eventually, put, receive, writes_blocked
+from ._helpers import put, receive, writes_blocked
 
 pytestmark = pytest.mark.system
 

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from lifecycle import LocalFiles, lock_directory
+from tests._polling import wait_for
 from tests._subprocess import ROOT, Child, environment
-from tests.actors.aio._server import wait_for
 from tests.lifecycle._program import final_report
 
 pytestmark = pytest.mark.system

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import json
 import signal
-import time
 from contextlib import ExitStack
 from itertools import pairwise
 
 import pytest
 
 from actors.cli import main
+from tests._polling import wait_for
 from tests._releases import extract_release
-from tests._subprocess import ROOT, TIMEOUT, Child, environment
+from tests._subprocess import ROOT, Child, environment
 
 from . import _process
 from ._shop import RELEASE
@@ -23,13 +23,6 @@ pytestmark = pytest.mark.system
 @pytest.fixture(scope="module")
 def release(tmp_path_factory):
     return extract_release(RELEASE, tmp_path_factory.mktemp("release"))
-
-
-def wait_until(condition):
-    deadline = time.monotonic() + TIMEOUT
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
 
 
 def values(name, *children):
@@ -51,12 +44,12 @@ class Deployment(ExitStack):
 
     def start(self, version, jobs="all"):
         child = self.spawn(version, jobs)
-        wait_until(lambda: values("ready", child))
+        wait_for(lambda: values("ready", child))
         return child
 
     def enqueue(self, child, first, end):
         child.send(f"{first} {end}")
-        wait_until(lambda: end in values("enqueued", child))
+        wait_for(lambda: end in values("enqueued", child))
 
     def stop(self, child):
         child.process.stdin.close()
@@ -64,7 +57,7 @@ class Deployment(ExitStack):
         assert status == 0, errors
 
     def wait_for(self, numbers):
-        wait_until(lambda: set(values("number", *self.children)) >= set(numbers))
+        wait_for(lambda: set(values("number", *self.children)) >= set(numbers))
 
     def assert_ran_once(self, numbers):
         assert sorted(values("number", *self.children)) == list(numbers)
@@ -79,22 +72,22 @@ def deployment(url, release):
 def test_a_rolling_deploy_loses_and_repeats_no_job_or_tick(deployment):
     deployment.variables["WITH_SCHEDULE"] = "1"
     old, old_web = deployment.start("old"), deployment.start("old", "none")
-    wait_until(lambda: values("tick", old))
+    wait_for(lambda: values("tick", old))
     old_web.send("0 200")
     new = deployment.start("new")
     deployment.enqueue(new, 200, 250)
     ticks = len(values("tick", old))
-    wait_until(lambda: len(values("tick", old)) >= ticks + 2)
+    wait_for(lambda: len(values("tick", old)) >= ticks + 2)
     assert values("tick", new) == []
 
     old_web.send("250 450")
     deployment.stop(old)
-    wait_until(lambda: values("tick", new))
+    wait_for(lambda: values("tick", new))
     deployment.wait_for(range(450))
 
     late = deployment.start("old")
     ticks = len(values("tick", new))
-    wait_until(lambda: len(values("tick", new)) >= ticks + 2)
+    wait_for(lambda: len(values("tick", new)) >= ticks + 2)
     deployment.enqueue(late, 450, 500)
     deployment.wait_for(range(500))
     assert values("number", late)
@@ -175,17 +168,17 @@ def test_a_killed_way_back_loses_and_repeats_nothing_beside_an_old_worker(deploy
 def test_a_schedule_returns_to_an_old_worker_when_the_new_one_stops(deployment):
     deployment.variables["WITH_SCHEDULE"] = "1"
     first = deployment.start("old")
-    wait_until(lambda: values("tick", first))
+    wait_for(lambda: values("tick", first))
     new = deployment.start("new")
     deployment.stop(first)
-    wait_until(lambda: values("tick", new))
+    wait_for(lambda: values("tick", new))
     old = deployment.start("old")
     deployment.stop(new)
     assert deployment.spawn("new", "migrate").finish()[0] == 0
-    wait_until(lambda: values("tick", old))
+    wait_for(lambda: values("tick", old))
     last = deployment.start("new")
     deployment.stop(old)
-    wait_until(lambda: values("tick", last))
+    wait_for(lambda: values("tick", last))
     deployment.stop(last)
     ticks = sorted(values("tick", *deployment.children))
     assert {later - earlier for earlier, later in pairwise(ticks)} == {1}
