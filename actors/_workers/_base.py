@@ -2,19 +2,21 @@
 
 from __future__ import annotations
 
+import os
 from abc import ABC, abstractmethod
 from contextlib import contextmanager
 from functools import partial
-from typing import TYPE_CHECKING, Final, Generic, Never, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Generic, Never, TypeVar, final
 
 import trio
 
+import lifecycle
 from actors._core._recovery import record_crash
 from actors._supervision._backoff import Backoff
 from lifecycle._util._exceptions import clear_locals
 from lifecycle._util._rate_limited_log import RateLimitedLog
+from lifecycle._util._struct import Struct
 
-from ._activity import RunningJob
 from ._process import process_jobs
 
 if TYPE_CHECKING:
@@ -32,6 +34,30 @@ J = TypeVar("J")
 
 DEFAULT_BACKOFF: Final = Backoff(1.0, max=300.0, jitter=0.2)
 """The default delay before a failed job is retried."""
+
+_FRAMEWORK: Final = tuple(
+    os.path.dirname(path) + os.sep for path in (os.path.dirname(__file__), lifecycle.__file__, trio.__file__)
+)
+
+
+@final
+class RunningJob(Struct, eq=False):
+    """An `Activity`."""
+
+    began: float
+    _label: Callable[[Any], str]
+    _job: object
+    _attempt: Attempt
+    _task: trio.lowlevel.Task
+
+    def label(self) -> str:
+        return self._label(self._job)
+
+    def stack(self) -> tuple[str, ...]:
+        """Begin with the application's first frame, if there is one."""
+        lines = lifecycle.task_stack(self._task) if self._attempt.stack is None else self._attempt.stack()
+        first = next((place for place, line in enumerate(lines) if not line.startswith((*_FRAMEWORK, "in thread "))), 0)
+        return lines[first:]
 
 
 class WorkerRun:

@@ -139,7 +139,9 @@ class Job(Generic[P, R_co]):
                 database than the store.
             RuntimeError: The caller is an entity's handler, which must use `Entity.enqueue`.
         """
-        request = self._direct_request(args, kwargs, "enqueue")
+        if current_cell() is not None:
+            refuse_in_turn(f"{self.name}.enqueue", self.name)
+        request = self.request_(self._definition.arguments.encode(args, kwargs))
         # A job with a unique key may have to wait for another transaction, so it shares none with other callers.
         return (await self._route.enqueue([request], self._options.connection, is_batch=bool(self._options.unique)))[0]
 
@@ -151,7 +153,8 @@ class Job(Generic[P, R_co]):
 
         Also raises `RuntimeError` in the thread that runs the app, which it would block.
         """
-        request = self._direct_request(args, kwargs, "enqueue_sync")
+        refuse_in_turn(f"{self.name}.enqueue_sync", self.name)
+        request = self.request_(self._definition.arguments.encode(args, kwargs))
         method, options = f"{self.name}.enqueue", self._options
         return self._route.enqueue_blocking(method, [request], options.connection, is_batch=bool(options.unique))[0]
 
@@ -274,11 +277,6 @@ class Job(Generic[P, R_co]):
         request.entity = entity or msgspec.UNSET
         request.format = EXTENDED_FORMAT if request.lock or entity else request.format
         return request.id, request.channel.encode(), msgspec.msgpack.encode(request)
-
-    def _direct_request(self, args: tuple[Any, ...], kwargs: dict[str, Any], method: str) -> JobRequest:
-        if current_cell() is not None:
-            refuse_in_turn(f"{self.name}.{method}", self.name)
-        return self.request_(self._definition.arguments.encode(args, kwargs))
 
     def request_(self, arguments: dict[str, bytes]) -> JobRequest:
         """Return a new job with serialized arguments."""

@@ -14,6 +14,7 @@ from actors._supervision._backoff import Backoff
 from leases import InstantStore, LeasesError, OutcomeUnknown, StoreClosed, StoreUrlInvalid
 from leases._jobs._values import NewJob
 from lifecycle._util._error_classes import exported_from
+from lifecycle._util._redact import redact
 from lifecycle._util._struct import Struct
 
 from ._registry._definition import CRON_PREFIX
@@ -112,14 +113,14 @@ class JobRequest(Struct, kw_only=True):
 
 @final
 class EnqueueRetry:
-    """The retry policy for storing `requests` together in the store `uid`, and what the tries have shown. Sans-I/O."""
+    """The retry policy for storing `requests` together in the store `url`, and what the tries have shown. Sans-I/O."""
 
-    __slots__ = ("_queue", "_registry", "_requests", "_tries", "_uid", "error", "is_full", "may_be_stored")
+    __slots__ = ("_queue", "_registry", "_requests", "_tries", "_url", "error", "is_full", "may_be_stored")
 
-    def __init__(self, requests: Sequence[JobRequest], registry: Registry, uid: str) -> None:
+    def __init__(self, requests: Sequence[JobRequest], registry: Registry, url: str) -> None:
         self._requests = requests
         self._registry = registry
-        self._uid = uid
+        self._url = url
         self._queue = "its queue"
         self._tries = 0
         self.may_be_stored: bool = False
@@ -185,7 +186,7 @@ class EnqueueRetry:
         elif self.is_full:
             problem = f"{self._queue} was full for {ENQUEUE_TIMEOUT:g} s. Start more workers, or raise its capacity="
         else:
-            problem = f"the store {self._uid} did not accept it within {ENQUEUE_TIMEOUT:g} s"
+            problem = f"the store {redact(self._url, brief=True)} did not accept it within {ENQUEUE_TIMEOUT:g} s"
         return self._requests[0].failure(problem, may_be_stored=self.may_be_stored)
 
 

@@ -33,11 +33,10 @@ from lifecycle._util._fresh_context import fresh_context
 from lifecycle._util._validation import is_number
 from lifecycle._util._wall_clock import WallClock
 
-from ._attempt._attempts import job_handler, prepare
+from ._attempt._attempts import arguments_of, job_handler, prepare, settlement_after
 from ._attempt._django_connections import django_connections
-from ._attempt._rows import arguments_of, settlement_after
+from ._client._on_demand import ManualClient
 from ._client._route import Override
-from ._client._testing import ManualClient
 from ._registry._definition import CRON_PREFIX
 from ._retry import MAX_DELAY, is_retry
 
@@ -209,7 +208,7 @@ class _TesterClient(ManualClient, Override):
 
     def __init__(self, route: Route, open_app: OpenApp, stack: ExitStack) -> None:
         super().__init__(route.registry, ManualStore(route.registry.name))
-        self.message_errors = deque[BaseException](maxlen=1)
+        self.message_errors: deque[BaseException] = deque(maxlen=1)
         """The last error of an entity's turn that had no caller."""
         self._route = route
         self._open_app = open_app

@@ -10,7 +10,7 @@ from urllib.parse import quote, unquote, urlencode, urlsplit
 
 from django.db import DEFAULT_DB_ALIAS, connections
 
-from actors.app._client._testing import client_in_tests
+from actors.app._client._on_demand import client_in_tests
 from actors.app._framework import Framework
 from lifecycle._util._parse import is_postgres_url
 

@@ -6,16 +6,22 @@ from functools import partial
 from inspect import isawaitable
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias, TypeVar
 
+import msgspec
+
 from actors import ActorStopped, SystemStopped
+from actors._workers._failures import is_permanent
 from actors._workers._handler import JobHandler
 from actors.app._current import CURRENT, JobAttempt, call_as
 from actors.app._info import utc_time
 from actors.app._queues import EnqueueFailed
-from actors.app._retry import is_snooze
+from actors.app._retry import is_snooze, retry_delay
+from actors.mq import PayloadDamaged
+from leases._jobs._values import Failure, Settlement
 from lifecycle import leaves
 from lifecycle._util._exceptions import clear_locals
 from lifecycle._util._logs import get_logger
-from lifecycle._util._text import MAX_DESCRIPTION, describe_error, error_text
+from lifecycle._util._text import MAX_DESCRIPTION, describe_error, error_text, printable, printable_lines
+from lifecycle._util._tracebacks import application_line, with_traceback_text, without_callers
 from transport.wire._values import UnknownFields
 
 from ._django_connections import call_with_connections
@@ -23,11 +29,13 @@ from ._hooked_call import HOOKED, HookedCall
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
+    from random import Random
 
     from actors._workers._base import WorkerRun
     from actors._workers._process import Attempt
     from actors.app._registry._definition import JobDefinition
     from actors.app._registry._origin import OtherFunction
+    from leases._jobs._values import ClaimedJob
 
 J = TypeVar("J")
 
@@ -55,6 +63,11 @@ _WRONG_LOOP: Final = {
     ),
 }
 """By the job's loop: parts of the errors that the other library's code causes there, and the advice."""
+
+MAX_TRACEBACK: Final = 8000
+"""Characters that are stored for each failed attempt."""
+
+_decode: Final = msgspec.msgpack.Decoder(dict[str, bytes]).decode
 
 
 class Runner(NamedTuple):
@@ -208,3 +221,30 @@ def leave_for_another(run: WorkerRun, label: str, error: UnknownFields | OtherFu
         )
         run.warnings.warning("other function", text, label, error.origin, error.own)
     return min(MAX_PASS_DELAY, max(MIN_PASS_DELAY, age / 10))
+
+
+def arguments_of(data: bytes) -> dict[str, bytes]:
+    """Return the arguments in a job's row. Raises `PayloadDamaged`."""
+    try:
+        return _decode(data)
+    except msgspec.MsgspecError as error:
+        raise PayloadDamaged(f"it is not a job; only enqueue() may write to a job's queue ({error})") from None
+
+
+def failure_of(error: BaseException) -> Failure:
+    cls = type(error)
+    return Failure(
+        error_type=printable(f"{cls.__module__}.{cls.__qualname__}"),
+        error=describe_error(error, MAX_DESCRIPTION),
+        location=application_line(error) or "",
+        traceback=printable_lines(without_callers(with_traceback_text(error)[1]), MAX_TRACEBACK),
+    )
+
+
+def settlement_after(error: BaseException, definition: JobDefinition, job: ClaimedJob, random: Random) -> Settlement:
+    """Return whether a job whose attempt has raised `error` fails permanently, or else when it runs again."""
+    failure = None if is_snooze(error) else failure_of(error)
+    if failure is not None and (job.failures >= definition.retries or is_permanent(error)):
+        return Settlement(job.id, job.runs, "failed", failure=failure)
+    delay = retry_delay(error, definition.backoff.delay(job.failures + 1, random))
+    return Settlement(job.id, job.runs, "waiting", delay, failure)

@@ -1,11 +1,12 @@
-"""The clients of a process that does not run the app, such as a web process or a script. They connect on demand."""
+"""The clients that need no running app: those that connect on demand, as in a web process, and those of tests."""
 
 from __future__ import annotations
 
 import sys
-import time
+from copy import copy
 from functools import partial
-from typing import TYPE_CHECKING, TypeVar, final
+from typing import TYPE_CHECKING, Final, TypeVar, final
+from weakref import WeakKeyDictionary
 
 import trio
 
@@ -15,8 +16,7 @@ from leases._jobs._blocking import blocking_store, close_stores, no_fork
 from leases._jobs._protocol import open_job_store
 from leases._jobs._values import Inserted
 from lifecycle._util._environment import id_random, simulated_environment, wall_time
-from lifecycle._util._parse import backend_of
-from lifecycle._util._redact import redact
+from lifecycle._util._parse import backend_of, is_postgres_url
 
 from ._base import ON_TRIO, Client, Command
 
@@ -26,81 +26,86 @@ if TYPE_CHECKING:
     from actors.app._queues import JobRequest
     from actors.app._registry._definition import Registry
     from leases._jobs._blocking import BlockingStore
+    from leases._jobs._manual import ManualStore
     from leases._jobs._protocol import JobStore
     from leases._jobs._values import NewJob
 
 T = TypeVar("T")
 
+_unattended: Final[WeakKeyDictionary[Registry, ManualStore]] = WeakKeyDictionary()
+
 
 def on_demand(registry: Registry, url: str) -> Client:
     """Return the client for a store. This does no I/O."""
     if (backend := backend_of(url)) == "memory":
-        return Unreachable(registry, url)
+        return _Unreachable(registry, url)
     if simulated_environment() is not None:
         return _Simulated(registry, url)
-    return (BlockingClient if backend in ("postgres", "sqlite") else _Etcd)(registry, url)
+    return (OnDemand if backend in ("postgres", "sqlite") else _Etcd)(registry, url)
 
 
 def disconnect(registry: Registry) -> None:
     """Close the connections of an app's clients."""
     close_stores(registry)
-    if (on_etcd := sys.modules.get("actors.app._channels._sender")) is not None:
+    if (on_etcd := sys.modules.get("actors.app._channels._queues")) is not None:
         on_etcd.close_senders(registry)
 
 
-class BlockingClient(Client):
+class OnDemand(Client):
     """Uses the job table with blocking calls."""
 
     def _store(self, feature: str) -> BlockingStore:
-        store = blocking_store(self.url, self.registry.name, self.registry)
-        if store is None:
+        if (store := blocking_store(self.url, self.registry.name, self.registry)) is None:
             raise needs_table(feature)
         return store
 
     def _now(self) -> float:
-        return time.time()
+        return wall_time()
+
+    async def _insert(self, feature: str, rows: Sequence[NewJob], is_batch: bool, deadline: float) -> Inserted:
+        store = self._store(feature)
+        if is_batch:
+            return store.insert_all(rows, deadline)
+        return Inserted([rows[0].id]) if store.insert(rows[0], deadline) else Inserted([], rows[0].queue)
 
     async def enqueue(self, requests: Sequence[JobRequest], is_batch: bool) -> list[str]:
-        store = self._store("enqueue()")
-        retry, deadline = EnqueueRetry(requests, self.registry, store.uid), time.monotonic() + ENQUEUE_TIMEOUT
+        retry, deadline = EnqueueRetry(requests, self.registry, self.url), self.caller.clock() + ENQUEUE_TIMEOUT
 
         async def insert() -> Inserted:
             now = self._now()
             rows = [each.row(self.registry, now) for each in requests]
-            if is_batch:
-                return store.insert_all(rows, deadline)
-            return Inserted([rows[0].id]) if store.insert(rows[0], deadline) else Inserted([], rows[0].queue)
+            return await self._insert("enqueue()", rows, is_batch, deadline)
 
         return await retry.run(insert, partial(self._wait, retry, deadline), id_random())
 
     async def _wait(self, retry: EnqueueRetry, deadline: float, delay: float) -> None:
-        if time.monotonic() + delay >= deadline:
+        if self.caller.clock() + delay >= deadline:
             raise retry.timed_out() from retry.error
         await self.caller.sleep(delay)
 
     async def insert_request(self, row: NewJob, seconds: float) -> bool:
-        return self._store("Calling an entity").insert(row, time.monotonic() + seconds)
+        return not (await self._insert("Calling an entity", [row], False, self.caller.clock() + seconds)).full_queue
 
     async def run(self, feature: str, command: Command[T]) -> T:
         return await command(self._store(feature).control)
 
 
 @final
-class _Etcd(BlockingClient):
+class _Etcd(OnDemand):
     """It has no table, and can only enqueue plain jobs."""
 
     async def enqueue(self, requests: Sequence[JobRequest], is_batch: bool) -> list[str]:
         if is_batch or requests[0].lock:
             raise refusal_on_etcd(requests[0])
         with no_fork:
-            from actors.app._channels._sender import enqueue_in_thread
+            from actors.app._channels._queues import enqueue_in_thread
 
         enqueue_in_thread(self.registry, self.url, requests[0])
         return [requests[0].id]
 
 
 @final
-class Unreachable(BlockingClient):
+class _Unreachable(OnDemand):
     """A store in memory exists only while its app is running."""
 
     def _store(self, feature: str) -> BlockingStore:
@@ -112,7 +117,7 @@ class Unreachable(BlockingClient):
 
 
 @final
-class _Simulated(Client):
+class _Simulated(OnDemand):
     """A simulated host opens the store for each call."""
 
     caller = ON_TRIO
@@ -123,17 +128,8 @@ class _Simulated(Client):
     def call_blocking(self, function: Callable[[], Awaitable[T]]) -> T:
         return trio.from_thread.run(function)
 
-    async def enqueue(self, requests: Sequence[JobRequest], is_batch: bool) -> list[str]:
-        def insert(jobs: JobStore) -> Awaitable[Inserted]:
-            return jobs.insert_all([each.row(self.registry, wall_time()) for each in requests])
-
-        retry = EnqueueRetry(requests, self.registry, redact(self.url, brief=True))
-        with trio.move_on_after(ENQUEUE_TIMEOUT):
-            return await retry.run(partial(self._with_table, "enqueue()", insert), trio.sleep, id_random())
-        raise retry.timed_out() from retry.error
-
-    async def insert_request(self, row: NewJob, seconds: float) -> bool:
-        return not await self._with_table("Calling an entity", lambda jobs: jobs.insert([row]))
+    async def _insert(self, feature: str, rows: Sequence[NewJob], is_batch: bool, deadline: float) -> Inserted:
+        return await self._with_table(feature, lambda jobs: jobs.insert_all(rows))
 
     async def run(self, feature: str, command: Command[T]) -> T:
         return await self._with_table(feature, lambda jobs: command(jobs.control))
@@ -143,3 +139,41 @@ class _Simulated(Client):
             if (jobs := await open_job_store(store, self.registry.name)) is not None:
                 return await function(jobs)
         raise needs_table(feature)
+
+
+class ManualClient(OnDemand):
+    """Uses a `ManualStore`, which has no worker."""
+
+    ignores_connection = True
+
+    def __init__(self, registry: Registry, store: ManualStore) -> None:
+        super().__init__(registry, store.uid)
+        self.store: ManualStore = store
+
+    def _store(self, feature: str) -> ManualStore:
+        return self.store
+
+    def _now(self) -> float:
+        return wall_time() + self.store.ahead
+
+    async def _wait(self, retry: EnqueueRetry, deadline: float, delay: float) -> None:
+        if retry.is_full:  # Nothing will make room.
+            raise retry.full()
+        await super()._wait(retry, deadline, delay)
+
+    async def insert_request(self, row: NewJob, seconds: float) -> bool:
+        raise RuntimeError(f"In a test, call the entities of app {self.registry.name!r} inside `with app.testing()`")
+
+
+def client_in_tests(chosen: Client) -> Client:
+    """Return the client for a framework's tests outside `App.testing`. Unless the app is running, no job runs."""
+    if isinstance(chosen, _Unreachable):
+        from leases._jobs._manual import ManualStore
+
+        registry = chosen.registry
+        store = _unattended.get(registry) or _unattended.setdefault(registry, ManualStore(registry.name))
+        return ManualClient(registry, store)
+    if not is_postgres_url(chosen.url):  # It has no transactions to join.
+        chosen = copy(chosen)
+        chosen.ignores_connection = True
+    return chosen

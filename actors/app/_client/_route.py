@@ -5,7 +5,7 @@ from __future__ import annotations
 from abc import abstractmethod
 from contextlib import contextmanager
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar, final
+from typing import TYPE_CHECKING, Any, ClassVar, TypeVar, final
 
 from actors._core._current import current_cell
 from actors._errors import InvalidSetting, SystemStopped
@@ -20,12 +20,12 @@ from lifecycle._util._environment import PerProcess, simulated_environment
 from lifecycle._util._parse import is_postgres_url
 from lifecycle._util._redact import redact
 
-from ._base import BLOCKING, ON_TRIO, Client, Command, async_caller
+from ._base import BLOCKING, ON_TRIO, Caller, Client, Command, async_caller
 from ._drivers import check_unused
 from ._on_demand import disconnect, on_demand
 
 if TYPE_CHECKING:
-    from collections.abc import Generator, Sequence
+    from collections.abc import Awaitable, Callable, Generator, Sequence
 
     from actors import Ref, System
     from actors.app._queues import JobQueues, JobRequest
@@ -45,13 +45,12 @@ T = TypeVar("T")
 class RunningApp(Client):
     """The parts of a running app that its public methods use. Create it in the app's Trio run."""
 
-    caller = ON_TRIO
+    caller: ClassVar[Caller] = ON_TRIO
 
     def __init__(self, registry: Registry, url: str, system: System, queues: JobQueues, jobs: JobStore | None) -> None:
         super().__init__(registry, url)
         self.system: System = system
         self.bridge: Bridge = Bridge(system.name)
-        self.call, self.call_blocking = self.bridge.call, self.bridge.call_blocking  # type: ignore[method-assign]
         self.queues: JobQueues = queues
         self.jobs: JobStore | None = jobs
         """The job table, or None if jobs are channel messages."""
@@ -59,6 +58,12 @@ class RunningApp(Client):
         self.feeds: dict[str, Any] = {}
         """The `TopicFeed` of each topic."""
         self.actors: dict[str, Ref[Any]] = {}
+
+    async def call(self, function: Callable[[], Awaitable[T]]) -> T:
+        return await self.bridge.call(function)
+
+    def call_blocking(self, function: Callable[[], Awaitable[T]]) -> T:
+        return self.bridge.call_blocking(function)
 
     @property
     def needs_this_thread(self) -> bool:

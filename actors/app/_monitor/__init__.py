@@ -5,10 +5,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from ._channels import ChannelJobs as ChannelJobs, ExportedQueue as ExportedQueue, export_jobs as export_jobs
-    from ._listing import JobBrowser as JobBrowser, JobView as JobView
     from ._metrics import METRICS as METRICS, JobMetrics as JobMetrics
-    from ._status import JobMonitor as JobMonitor, JobStatus as JobStatus
+    from ._status import (
+        ChannelJobs as ChannelJobs,
+        JobBrowser as JobBrowser,
+        JobMonitor as JobMonitor,
+        JobStatus as JobStatus,
+        JobView as JobView,
+    )
 else:
     from lifecycle._util._lazy import export_lazily
 

@@ -13,16 +13,19 @@ from actors._workers._base import QueueWorkerBase, WorkerRun
 from actors._workers._process import RUNS_ISOLATED, Attempt
 from actors.app._attempt._attempts import (
     FINAL,
+    MAX_TRACEBACK,
+    arguments_of,
     cut_short,
     describe,
+    failure_of,
     flag_cancelled,
     leave_for_another,
     note_job,
     other_code_note,
     report_retry,
+    settlement_after,
     still_running,
 )
-from actors.app._attempt._rows import MAX_TRACEBACK, arguments_of, failure_of, settlement_after
 from actors.app._current import call_as
 from actors.app._registry._origin import Origins, OtherFunction
 from actors.app._retry import is_retry, is_snooze

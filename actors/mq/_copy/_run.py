@@ -5,6 +5,7 @@ Id counters are carried over too, so that the target never repeats an id that th
 
 from __future__ import annotations
 
+import re
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -12,6 +13,7 @@ import trio
 
 from actors.mq._channel._keys import ids_name
 from actors.mq._channel._limits import PrefixScan
+from actors.mq._jobs._conversion import CRON_PREFIX
 from actors.mq._jobs._directory import ChannelDirectory
 from leases import NO_LEASE, Compare, LeasesError, Put, open_payloads, open_store
 from leases._ids._counter import CounterLocation, IdCounter, counter_key
@@ -19,12 +21,11 @@ from lifecycle._util._background import running
 from lifecycle._util._wall_clock import WallClock
 
 from ._queues import QueueCopy, SourceQueue, list_queues, plan_queues, read_queues
-from ._schedules import read_schedules, write_schedules
 from ._source import CopyFailed, Stores, check_stopped, check_unchanged, list_channels, read_channel
 from ._target import ChannelCopy, find_markers
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable, Sequence
+    from collections.abc import AsyncGenerator, Callable, Collection, Mapping, Sequence
     from contextlib import AbstractAsyncContextManager
 
     from leases import CoordinationStore, KeyValue
@@ -32,6 +33,8 @@ if TYPE_CHECKING:
 _CLEANUP_TIMEOUT: Final = 10.0
 
 _MAX_ATTEMPTS: Final = 32
+
+_RECORD_KEY: Final = re.compile(r"apps/([^/]+)/schedules/([^/]+)")
 
 
 @asynccontextmanager
@@ -176,3 +179,29 @@ async def raise_counter(store: CoordinationStore, key: str, last: int) -> None:
 
 def _last(store: CoordinationStore, item: KeyValue) -> int:
     return IdCounter.of(CounterLocation(store.uid, item.key, NO_LEASE), item).last
+
+
+async def read_schedules(store: CoordinationStore, app: str | None, queue: str | None = None) -> dict[str, bytes]:
+    """Return the records of all apps, of one, or of its one queue, by key."""
+    scan, found = PrefixScan(store, "apps/" if app is None else f"apps/{app}/schedules/"), dict[str, bytes]()
+    while scan.has_more:
+        for item in await scan.next():
+            if item.lease == NO_LEASE and (owner := _queue_of(item.key)) and queue in (None, owner[1]):
+                found[item.key] = item.value
+    return found
+
+
+async def write_schedules(
+    store: CoordinationStore, records: Mapping[str, bytes], new: Collection[tuple[str, str | None]]
+) -> None:
+    """Write the records of the `new` queues, which are pairs of an app and a name, and those that are missing.
+
+    The target may have run another schedule since an earlier copy, and an older record would repeat its ticks.
+    """
+    for key, value in records.items():
+        await store.transact([] if _queue_of(key) in new else [Compare.absent(key)], [Put(key, value, lease=NO_LEASE)])
+
+
+def _queue_of(key: str) -> tuple[str, str] | None:
+    match = _RECORD_KEY.fullmatch(key)
+    return None if match is None else (match[1], CRON_PREFIX + match[2])

@@ -6,7 +6,6 @@ from typing import Final
 
 from .._control import DECLINED, DELAY_CAUSE, DURATION_SAMPLE, RECENT, RETRYING
 from .._values import MAX_PAGE_BYTES
-from ._ends import REPORT_ENDS, WITH_ENTITY
 from ._floors import MIN_RANK
 from ._insert import RECOUNT_FREELY
 from ._locks import KEY_VARIABLES, LOCK_KEYS, PASS_ON, first_in_line
@@ -20,11 +19,13 @@ from ._sql import (
     LIVE_WORKERS,
     QUEUE_ORDER,
     READY,
+    REPORT_ENDS,
     RUNNING,
     SCHEDULED,
     SUCCEEDED,
     SUSPECT,
     TIME_ORDER,
+    WITH_ENTITY,
     count_unfinished,
     create_queue,
     encoded_job,

@@ -18,8 +18,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from ._ends import REPORT_ENDS, WITH_ENTITY
-from ._sql import BLOCKED, DUE_STATE, HELD, INCOMING, SCHEDULED, TIME_ORDER, lock
+from ._sql import BLOCKED, DUE_STATE, HELD, INCOMING, REPORT_ENDS, SCHEDULED, TIME_ORDER, WITH_ENTITY, lock
 
 LOCK_KEYS: Final = lock("tenure_job_workers", "hashtext(app_)")
 

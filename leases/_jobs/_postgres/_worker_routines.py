@@ -17,7 +17,6 @@ from __future__ import annotations
 from typing import Final
 
 from .._values import ISOLATE_AFTER, KEEP_CANCELLED, MAX_ATTEMPT_RECORDS, MAX_SUSPECT_DELAY
-from ._ends import REPORT_ENDS, WITH_ENTITY
 from ._locks import ADMIT, ADMIT_VARIABLES, INCOMING_JOBS, KEY_VARIABLES, LOCK_KEYS, PASS_ON
 from ._sql import (
     AS_CANCELLED,
@@ -28,12 +27,14 @@ from ._sql import (
     QUEUE_ORDER,
     READY,
     REFUSE_STANDBY,
+    REPORT_ENDS,
     RUNNING,
     SCHEDULED,
     SUCCEEDED,
     SUSPECT,
     TICK,
     TIME_ORDER,
+    WITH_ENTITY,
     lock,
     next_transaction,
     procedure,
