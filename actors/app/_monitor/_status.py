@@ -14,7 +14,7 @@ import attrs
 
 from actors.app._channels._adapter import ChannelCounts, ChannelJobs as ChannelJobs
 from actors.app._cron._ticks import MAX_LATENESS, first_open_tick, read_records, zone_name
-from actors.app._info import JobView, Reason, attempts_of, shown_arguments, stored_id
+from actors.app._info import JobView as JobView, Reason, attempts_of, shown_arguments, stored_id
 from actors.app._queues import needs_table
 from actors.app._registry._definition import CRON_PREFIX, DEFAULT_CAPACITY, ENTITY_PREFIX
 from leases._jobs._control import JOB_STATES, START, UNFINISHED_STATES, Position
