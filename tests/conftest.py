@@ -69,7 +69,7 @@ SYSTEM_PATHS = (
 SYSTEM_FIXTURES = frozenset({"installed_wheel", "tiny_disk"})
 
 # Most parameter sets here repeat a test on another store or server, and cost several times as much as those elsewhere.
-# `--parameter-sets` keeps one of each function.
+# `--parameter-sets` keeps one of each function, or of each of its groups if they are marked `parameter_group`.
 COSTLY_PATHS = (
     *(f"tests/actors/{name}/" for name in ("app", "cli", "django", "entities", "mq", "tubes", "workers")),
     "tests/leases/",
@@ -87,6 +87,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", 'row("suite:ID"): the row of a conformance suite that the test proves')
     config.addinivalue_line("markers", "consistency: quick, and runs in `make check` instead of `make test`")
+    config.addinivalue_line("markers", "parameter_group(*key): `--parameter-sets` samples each group separately")
     config.addinivalue_line("markers", "slow: takes many seconds; starts first, and implies `system`")
     config.addinivalue_line("markers", "system: runs in `make test-system` instead of `make test`")
 
@@ -166,11 +167,12 @@ def _repeats_on_alternate_etcd(item: pytest.Item) -> bool:
 
 def _surplus_parameter_sets(items: list[pytest.Item], limit: int) -> set[pytest.Item]:
     """Choose by a hash, so that the choice is stable, and different functions keep different stores and inputs."""
-    functions: dict[str, list[pytest.Item]] = {}
+    functions: dict[tuple[str, object], list[pytest.Item]] = {}
     for item in sorted(items, key=lambda item: sha256(ascii(item.nodeid).encode()).digest()):
-        functions.setdefault(item.nodeid.partition("[")[0], []).append(item)
+        mark = item.get_closest_marker("parameter_group")
+        functions.setdefault((item.nodeid.partition("[")[0], mark and mark.args), []).append(item)
     surplus: set[pytest.Item] = set()
-    for name, group in functions.items():
+    for (name, _), group in functions.items():
         kept = 1 if name.startswith(COSTLY_PATHS) else limit
         surplus.update(group[kept:])
     return surplus
