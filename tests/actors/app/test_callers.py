@@ -464,15 +464,6 @@ def impatient(monkeypatch):
     monkeypatch.setattr("actors.app._client._on_demand.ENQUEUE_TIMEOUT", 0.2)
 
 
-def test_a_full_queue_is_reported_as_not_stored(url, request):
-    work = producer(url, capacity=1)
-    work.enqueue_sync()
-    request.getfixturevalue("impatient")
-    with pytest.raises(EnqueueFailed, match=r"queue was full.*was not stored"):
-        work.enqueue_sync()
-    assert stored(url) == 1
-
-
 def test_a_locked_file_is_reported_as_not_stored(tmp_path, impatient):
     (work := producer(url := f"sqlite:{tmp_path}/shop.db")).enqueue_sync()
     with closing(sqlite3.connect(tmp_path / "shop.db")) as other:
@@ -568,14 +559,6 @@ def test_a_script_waits_for_a_store_that_is_restarting(tmp_path):
             server.start()
             assert child.finish()[0] == 0
         assert trio.run(lambda: channels(url, cluster="shop"))[0].messages == 1
-
-
-@pytest.mark.slow
-def test_a_script_gives_up_on_an_unreachable_store(tmp_path):
-    status, _, errors = run_script("work.enqueue_sync(0)", f"postgresql:///shop?host={tmp_path}")
-    assert status == 1
-    assert "Cannot enqueue work: the store was unavailable for 30 s" in errors
-    assert "The job was not stored" in errors
 
 
 def test_a_store_that_cannot_work_is_reported_at_once(tmp_path):

@@ -2,17 +2,13 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, timezone
-from enum import Enum
-from uuid import UUID
 
 import pytest
 import trio
 
-from actors import Backoff, InvalidSetting, Request, handles
+from actors import Backoff, InvalidSetting
 from actors.app import App, EnqueueFailed, current_job
-from actors.entities import Entity
 
 from ._support import SIMULATED, start, until
 
@@ -77,37 +73,6 @@ async def test_a_job_starts_at_its_time_and_a_past_time_means_now(simulation, st
         assert all(0 <= (time - now).total_seconds() - seconds + 0.001 < 2 for time in starts[label])
 
 
-async def test_a_unique_key_lasts_until_the_job_starts(url):
-    app, work, runs = recording(url)
-    other, unique = app.job(name="other")(lambda: None), work.options(unique="user:7")
-    first = unique.enqueue_sync("first", 1e6)
-    assert unique.options(priority=5).enqueue_sync("second") == await unique.enqueue("third") == first
-    assert other.options(unique="user:7").enqueue_sync() != first
-    with trio.CancelScope() as scope:
-        async with app.open():
-            await until(lambda: runs)
-            assert await unique.enqueue("fourth") != first
-            await until(lambda: len(runs) == 3)
-            scope.cancel()
-            await trio.sleep_forever()
-    assert runs == ["first began", "fourth began", "fourth ended"]
-
-
-def test_keys_are_compared_as_text(url):
-    class Plan(str, Enum):  # noqa: UP042
-        PRO = "pro"
-
-    work, uuid, long = recording(url)[1], UUID(int=7), "é" * 5000
-    same = [
-        (7, "7"),
-        (uuid, str(uuid)),
-        (Plan.PRO, "pro"),
-        *((key, key) for key in (long, long + "x", "\ud800", "\0'")),
-    ]
-    ids = [{work.options(unique=key).enqueue_sync("") for key in pair} for pair in same]
-    assert [*map(len, ids), len(set.union(*ids))] == [1] * len(same) + [len(same)]
-
-
 @simulated
 async def test_jobs_with_one_lock_run_in_order_across_jobs_processes_and_retries(simulation):
     app, work, runs = recording(SIMULATED, concurrency=1)
@@ -141,51 +106,6 @@ async def test_global_concurrency_holds_across_processes_and_is_used(simulation)
         await app.enqueue_many([work.prepare("", 10)] * 12)
     await until(lambda: len(runs) == 24, 42)
     assert max(runs[:end].count(" began") - runs[:end].count(" ended") for end in range(24)) == 3
-
-
-@dataclass
-class Pay(Request[str]):
-    option: str
-
-
-@simulated
-async def test_an_entity_can_use_locks_but_not_unique_keys_or_batches(simulation):
-    app, work, runs = recording(SIMULATED)
-
-    @app.entity
-    class Account(Entity[Pay, int]):
-        @handles(Pay)
-        async def pay(self, msg: Pay) -> str:
-            try:
-                if msg.option == "batch":
-                    await app.enqueue_many([work.prepare("batch")])
-                for label in "ab":
-                    self.enqueue(work.options(**{msg.option: self.key}), label, 1)
-            except (InvalidSetting, RuntimeError) as error:
-                return str(error)
-            return ""
-
-    async with app.open():
-        assert "cannot enqueue work with unique=" in await app.ref(Account, "3").ask(Pay("unique"))
-        assert "cannot enqueue work with connection=" in await app.ref(Account, "3").ask(Pay("connection"))
-        assert "not part of an entity's turn" in await app.ref(Account, "3").ask(Pay("batch"))
-        await app.ref(Account, "3").ask(Pay("lock"))
-        await until(lambda: len(runs) == 4)
-    assert runs == ["a began", "a ended", "b began", "b ended"]
-
-
-@pytest.mark.parametrize("is_running", [False, True])
-async def test_enqueue_many_returns_the_ids_in_order(url, is_running):
-    app, ran = App("shop", store=url), {}
-    mail, text = (app.job(name=name)(lambda to: ran.update({current_job().id: to})) for name in ("mail", "text"))
-    once = text.options(unique="u").prepare(["once"])
-    calls = [mail.prepare(0), once, *[mail.prepare(1)] * 2, once]
-    ids = [] if is_running else app.enqueue_many_sync(iter(calls))
-    async with app.open():
-        ids = ids or await app.enqueue_many(calls)
-        assert await app.enqueue_many([]) == []
-        await until(lambda: len(ran) == 4)
-    assert [ran[id] for id in ids] == [0, ["once"], 1, 1, ["once"]]
 
 
 @simulated

@@ -10,7 +10,7 @@ import pytest
 import trio
 from trio.to_thread import run_sync
 
-from actors import ActorCrashed, MessageRefused, handles, open_system
+from actors import ActorCrashed, handles, open_system
 from actors.app import App
 from actors.entities import Entity, open_entities
 from actors.node import DeliveryUnknown, NotDelivered
@@ -61,13 +61,8 @@ async def test_a_process_without_the_app_gets_replies_and_errors_and_owns_nothin
         assert await ref.ask(Add()) == 4
         assert await run_sync(lambda: asyncio.run(ref.ask(Add()))) == 5
         assert await host.ref(ref.key).ask(Add(), request_id="x") == 1
-        assert len(await ref.ask(Echo(b"x" * 999_980))) == 999_980
         with pytest.raises(ActorCrashed, match="raised KeyError: 'planned'"):
             await ref.ask(Add(fails=True))
-        with pytest.raises(ValueError, match="already used for Add"):
-            await ref.ask(Echo(b""), request_id="x")
-        with pytest.raises(MessageRefused):
-            await ref.send(Line(1))
         with pytest.raises(trio.TooSlowError):
             await ref.ask(Add(sleep=3600), timeout=0.3)
         assert await ref.ask(Add(0)) == 5

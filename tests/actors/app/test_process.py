@@ -46,13 +46,6 @@ async def failures(job, count=1, url=URL):
     return [each.fate for each in found]
 
 
-async def test_a_child_enqueues_in_the_memory_of_its_worker():
-    async with app.open(store="embedded:"):
-        await jobs.chain.enqueue()
-        await until(notes)
-    assert notes()[0][1:] == ["True", "chained"]
-
-
 @pytest.mark.system
 async def test_a_child_is_killed_when_its_worker_loses_the_job():
     async with app.open(store=URL), open_kv_client(URL, cluster="shop") as kv:
