@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import ctypes
 import re
+import select
+import socket
 import sys
 from contextlib import contextmanager, suppress
 from functools import cache, partial
@@ -17,7 +19,7 @@ from psycopg.conninfo import make_conninfo
 from lifecycle._util._thread_limit import on_thread_limit
 
 from .._errors import NotAStore, StoreUnavailable, StoreUrlInvalid
-from ._connection import Connection, poll_until_connected
+from ._connection import Connection, StatementTimedOut, Waits, poll_until_connected
 from ._error_mapping import NOT_POSTGRES, READ_ONLY, StatementFailed, connect_error
 from ._servers import Server, Servers, needs_lookup
 
@@ -29,105 +31,98 @@ if TYPE_CHECKING:
     from ._url import PostgresUrl
 
 _OLDEST_SERVER: Final = 13
-SESSION: Final = "SELECT current_setting('transaction_read_only'), pg_backend_pid()"
+_SESSION: Final = "SELECT current_setting('transaction_read_only'), pg_backend_pid()"
 _VERBOSE_ERRORS: Final = 2
 _PROBE_TIMEOUT: Final = 1.0
 _SILENT_AFTER: Final = 1.0
 """The seconds after which a cancelled attempt counts as failed. A caller's deadline may precede the timeout."""
 
 
-async def connect(
-    url: PostgresUrl, operation: str, threads: trio.CapacityLimiter | None = None, *, is_open: bool = False
-) -> Connection:
+async def connect(url: PostgresUrl, operation: str, waits: Waits | None = None, *, is_open: bool = False) -> Connection:
     """Try each address of each server for up to the timeout, and return the first that accepts writes.
 
     Raises `StoreError`, or `StoreUrlInvalid` unless the store `is_open` already.
     """
     with on_thread_limit(partial(StoreUnavailable, url.uid, operation)):
-        return await _connect(url, operation, threads, is_open)
+        return await _connect(url, operation, waits or Waits(), is_open)
 
 
-async def _connect(url: PostgresUrl, operation: str, threads: trio.CapacityLimiter | None, is_open: bool) -> Connection:
-    servers = await _read_servers(url, operation, threads, is_open)
+async def _connect(url: PostgresUrl, operation: str, waits: Waits, is_open: bool) -> Connection:
+    try:
+        # As in libpq, the service file is read for each connection, so that it can be changed without a restart.
+        servers = await waits.call(lambda: Servers.read(url.parameters()), url.timeout)
+    except trio.TooSlowError:
+        problem = f"reading libpq's settings timed out after {url.timeout:g} s"
+        raise StoreUnavailable(url.uid, operation, problem) from None
+    except ValueError as error:
+        if is_open:
+            raise StoreUnavailable(url.uid, operation, str(error)) from None
+        raise StoreUrlInvalid(url.uid, str(error)) from None
     timeout = servers.timeout or url.timeout
     problems: list[list[str]] = []
     for server in servers.in_order(servers.listed):
         host = server.get("host") or server.get("hostaddr") or "the server"
         try:
-            with _noting_failure(servers, server), trio.fail_after(timeout):
-                addresses = await _resolve(server)
+            with _noting_failure(waits, servers, server):
+                addresses = await _resolve(server, timeout, waits)
         except (OSError, UnicodeError, trio.TooSlowError) as error:
             problems.append([f'cannot resolve "{host}": {str(error) or "timed out"}'])
             continue
         problems.append([])
         for address in servers.in_order(addresses):
             try:
-                with _noting_failure(servers, server, address), trio.fail_after(timeout):
-                    connection = await _log_in(url, servers.parameters | address, threads)
-            except trio.TooSlowError:
+                with _noting_failure(waits, servers, server, address):
+                    connection = await _log_in(url, servers.parameters | address, timeout, waits)
+            except (trio.TooSlowError, StatementTimedOut):
                 problem = f'connection to "{host}" timed out after {timeout:g} s'
             except (psycopg.OperationalError, StatementFailed) as error:
-                problem = login_problem(error)
+                problem = _login_problem(error)
             else:
                 servers.record(server, address, succeeded=True)
                 return connection
-            if not is_open and re.search("timed out after|closed", problem) and await _is_other_program(address):
+            if not is_open and re.search("timed out after|closed", problem) and await _is_other_program(address, waits):
                 problem = NOT_POSTGRES
             problems[-1].append(problem)
     raise connect_error(url, operation, problems, is_open=is_open)
 
 
-async def _read_servers(
-    url: PostgresUrl, operation: str, threads: trio.CapacityLimiter | None, is_open: bool
-) -> Servers:
-    """Read the service file for each connection, as libpq does, so that it can be changed without a restart."""
-    parameters = await url.parameters()
-    with trio.move_on_after(url.timeout):
-        try:
-            return await trio.to_thread.run_sync(Servers.read, parameters, abandon_on_cancel=True, limiter=threads)
-        except ValueError as error:
-            if is_open:
-                raise StoreUnavailable(url.uid, operation, str(error)) from None
-            raise StoreUrlInvalid(url.uid, str(error)) from None
-    raise StoreUnavailable(url.uid, operation, f"reading libpq's settings timed out after {url.timeout:g} s")
-
-
 @contextmanager
-def _noting_failure(servers: Servers, *tried: Server) -> Generator[None]:
-    began = trio.current_time()
+def _noting_failure(waits: Waits, servers: Servers, *tried: Server) -> Generator[None]:
+    began = waits.now()
     try:
         yield
     except BaseException as error:
-        if isinstance(error, Exception) or trio.current_time() - began >= _SILENT_AFTER:
+        if isinstance(error, Exception) or waits.now() - began >= _SILENT_AFTER:
             servers.record(*tried, succeeded=False)
         raise
 
 
-async def _resolve(server: Server) -> tuple[Server, ...]:
+async def _resolve(server: Server, seconds: float, waits: Waits) -> tuple[Server, ...]:
     """Add `hostaddr`, because libpq's own lookup blocks. It still verifies the certificate against `host`."""
     if not needs_lookup(server):
         return (server,)
-    found = await trio.socket.getaddrinfo(server["host"], None, type=trio.socket.SOCK_STREAM)
+    found = await waits.resolve(server["host"], seconds)
     return tuple(server | {"hostaddr": address} for address in dict.fromkeys(str(entry[4][0]) for entry in found))
 
 
-async def _log_in(url: PostgresUrl, parameters: dict[str, str], threads: trio.CapacityLimiter | None) -> Connection:
+async def _log_in(url: PostgresUrl, parameters: dict[str, str], seconds: float, waits: Waits) -> Connection:
     # Starting reads the password and service files. An abandoned connection closes when it is garbage collected.
-    conninfo = make_conninfo("", **parameters).encode()
-    pgconn = await trio.to_thread.run_sync(pq.PGconn.connect_start, conninfo, abandon_on_cancel=True, limiter=threads)
+    conninfo, deadline = make_conninfo("", **parameters).encode(), waits.now() + seconds
+    pgconn = await waits.call(partial(pq.PGconn.connect_start, conninfo), seconds)
     try:
-        show_sqlstate(pgconn)
-        await poll_until_connected(pgconn, pgconn.connect_poll)
-        connection = Connection(pgconn, url.timeout)
-        connection.is_direct = check_session(url, pgconn, await connection.execute(SESSION, None))
+        _show_sqlstate(pgconn)
+        await poll_until_connected(pgconn, pgconn.connect_poll, waits, deadline)
+        connection = Connection(pgconn, max(0.0, deadline - waits.now()), waits)
+        connection.is_direct = _check_session(url, pgconn, await connection.execute(_SESSION, None))
     except BaseException:
         pgconn.finish()
         raise
+    connection.timeout = url.timeout
     return connection
 
 
-def check_session(url: PostgresUrl, pgconn: PGconn, session: PGresult) -> bool:
-    """Raise unless the result of `SESSION` shows a usable primary. Return whether there is no pooler."""
+def _check_session(url: PostgresUrl, pgconn: PGconn, session: PGresult) -> bool:
+    """Raise unless the result of `_SESSION` shows a usable primary. Return whether there is no pooler."""
     if session.get_value(0, 0) == b"on":
         raise StatementFailed(READ_ONLY)
     if (version := pgconn.server_version // 10000) < _OLDEST_SERVER:
@@ -137,12 +132,12 @@ def check_session(url: PostgresUrl, pgconn: PGconn, session: PGresult) -> bool:
     return session.get_value(0, 1) == b"%d" % pgconn.backend_pid  # A pooler makes up an ID.
 
 
-def login_problem(error: Exception) -> str:
+def _login_problem(error: Exception) -> str:
     """Return the message of a failed login as one line."""
     return " ".join(re.sub(r"(?m)^LOCATION: .*", "", str(error)).split()).rstrip(".")
 
 
-def show_sqlstate(pgconn: PGconn) -> None:
+def _show_sqlstate(pgconn: PGconn) -> None:
     """Make libpq include the SQLSTATE in the message of a failed login, which the server may have translated."""
     if (set_verbosity := _find_set_verbosity()) and (pointer := pgconn.pgconn_ptr):
         set_verbosity(ctypes.c_void_p(pointer), _VERBOSE_ERRORS)
@@ -156,11 +151,14 @@ def _find_set_verbosity() -> Callable[[ctypes.c_void_p, int], object] | None:
     return None
 
 
-async def _is_other_program(address: Server) -> bool:
+async def _is_other_program(address: Server, waits: Waits) -> bool:
     """Return whether a server that ignored the login answers a line of text, as HTTP servers and Redis do."""
     if host := address.get("hostaddr"):
-        with suppress(OSError, trio.BrokenResourceError), trio.move_on_after(_PROBE_TIMEOUT):
-            async with await trio.open_tcp_stream(host, int(address.get("port") or 5432)) as stream:
-                await stream.send_all(b"OPTIONS * HTTP/1.0\r\n\r\n")
-                return await stream.receive_some(1) not in (b"", b"E")  # PostgreSQL disconnects or sends an error.
+        with suppress(OSError), socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET) as probe:
+            probe.setblocking(False)
+            probe.connect_ex((host, int(address.get("port") or 5432)))
+            if await waits.ready(probe.fileno(), select.POLLOUT, _PROBE_TIMEOUT):
+                probe.send(b"OPTIONS * HTTP/1.0\r\n\r\n")
+                if await waits.ready(probe.fileno(), select.POLLIN, _PROBE_TIMEOUT):
+                    return probe.recv(1) not in (b"", b"E")  # PostgreSQL disconnects or sends an error.
     return False

@@ -1,11 +1,11 @@
-"""One libpq connection on Trio."""
+"""One libpq connection, and how it waits."""
 
 from __future__ import annotations
 
 import select
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Final, final
+from typing import TYPE_CHECKING, Any, Final, TypeVar, final
 from weakref import WeakSet
 
 import psycopg
@@ -23,10 +23,12 @@ if TYPE_CHECKING:
 
     from psycopg.pq.abc import PGcancelConn, PGconn, PGresult
 
-BINARY: Final = int(pq.Format.BINARY)
-SUCCEEDED: Final = (int(pq.ExecStatus.TUPLES_OK), int(pq.ExecStatus.COMMAND_OK))
+T = TypeVar("T")
+
+_BINARY: Final = int(pq.Format.BINARY)
+_SUCCEEDED: Final = (int(pq.ExecStatus.TUPLES_OK), int(pq.ExecStatus.COMMAND_OK))
 # With a fixed timeout, a large batch would time out and be retried forever.
-BYTES_PER_EXTRA_SECOND: Final = 4 * 1024**2
+_BYTES_PER_EXTRA_SECOND: Final = 4 * 1024**2
 _CANCEL_TIMEOUT: Final = 2.0
 # The seconds to wait after each cancel request. The server ignores one that overtakes its statement.
 _CANCEL_WAITS: Final = (0.1, 0.4, 1.0, 2.0)
@@ -39,13 +41,43 @@ class StatementTimedOut(StatementFailed):
     """The server did not respond in time."""
 
 
+class Waits:
+    """Waits on Trio. `BlockingWaits` overrides every method. Times are in seconds."""
+
+    now: Callable[[], float] = staticmethod(trio.current_time)
+
+    def __init__(self, threads: trio.CapacityLimiter | None = None) -> None:
+        self._threads = threads
+
+    async def checkpoint(self) -> None:
+        await trio.lowlevel.checkpoint()
+
+    async def ready(self, descriptor: int, event: int, seconds: float) -> bool:
+        """Wait for `POLLIN` or `POLLOUT`, and return whether it came in time."""
+        with trio.move_on_after(seconds):
+            await (wait_readable if event == select.POLLIN else wait_writable)(descriptor)
+            return True
+        return False
+
+    async def call(self, function: Callable[[], T], seconds: float) -> T:
+        """Call a function that reads files. Raises `trio.TooSlowError`."""
+        with trio.fail_after(seconds):
+            return await trio.to_thread.run_sync(function, abandon_on_cancel=True, limiter=self._threads)
+
+    async def resolve(self, host: str, seconds: float) -> Sequence[tuple[Any, ...]]:
+        """Like `getaddrinfo`. Raises `trio.TooSlowError`."""
+        with trio.fail_after(seconds):
+            return await trio.socket.getaddrinfo(host, None, type=trio.socket.SOCK_STREAM)
+
+
 @final
 class Connection:
     """Runs one statement at a time. Close it after `StatementFailed`, and `cancel` a statement that is abandoned."""
 
-    def __init__(self, pgconn: PGconn, timeout: float) -> None:
+    def __init__(self, pgconn: PGconn, timeout: float, waits: Waits) -> None:
         self.pgconn = pgconn
         self.timeout: float = timeout
+        self._waits = waits
         self._socket = pgconn.socket
         self.is_busy = False
         """Whether the server may still be running a statement."""
@@ -53,12 +85,10 @@ class Connection:
         """Whether the server session is this connection's alone, and ends with it."""
         self.set_up_for: WeakSet[object] = WeakSet()
         """The users of a shared connection that have checked it."""
-        self._prepared: dict[str, bytes] = {}
-        self._has_set_strings = False
+        self.prepared: dict[str, bytes] = {}
+        self.has_set_strings = False
         self._cancel_waits = iter(_CANCEL_WAITS)
         self._warnings: list[str] = []
-        self._poll = select.poll()
-        self._poll.register(self._socket, select.POLLIN)
         pgconn.nonblocking = 1
         pgconn.notice_handler = partial(note_warning, self._warnings)
         close_in_child(self)
@@ -74,7 +104,7 @@ class Connection:
 
     def is_stale(self) -> bool:
         """Return whether the server sent anything while the connection was idle, as it does when it disconnects."""
-        return bool(self._poll.poll(0))
+        return poll_socket(self._socket, select.POLLIN, 0)
 
     async def use_standard_strings(self) -> None:
         """Turn `standard_conforming_strings` on, because the session parses the stored routines with it.
@@ -82,18 +112,16 @@ class Connection:
         A direct connection always does, so that a reload of the server's settings cannot turn it off. Poolers keep the
         value for each client, but some then stop sharing the session, so they get the statement only if it is needed.
         """
-        if not self._has_set_strings and (
-            self.is_direct or self.pgconn.parameter_status(b"standard_conforming_strings") == b"off"
-        ):
+        if self.is_direct or self.pgconn.parameter_status(b"standard_conforming_strings") == b"off":
             await self.execute("SET standard_conforming_strings = on", None)
-            self._has_set_strings = True
+            self.has_set_strings = True
 
     async def prepare(self, sql: str) -> None:
         """Save the server from parsing a statement each time, unless a pooler may share the session."""
-        if self.is_direct and sql not in self._prepared:
-            name = b"tenure_%d" % len(self._prepared)
+        if self.is_direct:
+            name = b"tenure_%d" % len(self.prepared)
             await self._round_trip(partial(self.pgconn.send_prepare, name, sql.encode()), 0)
-            self._prepared[sql] = name
+            self.prepared[sql] = name
 
     async def execute(self, sql: str, parameters: Sequence[bytes | None] | None, *, write: bool = False) -> PGresult:
         """Run a statement, whose parameters and results are in binary format. A warning fails a `write`.
@@ -105,11 +133,11 @@ class Connection:
         if parameters is None:
             result = await self._round_trip(partial(self.pgconn.send_query, sql.encode()), 0)
         else:
-            values, formats = [*parameters], [BINARY] * len(parameters)
-            if name := self._prepared.get(sql):
-                send = partial(self.pgconn.send_query_prepared, name, values, formats, BINARY)
+            values, formats = [*parameters], [_BINARY] * len(parameters)
+            if name := self.prepared.get(sql):
+                send = partial(self.pgconn.send_query_prepared, name, values, formats, _BINARY)
             else:
-                send = partial(self.pgconn.send_query_params, sql.encode(), values, None, formats, BINARY)
+                send = partial(self.pgconn.send_query_params, sql.encode(), values, None, formats, _BINARY)
             result = await self._round_trip(send, sum(map(len, filter(None, parameters))))
         while not self.is_direct and self.pgconn.notifies() is not None:
             pass  # A pooler can lend a session that another client has made listen, and libpq would keep them all.
@@ -121,12 +149,11 @@ class Connection:
         """End the running statement and disconnect. If the caller is cancelled, another call continues the work.
 
         Disconnecting alone does not end a backend that waits for a lock or a standby. This gives up if the server is
-        unreachable, or if the statement outlasts several requests.
+        unreachable, or if the statement outlasts several requests. It needs Trio.
         """
         with suppress(psycopg.OperationalError, trio.TooSlowError):
             for wait in self._cancel_waits:
-                with trio.fail_after(_CANCEL_TIMEOUT):
-                    await self._request_cancel()
+                await self.request_cancel(_CANCEL_TIMEOUT)
                 with trio.move_on_after(wait):
                     while self.pgconn.is_busy():
                         await wait_readable(self._socket)
@@ -134,58 +161,66 @@ class Connection:
                     break
         self.close()
 
-    async def _request_cancel(self) -> None:
+    async def request_cancel(self, seconds: float) -> None:
+        """Send one cancel request. Raises `psycopg.OperationalError` or `trio.TooSlowError`."""
         if not psycopg.capabilities.has_cancel_safe():  # Before version 17, libpq has only a blocking call.
             with on_thread_limit(psycopg.OperationalError):
-                await trio.to_thread.run_sync(self.pgconn.get_cancel().cancel, abandon_on_cancel=True)
+                await Waits().call(self.pgconn.get_cancel().cancel, seconds)  # Hung logins may have the pool's threads.
             return
         request = self.pgconn.cancel_conn()
         try:
             request.start()
-            await poll_until_connected(request, request.poll)
+            await poll_until_connected(request, request.poll, self._waits, self._waits.now() + seconds)
         finally:
             request.finish()
 
     async def _round_trip(self, send: Callable[[], None], size: int) -> PGresult:
         """Send a request and read its results. The timeout restarts whenever data is transferred."""
-        pgconn, timeout = self.pgconn, self.timeout + size // BYTES_PER_EXTRA_SECOND
+        pgconn, timeout = self.pgconn, self.timeout + size // _BYTES_PER_EXTRA_SECOND
         last: PGresult | None = None
         try:
             self.is_busy = True
             send()
             while pgconn.flush():
-                with trio.move_on_after(timeout):
-                    await wait_writable(self._socket)
-                    continue
-                raise StatementTimedOut(f"timed out after {timeout:g} s while sending")
+                if not await self._waits.ready(self._socket, select.POLLOUT, timeout):
+                    raise StatementTimedOut(f"timed out after {timeout:g} s while sending")
             while True:
                 while pgconn.is_busy():
-                    with trio.move_on_after(timeout) as scope:
-                        await wait_readable(self._socket)
                     # If this process was paused, the reply may have arrived long ago.
-                    if scope.cancelled_caught and not self._poll.poll(0):
+                    if not await self._waits.ready(self._socket, select.POLLIN, timeout) and not self.is_stale():
                         raise StatementTimedOut(f"no reply within {timeout:g} s")
                     pgconn.consume_input()
                 if (result := pgconn.get_result()) is None:
                     assert last is not None
                     self.is_busy = False
                     return last
-                if result.status not in SUCCEEDED:
+                if result.status not in _SUCCEEDED:
                     self.is_busy = False
-                    raise failure_of(result)
+                    raise _failure_of(result)
                 last = result
         except psycopg.OperationalError as error:
             self.is_busy = False
             raise StatementFailed(str(error)) from None
 
 
-async def poll_until_connected(connection: PGconn | PGcancelConn, poll: Callable[[], int]) -> None:
-    """Drive libpq's handshake for a connection or a cancel request. Raises `psycopg.OperationalError`."""
+def poll_socket(descriptor: int, event: int, seconds: float) -> bool:
+    """Block until an event or a timeout. Each call has its own poll object, because gevent ties one to a thread."""
+    poll = select.poll()
+    poll.register(descriptor, event)
+    return bool(poll.poll(seconds * 1000))
+
+
+async def poll_until_connected(
+    connection: PGconn | PGcancelConn, poll: Callable[[], int], waits: Waits, deadline: float
+) -> None:
+    """Drive the handshake of a login or a cancel request. Raises `psycopg.OperationalError` or `trio.TooSlowError`."""
     status: int = pq.PollingStatus.WRITING
     while status != pq.PollingStatus.OK:
         if connection.status == pq.ConnStatus.BAD:
             raise psycopg.OperationalError(connection.error_message.decode(errors="replace"))
-        await (wait_readable if status == pq.PollingStatus.READING else wait_writable)(connection.socket)
+        event = select.POLLIN if status == pq.PollingStatus.READING else select.POLLOUT
+        if not await waits.ready(connection.socket, event, max(0.0, deadline - waits.now())):
+            raise trio.TooSlowError  # An application's signal handler could raise `TimeoutError`.
         status = poll()
 
 
@@ -194,10 +229,10 @@ def note_warning(warnings: list[str], notice: PGresult) -> None:
     field = pq.DiagnosticField
     is_warning = notice.error_field(field.SEVERITY_NONLOCALIZED) == b"WARNING"
     if is_warning and notice.error_field(field.SOURCE_FILE) not in _HARMLESS_WARNINGS:
-        warnings[:] = [f"the server warned: {failure_of(notice)}"]
+        warnings[:] = [f"the server warned: {_failure_of(notice)}"]
 
 
-def failure_of(result: PGresult) -> StatementFailed:
+def _failure_of(result: PGresult) -> StatementFailed:
     """Describe an error without its DETAIL field, which can quote stored values."""
     field = pq.DiagnosticField
     message = result.error_field(field.MESSAGE_PRIMARY) or result.error_message

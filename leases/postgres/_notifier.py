@@ -5,8 +5,6 @@ from __future__ import annotations
 from math import inf
 from typing import TYPE_CHECKING, Final, TypeVar, final
 
-import trio
-
 from lifecycle._util._rate_limited_log import RateLimitedLog
 
 from .._errors import PermissionRefused, ServerError
@@ -24,13 +22,14 @@ HINT_PAUSE: Final = 10.0
 class Notifier:
     """Decides whether one store's writes notify. The server checks its queue at the commit, so no routine can."""
 
-    def __init__(self, uid: str) -> None:
+    def __init__(self, uid: str, now: Callable[[], float]) -> None:
+        self._now = now
         self._resume_at = -inf
-        self._log = RateLimitedLog("tenure.leases.postgres", store=uid)
+        self._log = RateLimitedLog("tenure.leases.postgres", now, store=uid)
 
     @property
     def is_paused(self) -> bool:
-        return trio.current_time() < self._resume_at
+        return self._now() < self._resume_at
 
     async def write(self, with_hint: Callable[[], Awaitable[T]], without: Callable[[], Awaitable[T]]) -> T:
         """Make a write that notifies. If the server rejects it, make the same write without the notification."""
@@ -41,7 +40,7 @@ class Notifier:
         except (ServerError, PermissionRefused) as error:  # The write had no effect.
             problem = str(error).rstrip(".")
         reply = await without()
-        self._resume_at = trio.current_time() + HINT_PAUSE
+        self._resume_at = self._now() + HINT_PAUSE
         text = (
             "Cannot send NOTIFY, so other processes find changes later, by polling: %s. If the queue is full, end the "
             "session that listens inside a long transaction."

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import time
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final, Literal, final
 
 import trio
 
 from .._errors import StoreClosed, StoreUnavailable
 from ._connect import connect
-from ._connection import StatementTimedOut
+from ._connection import StatementTimedOut, Waits
 from ._error_mapping import StatementFailed, statement_error
 from ._listener import Listener
+from ._settings import lock_timeout
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
@@ -29,13 +31,16 @@ MAX_CONNECTIONS: Final = 4
 _MAX_IDLE: Final = 30.0
 """The seconds after which an unused connection is closed."""
 
-_CANCEL_GRACE: Final = 0.25
+CANCEL_GRACE: Final = 0.25
 """The seconds that a cancelled or timed-out call spends on canceling its statement. The next call does the rest."""
 
 
 @final
-class _Shared:
-    def __init__(self, url: PostgresUrl) -> None:
+class SharedConnections:
+    """The state of a pool. Threads and signal handlers share `idle`, so it changes only in single operations."""
+
+    def __init__(self, url: PostgresUrl, waits: Waits) -> None:
+        self.waits: Waits = waits
         self.users: int = 0
         self.is_direct: bool = False
         self.last_loss: int = 0
@@ -45,28 +50,27 @@ class _Shared:
         self.slots: trio.Semaphore = trio.Semaphore(MAX_CONNECTIONS)
         self.ordinary: trio.Semaphore = trio.Semaphore(MAX_CONNECTIONS - 1)
         self.bulk: trio.Semaphore = trio.Semaphore(MAX_CONNECTIONS - 2)
-        self.threads: trio.CapacityLimiter = trio.CapacityLimiter(MAX_CONNECTIONS)
         self.listener: Listener = Listener(url)
 
     def close_idle(self) -> None:
-        while self.idle:
-            self.idle.pop()[0].close()
+        with suppress(IndexError):
+            while True:
+                self.idle.pop()[0].close()
 
     def take_idle(self) -> Connection | None:
-        while len(self.idle) > 1 and self.idle[0][1] < time.monotonic() - _MAX_IDLE:
-            self.idle.pop(0)[0].close()
-        while self.idle:
-            connection, _ = self.idle.pop()
-            if not connection.is_stale():
-                return connection
-            connection.close()
-        return None
+        try:
+            while len(self.idle) > 1 and self.idle[0][1] < time.monotonic() - _MAX_IDLE:
+                self.idle.pop(0)[0].close()
+            while (connection := self.idle.pop()[0]).is_stale():
+                connection.close()
+        except IndexError:
+            return None
+        return connection
 
 
-_POOLS: Final = trio.lowlevel.RunVar[dict[object, _Shared]]("tenure_postgres_pools")
+_POOLS: Final = trio.lowlevel.RunVar[dict[object, SharedConnections]]("tenure_postgres_pools")
 
 
-@final
 class ConnectionPool:
     """One store's use of the shared connections. It reconnects on demand, and calls `set_up` once per connection."""
 
@@ -75,11 +79,21 @@ class ConnectionPool:
         """Set this once the store has opened. Failures that a failover can cause are then retryable."""
         self._url = url
         self._set_up = set_up
+        self._lock_timeout = lock_timeout(url.timeout)
+        self._shared = self._share()
+        self._shared.users += 1
+        self.waits: Waits = self._shared.waits
+        self._closed = False
+
+    def _share(self) -> SharedConnections:
         self._pools = _POOLS.get({})
         _POOLS.set(self._pools)
-        self._shared = self._pools.setdefault(url.login, _Shared(url))
-        self._shared.users += 1
-        self._closed = False
+        waits = Waits(trio.CapacityLimiter(MAX_CONNECTIONS))
+        return self._pools.setdefault(self._url.login, SharedConnections(self._url, waits))
+
+    def lock_timeout(self) -> int:
+        """Return the milliseconds for which a write may wait for a lock."""
+        return self._lock_timeout
 
     @property
     def is_direct(self) -> bool:
@@ -145,18 +159,19 @@ class ConnectionPool:
     ) -> PGresult:
         shared = self._shared
         if shared.abandoned:
-            await self._cancel(shared.abandoned.pop())
+            await self._cancel(shared.abandoned.pop(), shared)
         idle = shared.take_idle()
         while True:
-            connection = idle or await connect(self._url, operation, shared.threads, is_open=self.is_open)
+            connection = idle or await connect(self._url, operation, self.waits, is_open=self.is_open)
             connection.timeout, shared.is_direct = seconds, connection.is_direct
             write_sent = succeeded = False
             try:
-                await connection.use_standard_strings()
+                if not connection.has_set_strings:
+                    await connection.use_standard_strings()
                 if self._set_up is not None and self not in connection.set_up_for:
                     await self._set_up(connection)
                     connection.set_up_for.add(self)
-                if parameters is not None:
+                if parameters and sql not in connection.prepared:  # One without parameters is too rare to prepare.
                     await connection.prepare(sql)
                 write_sent = write
                 result = await connection.execute(sql, parameters, write=write)
@@ -171,17 +186,20 @@ class ConnectionPool:
                 if succeeded and shared.users:
                     shared.idle.append((connection, time.monotonic()))
                 elif connection.is_busy:
-                    with trio.move_on_after(_CANCEL_GRACE, shield=True):
-                        await self._cancel(connection)
+                    await self._abandon(connection, shared)  # noqa: ASYNC102 (shields itself)
                 else:
                     connection.close()
 
-    async def _cancel(self, connection: Connection) -> None:
+    async def _abandon(self, connection: Connection, shared: SharedConnections) -> None:
+        with trio.move_on_after(CANCEL_GRACE, shield=True):
+            await self._cancel(connection, shared)
+
+    async def _cancel(self, connection: Connection, shared: SharedConnections) -> None:
         try:
             await connection.cancel()
         finally:
-            if connection.is_busy and self._shared.users:
-                self._shared.abandoned.append(connection)
+            if connection.is_busy and shared.users:
+                shared.abandoned.append(connection)
             else:
                 connection.close()
 

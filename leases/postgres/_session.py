@@ -11,6 +11,7 @@ from lifecycle._util._logs import get_logger
 
 from .._errors import (
     Compacted,
+    LeasesError,
     NewerFormat,
     NotAStore,
     OutcomeUnknown,
@@ -32,12 +33,13 @@ if TYPE_CHECKING:
 
     from psycopg.pq.abc import PGresult
 
+    from ._blocking import BlockingPool
     from ._pool import CallKind
     from ._url import PostgresUrl
 
 _log = get_logger("tenure.leases.postgres")
 
-SETUP_ADVICE: Final = (
+_SETUP_ADVICE: Final = (
     "no tables were found, so check the search_path, or run `tenure migrate URL` as the schema's owner"
 )
 
@@ -61,21 +63,23 @@ class Session:
     A write whose wait for a synchronous standby was interrupted is visible although a failover may undo it. A caller
     that finds it by reading would take it for durable. So after an unknown outcome, no call proceeds until another
     write has been confirmed.
+
+    With a `BlockingPool`, threads and signal handlers can share `set_up`, `rows` and `run_write`.
     """
 
-    def __init__(self, url: PostgresUrl) -> None:
+    def __init__(self, url: PostgresUrl, pool: BlockingPool | None = None) -> None:
         self.url: PostgresUrl = url
         self.uid: str = url.uid
-        self.pool: ConnectionPool = ConnectionPool(url)
-        self.notifier: Notifier = Notifier(url.uid)
+        self.pool: ConnectionPool = pool or ConnectionPool(url)
+        self.notifier: Notifier = Notifier(url.uid, self.pool.waits.now)
         self.id: str = ""
         self._lock_timeout = bigint(lock_timeout(url.timeout))
-        self.doubts: int = 0
-        """Counts the writes that may be visible without being confirmed."""
+        self.doubt: object = None
+        """Stands for the latest write that may be visible without being confirmed. Threads would race on a count."""
         self.check_job_format: Callable[[], Awaitable[object]] | None = None
         """Set once the job tables are open. It is called when a table or a routine is missing."""
-        self._resolved = 0
-        self._confirming = trio.Lock()
+        self._resolved: object = None
+        self._confirming = trio.Lock() if pool is None else None  # A signal or a fork could find a lock held.
         self._seen: int = 0  # the highest revision in any reply
         self._unverified: int = 0  # the last revision seen before the latest jump
         self._epoch = 0
@@ -85,22 +89,39 @@ class Session:
         return bool((await self.pool.run("open", HAS_SCHEMA, None)).ntuples)
 
     async def open(self) -> None:
-        """Check the schema, and create it if it is missing."""
-        run = self.pool.run
-        if not await self.has_schema():
-            try:
-                await run("create", script_settings(self.url.timeout) + CREATION, None)
-            except PermissionRefused as error:
-                raise PermissionRefused(self.uid, error.user, f"{error.operation}; {SETUP_ADVICE}") from None
-        if missing := [name for (name,) in decode_rows(await run("open", MISSING_PRIVILEGES, ()))]:
-            raise PermissionRefused(self.uid, self.url.user, f"open: it needs {'; '.join(missing)}")
-        await self._check_format()
-        [(schema, first)] = decode_rows(await run("open", SELECT_SCHEMAS, None))
-        check_search_path(self.uid, schema, first)
-        self.uid = self.url.uid_in(schema)  # A lease manager tells stores apart by it.
+        """Set up the schema, and prepare for keys and leases."""
+        await self.set_up()
         await self._check_owners("open")
         await self.status()
         self.pool.is_open = True
+
+    async def set_up(self) -> None:
+        """Check the schema, and create it if it is missing."""
+        if not await self.has_schema():
+            await self.create(CREATION, _SETUP_ADVICE)
+        await self.check_privileges(MISSING_PRIVILEGES)
+        await self._check_format()
+        [(schema, first)] = decode_rows(await self.pool.run("open", SELECT_SCHEMAS, None))
+        if schema != first:  # Two applications would share their channels and locks without knowing it.
+            problem = f"the search_path starts with the schema {first}, but continues with {schema}, which has a store"
+            raise NotAStore(self.uid, f"{problem}; name only the schema to use, as in options=-csearch_path={first}")
+        self.uid = self.url.uid_in(schema)  # A lease manager tells stores apart by it.
+
+    async def create(self, script: str, advice: str) -> None:
+        """Run a script that creates tables or routines. `advice` is for a role that may not."""
+        try:
+            await self.pool.run("create", script_settings(self.url.timeout) + script, None)
+        except PermissionRefused as error:
+            raise PermissionRefused(self.uid, error.user, f"{error.operation}; {advice}") from None
+
+    async def check_privileges(self, select_missing: str) -> None:
+        """Raise `PermissionRefused` if a query returns any missing privileges."""
+        if missing := [name for (name,) in decode_rows(await self.pool.run("open", select_missing, ()))]:
+            raise PermissionRefused(self.uid, self.url.user, f"open: it needs {'; '.join(missing)}")
+
+    def add_doubt(self) -> None:
+        """Make later calls wait until another write has been confirmed."""
+        self.doubt = object()
 
     async def read(self, operation: str, sql: str, *arguments: bytes) -> Reply:
         """Call a routine that only reads."""
@@ -108,7 +129,7 @@ class Session:
             value = (await self.rows(operation, sql, arguments)).get_value(0, 0)
             if value is not None:
                 return Reply(value)
-            self.doubts += 1  # The first write after a restart begins a new epoch.
+            self.add_doubt()  # The first write after a restart begins a new epoch.
         raise StoreUnavailable(self.uid, operation, "the server keeps changing; check that the address has one primary")
 
     async def read_at(self, operation: str, revision: int, sql: str, *arguments: bytes) -> Reply:
@@ -131,7 +152,7 @@ class Session:
         extra_time: float = 0.0,
     ) -> PGresult:
         """Run a query."""
-        if self._resolved < self.doubts:
+        if self._resolved is not self.doubt:
             await self._confirm(operation)
         return await self._run(operation, sql, arguments, False, kind, extra_time)
 
@@ -173,12 +194,13 @@ class Session:
         extra_time: float = 0.0,
     ) -> PGresult:
         """Run any statement that writes, or a script if `arguments` is None."""
-        if self._resolved < self.doubts and kind != "renewal":  # A renewal that succeeds has waited for the standby.
+        if self._resolved is not self.doubt and kind != "renewal":  # A successful renewal has waited for the standby.
             await self._confirm(operation)
         try:
             return await self._run(operation, sql, arguments, True, kind, extra_time)
-        except (OutcomeUnknown, trio.Cancelled):
-            self.doubts += kind != "renewal"
+        except BaseException as error:  # A signal handler can interrupt a blocking call with any exception.
+            if kind != "renewal" and (isinstance(error, OutcomeUnknown) or not isinstance(error, LeasesError)):
+                self.add_doubt()
             raise
 
     async def status(self) -> Status:
@@ -211,17 +233,21 @@ class Session:
             self._seen = revision
 
     async def _confirm(self, operation: str) -> None:
+        if self._confirming is None:
+            return await self._write_confirmation(operation)
         with trio.move_on_after(self.url.timeout) as waiting:
             async with self._confirming:
                 waiting.deadline = float("inf")
-                if self._resolved < (doubts := self.doubts):
-                    try:
-                        await self._run(operation, _routines.CONFIRM, (boolean(False), self._lock_timeout), True)
-                    except OutcomeUnknown as error:
-                        raise StoreUnavailable(self.uid, operation, error.problem) from None
-                    self._resolved = doubts
-                return
+                return await self._write_confirmation(operation)
         raise StoreUnavailable(self.uid, operation, "the server confirms no commit; a synchronous standby may be down")
+
+    async def _write_confirmation(self, operation: str) -> None:
+        if self._resolved is not (doubt := self.doubt):
+            try:
+                await self._run(operation, _routines.CONFIRM, (boolean(False), self._lock_timeout), True)
+            except OutcomeUnknown as error:
+                raise StoreUnavailable(self.uid, operation, error.problem) from None
+            self._resolved = doubt
 
     async def _run(
         self,
@@ -247,19 +273,8 @@ class Session:
         raise StoreUnavailable(self.uid, operation, problem)
 
     async def _check_format(self) -> None:
-        check_format(self.uid, decode_rows(await self.pool.run("open", SELECT_FORMAT, ())))
-
-
-def check_format(uid: str, rows: Sequence[Sequence[object]]) -> None:
-    """Raise `NewerFormat` or `NotAStore` unless the rows of `SELECT_FORMAT` are those of a usable store."""
-    if len(rows) != 1 or not isinstance(found := rows[0][0], int) or found < 1:
-        raise NotAStore(uid, "the table tenure_store must have one row; restore the database from a backup")
-    if found > _routines.FORMAT:
-        raise NewerFormat(uid, "tenure_store", found, _routines.FORMAT)
-
-
-def check_search_path(uid: str, schema: str, first: str) -> None:
-    """Raise `NotAStore` unless the row of `SELECT_SCHEMAS` shows that the store is in the first schema."""
-    if schema != first:  # Two applications would share their channels and locks without knowing it.
-        problem = f"the search_path starts with the schema {first}, but continues with {schema}, which has a store"
-        raise NotAStore(uid, f"{problem}; name only the schema to use, as in options=-csearch_path={first}")
+        rows = decode_rows(await self.pool.run("open", SELECT_FORMAT, ()))
+        if len(rows) != 1 or not isinstance(found := rows[0][0], int) or found < 1:
+            raise NotAStore(self.uid, "the table tenure_store must have one row; restore the database from a backup")
+        if found > _routines.FORMAT:
+            raise NewerFormat(self.uid, "tenure_store", found, _routines.FORMAT)

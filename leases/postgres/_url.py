@@ -94,26 +94,14 @@ class PostgresUrl:
         """Return one of libpq's parameters, or an empty string if neither the URL nor the environment gives it."""
         return self._parameters.get(name, "")
 
-    async def parameters(self) -> dict[str, str]:
-        """Return the libpq parameters. The password is read each time, so it can be rotated. Raises `LoginRefused`."""
-        if self._credentials is None:
-            return self._parameters
-        try:
-            return self._parameters | {"password": await self._credentials.read()}
-        except (OSError, ValueError):
-            raise self._no_password(self._credentials) from None
-
-    def parameters_blocking(self) -> dict[str, str]:
-        """Like `parameters`, for a caller without an event loop."""
+    def parameters(self) -> dict[str, str]:
+        """Return the libpq parameters. It blocks to read the password, which can be rotated. Raises `LoginRefused`."""
         if self._credentials is None:
             return self._parameters
         try:
             return self._parameters | {"password": self._credentials.read_blocking()}
         except (OSError, ValueError):
-            raise self._no_password(self._credentials) from None
-
-    def _no_password(self, credentials: Credentials) -> LoginRefused:
-        return LoginRefused(self.uid, self.user, f"{credentials.source} is empty or unreadable")
+            raise LoginRefused(self.uid, self.user, f"{self._credentials.source} is empty or unreadable") from None
 
 
 def _uid(url: str, parameters: dict[str, str]) -> str:

@@ -256,13 +256,13 @@ class Follower:
         by_prefix: dict[str, list[PostgresWatch]] = {}
         for watch in watches:
             by_prefix.setdefault(watch.prefix, []).append(watch)
-        after, began, doubts = min(watch.position for watch in watches), time.monotonic(), self._session.doubts
+        after, began, doubt = min(watch.position for watch in watches), time.monotonic(), self._session.doubt
         try:
             reply = await self._read_log(after, self._encode_ranges(frozenset(by_prefix)))
             epoch, reached, count = reply.number(), reply.number(), reply.number()
             if count:  # A write becomes visible just before its client learns that the standby has not confirmed it.
                 await self._wait_for_own_write(reached)
-                if self._session.doubts != doubts:
+                if self._session.doubt is not doubt:
                     await self._read_log(reached, _NO_RANGES)  # It succeeds only if the changes are durable.
         except Compacted as error:
             for watch in watches:

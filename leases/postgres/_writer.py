@@ -79,7 +79,7 @@ class Writer:
             if request in self._waiting:
                 self._waiting.remove(request)
             elif request.outcome is None:
-                self._session.doubts += 1  # The caller may read before the write has failed.
+                self._session.add_doubt()  # The caller may read before the write has failed.
             raise
         outcome, request.outcome = request.outcome, None  # A traceback must not lead back to its exception.
         assert outcome is not None

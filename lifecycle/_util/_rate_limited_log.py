@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from typing import final
+from typing import TYPE_CHECKING, final
 
 import trio
 
 from ._logs import GuardedLogger, get_logger
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
 
 INTERVAL = 30.0
 """Minimum seconds between two warnings with the same cause."""
@@ -22,9 +25,12 @@ class RateLimitedLog:
     warning counts the warnings with the same cause that were dropped since the previous one.
     """
 
-    __slots__ = ("_context", "_log", "_logged_at", "_suppressed")
+    __slots__ = ("_context", "_log", "_logged_at", "_now", "_suppressed")
 
-    def __init__(self, logger: str | GuardedLogger, **context: object) -> None:
+    def __init__(
+        self, logger: str | GuardedLogger, now: Callable[[], float] = trio.current_time, /, **context: object
+    ) -> None:
+        self._now = now
         self._log = get_logger(logger) if isinstance(logger, str) else logger
         self._context = context
         self._logged_at: dict[str, float] = {}
@@ -34,7 +40,7 @@ class RateLimitedLog:
         self, cause: str, message: str, *args: object, exc_info: BaseException | None = None, **extra: object
     ) -> None:
         """Log a warning unless one with the same `cause` was logged recently."""
-        now = trio.current_time()
+        now = self._now()
         if now < self._logged_at.get(cause, -INTERVAL) + INTERVAL:
             self._suppressed[cause] = self._suppressed.get(cause, 0) + 1
             return

@@ -8,11 +8,8 @@ from math import inf
 from struct import Struct
 from typing import TYPE_CHECKING, Final, final
 
-import trio
-
-from leases._errors import LeasesError, NewerFormat, NotAStore, OutcomeUnknown, PermissionRefused
+from leases._errors import LeasesError, NewerFormat, NotAStore, OutcomeUnknown
 from leases.postgres._binary import bigint, bigint_array, boolean, decode_rows, double
-from leases.postgres._settings import lock_timeout, script_settings
 from lifecycle._util._environment import new_random
 
 from .. import _values
@@ -38,46 +35,39 @@ from ._worker import PostgresWorker
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Collection, Sequence
+    from random import Random
 
     from leases.postgres._pool import CallKind, ConnectionPool
     from leases.postgres._session import Session
 
     from .._ends import EndMessage
-    from .._protocol import JobStore, OnStep, WorkerSession
+    from .._protocol import OnStep, WorkerSession
     from .._values import Cleanup, NewJob, QueueDeclaration, State, StoredJob, WorkerDeclaration
 
 STEP: Final = 1000
 """The most jobs that one transaction changes for an operator."""
 
-SETUP_ADVICE: Final = "to create the job tables and their routines, run `tenure migrate URL` as the schema's owner"
+_SETUP_ADVICE: Final = "to create the job tables and their routines, run `tenure migrate URL` as the schema's owner"
 
 _DISCARD_STEP: Final = Struct("!dq")  # its start, jobs
 
 
-async def open_jobs(session: Session, app: str, *, create: bool) -> JobStore | None:
+async def open_jobs(session: Session, app: str, *, create: bool) -> PostgresJobs | None:
     """Check the job tables, create them if they are missing and `create` is true, and add missing routines."""
     run, uid = session.pool.run, session.uid
     if not (await run("open", HAS_TABLES, None)).ntuples:
         if not create:
             return None
-        await _create(session)
-    if missing := [name for (name,) in decode_rows(await run("open", MISSING_PRIVILEGES, ()))]:
-        raise PermissionRefused(uid, session.url.user, f"open: it needs {'; '.join(missing)}")
+        await session.create(CREATION, _SETUP_ADVICE)
+    await session.check_privileges(MISSING_PRIVILEGES)
 
     async def read_id() -> str:
         return check_format(uid, decode_rows(await run("open", SELECT_FORMAT, ())))
 
     tables_id, session.check_job_format = await read_id(), read_id
     if not (await run("open", HAS_ROUTINES, None)).ntuples:
-        await _create(session)
+        await session.create(CREATION, _SETUP_ADVICE)
     return PostgresJobs(session, app, tables_id)
-
-
-async def _create(session: Session) -> None:
-    try:
-        await session.pool.run("create", script_settings(session.url.timeout) + CREATION, None)
-    except PermissionRefused as error:
-        raise PermissionRefused(session.uid, error.user, f"{error.operation}; {SETUP_ADVICE}") from None
 
 
 def check_format(uid: str, rows: Sequence[Sequence[object]]) -> str:
@@ -91,18 +81,21 @@ def check_format(uid: str, rows: Sequence[Sequence[object]]) -> str:
 
 @final
 class PostgresJobs:
-    """A `JobStore` that shares the connections of a `PostgresStore`. See that protocol for its methods."""
+    """A `JobStore` on the connections of a `Session`. See that protocol for its methods.
+
+    `BlockingPostgres` calls the inserts, `read`, `write` and `announce_rescan` without Trio, from many threads.
+    """
 
     def __init__(self, session: Session, app: str, tables_id: str) -> None:
         self.uid: str = session.uid
         self.pool: ConnectionPool = session.pool
         self.hints: Hints = Hints(tables_id, app)
         self.control: PostgresControl = PostgresControl(self)
+        self.random: Random = new_random()
+        """Decides which inserts count their queue."""
         self._session = session
         self._app = app
         self._encoded_app = text(app)
-        self._lock_timeout = lock_timeout(session.url.timeout)
-        self._random = new_random()
         self._cleaner = Cleaner(self, session)
 
     @property
@@ -114,7 +107,7 @@ class PostgresJobs:
         self, operation: str, sql: str, *arguments: bytes | None, kind: CallKind = "ordinary", extra_time: float = 0.0
     ) -> Reader:
         """Call a procedure, which commits."""
-        parameters = self._encoded_app, *arguments, bigint(self._lock_timeout)
+        parameters = self._encoded_app, *arguments, bigint(self.pool.lock_timeout())
         result = await self._session.run_write(operation, sql, parameters, kind, extra_time)
         return Reader(result.get_value(0, 0) or b"")
 
@@ -131,7 +124,7 @@ class PostgresJobs:
 
     async def announce(self, words: Collection[bytes]) -> None:
         """Send those words of a hint whose window is not open."""
-        if hint := self.hints.take(words, trio.current_time()):
+        if hint := self.hints.take(words, self.pool.waits.now()):
             await self._notify(hint, "ordinary")
 
     async def announce_rescan(self, kind: CallKind = "ordinary") -> None:
@@ -142,7 +135,7 @@ class PostgresJobs:
         self.pool.listener.hint_own_workers(hint)
         with suppress(LeasesError):
             await self._session.notifier.write(
-                lambda: self.pool.run("notify", NOTIFY, (hint,), kind=kind), trio.lowlevel.checkpoint
+                lambda: self.pool.run("notify", NOTIFY, (hint,), kind=kind), self.pool.waits.checkpoint
             )
 
     # ---------------------------------------------------------------- producers and workers
@@ -162,7 +155,7 @@ class PostgresJobs:
 
     async def insert(self, jobs: Sequence[NewJob]) -> Collection[str]:
         if not jobs:
-            await trio.lowlevel.checkpoint()
+            await self.pool.waits.checkpoint()
             return []
         words, refused = self.hints.words(jobs), list[str]()
         if len(jobs) > 1 and len({job.queue for job in jobs if job.lock_key}) > 1:
@@ -187,9 +180,9 @@ class PostgresJobs:
 
     async def insert_all(self, jobs: Sequence[NewJob]) -> Inserted:
         if not jobs:
-            await trio.lowlevel.checkpoint()
+            await self.pool.waits.checkpoint()
             return Inserted([])
-        arguments = insert_all_arguments(self._app, jobs, self._random.random())[1:]
+        arguments = insert_all_arguments(self._app, jobs, self.random.random())[1:]
         result = inserted(jobs, await self.write("enqueue", INSERT_ALL, *arguments, extra_time=COUNTING_TIME))
         if result.ids:  # Also for a duplicate, which a claim may have skipped while it was locked.
             await self.announce(self.hints.words(jobs))
@@ -197,13 +190,13 @@ class PostgresJobs:
 
     async def _insert_plainly(self, jobs: Sequence[NewJob], words: Collection[bytes]) -> int:
         """Return the number of jobs that it has stored."""
-        luck = self._random.random()
+        luck = self.random.random()
         if jobs[0].capacity * luck <= _values.COUNT_EVERY:
             return 0  # Unless an operator has raised its capacity, the statement would skip this job.
-        session, hint, stored = self._session, self.hints.take(words, trio.current_time()), 0
+        session, hint, stored = self._session, self.hints.take(words, self.pool.waits.now()), 0
 
         async def send(hint: bytes) -> int:
-            sql, parameters = plain_insert(self._app, jobs, luck, self._lock_timeout, hint)
+            sql, parameters = plain_insert(self._app, jobs, luck, self.pool.lock_timeout(), hint)
             return (await session.run_write("enqueue", sql, parameters)).command_tuples or 0
 
         if not hint:

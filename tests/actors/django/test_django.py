@@ -191,7 +191,7 @@ def test_a_reload_lets_jobs_finish_and_survives_a_syntax_error(project):
 def test_the_store_has_the_parameters_of_the_database(host):
     text, options = "a@b:c/d?e&f %20+é", {"sslmode": "require", "pool": True, "options": "-c search_path=a,b"}
     settings = {"NAME": text, "USER": text, "PASSWORD": text, "HOST": host, "PORT": 5433, "OPTIONS": options}
-    assert PostgresUrl.parse(postgres_url(settings)).parameters_blocking() == {
+    assert PostgresUrl.parse(postgres_url(settings)).parameters() == {
         **dict.fromkeys(["dbname", "user", "password"], text),
         "host": host,
         "port": "5433",

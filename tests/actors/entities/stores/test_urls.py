@@ -23,9 +23,9 @@ from leases.postgres._url import PostgresUrl
         "postgresql:///carts?host=db&port=5433&USER=shop&password=hunter2",
     ],
 )
-async def test_postgres_spellings(url):
+def test_postgres_spellings(url):
     parsed = PostgresUrl.parse(url)
-    parameters = await parsed.parameters()
+    parameters = parsed.parameters()
     assert (entity_backend_of(url), parsed.servers) == ("postgres", ({"host": "db", "port": "5433"},))
     assert [parameters[name] for name in ("user", "password", "dbname")] == ["shop", "hunter2", "carts"]
     assert "hunter" not in repr(parsed)
@@ -56,8 +56,8 @@ async def test_postgres_spellings(url):
         ("+psycopg://me@server:a+%40%2F@db/a%20b", {"user": "me@server", "password": "a+@/", "dbname": "a b"}),
     ],
 )
-async def test_forms_of_libpq_and_sqlalchemy(url, expected):
-    parameters = await PostgresUrl.parse(f"postgresql{url}").parameters()
+def test_forms_of_libpq_and_sqlalchemy(url, expected):
+    parameters = PostgresUrl.parse(f"postgresql{url}").parameters()
     assert {name: parameters[name] for name in expected} == expected
     assert make_conninfo(**parameters)  # libpq knows every name.
 
