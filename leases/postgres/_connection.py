@@ -54,7 +54,7 @@ class Waits:
 
     async def ready(self, descriptor: int, event: int, seconds: float) -> bool:
         """Wait for `POLLIN` or `POLLOUT`, and return whether it came in time."""
-        with trio.move_on_after(seconds):
+        with trio.CancelScope(relative_deadline=seconds):
             await (wait_readable if event == select.POLLIN else wait_writable)(descriptor)
             return True
         return False

@@ -157,7 +157,8 @@ class PostgresJobs:
         if not jobs:
             await self.pool.waits.checkpoint()
             return []
-        words, refused = self.hints.words(jobs), list[str]()
+        words = self.hints.words(jobs)
+        refused: list[str] = []
         if len(jobs) > 1 and len({job.queue for job in jobs if job.lock_key}) > 1:
             # The plain insert can skip some queues, whose jobs would then lose their places in the line for a key.
             stored = len((await self.insert_all(jobs)).ids)

@@ -142,7 +142,7 @@ def test_hints_follow_tables_that_were_replaced(url, monkeypatch):
         with psycopg.connect(url, autocommit=True) as listener:
             listener.execute("LISTEN tenure_jobs")
             work.enqueue_sync()
-            (hint,) = listener.notifies(timeout=TIMEOUT, stop_after=1)
+            hint, *_ = listener.notifies(timeout=TIMEOUT, stop_after=1)
             return hint.payload
 
     monkeypatch.setattr("leases._jobs._postgres._hints.WINDOW", 0)
