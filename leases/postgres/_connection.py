@@ -42,7 +42,7 @@ class StatementTimedOut(StatementFailed):
 
 
 class Waits:
-    """Waits on Trio. `BlockingWaits` overrides every method. Times are in seconds."""
+    """Waits on Trio. `BlockingWaits` overrides `now` and every coroutine."""
 
     now: Callable[[], float] = staticmethod(trio.current_time)
 

@@ -8,6 +8,8 @@ from typing import TYPE_CHECKING, Final, Literal, final
 
 import trio
 
+from lifecycle._util._environment import new_random
+
 from .._errors import StoreClosed, StoreUnavailable
 from ._connect import connect
 from ._connection import StatementTimedOut, Waits
@@ -41,6 +43,7 @@ class SharedConnections:
 
     def __init__(self, url: PostgresUrl, waits: Waits) -> None:
         self.waits: Waits = waits
+        self.random: Callable[[], float] = new_random().random
         self.users: int = 0
         self.is_direct: bool = False
         self.last_loss: int = 0
@@ -90,6 +93,10 @@ class ConnectionPool:
         _POOLS.set(self._pools)
         waits = Waits(trio.CapacityLimiter(MAX_CONNECTIONS))
         return self._pools.setdefault(self._url.login, SharedConnections(self._url, waits))
+
+    def random(self) -> float:
+        """Return a number from 0 to 1. A forked child draws other numbers than its parent and its siblings."""
+        return self._shared.random()
 
     def lock_timeout(self) -> int:
         """Return the milliseconds for which a write may wait for a lock."""

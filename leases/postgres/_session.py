@@ -26,7 +26,7 @@ from ._encoding import Reply
 from ._notifier import Notifier
 from ._pool import ConnectionPool
 from ._schema import CREATION, HAS_SCHEMA, MISSING_PRIVILEGES, SELECT_FORMAT, SELECT_SCHEMAS
-from ._settings import lock_timeout, script_settings
+from ._settings import script_settings
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
@@ -73,7 +73,6 @@ class Session:
         self.pool: ConnectionPool = pool or ConnectionPool(url)
         self.notifier: Notifier = Notifier(url.uid, self.pool.waits.now)
         self.id: str = ""
-        self._lock_timeout = bigint(lock_timeout(url.timeout))
         self.doubt: object = None
         """Stands for the latest write that may be visible without being confirmed. Threads would race on a count."""
         self.check_job_format: Callable[[], Awaitable[object]] | None = None
@@ -160,7 +159,7 @@ class Session:
         self, operation: str, sql: str, *arguments: bytes | None, kind: CallKind = "ordinary", extra_time: float = 0.0
     ) -> Reply:
         """Call a procedure, which commits."""
-        result = await self.run_write(operation, sql, (*arguments, self._lock_timeout), kind, extra_time)
+        result = await self.run_write(operation, sql, (*arguments, bigint(self.pool.lock_timeout())), kind, extra_time)
         return Reply(result.get_value(0, 0) or b"")
 
     async def write_script(self, operation: str, script: str, *, extra_time: float) -> Reply:
@@ -244,7 +243,7 @@ class Session:
     async def _write_confirmation(self, operation: str) -> None:
         if self._resolved is not (doubt := self.doubt):
             try:
-                await self._run(operation, _routines.CONFIRM, (boolean(False), self._lock_timeout), True)
+                await self._run(operation, _routines.CONFIRM, (boolean(False), bigint(self.pool.lock_timeout())), True)
             except OutcomeUnknown as error:
                 raise StoreUnavailable(self.uid, operation, error.problem) from None
             self._resolved = doubt

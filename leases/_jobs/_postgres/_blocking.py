@@ -12,7 +12,6 @@ from leases.postgres._binary import decode_rows
 from leases.postgres._blocking import BlockingPool
 from leases.postgres._session import Session
 from leases.postgres._url import PostgresUrl
-from lifecycle._util._environment import id_random
 
 from .._control import run_blocking
 from .._values import Inserted
@@ -83,7 +82,6 @@ class BlockingPostgres:
         await self._session.set_up()
         table = await open_jobs(self._session, self._app, create=True)
         assert table is not None
-        table.random = id_random()  # Forked children would all draw the same numbers, and might never count a queue.
         self._pool.is_open, self._jobs = True, table
         return table
 

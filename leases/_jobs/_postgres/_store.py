@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Final, final
 
 from leases._errors import LeasesError, NewerFormat, NotAStore, OutcomeUnknown
 from leases.postgres._binary import bigint, bigint_array, boolean, decode_rows, double
-from lifecycle._util._environment import new_random
 
 from .. import _values
 from .._protocol import ignore_step
@@ -35,7 +34,6 @@ from ._worker import PostgresWorker
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Collection, Sequence
-    from random import Random
 
     from leases.postgres._pool import CallKind, ConnectionPool
     from leases.postgres._session import Session
@@ -91,8 +89,6 @@ class PostgresJobs:
         self.pool: ConnectionPool = session.pool
         self.hints: Hints = Hints(tables_id, app)
         self.control: PostgresControl = PostgresControl(self)
-        self.random: Random = new_random()
-        """Decides which inserts count their queue."""
         self._session = session
         self._app = app
         self._encoded_app = text(app)
@@ -183,7 +179,7 @@ class PostgresJobs:
         if not jobs:
             await self.pool.waits.checkpoint()
             return Inserted([])
-        arguments = insert_all_arguments(self._app, jobs, self.random.random())[1:]
+        arguments = insert_all_arguments(self._app, jobs, self.pool.random())[1:]
         result = inserted(jobs, await self.write("enqueue", INSERT_ALL, *arguments, extra_time=COUNTING_TIME))
         if result.ids:  # Also for a duplicate, which a claim may have skipped while it was locked.
             await self.announce(self.hints.words(jobs))
@@ -191,7 +187,7 @@ class PostgresJobs:
 
     async def _insert_plainly(self, jobs: Sequence[NewJob], words: Collection[bytes]) -> int:
         """Return the number of jobs that it has stored."""
-        luck = self.random.random()
+        luck = self.pool.random()
         if jobs[0].capacity * luck <= _values.COUNT_EVERY:
             return 0  # Unless an operator has raised its capacity, the statement would skip this job.
         session, hint, stored = self._session, self.hints.take(words, self.pool.waits.now()), 0
