@@ -105,9 +105,9 @@ class BlockingPool(ConnectionPool):
                 pass
             finally:
                 for first in line[:MAX_CONNECTIONS]:
-                    if first.wake_up is not None:
+                    if (wake_up := first.wake_up) is not None:  # Its own thread can reset it at any time.
                         with suppress(RuntimeError):  # It is awake already.
-                            first.wake_up()
+                            wake_up()
 
     def _wait_for_turn(self, line: list[_Place], place: _Place, deadline: float, operation: str) -> None:
         asleep = threading.Lock()

@@ -251,3 +251,20 @@ def test_a_child_that_is_forked_during_a_call_does_not_cancel_the_statement_of_i
                 os._exit(0)
     """
     assert run_script(body, f"{url}?timeout=60") == (0, "waiting\n", "")
+
+
+def test_threads_can_switch_at_any_line_while_they_wait_for_a_connection(url):
+    body = """
+        import time
+
+        def trace(frame, event, argument):
+            if frame.f_code.co_filename.endswith("leases/postgres/_blocking.py"):
+                time.sleep(0.0001)
+                return trace
+
+        threading.settrace(trace)
+        for _ in range(12):
+            threading.Thread(target=lambda: [work.enqueue_sync(number) for number in range(20)]).start()
+    """
+    assert run_script(body, f"{url}?timeout=60") == (0, "", "")
+    assert sql(url, "SELECT count(*) FROM tenure_jobs") == [(240,)]
