@@ -153,7 +153,8 @@ class Job(Generic[P, R_co]):
 
         Also raises `RuntimeError` in the thread that runs the app, which it would block.
         """
-        refuse_in_turn(f"{self.name}.enqueue_sync", self.name)
+        if current_cell() is not None:
+            refuse_in_turn(f"{self.name}.enqueue_sync", self.name)
         request = self.request_(self._definition.arguments.encode(args, kwargs))
         method, options = f"{self.name}.enqueue", self._options
         return self._route.enqueue_blocking(method, [request], options.connection, is_batch=bool(options.unique))[0]

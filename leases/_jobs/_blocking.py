@@ -35,7 +35,7 @@ class BlockingStore(Protocol):
 
     @property
     def control(self) -> JobControl:
-        """The calls for single jobs, each of which takes at most the URL's timeout. Pass them to `run_blocking`."""
+        """The calls for single jobs, with the timeouts of a running app. Pass them to `run_blocking`."""
         ...
 
     def insert(self, job: NewJob, deadline: float) -> bool:

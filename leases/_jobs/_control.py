@@ -6,8 +6,10 @@ suspend, so `run_blocking` drives them without an event loop.
 
 from __future__ import annotations
 
+from itertools import starmap
 from math import inf, nextafter
-from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, Protocol, TypeAlias, TypeVar, cast, get_args
+from operator import methodcaller
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple, Protocol, TypeAlias, TypeVar, cast, get_args
 
 from lifecycle._util._struct import Struct, replace
 
@@ -17,6 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Sequence
 
 T = TypeVar("T")
+_start: Final = methodcaller("send", None)
 
 JobState: TypeAlias = Literal["waiting", "scheduled", "retrying", "running", "succeeded", "failed", "cancelled"]
 """The state of a stored job; see `JobInfo.state`."""
@@ -184,9 +187,9 @@ def add_totals(
 
 def run_blocking(function: Callable[..., Awaitable[T]], /, *args: object) -> T:
     """Return the result of an async function that never suspends."""
-    call: Any = function
     try:
-        call(*args).send(None)  # In one step, or a signal handler that raises would leave a coroutine unawaited.
+        # No bytecode runs between the call and its start, where a signal handler could leave it unawaited.
+        next(map(_start, starmap(function, (args,))))
     except StopIteration as end:
         return cast("T", end.value)
     raise AssertionError("a blocking call has suspended")

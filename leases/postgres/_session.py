@@ -78,7 +78,8 @@ class Session:
         self.check_job_format: Callable[[], Awaitable[object]] | None = None
         """Set once the job tables are open. It is called when a table or a routine is missing."""
         self._resolved: object = None
-        self._confirming = trio.Lock() if pool is None else None  # A signal or a fork could find a lock held.
+        self._is_blocking = pool is not None
+        self._confirming = trio.Lock()
         self._seen: int = 0  # the highest revision in any reply
         self._unverified: int = 0  # the last revision seen before the latest jump
         self._epoch = 0
@@ -114,9 +115,14 @@ class Session:
             raise PermissionRefused(self.uid, error.user, f"{error.operation}; {advice}") from None
 
     async def check_privileges(self, select_missing: str) -> None:
-        """Raise `PermissionRefused` if a query returns any missing privileges."""
-        if missing := [name for (name,) in decode_rows(await self.pool.run("open", select_missing, ()))]:
-            raise PermissionRefused(self.uid, self.url.user, f"open: it needs {'; '.join(missing)}")
+        """Raise `PermissionRefused` if a query returns missing privileges.
+
+        A blocking caller gets a warning instead, because its role may be meant only to read or to enqueue.
+        """
+        if missing := "; ".join(name for (name,) in decode_rows(await self.pool.run("open", select_missing, ()))):
+            if not self._is_blocking:
+                raise PermissionRefused(self.uid, self.url.user, f"open: it needs {missing}")
+            _log.warning("Some calls to %s can fail, because the role lacks %s. Grant that.", self.uid, missing)
 
     def add_doubt(self) -> None:
         """Make later calls wait until another write has been confirmed."""
@@ -232,7 +238,7 @@ class Session:
             self._seen = revision
 
     async def _confirm(self, operation: str) -> None:
-        if self._confirming is None:
+        if self._is_blocking:  # A signal or a fork could find a lock held.
             return await self._write_confirmation(operation)
         with trio.move_on_after(self.url.timeout) as waiting:
             async with self._confirming:

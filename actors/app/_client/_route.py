@@ -110,6 +110,7 @@ class Route:
         self.fallback: Client | None = None
         """A client to use instead of connecting to the configured store, as a child process gets from its worker."""
         self._running: PerProcess[tuple[RunningApp, ...]] = PerProcess()
+        self._last: Client | None = None
         self._inserter: Inserter | None = None
 
     # ---------------------------------------------------------------- the choice
@@ -118,8 +119,16 @@ class Route:
         """Return the client for a call. Raises `InvalidSetting` if the app has no store."""
         if self.override is not None:
             return self.override
-        client = self.running() or self.fallback or on_demand(self.registry, self.configured_url())
+        client = self.running() or self.fallback or self._on_demand()
         return client if (replace := Framework.current.replace_client) is None else replace(client)
+
+    def _on_demand(self) -> Client:
+        url, last = self.configured_url(), self._last
+        if simulated_environment() is not None:
+            return on_demand(self.registry, url)
+        if last is None or last.url != url:
+            last = self._last = on_demand(self.registry, url)
+        return last
 
     def blocking_client(self, method: str) -> Client:
         """Like `client`, for the blocking twin of `method`. Raises `RuntimeError` in the running app's own thread."""

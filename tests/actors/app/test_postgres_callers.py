@@ -168,13 +168,15 @@ def test_a_rejected_notification_is_logged_and_fails_no_enqueue(url, caplog):
     assert "Cannot send NOTIFY" in caplog.text
 
 
-def test_missing_privileges_are_named(url):
-    producer(url).enqueue_sync()
+def test_a_role_with_fewer_privileges_gets_a_warning_and_makes_the_calls_that_it_may(url, caplog):
+    job_id = producer(url).enqueue_sync()
     role = f"role_{secrets.token_hex(4)}"
-    sql(url, f"CREATE ROLE {role} LOGIN PASSWORD 'test'; GRANT ALL ON ALL TABLES IN SCHEMA public TO {role}")
-    sql(url, f"REVOKE DELETE ON tenure_jobs FROM {role}")
-    with pytest.raises(EnqueueFailed, match=r"it needs DELETE on tenure_jobs.*was not stored"):
-        producer(f"{url}?user={role}&password=test").enqueue_sync()
+    sql(url, f"CREATE ROLE {role} LOGIN PASSWORD 'test'; GRANT SELECT ON ALL TABLES IN SCHEMA public TO {role}")
+    work = producer(f"{url}?user={role}&password=test")
+    assert work.get_sync(job_id).state == "waiting"
+    assert "INSERT, UPDATE, DELETE on tenure_jobs" in caplog.text
+    with pytest.raises(EnqueueFailed, match=r"tenure_jobs.*was not stored"):
+        work.enqueue_sync()
 
 
 async def test_another_program_on_the_port_is_reported_at_once():
