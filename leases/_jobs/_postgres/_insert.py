@@ -249,17 +249,12 @@ def inserted(jobs: Sequence[NewJob], reply: Reader) -> Inserted:
 
 
 def _columns(jobs: Sequence[NewJob]) -> list[bytes]:
-    entities = [job.entity for job in jobs]
+    ids, queues, arguments, _, priorities, delays, times, secrets, modules, headers, lock_keys, _, entities = zip(
+        *jobs, strict=True
+    )
     return [
-        texts([job.id for job in jobs]),
-        texts([job.queue for job in jobs]),
-        bigint_array([-job.priority for job in jobs]),
-        double_array([job.delay for job in jobs]),
-        double_array([job.scheduled_at for job in jobs]),
-        texts([job.secret for job in jobs]),
-        bytea_array([job.arguments for job in jobs]),
-        optional_texts([job.module for job in jobs]),
-        optional_texts([job.headers for job in jobs]),
-        optional_texts([job.lock_key for job in jobs]),
+        *(texts(ids), texts(queues), bigint_array([-each for each in priorities])),
+        *(double_array(delays), double_array(times), texts(secrets), bytea_array(arguments)),
+        *(optional_texts(modules), optional_texts(headers), optional_texts(lock_keys)),
         bytea_array([each.encode() or None for each in entities] if any(entities) else []),  # `unnest` adds NULLs.
     ]

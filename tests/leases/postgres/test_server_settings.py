@@ -13,7 +13,7 @@ import trio
 from actors.cli import main
 from actors.entities._stores._open import open_entity_store
 from leases import List, Put, open_payloads, open_store
-from leases.postgres import _notifier
+from leases.postgres import _session
 from tests._postgres import PostgresServer, sql, until
 from tests.actors.entities.stores import _data as entities
 
@@ -182,7 +182,7 @@ async def assert_works_without_hints(url):
 @pytest.mark.parametrize("pause", [0, 600])
 @pytest.mark.parametrize("error", ["program_limit_exceeded", "insufficient_privilege"])
 async def test_a_rejected_notification_fails_no_write(postgres_url, frequent_checks, monkeypatch, caplog, error, pause):
-    monkeypatch.setattr(_notifier, "HINT_PAUSE", pause)
+    monkeypatch.setattr(_session, "HINT_PAUSE", pause)
     sql(
         postgres_url,
         f"""CREATE SEQUENCE attempts; CREATE FUNCTION public.pg_notify(text, text) RETURNS void LANGUAGE plpgsql

@@ -4,22 +4,31 @@ from __future__ import annotations
 
 import logging
 import os
-from typing import TYPE_CHECKING, Any, ClassVar
+import signal
+import subprocess
+import time
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, ClassVar, Final
 
 from django import conf
+from django.apps import apps
 from django.core.management import CommandError
+from django.utils import autoreload
 
 from actors.django._command import AppCommand
 from actors.django._framework import replace_pools
 from actors.django._project import JOB_PREFIX, configured_apps, module_apps
-from actors.django._reload import IN_CHILD, run_with_reload
 
 if TYPE_CHECKING:
     from argparse import ArgumentParser
+    from collections.abc import Callable
 
     from actors.app import App
 
 __all__: list[str] = []
+
+IN_CHILD: Final = "TENURE_RELOADED_WORKER"
+POLL_INTERVAL: Final = 0.5
 
 
 class Command(AppCommand):
@@ -62,3 +71,37 @@ def _selection(app: App, given: str | list[str], jobs: str | None) -> str:
     if (word := (jobs or "none").strip().lower()) == "all":
         jobs = ",".join(name for name in app.registry_.jobs if not name.startswith(JOB_PREFIX))
     return ",".join([*(JOB_PREFIX + queue for queue in queues), *([jobs] if jobs and word != "none" else [])])
+
+
+def run_with_reload(say: Callable[[str], None]) -> int:
+    """Run this command again in child processes until a signal arrives, and return the status of the last one.
+
+    Django's reloader runs its program in a thread and ends it abruptly, so each reload would crash the running jobs.
+    """
+    watcher, signals = autoreload.StatReloader(), list[int]()
+    for config in apps.get_app_configs():  # A module that this process has not imported can change too.
+        if not any(part.endswith("-packages") for part in Path(config.path).parts):
+            watcher.watch_dir(config.path, "**/*.py")
+    for number in signal.SIGINT, signal.SIGTERM, signal.SIGHUP:
+        signal.signal(number, lambda number, _: signals.append(number))
+    command, environment = autoreload.get_child_arguments(), {**os.environ, IN_CHILD: "1"}
+    while True:
+        files = dict(watcher.snapshot_files())
+        # In its own session, it gets Ctrl-C only from this process. A second signal would cancel its jobs.
+        with subprocess.Popen(command, env=environment, start_new_session=True) as worker:
+            while not signals:
+                time.sleep(POLL_INTERVAL)
+                if changed := files.items() ^ dict(watcher.snapshot_files()).items():
+                    say(f"{min(changed)[0]} changed. Restarting the worker when its running jobs have ended.")
+                    break
+                if worker.returncode is None and worker.poll() is not None:
+                    say(f"The worker exited with status {worker.returncode}. It restarts when a file changes.")
+            worker.terminate()
+            forwarded = len(signals)
+            while worker.poll() is None:
+                time.sleep(POLL_INTERVAL / 10)
+                if len(signals) > forwarded:
+                    worker.terminate()
+                    forwarded += 1
+        if signals:
+            return max(0, worker.wait())
