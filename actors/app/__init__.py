@@ -1,8 +1,8 @@
 """A durable service on one store URL: background jobs, cron schedules, entities and supervised actors.
 
-Start with `App`. A job is a row of the job table (`_table`), or on etcd a channel message (`_channels`). `_attempts`
-calls its function. A schedule enqueues its ticks as jobs (`_scheduler`), and a singleton holds a distributed lock.
-`_entities` connects entities to jobs, subscribers and other processes. `_running` composes the tree.
+Start with `App`, whose calls go through `_client`. A job is a row of the job table (`_table`), or on etcd a channel
+message (`_channels`). `_attempt` calls its function, and `_cron` enqueues ticks as jobs. `_entities` connects entities
+to jobs, subscribers and other processes. `_running` composes the tree.
 """
 
 from __future__ import annotations

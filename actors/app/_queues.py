@@ -1,4 +1,4 @@
-"""A job on its way into a queue, and the retry policy and errors of getting it there, on every route and store."""
+"""A job that is about to be enqueued, and the retry policy and errors of its insert on every route and store."""
 
 from __future__ import annotations
 

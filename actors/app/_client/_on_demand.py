@@ -92,7 +92,7 @@ class OnDemand(Client):
 
 @final
 class _Etcd(OnDemand):
-    """It has no table, and can only enqueue plain jobs."""
+    """etcd has no job table, so this client can only enqueue plain jobs."""
 
     async def enqueue(self, requests: Sequence[JobRequest], is_batch: bool) -> list[str]:
         if is_batch or requests[0].lock:
