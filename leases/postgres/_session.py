@@ -155,14 +155,10 @@ class Session:
             raise PermissionRefused(self.uid, error.user, f"{error.operation}; {advice}") from None
 
     async def check_privileges(self, select_missing: str) -> None:
-        """Raise `PermissionRefused` if a query returns missing privileges.
-
-        A blocking caller gets a warning instead, because its role may be meant only to read or to enqueue.
-        """
-        if missing := "; ".join(name for (name,) in decode_rows(await self.pool.run("open", select_missing, ()))):
-            if not self._is_blocking:
-                raise PermissionRefused(self.uid, self.url.user, f"open: it needs {missing}")
-            _log.warning("Some calls to %s can fail, because the role lacks %s. Grant that.", self.uid, missing)
+        """Raise `PermissionRefused` for the privileges that a query returns. A blocking caller may need fewer."""
+        rows = [] if self._is_blocking else decode_rows(await self.pool.run("open", select_missing, ()))
+        if rows:
+            raise PermissionRefused(self.uid, self.url.user, f"open: it needs {'; '.join(name for (name,) in rows)}")
 
     def add_doubt(self) -> None:
         """Make later calls wait until another write has been confirmed."""
@@ -279,11 +275,16 @@ class Session:
 
     async def _confirm(self, operation: str) -> None:
         if self._is_blocking:  # A signal or a fork could find a lock held.
-            return await self._write_confirmation(operation)
+            try:
+                await self._write_confirmation(operation)
+            except PermissionRefused:  # A role that may only enqueue would otherwise fail from now on.
+                self._resolved = self.doubt
+            return
         with trio.move_on_after(self.url.timeout) as waiting:
             async with self._confirming:
                 waiting.deadline = float("inf")
-                return await self._write_confirmation(operation)
+                await self._write_confirmation(operation)
+                return
         raise StoreUnavailable(self.uid, operation, "the server confirms no commit; a synchronous standby may be down")
 
     async def _write_confirmation(self, operation: str) -> None:

@@ -6,20 +6,21 @@ import pickle
 import socket
 import threading
 from contextlib import suppress
-from operator import methodcaller
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeVar, cast, final
 
 import trio
 
-from actors.app._client._base import Client, Command
+from actors.app._client._on_demand import OnDemand
+from leases._jobs._blocking import signals_blocked
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
-    from actors.app._queues import JobRequest
+    from actors.app._client._base import Command
     from actors.app._registry._definition import Registry
-    from leases._jobs._control import JobControl
-    from leases._jobs._values import NewJob
+    from leases._jobs._protocol import JobStore
+    from leases._jobs._values import Inserted, NewJob
 
 T = TypeVar("T")
 
@@ -32,30 +33,37 @@ def _frame(value: object) -> bytes:
 
 
 @final
-class WorkerClient(Client):
-    """The child's end of the socket. It passes each call to the client of the worker."""
+class WorkerClient(OnDemand):
+    """Passes single calls of the job table to the worker. It waits for room itself, so each call is short."""
 
     def __init__(self, registry: Registry, url: str, fd: int) -> None:
         super().__init__(registry, url)
+        self._table: Any = _RemoteTable(fd)
+
+    async def _insert(self, feature: str, rows: Sequence[NewJob], is_batch: bool, deadline: float) -> Inserted:
+        return cast("Inserted", await self._table.insert_all(rows))
+
+    async def run(self, feature: str, command: Command[T]) -> T:
+        return await command(self._table)
+
+
+@final
+class _RemoteTable:
+    """The child's end of the socket. It has the methods of `JobControl`, and `JobStore.insert_all`."""
+
+    def __init__(self, fd: int) -> None:
         self._socket = socket.socket(fileno=fd)
         self._socket.settimeout(None)
         self._replies = self._socket.makefile("rb")
         self._lock = threading.Lock()
 
-    async def enqueue(self, requests: Sequence[JobRequest], is_batch: bool) -> list[str]:
-        return cast("list[str]", self._ask(methodcaller("enqueue", requests, is_batch)))
+    def __getattr__(self, name: str) -> Callable[..., Awaitable[object]]:
+        return partial(self._ask, name)
 
-    async def insert_request(self, row: NewJob, seconds: float) -> bool:
-        return cast("bool", self._ask(methodcaller("insert_request", row, seconds)))
-
-    async def run(self, feature: str, command: Command[T]) -> T:
-        control = _Control(lambda call: self._ask(methodcaller("run", feature, call)))
-        return await command(cast("JobControl", control))
-
-    def _ask(self, call: Callable[[Client], Any]) -> object:
-        with self._lock:
+    async def _ask(self, name: str, *args: object, **kwargs: object) -> object:
+        with signals_blocked(), self._lock:
             try:
-                self._socket.sendall(_frame(call))
+                self._socket.sendall(_frame((name, args, kwargs)))
                 reply = pickle.loads(self._replies.read(int.from_bytes(self._replies.read(_LENGTH_BYTES))))
             except BaseException:
                 self._socket.shutdown(socket.SHUT_RDWR)  # The next call would get this one's reply.
@@ -65,28 +73,15 @@ class WorkerClient(Client):
         return reply
 
 
-@final
-class _Control:
-    """A `JobControl` that sends each call by itself, because a command and its result can hold any object."""
-
-    def __init__(self, ask: Callable[[Command[Any]], object]) -> None:
-        self._ask = ask
-
-    def __getattr__(self, name: str) -> Callable[..., Awaitable[object]]:
-        async def call(*args: object, **kwargs: object) -> object:
-            return self._ask(methodcaller(name, *args, **kwargs))
-
-        return call
-
-
-async def serve_calls(client: Client, connection: socket.socket) -> None:
+async def serve_calls(jobs: JobStore | None, connection: socket.socket) -> None:
     """In the worker, answer a `WorkerClient` until its process ends."""
     with trio.socket.from_stdlib_socket(connection) as own, suppress(trio.BrokenResourceError, EOFError):
         stream = trio.SocketStream(own)
-        while True:
-            call = pickle.loads(await _read(stream, int.from_bytes(await _read(stream, _LENGTH_BYTES))))
+        while jobs is not None:
+            size = int.from_bytes(await _read(stream, _LENGTH_BYTES))
+            name, args, kwargs = pickle.loads(await _read(stream, size))
             try:
-                reply = await call(client)
+                reply = await getattr(jobs if name == "insert_all" else jobs.control, name)(*args, **kwargs)
             except Exception as error:
                 reply = error
             await stream.send_all(_frame(reply))

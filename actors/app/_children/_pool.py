@@ -98,7 +98,7 @@ class ChildPool:
 
     def __init__(self, app: RunningApp, imports: Imports, recycle_after: int | None) -> None:
         self.system: System = app.system
-        self._client = app
+        self._jobs = app.jobs
         self._registry = app.registry
         self._recycle_after = recycle_after or inf
         if backend_of(store := app.url) == "sqlite":  # A job may change its working directory.
@@ -247,7 +247,7 @@ class ChildPool:
                 async with trio.open_nursery() as nursery:
                     reading = trio.CancelScope(shield=True)
                     nursery.start_soon(_read_log, log, reading)
-                    nursery.start_soon(serve_calls, self._client, calls)
+                    nursery.start_soon(serve_calls, self._jobs, calls)
                     nursery.start_soon(self._watch, child)
                     try:
                         if await self._load(child, theirs, start):

@@ -6,8 +6,10 @@ to the place where it runs: the event loop of the running app, or a thread, in w
 
 from __future__ import annotations
 
+import threading
 import time
 from abc import ABC, abstractmethod
+from contextvars import ContextVar, copy_context
 from functools import partial
 from math import inf
 from typing import TYPE_CHECKING, ClassVar, Final, TypeAlias, TypeVar
@@ -27,6 +29,9 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 Command: TypeAlias = "Callable[[JobControl], Awaitable[T]]"
 
+_ABANDONED: Final = ContextVar[threading.Event | None]("tenure_call_abandoned", default=None)
+"""In the thread of an awaited call, an event that is set once its caller has gone."""
+
 
 class Caller:
     """How a caller waits. This one blocks, so its coroutines never suspend."""
@@ -38,6 +43,8 @@ class Caller:
 
     async def sleep(self, seconds: float) -> None:
         time.sleep(seconds)  # noqa: ASYNC251
+        if (abandoned := _ABANDONED.get()) is not None and abandoned.is_set():
+            raise InterruptedError("the caller was cancelled")
 
     async def call(self, client: Client, function: Callable[[], Awaitable[T]], seconds: float = inf) -> T:
         """Wait for a coroutine of `client`. A caller that can be cancelled gets `TimeoutError` after `seconds`."""
@@ -100,12 +107,17 @@ class Client(ABC):
         self.url: str = url
 
     async def call(self, function: Callable[[], Awaitable[T]]) -> T:
-        """Await `function()` from Trio or asyncio. A cancellation abandons it."""
-        if trio.lowlevel.in_trio_task():
-            return await trio.to_thread.run_sync(self.call_blocking, function, abandon_on_cancel=True)
-        import asyncio
+        """Await `function()` from Trio or asyncio. After a cancellation, it ends at its next sleep."""
+        (context := copy_context()).run(_ABANDONED.set, abandoned := threading.Event())
+        run: Callable[[], T] = partial(context.run, lambda: self.call_blocking(function))
+        try:
+            if trio.lowlevel.in_trio_task():
+                return await trio.to_thread.run_sync(run, abandon_on_cancel=True)
+            import asyncio
 
-        return await asyncio.to_thread(self.call_blocking, function)
+            return await asyncio.to_thread(run)
+        finally:
+            abandoned.set()
 
     def call_blocking(self, function: Callable[[], Awaitable[T]]) -> T:
         """Like `call`, but block."""

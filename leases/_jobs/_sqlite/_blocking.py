@@ -23,10 +23,9 @@ from leases.sqlite._fork import is_inherited
 from lifecycle._util._environment import id_random
 
 from ._control import SqliteControl
-from ._file import MAX_STATEMENT_BYTES, begin
+from ._file import MAX_STATEMENT_BYTES, begin, send_signal
 from ._insert import insert_all, insert_statement
 from ._schema import create_tables, has_tables
-from ._signal import send_signal
 from ._subprocess import call_in_subprocess
 from ._transaction import BEAT_INTERVAL
 
@@ -183,15 +182,19 @@ class BlockingSqlite:
                 self._is_writing = self._was_interrupted = False
 
     def _interrupt(self, call: _Call) -> None:
-        if self._open is not None:
-            _, connection = self._open
+        if self._open is None:  # The other call is about to connect, or has just disconnected.
             try:
-                connection.set_authorizer(None)
-                connection.rollback()
-                self._write(call)
+                return self._write(call)
             finally:
-                self._was_interrupted = True
-                connection.set_authorizer(_deny)
+                self._disconnect()
+        _, connection = self._open
+        try:
+            connection.set_authorizer(None)
+            connection.rollback()
+            self._write(call)
+        finally:
+            self._was_interrupted = True
+            connection.set_authorizer(_deny)
 
     def _write(self, call: _Call) -> None:
         group, committing = [call], False

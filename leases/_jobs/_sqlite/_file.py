@@ -11,12 +11,12 @@ import trio
 
 from leases._errors import LeasesError
 from leases.sqlite import _clock
+from leases.sqlite._commit_signal import open_inotify
 from leases.sqlite._presence import hold_presence_lock
 from lifecycle._util._logs import get_logger
 
 from ._insert import hint_for, insert_statement
 from ._schema import check_format, create_tables, has_tables
-from ._signal import open_receiver, send_signal, take_signals
 from ._store import SqliteJobStore
 from ._transaction import BEAT_INTERVAL, JobTransaction
 
@@ -40,6 +40,8 @@ _log = get_logger("tenure.leases.sqlite")
 MAX_STATEMENT_BYTES: Final = 64 * 1024
 _COMMIT_POLL: Final = 0.05
 """Seconds between checks for the commits of other processes, without inotify."""
+
+_IN_CLOSE_NOWRITE: Final = 0x10
 
 
 async def open_file_jobs(file: SqliteStore, path: Path, app: str, *, create: bool) -> JobStore | None:
@@ -149,3 +151,27 @@ class _FileExecutor:
 def _data_version(connection: Connection) -> object:
     """Return a value that changes when another connection commits."""
     return connection.execute("PRAGMA data_version").fetchone()
+
+
+def send_signal(path: Path) -> None:
+    """Wake the workers of other processes on the open store at `path`, with Linux's inotify.
+
+    Closing the `-wal` file touches no disk, and releases no lock, because SQLite takes none on that file. With the
+    signal of `leases.sqlite._commit_signal`, each job would wake every process that watches keys, including those of
+    earlier releases, and each change of a key would cause a survey.
+    """
+    with suppress(OSError):
+        os.close(os.open(f"{path}-wal", os.O_RDONLY))
+
+
+def open_receiver(path: Path) -> int:
+    """Return a descriptor that a signal makes readable. Raises `OSError` if inotify is not available."""
+    return open_inotify(bytes(path) + b"-wal", _IN_CLOSE_NOWRITE)
+
+
+def take_signals(receiver: int) -> bool:
+    """Return whether there was a signal since the last call."""
+    try:
+        return bool(os.read(receiver, 4096))
+    except BlockingIOError:
+        return False

@@ -444,6 +444,15 @@ def test_a_signal_handler_can_enqueue_at_any_point_of_a_call(url, path):
     assert stored(url) == 3 * int(lines)
 
 
+def test_a_signal_handler_can_enqueue_while_a_call_opens_or_closes_the_file(tmp_path):
+    body = "def handler(*_): work.enqueue_sync(-1)" + textwrap.dedent(INTERRUPT_EACH_LINE)
+    # After `close`, a store connects and disconnects for each call, as it does at exit.
+    close = "from leases._jobs._blocking import _stores; [each.close() for each in _stores.values()]\nfor line"
+    status, lines, errors = run_script(body.replace("for line", close), url := f"sqlite:{tmp_path}/shop.db")
+    assert (status, errors) == (0, "")
+    assert stored(url) == 3 * int(lines) > 60
+
+
 def test_a_keyboard_interrupt_at_any_point_of_a_call_does_not_affect_the_next(url):
     body = "def handler(*_): raise KeyboardInterrupt" + textwrap.dedent(INTERRUPT_EACH_LINE)
     status, lines, errors = run_script(body, url)

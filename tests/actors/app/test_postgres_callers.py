@@ -168,15 +168,26 @@ def test_a_rejected_notification_is_logged_and_fails_no_enqueue(url, caplog):
     assert "Cannot send NOTIFY" in caplog.text
 
 
-def test_a_role_with_fewer_privileges_gets_a_warning_and_makes_the_calls_that_it_may(url, caplog):
+def test_a_role_with_fewer_privileges_makes_the_calls_that_it_may(url, caplog):
     job_id = producer(url).enqueue_sync()
     role = f"role_{secrets.token_hex(4)}"
     sql(url, f"CREATE ROLE {role} LOGIN PASSWORD 'test'; GRANT SELECT ON ALL TABLES IN SCHEMA public TO {role}")
     work = producer(f"{url}?user={role}&password=test")
     assert work.get_sync(job_id).state == "waiting"
-    assert "INSERT, UPDATE, DELETE on tenure_jobs" in caplog.text
+    assert not caplog.records
     with pytest.raises(EnqueueFailed, match=r"tenure_jobs.*was not stored"):
         work.enqueue_sync()
+
+
+def test_a_role_that_may_only_use_the_job_tables_recovers_from_an_unknown_outcome(url):
+    producer(url).enqueue_sync()
+    role = f"role_{secrets.token_hex(4)}"
+    sql(url, f"CREATE ROLE {role} LOGIN PASSWORD 'test'; GRANT ALL ON ALL TABLES IN SCHEMA public TO {role}")
+    sql(url, f"REVOKE UPDATE ON tenure_store FROM {role}; CREATE SEQUENCE tries; GRANT ALL ON tries TO {role}")
+    before_each_insert(url, "PERFORM pg_terminate_backend(pg_backend_pid()), pg_sleep(1) WHERE nextval('tries') = 1")
+    work = producer(f"{url}?user={role}&password=test")
+    assert work.get_sync(work.enqueue_sync()).state == "waiting"
+    assert sql(url, "SELECT last_value FROM tries") == [(2,)]
 
 
 async def test_another_program_on_the_port_is_reported_at_once():

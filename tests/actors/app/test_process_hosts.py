@@ -11,8 +11,9 @@ from pathlib import Path
 
 import pytest
 
+from tests._polling import wait_for
 from tests._ports import free_port
-from tests._subprocess import ROOT, TIMEOUT, Child, environment
+from tests._subprocess import ROOT, Child, environment
 
 from ._support import is_alive, notes
 
@@ -103,13 +104,6 @@ def worker(target="jobs:app", **variables):
 def enqueue(module, call):
     with python("-c", f"import {module}; {module}.{call}") as process:
         assert process.finish()[0] == 0
-
-
-def wait_for(condition):
-    deadline = time.monotonic() + TIMEOUT
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
 
 
 @pytest.mark.parametrize("command", ["script.py", "-m script", "-m shop", "built.py", "unguarded.py"])

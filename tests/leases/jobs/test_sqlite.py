@@ -13,7 +13,7 @@ import trio
 import trio.testing
 
 from leases import NO_LEASE, NewerFormat
-from leases._jobs._sqlite import _file, _signal
+from leases._jobs._sqlite import _file
 from leases._jobs._values import SIZE_SAMPLE, Failure, QueueDeclaration, State
 from leases.sqlite._commit_signal import open_inotify
 from leases.sqlite._requests import RequestQueue, SqliteRequest
@@ -113,17 +113,17 @@ async def test_a_migration_by_a_newer_release_stops_an_open_store(table):
 
 @needs_inotify
 async def test_only_new_work_signals_workers_and_no_job_wakes_a_watch(table, path):
-    workers, watches = _signal.open_receiver(path), open_inotify(bytes(path) + b"-shm", 1)
+    workers, watches = _file.open_receiver(path), open_inotify(bytes(path) + b"-shm", 1)
     try:
         await table.add("a", "b")
         worker = await table.worker()
-        assert [_signal.take_signals(each) for each in (workers, watches)] == [True, False]
+        assert [_file.take_signals(each) for each in (workers, watches)] == [True, False]
         await worker.session.survey()
         await worker.settle(await worker.claim(), "succeeded")
         await worker.beat()
         await table.jobs.clean_up()
         await table.store.put("key", b"", lease=NO_LEASE)
-        assert [_signal.take_signals(each) for each in (workers, watches)] == [False, True]
+        assert [_file.take_signals(each) for each in (workers, watches)] == [False, True]
     finally:
         os.close(workers)
         os.close(watches)
@@ -138,7 +138,7 @@ async def test_an_own_insert_names_its_queue_and_does_not_swallow_an_earlier_sig
         await table.add("a")
         await trio.testing.wait_all_tasks_blocked()
         assert hints == [None, "q"]
-        _signal.send_signal(path)
+        _file.send_signal(path)
         table.jobs._executor._send(["r"])
         assert hints[2:] == ["r", None]
         nursery.cancel_scope.cancel()

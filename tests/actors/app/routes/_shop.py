@@ -10,6 +10,7 @@ from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
+import anyio
 import psycopg
 import trio
 
@@ -83,6 +84,8 @@ class Call(NamedTuple):
     method: str
     args: tuple[Any, ...] = ()
     kwargs: dict[str, Any] = {}  # noqa: RUF012
+    patience: float | None = None
+    """Seconds after which the caller cancels an awaited call, which then raises `TimeoutError`."""
 
 
 @dataclass
@@ -171,7 +174,7 @@ class Shop:
                 target, args = self._resolve(call, connection)
                 if entity is not None and call.method == "enqueue":
                     return Outcome(entity.enqueue(target, *args, **call.kwargs))
-                return Outcome(await getattr(target, call.method)(*args, **call.kwargs))
+                return Outcome(await _within(call.patience, getattr(target, call.method)(*args, **call.kwargs)))
         except Exception as error:
             return Outcome(error=error)
 
@@ -189,6 +192,11 @@ class Shop:
         if call.target == "app":
             return self.app, [map(prepare, call.args[0])]
         return job(call), call.args
+
+
+async def _within(seconds, call):
+    with anyio.fail_after(seconds):
+        return await call
 
 
 @contextmanager

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from concurrent.futures import wait
 from datetime import UTC, datetime, timedelta, timezone
 from enum import Enum
@@ -169,6 +170,19 @@ def test_a_batch_for_a_full_queue_waits_as_a_whole(route):
         route.shop.small.cancel_sync(fillers[0])
         call.result()
     assert len(route.stored("idle")) == route.labels("small").count("extra") == (call.exception() is None)
+
+
+@on("trio", "asyncio", but=["entity", "connection", "testing"])
+@pytest.mark.system
+def test_a_cancelled_enqueue_stops_waiting_for_room(route):
+    fillers = route.fill()
+    with pytest.raises(TimeoutError):
+        route.call(route.small.prepare("cancelled")._replace(patience=0.2))
+    route.idle.enqueue("next")
+    time.sleep(0.5)  # A try that has begun may still store the job.
+    route.shop.small.cancel_sync(fillers.pop())
+    time.sleep(1)  # longer than the delay between tries
+    assert (route.labels("idle"), route.labels("small")) == (["next"], ["filler"] * CAPACITY)
 
 
 def test_a_duplicate_needs_no_room(route):
