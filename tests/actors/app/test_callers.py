@@ -444,6 +444,7 @@ def test_a_signal_handler_can_enqueue_at_any_point_of_a_call(url, path):
     assert stored(url) == 3 * int(lines)
 
 
+@pytest.mark.system
 def test_a_signal_handler_can_enqueue_while_a_call_opens_or_closes_the_file(tmp_path):
     body = "def handler(*_): work.enqueue_sync(-1)" + textwrap.dedent(INTERRUPT_EACH_LINE)
     # After `close`, a store connects and disconnects for each call, as it does at exit.
