@@ -47,7 +47,10 @@ def measure(driver: str, is_job: bool, library: Library, count: int) -> Sample:
         @app.job
         def noop(text: str) -> None: ...
 
-        (asyncio.run if "async" in driver else run_blocking)(main())
+        if "async" in driver:
+            asyncio.run(main())
+        else:
+            run_blocking(main)
         [(rows,)] = sql(store.url, f"SELECT count(*) FROM {'tenure_jobs' if is_job else 'orders'}")
     if rows != count + _WARM_UP:
         raise CaseFailed(f"expected {count + _WARM_UP} rows (got {rows})")

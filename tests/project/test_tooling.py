@@ -60,18 +60,21 @@ def lint_imports(root: Path) -> subprocess.CompletedProcess[str]:
         ("actors._planted", "leases._planted"),
         ("actors.mq._planted", "actors.tubes._planted"),
         ("actors.entities._planted", "actors.app"),
+        ("actors.app._client", "actors.app._app"),
     ],
 )
 def test_forbidden_import_is_detected(tmp_path: Path, importer: str, imported: str) -> None:
     copy(tmp_path, "pyproject.toml", "tools")
     components = "django", "cli", "demo", "app", "aio", "page", "entities", "mq", "tubes", "node"
-    for module in (*PACKAGES, *(f"actors.{name}" for name in components), importer, imported):
+    parts = [f"actors.app.{path.stem}" for path in (ROOT / "actors" / "app").glob("_[a-z]*")]
+    for module in (*PACKAGES, *(f"actors.{name}" for name in components), *parts, importer, imported):
         plant(tmp_path, module)
     path = plant(tmp_path, importer)
     path.write_text(f"import {imported}\n")
     result = lint_imports(tmp_path)
     assert result.returncode == 1
     assert f"{importer} -> {imported}" in result.stdout
+    assert "No other package imports leases._jobs." in result.stdout  # Nothing here needs an exemption.
 
 
 def plant(root: Path, module: str) -> Path:
