@@ -1,7 +1,7 @@
 DO $create$ DECLARE command text; is_new boolean; existing name[]; BEGIN
 PERFORM pg_advisory_xact_lock(92794621620837);
 is_new := NOT EXISTS (SELECT 1 FROM pg_tables WHERE schemaname = current_schema() AND tablename = 'tenure_job_meta');
-existing := ARRAY(SELECT proname FROM pg_proc WHERE proname IN ('tenure_job_declare_e274f893', 'tenure_job_configure_526ee15a', 'tenure_job_apps_44d9edd1', 'tenure_job_now_2b9f7ebd', 'tenure_job_queue_ids_e68e55f2', 'tenure_job_queues_f98a4264', 'tenure_job_delete_queue_9395301c', 'tenure_job_get_be716bac', 'tenure_job_queue_of_failed_b2ca745a', 'tenure_job_page_b54ba024', 'tenure_job_retry_927a94a4', 'tenure_job_discard_36a4ffb3', 'tenure_job_clean_up_cdff9c5a', 'tenure_job_copy_a0d2be9c', 'tenure_job_hold_stored_58533af2', 'tenure_job_held_edfeaea3', 'tenure_job_release_held_22d62658', 'tenure_job_drop_held_f55521e8', 'tenure_job_insert_8790e613', 'tenure_job_all_or_none_0e44d77d', 'tenure_job_find_2c1cb950', 'tenure_job_newest_4b6b0811', 'tenure_job_cancel_a649e33b', 'tenure_job_cancelled_99b3853a', 'tenure_job_has_room_bfa43b3c', 'tenure_job_pause_4efcb6b6', 'tenure_job_overview_88c36a13', 'tenure_job_reserve_0e17e4f8', 'tenure_job_enqueue_548b993c', 'tenure_job_join_af227d8d', 'tenure_job_exchange_74bb6304', 'tenure_job_survey_43cb1b60', 'tenure_job_beat_2b507a47', 'tenure_job_leave_6a2ddd4a') AND pronamespace = (SELECT oid FROM pg_namespace WHERE nspname = current_schema()));
+existing := ARRAY(SELECT proname FROM pg_proc WHERE proname IN ('tenure_job_next_holder_42b87a33', 'tenure_job_place_c914d3d9', 'tenure_job_insert_f4fa606d', 'tenure_job_all_or_none_43a25797', 'tenure_job_first_full_a8d94498', 'tenure_job_declare_e274f893', 'tenure_job_configure_526ee15a', 'tenure_job_apps_9843af38', 'tenure_job_now_3372911f', 'tenure_job_queue_ids_3a6a0a96', 'tenure_job_queues_4b56224f', 'tenure_job_delete_queue_a0f5d234', 'tenure_job_get_b135b3b2', 'tenure_job_queue_of_failed_6f2fe738', 'tenure_job_page_274d2bcb', 'tenure_job_retry_7b44de16', 'tenure_job_discard_e1583cce', 'tenure_job_clean_up_cdff9c5a', 'tenure_job_copy_327a9014', 'tenure_job_hold_stored_64a92340', 'tenure_job_held_7d9bd0fb', 'tenure_job_release_held_2e0c62b3', 'tenure_job_drop_held_f24841d5', 'tenure_job_find_dad5f525', 'tenure_job_newest_09b14301', 'tenure_job_cancel_522537f8', 'tenure_job_cancelled_a5433afc', 'tenure_job_has_room_08563e1c', 'tenure_job_pause_4efcb6b6', 'tenure_job_overview_00063dbe', 'tenure_job_reserve_0e17e4f8', 'tenure_job_enqueue_lines_f785daed', 'tenure_job_enqueue_d2e3f3e8', 'tenure_job_count_running_48b3b9b2', 'tenure_job_join_895c7ea5', 'tenure_job_exchange_3b62099a', 'tenure_job_survey_0a871b8e', 'tenure_job_beat_b4487533', 'tenure_job_leave_8c11cae0') AND pronamespace = (SELECT oid FROM pg_namespace WHERE nspname = current_schema()));
 IF is_new THEN
 CREATE TABLE tenure_job_meta (format bigint NOT NULL, id text PRIMARY KEY, confirmations bigint NOT NULL)
     WITH (vacuum_truncate = off);
@@ -89,6 +89,317 @@ CREATE INDEX tenure_jobs_by_lock_key ON tenure_jobs (app, lock_key, holds DESC, 
 INSERT INTO tenure_job_meta VALUES (1, left(encode(sha256(uuid_send(gen_random_uuid())), 'hex'), 16), 0);
 CREATE DOMAIN tenure_job_lock_timeout bigint CHECK (set_config('statement_timeout', '0', true) = '0');
 END IF;
+IF 'tenure_job_next_holder_42b87a33' <> ALL (existing) THEN
+CREATE FUNCTION tenure_job_next_holder_42b87a33(app_ text, key text) RETURNS tid LANGUAGE plpgsql
+    STABLE AS $$
+DECLARE clock float8 := date_part('epoch', clock_timestamp()); held float8; first record; due record; floor_ float8 := '-infinity'; lowest float8; line text; slot text; entry jsonb; visited bigint;
+BEGIN
+    line := concat_ws(' ', 'tenure_jobs_by_lock_key'::regclass::oid, app_, chr(9), key);
+    slot := 'tenure.floor_' || (hashtext(line) & 255);
+    entry := nullif(current_setting(slot, true), '')::jsonb;
+    IF entry IS NOT NULL THEN
+        IF entry ->> 'line' = concat_ws(' ', line, (SELECT confirmations FROM tenure_job_meta WHERE id > '')) AND clock * 1e6 BETWEEN (entry -> 'time')::bigint AND (entry -> 'end')::bigint
+        THEN
+            SELECT least((entry -> 'floor')::bigint, min(since::bigint)) / 1e6 INTO floor_
+            FROM jsonb_each(entry -> 'open') other (id, since)
+            WHERE pg_visible_in_snapshot(id::xid8, pg_current_snapshot());
+        ELSE
+            entry := NULL;
+        END IF;
+    END IF;
+    visited := pg_stat_get_xact_tuples_returned('tenure_jobs_by_lock_key'::regclass);
+    SELECT at INTO held FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = true AND at >= floor_ ORDER BY holds DESC, at, id LIMIT 1;
+    SELECT ctid, at, state INTO first FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = false AND at >= floor_ ORDER BY holds DESC, at, id LIMIT 1;
+    visited := pg_stat_get_xact_tuples_returned('tenure_jobs_by_lock_key'::regclass) - visited;
+    IF visited > 200 + coalesce((entry -> 'unavoidable')::bigint, 0) THEN
+        lowest := least(held, first.at);
+        lowest := least(lowest, date_part('epoch', now()) - 1.0);
+        PERFORM set_config(slot, jsonb_build_object('line', concat_ws(' ', line, (SELECT confirmations FROM tenure_job_meta WHERE id > '')), 'floor', ((lowest) * 1e6)::bigint - 1,
+            'time', ((date_part('epoch', now())) * 1e6)::bigint - 1,
+            'end', coalesce((entry -> 'end')::bigint, ((clock + 30.0) * 1e6)::bigint - 1),
+            'unavoidable', CASE WHEN lowest < floor_ + 1e-5 THEN visited ELSE 0 END,
+            'open', coalesce(jsonb_object_agg(id,
+                coalesce((entry -> 'open' -> id)::bigint, (entry -> 'time')::bigint - 1000000, 0)), '{}')
+            )::text, false)
+        FROM (SELECT pg_snapshot_xip(pg_current_snapshot())::text UNION ALL
+            SELECT generate_series(pg_snapshot_xmax(pg_current_snapshot())::text::bigint,
+                pg_current_xact_id()::text::bigint - 1)::text) others (id);
+    END IF;
+    IF held IS NOT NULL THEN
+        RETURN NULL;
+    ELSIF first.state = 0 THEN
+        SELECT ctid, at INTO due FROM (SELECT ctid, at, state FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = false AND at >= first.at ORDER BY holds DESC, at, id LIMIT 100
+            ) ahead WHERE state <> 0 LIMIT 1;
+        IF first.at > clock OR due.at > clock + 0.5 THEN
+            RETURN due.ctid;
+        END IF;
+    END IF;
+    RETURN first.ctid;
+END $$;
+END IF;
+IF 'tenure_job_place_c914d3d9' <> ALL (existing) THEN
+CREATE FUNCTION tenure_job_place_c914d3d9(app_ text, key text, due float8, delay float8, began float8, step float8) RETURNS float8 LANGUAGE plpgsql
+    STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
+DECLARE clock float8 := date_part('epoch', clock_timestamp()); may_read boolean := current_setting('transaction_isolation') <> 'serializable'; free float8 := due; last float8;
+BEGIN
+    IF due > began THEN
+        WHILE may_read LOOP
+            SELECT at INTO last FROM tenure_jobs WHERE app = app_ AND state = 0 AND expires_at IS NULL
+                AND at BETWEEN free AND free + 0.01 AND scheduled_at = due
+            ORDER BY expires_at DESC, at DESC LIMIT 1;
+            EXIT WHEN NOT FOUND;
+            free := last + 1e-06::float8;
+        END LOOP;
+        RETURN free + delay;
+    ELSIF due IS NULL AND delay > 0 THEN
+        RETURN began + delay + step;
+    ELSIF key IS NOT NULL AND may_read THEN
+        last := (SELECT (SELECT at FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = false AND at >= began AND state + 0 <> 0
+            ORDER BY holds, at DESC, id DESC LIMIT 1) FROM (SELECT ctid, at, state FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = false AND at >= began ORDER BY holds DESC, at, id LIMIT 100
+            ) ahead WHERE state <> 0 LIMIT 1);
+    END IF;
+    RETURN greatest(began, last + 1e-06::float8) + step;
+END $$;
+END IF;
+IF 'tenure_job_insert_f4fa606d' <> ALL (existing) THEN
+CREATE PROCEDURE tenure_job_insert_f4fa606d(INOUT reply bytea, app_ text, ids text[], queues text[], ranks bigint[], delays float8[], times float8[], secrets text[], data bytea[], modules text[], header_texts text[], lock_keys text[], entities bytea[], dues float8[], capacities bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+DECLARE
+    settings text; clock float8 := date_part('epoch', clock_timestamp()); next record; current tenure_job_queues; room bigint; is_counted boolean; has_repeat boolean := false; began float8 := clock; first_write float8;
+BEGIN
+    IF NOT (current_setting('transaction_isolation') = 'read committed'
+        AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
+        COMMIT;
+        SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+        PERFORM set_config('client_min_messages', 'warning', true),
+        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true);
+    END IF;
+    settings := set_config('lock_timeout', lock_timeout::text, true);
+    settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true);
+    reply := '';
+    FOR next IN SELECT * FROM unnest(queues, capacities) wanted (name, capacity) LOOP
+        IF NOT EXISTS (SELECT FROM tenure_job_queues WHERE app = app_ AND name = next.name) THEN
+            PERFORM pg_advisory_xact_lock('tenure_job_meta'::regclass::oid::integer, 0);
+            INSERT INTO tenure_job_queues (app, name, id, created_at, capacity, max_running)
+            SELECT app_, next.name, coalesce(max(id), 0) + 1, clock, next.capacity, NULL FROM tenure_job_queues
+            ON CONFLICT (app, name) DO NOTHING;
+            INSERT INTO tenure_job_counts (app, queue) VALUES (app_, next.name) ON CONFLICT (app, queue) DO NOTHING;
+        END IF;
+    END LOOP;
+    FOR next IN
+        SELECT *, lead(queue) OVER (ORDER BY queue COLLATE "C", place) IS DISTINCT FROM queue AS is_last,
+            CASE WHEN lock_key IS NULL AND due IS NULL THEN began + delay + (place - 1) * 1e-06::float8 ELSE tenure_job_place_c914d3d9(app_, lock_key, due, delay, began, (place - 1) * 1e-06::float8) END AS at
+        FROM unnest(ids, queues, ranks, delays, times, secrets, data, modules, header_texts, lock_keys, entities, dues) WITH ORDINALITY job (id, queue, rank, delay, scheduled_at, secret, arguments, module, headers, lock_key, entity, due, place)
+        ORDER BY queue COLLATE "C", place
+    LOOP
+        IF EXISTS (SELECT FROM tenure_jobs WHERE app = app_ AND id = next.id) THEN
+            has_repeat := true;
+        ELSE
+            IF room IS NULL THEN
+                PERFORM pg_advisory_xact_lock('tenure_job_queues'::regclass::oid::integer, hashtext(app_ || '/' || next.queue));
+                SELECT * INTO current FROM tenure_job_queues WHERE app = app_ AND name = next.queue;
+                IF NOT FOUND THEN
+                    RAISE serialization_failure USING MESSAGE = 'the queue has just been deleted';
+                END IF;
+                clock := date_part('epoch', clock_timestamp());
+                is_counted := (current.full_until BETWEEN clock AND clock + current.capacity * 3e-06)
+                    IS NOT TRUE;
+                room := 0;
+                IF is_counted THEN
+                    room := current.capacity - (SELECT count(*) FROM generate_series(0, 5) states (one), LATERAL (
+            SELECT FROM tenure_jobs WHERE app = app_ AND state = one AND state < 7 AND queue = next.queue
+            ORDER BY state, queue, rank, at, id LIMIT current.capacity) counted);
+                END IF;
+            END IF;
+            IF room > 0 THEN
+                first_write := coalesce(first_write, date_part('epoch', clock_timestamp()));
+                INSERT INTO tenure_jobs (app, id, queue, state, rank, at, enqueued_at, scheduled_at, secret, arguments,
+            module, headers, lock_key, entity, unique_key)
+        SELECT app_, id, queue,
+            CASE WHEN coalesce(due > began, delay > 0) THEN 0 WHEN lock_key IS NULL THEN 1
+                ELSE 4 END, rank, greatest(next.at, first_write + next.place * 1e-06::float8), began,
+            CASE WHEN due > began THEN due WHEN due IS NULL THEN coalesce(scheduled_at, began + delay)
+                ELSE coalesce(scheduled_at, began) END,
+            secret, arguments, module, headers, lock_key, entity, NULL
+        FROM (VALUES (next.id, next.queue, next.rank, next.delay, next.scheduled_at, next.secret, next.arguments, next.module, next.headers, next.lock_key, next.entity, next.due, next.place)) job (id, queue, rank, delay, scheduled_at, secret, arguments, module, headers, lock_key, entity, due, place) WHERE true
+        ON CONFLICT (app, id) DO NOTHING;
+                room := room - FOUND::integer;
+                has_repeat := has_repeat OR NOT FOUND;
+            ELSIF NOT EXISTS (SELECT FROM tenure_jobs WHERE app = app_ AND id = next.id) THEN
+                reply := reply || int8send(next.place - 1);
+            ELSE
+                has_repeat := true;
+            END IF;
+        END IF;
+        IF next.is_last AND room IS NOT NULL THEN
+            current.full_until := CASE WHEN room > 0 OR current.capacity <= 100 THEN NULL
+                WHEN current.capacity <= 10000 THEN 0
+                ELSE clock + current.capacity * 3e-06 END;
+            UPDATE tenure_job_queues SET full_until = current.full_until
+            WHERE app = app_ AND name = next.queue AND is_counted AND full_until IS DISTINCT FROM current.full_until;
+            room := NULL;
+        END IF;
+    END LOOP;
+    IF has_repeat THEN
+        UPDATE tenure_job_meta SET confirmations = confirmations + 1 WHERE id > '';
+    END IF;
+    COMMIT;
+END $$;
+END IF;
+IF 'tenure_job_all_or_none_43a25797' <> ALL (existing) THEN
+CREATE PROCEDURE tenure_job_all_or_none_43a25797(INOUT reply bytea, app_ text, ids text[], queues text[], ranks bigint[], delays float8[], times float8[], secrets text[], data bytea[], modules text[], header_texts text[], lock_keys text[], entities bytea[], dues float8[], capacities bigint[], unique_keys text[], count_per_job float8, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+DECLARE
+    settings text; clock float8 := date_part('epoch', clock_timestamp()); next record; current tenure_job_queues; room bigint; is_counted boolean; existing text; added text[] := '{}';
+    duplicates bytea[] := '{}'; key text;
+BEGIN
+    IF NOT (current_setting('transaction_isolation') = 'read committed'
+        AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
+        COMMIT;
+        SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+        PERFORM set_config('client_min_messages', 'warning', true),
+        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true);
+    END IF;
+    settings := set_config('lock_timeout', lock_timeout::text, true);
+    settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true);
+    FOR next IN SELECT DISTINCT ON (name) * FROM unnest(queues, capacities) wanted (name, capacity) LOOP
+        IF NOT EXISTS (SELECT FROM tenure_job_queues WHERE app = app_ AND name = next.name) THEN
+            PERFORM pg_advisory_xact_lock('tenure_job_meta'::regclass::oid::integer, 0);
+            INSERT INTO tenure_job_queues (app, name, id, created_at, capacity, max_running)
+            SELECT app_, next.name, coalesce(max(id), 0) + 1, clock, next.capacity, NULL FROM tenure_job_queues
+            ON CONFLICT (app, name) DO NOTHING;
+            INSERT INTO tenure_job_counts (app, queue) VALUES (app_, next.name) ON CONFLICT (app, queue) DO NOTHING;
+        END IF;
+    END LOOP;
+    IF array_remove(unique_keys, NULL) <> '{}' THEN
+        INSERT INTO tenure_jobs (app) SELECT app_ WHERE false
+        ON CONFLICT (app, queue, unique_key) WHERE unique_key IS NOT NULL DO NOTHING;
+        settings := set_config('lock_timeout', least(lock_timeout, 250)::text, true);
+    END IF;
+    settings := pg_current_xact_id();
+    clock := date_part('epoch', clock_timestamp());
+    FOR next IN SELECT *, CASE WHEN lock_key IS NULL AND due IS NULL THEN clock + delay + (place - 1) * 1e-06::float8 ELSE tenure_job_place_c914d3d9(app_, lock_key, due, delay, clock, (place - 1) * 1e-06::float8) END AS at
+        FROM unnest(ids, queues, ranks, delays, times, secrets, data, modules, header_texts, lock_keys, entities, dues, unique_keys) WITH ORDINALITY job (id, queue, rank, delay, scheduled_at, secret, arguments, module, headers, lock_key, entity, due, unique_key, place)
+        ORDER BY queue COLLATE "C", unique_key COLLATE "C", place
+    LOOP
+        LOOP
+            IF next.unique_key IS NULL THEN
+                INSERT INTO tenure_jobs (app, id, queue, state, rank, at, enqueued_at, scheduled_at, secret, arguments,
+            module, headers, lock_key, entity, unique_key)
+        SELECT app_, id, queue,
+            CASE WHEN coalesce(due > clock, delay > 0) THEN 0 WHEN lock_key IS NULL THEN 1
+                ELSE 4 END, rank, next.at, clock,
+            CASE WHEN due > clock THEN due WHEN due IS NULL THEN coalesce(scheduled_at, clock + delay)
+                ELSE coalesce(scheduled_at, clock) END,
+            secret, arguments, module, headers, lock_key, entity, NULL
+        FROM (VALUES (next.id, next.queue, next.rank, next.delay, next.scheduled_at, next.secret, next.arguments, next.module, next.headers, next.lock_key, next.entity, next.due, next.place)) job (id, queue, rank, delay, scheduled_at, secret, arguments, module, headers, lock_key, entity, due, place) WHERE true
+        ON CONFLICT (app, id) DO NOTHING;
+            ELSE
+                SELECT id FROM tenure_jobs WHERE app = app_ AND queue = next.queue
+                AND unique_key >= next.unique_key AND unique_key < next.unique_key || chr(10)
+                AND (unique_key = next.unique_key OR result IS NULL
+                    OR (arguments, module) IS NOT DISTINCT FROM (next.arguments, next.module))
+                ORDER BY unique_key LIMIT 1 FOR KEY SHARE INTO existing;
+                IF FOUND THEN
+                    EXIT WHEN EXISTS (SELECT FROM tenure_jobs WHERE app = app_ AND id = next.id);
+                    duplicates := duplicates || (int8send(next.place - 1) || int8send(octet_length(existing)) || textsend(existing));
+                    EXIT;
+                END IF;
+                key := CASE WHEN (CASE WHEN pg_try_advisory_lock_shared(hashtextextended(concat_ws(chr(9), 'tenure_jobs'::regclass::oid, app_, next.queue), 0)) THEN pg_advisory_unlock_shared(hashtextextended(concat_ws(chr(9), 'tenure_jobs'::regclass::oid, app_, next.queue), 0)) ELSE false END) AND (CASE WHEN pg_try_advisory_lock_shared(hashtextextended(concat_ws(chr(9), 'tenure_jobs'::regclass::oid, app_, next.queue, next.unique_key), 0)) THEN pg_advisory_unlock_shared(hashtextextended(concat_ws(chr(9), 'tenure_jobs'::regclass::oid, app_, next.queue, next.unique_key), 0)) ELSE false END) THEN next.unique_key ELSE next.unique_key || chr(9) END;
+                INSERT INTO tenure_jobs (app, id, queue, state, rank, at, enqueued_at, scheduled_at, secret, arguments,
+            module, headers, lock_key, entity, unique_key)
+        SELECT app_, id, queue,
+            CASE WHEN coalesce(due > clock, delay > 0) THEN 0 WHEN lock_key IS NULL THEN 1
+                ELSE 4 END, rank, next.at, clock,
+            CASE WHEN due > clock THEN due WHEN due IS NULL THEN coalesce(scheduled_at, clock + delay)
+                ELSE coalesce(scheduled_at, clock) END,
+            secret, arguments, module, headers, lock_key, entity, key
+        FROM (VALUES (next.id, next.queue, next.rank, next.delay, next.scheduled_at, next.secret, next.arguments, next.module, next.headers, next.lock_key, next.entity, next.due, next.place)) job (id, queue, rank, delay, scheduled_at, secret, arguments, module, headers, lock_key, entity, due, place) WHERE true
+        ON CONFLICT DO NOTHING;
+            END IF;
+            IF FOUND THEN
+                added := added || next.queue;
+                EXIT;
+            END IF;
+            EXIT WHEN EXISTS (SELECT FROM tenure_jobs WHERE app = app_ AND id = next.id);
+        END LOOP;
+    END LOOP;
+    settings := set_config('lock_timeout', lock_timeout::text, true);
+    FOR next IN SELECT queue, count(*) AS n FROM unnest(added) job (queue) GROUP BY queue ORDER BY queue COLLATE "C"
+    LOOP
+        IF (SELECT full_until IS NULL AND capacity > count_per_job * next.n FROM tenure_job_queues
+            WHERE app = app_ AND name = next.queue) IS NOT TRUE
+        THEN
+            PERFORM pg_advisory_xact_lock('tenure_job_queues'::regclass::oid::integer, hashtext(app_ || '/' || next.queue));
+                SELECT * INTO current FROM tenure_job_queues WHERE app = app_ AND name = next.queue;
+                IF NOT FOUND THEN
+                    RAISE serialization_failure USING MESSAGE = 'the queue has just been deleted';
+                END IF;
+                clock := date_part('epoch', clock_timestamp());
+                is_counted := (current.full_until BETWEEN clock AND clock + current.capacity * 3e-06)
+                    IS NOT TRUE;
+            room := -1;
+            IF is_counted THEN
+                room := current.capacity - (SELECT count(*) FROM generate_series(0, 5) states (one), LATERAL (
+            SELECT FROM tenure_jobs WHERE app = app_ AND state = one AND state < 7 AND queue = next.queue
+            ORDER BY state, queue, rank, at, id LIMIT least(current.capacity, 1e18) + 1) counted);
+            END IF;
+            IF room < 0 THEN
+                ROLLBACK AND CHAIN;
+        settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true) || set_config('lock_timeout', lock_timeout::text, true);
+        PERFORM set_config('client_min_messages', 'warning', true),
+        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true);
+                reply := int8send(-1) || int8send(octet_length(next.queue)) || textsend(next.queue);
+                room := room + next.n;
+            END IF;
+            current.full_until := CASE WHEN room > 0 OR current.capacity <= 100 THEN NULL
+                WHEN current.capacity <= 10000 THEN 0
+                ELSE clock + current.capacity * 3e-06 END;
+            UPDATE tenure_job_queues SET full_until = current.full_until
+            WHERE app = app_ AND name = next.queue AND is_counted AND full_until IS DISTINCT FROM current.full_until;
+            EXIT WHEN reply IS NOT NULL;
+        END IF;
+    END LOOP;
+    IF added = '{}' THEN
+        settings := set_config('synchronous_commit', 'off', true);
+        COMMIT AND CHAIN;
+        settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true) || set_config('lock_timeout', lock_timeout::text, true);
+        PERFORM set_config('client_min_messages', 'warning', true),
+        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true);
+        PERFORM FROM tenure_job_meta WHERE id > '' FOR KEY SHARE;
+    END IF;
+    IF reply IS NULL AND duplicates <> '{}' THEN
+        SELECT string_agg(part, '') INTO reply FROM unnest(duplicates) part;
+    END IF;
+    COMMIT;
+END $$;
+END IF;
+IF 'tenure_job_first_full_a8d94498' <> ALL (existing) THEN
+CREATE FUNCTION tenure_job_first_full_a8d94498(app_ text, ids text[], queues text[], unique_keys text[]) RETURNS bytea LANGUAGE plpgsql
+    STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
+DECLARE clock float8 := date_part('epoch', clock_timestamp()); next record; current tenure_job_queues;
+BEGIN
+    IF pg_is_in_recovery() THEN
+        RAISE read_only_sql_transaction USING MESSAGE = 'the server is a standby';
+    END IF;
+    FOR next IN SELECT name, count(DISTINCT coalesce(key, chr(9) || job_id)) AS n
+        FROM unnest(ids, queues, unique_keys) job (job_id, name, key)
+        WHERE (SELECT id FROM tenure_jobs WHERE app = app_ AND id = job_id) IS NULL
+            AND (SELECT id FROM tenure_jobs WHERE app = app_ AND queue = name
+                AND unique_key >= key AND unique_key < key || chr(10) ORDER BY unique_key LIMIT 1) IS NULL
+        GROUP BY name
+    LOOP
+        SELECT * INTO current FROM tenure_job_queues WHERE app = app_ AND name = next.name;
+        CONTINUE WHEN NOT FOUND;
+        IF current.full_until BETWEEN clock AND clock + current.capacity * 3e-06 THEN
+            RETURN int8send(octet_length(next.name)) || textsend(next.name);
+        ELSIF (SELECT count(*) FROM generate_series(0, 5) states (one), LATERAL (
+            SELECT FROM tenure_jobs WHERE app = app_ AND state = one AND state < 7 AND queue = next.name
+            ORDER BY state, queue, rank, at, id LIMIT current.capacity) counted) + next.n > current.capacity THEN
+            RETURN int8send(octet_length(next.name)) || textsend(next.name);
+        END IF;
+    END LOOP;
+    RETURN NULL;
+END $$;
+END IF;
 IF 'tenure_job_declare_e274f893' <> ALL (existing) THEN
 CREATE PROCEDURE tenure_job_declare_e274f893(INOUT reply bytea, app_ text, names text[], capacities bigint[], limits bigint[], served bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
@@ -146,9 +457,9 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_apps_44d9edd1' <> ALL (existing) THEN
-CREATE FUNCTION tenure_job_apps_44d9edd1(app_ text) RETURNS bytea LANGUAGE plpgsql STABLE
-    SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
+IF 'tenure_job_apps_9843af38' <> ALL (existing) THEN
+CREATE FUNCTION tenure_job_apps_9843af38(app_ text) RETURNS bytea LANGUAGE plpgsql
+    STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); 
 BEGIN
     IF pg_is_in_recovery() THEN
@@ -158,9 +469,9 @@ BEGIN
         FROM (SELECT app, count(*) AS queues FROM tenure_job_queues GROUP BY app) apps);
 END $$;
 END IF;
-IF 'tenure_job_now_2b9f7ebd' <> ALL (existing) THEN
-CREATE FUNCTION tenure_job_now_2b9f7ebd(app_ text) RETURNS bytea LANGUAGE plpgsql STABLE
-    SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
+IF 'tenure_job_now_3372911f' <> ALL (existing) THEN
+CREATE FUNCTION tenure_job_now_3372911f(app_ text) RETURNS bytea LANGUAGE plpgsql
+    STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); 
 BEGIN
     IF pg_is_in_recovery() THEN
@@ -168,9 +479,9 @@ BEGIN
     END IF;RETURN int8send((clock * 1e6)::bigint);
 END $$;
 END IF;
-IF 'tenure_job_queue_ids_e68e55f2' <> ALL (existing) THEN
-CREATE FUNCTION tenure_job_queue_ids_e68e55f2(app_ text) RETURNS bytea LANGUAGE plpgsql STABLE
-    SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
+IF 'tenure_job_queue_ids_3a6a0a96' <> ALL (existing) THEN
+CREATE FUNCTION tenure_job_queue_ids_3a6a0a96(app_ text) RETURNS bytea LANGUAGE plpgsql
+    STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); 
 BEGIN
     IF pg_is_in_recovery() THEN
@@ -179,9 +490,9 @@ BEGIN
     RETURN (SELECT string_agg(int8send(octet_length(name)) || textsend(name) || int8send(id), '') FROM tenure_job_queues WHERE app = app_);
 END $$;
 END IF;
-IF 'tenure_job_queues_f98a4264' <> ALL (existing) THEN
-CREATE FUNCTION tenure_job_queues_f98a4264(app_ text, name_ text, ttl float8) RETURNS bytea LANGUAGE plpgsql STABLE
-    SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
+IF 'tenure_job_queues_4b56224f' <> ALL (existing) THEN
+CREATE FUNCTION tenure_job_queues_4b56224f(app_ text, name_ text, ttl float8) RETURNS bytea LANGUAGE plpgsql
+    STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); current tenure_job_queues; queue_ text; counts record; failed record; totals record; records json[] := '{}';
 BEGIN
     IF pg_is_in_recovery() THEN
@@ -212,11 +523,11 @@ BEGIN
             'finished', coalesce(totals.finished, 0), 'dropped', coalesce(totals.dropped, 0));
     END LOOP;
     RETURN textsend(json_build_array(records, ARRAY(SELECT json_build_array(id, name, joined_at::numeric, beat_at::numeric, queues)
-        FROM tenure_job_workers WHERE app = app_ AND beat_at > clock - ttl ORDER BY joined_at, id))::text);
+        FROM tenure_job_workers WHERE app = app_ AND abs(clock - beat_at) < ttl ORDER BY joined_at, id))::text);
 END $$;
 END IF;
-IF 'tenure_job_delete_queue_9395301c' <> ALL (existing) THEN
-CREATE PROCEDURE tenure_job_delete_queue_9395301c(INOUT reply bytea, app_ text, queue_ text, ttl float8, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_delete_queue_a0f5d234' <> ALL (existing) THEN
+CREATE PROCEDURE tenure_job_delete_queue_a0f5d234(INOUT reply bytea, app_ text, queue_ text, ttl float8, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); jobs tid[]; n bigint; most bigint; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
 BEGIN
@@ -252,16 +563,14 @@ BEGIN
         SELECT count(*), array_agg(DISTINCT lock_key) INTO n, keys FROM deleted;
         WITH holders AS (
             UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
-                SELECT (SELECT CASE WHEN NOT holds AND (state <> 0 OR at <= clock) THEN ctid END
-                    FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1)
-                FROM unnest(keys) key))
+                SELECT tenure_job_next_holder_42b87a33(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
     SELECT max_running INTO most FROM tenure_job_queues WHERE app = app_ AND name = queue_ FOR UPDATE;
     reply := int8send(FOUND::integer);
     IF most IS NULL OR NOT EXISTS (
-        SELECT FROM tenure_job_workers WHERE app = app_ AND beat_at > clock - ttl AND queue_ = ANY (queues))
+        SELECT FROM tenure_job_workers WHERE app = app_ AND abs(clock - beat_at) < ttl AND queue_ = ANY (queues))
     THEN
         DELETE FROM tenure_job_queues WHERE app = app_ AND name = queue_;
         DELETE FROM tenure_job_counts WHERE app = app_ AND queue = queue_;
@@ -269,9 +578,9 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_get_be716bac' <> ALL (existing) THEN
-CREATE FUNCTION tenure_job_get_be716bac(app_ text, queue_ text, id_ text) RETURNS bytea LANGUAGE plpgsql STABLE
-    SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
+IF 'tenure_job_get_b135b3b2' <> ALL (existing) THEN
+CREATE FUNCTION tenure_job_get_b135b3b2(app_ text, queue_ text, id_ text) RETURNS bytea LANGUAGE plpgsql
+    STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); 
 BEGIN
     IF pg_is_in_recovery() THEN
@@ -280,7 +589,7 @@ BEGIN
     RETURN (SELECT float8send(j.at) || float8send(j.enqueued_at) || float8send(j.scheduled_at) || int4send(j.failures)
             || int4send(j.crashes) || int2send((j.state)::smallint) || int2send(j.rank) || boolsend(j.holds)
             || int8send(octet_length(j.id)) || textsend(j.id) || int8send(octet_length(j.queue)) || textsend(j.queue) || int8send(octet_length(j.secret)) || textsend(j.secret)
-            || int8send(octet_length(coalesce(j.message_id, ''))) || textsend(coalesce(j.message_id, '')) || int8send(octet_length(coalesce(j.module, ''))) || textsend(coalesce(j.module, '')) || int8send(octet_length(coalesce(j.headers, ''))) || textsend(coalesce(j.headers, '')) || int8send(octet_length(coalesce(j.lock_key, ''))) || textsend(coalesce(j.lock_key, '')) || int8send(octet_length(coalesce(j.unique_key, ''))) || textsend(coalesce(j.unique_key, '')) || int8send(octet_length(coalesce(array_to_json(j.attempts)::text, '[]'))) || textsend(coalesce(array_to_json(j.attempts)::text, '[]'))
+            || int8send(octet_length(coalesce(j.message_id, ''))) || textsend(coalesce(j.message_id, '')) || int8send(octet_length(coalesce(j.module, ''))) || textsend(coalesce(j.module, '')) || int8send(octet_length(coalesce(j.headers, ''))) || textsend(coalesce(j.headers, '')) || int8send(octet_length(coalesce(j.lock_key, ''))) || textsend(coalesce(j.lock_key, '')) || int8send(octet_length(coalesce(split_part(j.unique_key, chr(9), 1), ''))) || textsend(coalesce(split_part(j.unique_key, chr(9), 1), '')) || int8send(octet_length(coalesce(array_to_json(j.attempts)::text, '[]'))) || textsend(coalesce(array_to_json(j.attempts)::text, '[]'))
             || int8send(coalesce(octet_length(j.entity), 0)) || coalesce(j.entity, '')
             || int8send(octet_length(j.arguments)) || j.arguments FROM tenure_jobs j WHERE ctid = (SELECT ctid FROM tenure_jobs WHERE app = app_ AND id = id_ AND queue = queue_ AND state + 0 <> 6
         UNION ALL
@@ -289,9 +598,9 @@ BEGIN
         LIMIT 1));
 END $$;
 END IF;
-IF 'tenure_job_queue_of_failed_b2ca745a' <> ALL (existing) THEN
-CREATE FUNCTION tenure_job_queue_of_failed_b2ca745a(app_ text, id_ text) RETURNS bytea LANGUAGE plpgsql STABLE
-    SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
+IF 'tenure_job_queue_of_failed_6f2fe738' <> ALL (existing) THEN
+CREATE FUNCTION tenure_job_queue_of_failed_6f2fe738(app_ text, id_ text) RETURNS bytea LANGUAGE plpgsql
+    STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); 
 BEGIN
     IF pg_is_in_recovery() THEN
@@ -304,9 +613,9 @@ BEGIN
     ) matches LIMIT 1);
 END $$;
 END IF;
-IF 'tenure_job_page_b54ba024' <> ALL (existing) THEN
-CREATE FUNCTION tenure_job_page_b54ba024(app_ text, queue_ text, one bigint, most bigint, after_rank bigint, after_at float8, after_id text) RETURNS bytea LANGUAGE plpgsql STABLE
-    SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
+IF 'tenure_job_page_274d2bcb' <> ALL (existing) THEN
+CREATE FUNCTION tenure_job_page_274d2bcb(app_ text, queue_ text, one bigint, most bigint, after_rank bigint, after_at float8, after_id text) RETURNS bytea LANGUAGE plpgsql
+    STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); j tenure_jobs; parts bytea[] := '{}'; size bigint := 0;
 BEGIN
     IF pg_is_in_recovery() THEN
@@ -317,7 +626,7 @@ BEGIN
             parts := parts || (float8send(j.at) || float8send(j.enqueued_at) || float8send(j.scheduled_at) || int4send(j.failures)
             || int4send(j.crashes) || int2send((j.state)::smallint) || int2send(j.rank) || boolsend(j.holds)
             || int8send(octet_length(j.id)) || textsend(j.id) || int8send(octet_length(j.queue)) || textsend(j.queue) || int8send(octet_length(j.secret)) || textsend(j.secret)
-            || int8send(octet_length(coalesce(j.message_id, ''))) || textsend(coalesce(j.message_id, '')) || int8send(octet_length(coalesce(j.module, ''))) || textsend(coalesce(j.module, '')) || int8send(octet_length(coalesce(j.headers, ''))) || textsend(coalesce(j.headers, '')) || int8send(octet_length(coalesce(j.lock_key, ''))) || textsend(coalesce(j.lock_key, '')) || int8send(octet_length(coalesce(j.unique_key, ''))) || textsend(coalesce(j.unique_key, '')) || int8send(octet_length(coalesce(array_to_json(j.attempts)::text, '[]'))) || textsend(coalesce(array_to_json(j.attempts)::text, '[]'))
+            || int8send(octet_length(coalesce(j.message_id, ''))) || textsend(coalesce(j.message_id, '')) || int8send(octet_length(coalesce(j.module, ''))) || textsend(coalesce(j.module, '')) || int8send(octet_length(coalesce(j.headers, ''))) || textsend(coalesce(j.headers, '')) || int8send(octet_length(coalesce(j.lock_key, ''))) || textsend(coalesce(j.lock_key, '')) || int8send(octet_length(coalesce(split_part(j.unique_key, chr(9), 1), ''))) || textsend(coalesce(split_part(j.unique_key, chr(9), 1), '')) || int8send(octet_length(coalesce(array_to_json(j.attempts)::text, '[]'))) || textsend(coalesce(array_to_json(j.attempts)::text, '[]'))
             || int8send(coalesce(octet_length(j.entity), 0)) || coalesce(j.entity, '')
             || int8send(octet_length(j.arguments)) || j.arguments);
             size := size + octet_length(j.arguments);
@@ -330,7 +639,7 @@ BEGIN
             parts := parts || (float8send(j.at) || float8send(j.enqueued_at) || float8send(j.scheduled_at) || int4send(j.failures)
             || int4send(j.crashes) || int2send((j.state)::smallint) || int2send(j.rank) || boolsend(j.holds)
             || int8send(octet_length(j.id)) || textsend(j.id) || int8send(octet_length(j.queue)) || textsend(j.queue) || int8send(octet_length(j.secret)) || textsend(j.secret)
-            || int8send(octet_length(coalesce(j.message_id, ''))) || textsend(coalesce(j.message_id, '')) || int8send(octet_length(coalesce(j.module, ''))) || textsend(coalesce(j.module, '')) || int8send(octet_length(coalesce(j.headers, ''))) || textsend(coalesce(j.headers, '')) || int8send(octet_length(coalesce(j.lock_key, ''))) || textsend(coalesce(j.lock_key, '')) || int8send(octet_length(coalesce(j.unique_key, ''))) || textsend(coalesce(j.unique_key, '')) || int8send(octet_length(coalesce(array_to_json(j.attempts)::text, '[]'))) || textsend(coalesce(array_to_json(j.attempts)::text, '[]'))
+            || int8send(octet_length(coalesce(j.message_id, ''))) || textsend(coalesce(j.message_id, '')) || int8send(octet_length(coalesce(j.module, ''))) || textsend(coalesce(j.module, '')) || int8send(octet_length(coalesce(j.headers, ''))) || textsend(coalesce(j.headers, '')) || int8send(octet_length(coalesce(j.lock_key, ''))) || textsend(coalesce(j.lock_key, '')) || int8send(octet_length(coalesce(split_part(j.unique_key, chr(9), 1), ''))) || textsend(coalesce(split_part(j.unique_key, chr(9), 1), '')) || int8send(octet_length(coalesce(array_to_json(j.attempts)::text, '[]'))) || textsend(coalesce(array_to_json(j.attempts)::text, '[]'))
             || int8send(coalesce(octet_length(j.entity), 0)) || coalesce(j.entity, '')
             || int8send(octet_length(j.arguments)) || j.arguments);
             size := size + octet_length(j.arguments);
@@ -340,8 +649,8 @@ BEGIN
     RETURN (SELECT string_agg(part, '') FROM unnest(parts) part);
 END $$;
 END IF;
-IF 'tenure_job_retry_927a94a4' <> ALL (existing) THEN
-CREATE PROCEDURE tenure_job_retry_927a94a4(INOUT reply bytea, app_ text, queue_ text, id_ text, started float8, room bigint, most bigint, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_retry_7b44de16' <> ALL (existing) THEN
+CREATE PROCEDURE tenure_job_retry_7b44de16(INOUT reply bytea, app_ text, queue_ text, id_ text, started float8, room bigint, most bigint, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); n bigint := 0; job tid;
 BEGIN
@@ -356,7 +665,7 @@ BEGIN
     settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true);
     IF id_ IS NOT NULL THEN
         UPDATE tenure_jobs SET state = CASE WHEN lock_key IS NULL THEN 1 ELSE 4 END,
-            rank = 0, failures = 0, crashes = 0, at = clock WHERE ctid = (SELECT ctid FROM tenure_jobs WHERE app = app_ AND id = id_ AND queue = queue_ AND state + 0 = 7
+            rank = 0, failures = 0, crashes = 0, at = tenure_job_place_c914d3d9(app_, lock_key, NULL, 0, date_part('epoch', clock_timestamp()), 1e-06::float8) WHERE ctid = (SELECT ctid FROM tenure_jobs WHERE app = app_ AND id = id_ AND queue = queue_ AND state + 0 = 7
         UNION ALL
         (SELECT ctid FROM tenure_jobs WHERE app = app_ AND message_id BETWEEN id_ AND id_ AND queue = queue_
             AND state + 0 = 7 ORDER BY message_id)
@@ -371,10 +680,10 @@ BEGIN
             ORDER BY state, queue, rank, at, id LIMIT coalesce(room, 0)) counted), 0);
         END IF;
         FOR job IN SELECT ctid FROM tenure_jobs WHERE app = app_ AND state = 7 AND queue = queue_ AND at NOT BETWEEN coalesce(started, 'infinity') AND clock + 1
-            ORDER BY at, id LIMIT least(room, most) FOR UPDATE
+            ORDER BY at, id LIMIT least(room, most) FOR NO KEY UPDATE
         LOOP
             UPDATE tenure_jobs SET state = CASE WHEN lock_key IS NULL THEN 1 ELSE 4 END,
-            rank = 0, failures = 0, crashes = 0, at = clock + n * 1e-06::float8 WHERE ctid = job;
+            rank = 0, failures = 0, crashes = 0, at = tenure_job_place_c914d3d9(app_, lock_key, NULL, 0, date_part('epoch', clock_timestamp()), 1e-06::float8) WHERE ctid = job;
             n := n + FOUND::integer;
         END LOOP;
         IF n = room AND n > 0 THEN
@@ -385,8 +694,8 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_discard_36a4ffb3' <> ALL (existing) THEN
-CREATE PROCEDURE tenure_job_discard_36a4ffb3(INOUT reply bytea, app_ text, queue_ text, is_failed boolean, id_ text, started float8, most bigint, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_discard_e1583cce' <> ALL (existing) THEN
+CREATE PROCEDURE tenure_job_discard_e1583cce(INOUT reply bytea, app_ text, queue_ text, is_failed boolean, id_ text, started float8, most bigint, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); jobs tid[]; n bigint; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
 BEGIN
@@ -451,9 +760,7 @@ BEGIN
         SELECT count(*), array_agg(DISTINCT lock_key) INTO n, keys FROM deleted;
         WITH holders AS (
             UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
-                SELECT (SELECT CASE WHEN NOT holds AND (state <> 0 OR at <= clock) THEN ctid END
-                    FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1)
-                FROM unnest(keys) key))
+                SELECT tenure_job_next_holder_42b87a33(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
@@ -525,8 +832,8 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_copy_a0d2be9c' <> ALL (existing) THEN
-CREATE PROCEDURE tenure_job_copy_a0d2be9c(INOUT reply bytea, app_ text, ids text[], queues text[], states bigint[], times float8[], enqueue_times float8[], scheduled_times float8[],
+IF 'tenure_job_copy_327a9014' <> ALL (existing) THEN
+CREATE PROCEDURE tenure_job_copy_327a9014(INOUT reply bytea, app_ text, ids text[], queues text[], states bigint[], times float8[], enqueue_times float8[], scheduled_times float8[],
     ranks bigint[], failure_counts bigint[], crash_counts bigint[], secrets text[], message_ids text[], records text[],
     data bytea[], modules text[], header_texts text[], lock_keys text[], unique_keys text[], holders bigint[],
     entities bytea[], capacity_ bigint, source_ text, token_ bigint, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
@@ -562,7 +869,7 @@ BEGIN
             arguments, module, headers, lock_key, unique_key, holds, entity)
     LOOP
         has_key := next.holds = 1 AND next.lock_key <> '' AND next.state <> 7
-            AND (SELECT holds AND id <> next.id FROM tenure_jobs WHERE app = app_ AND lock_key = next.lock_key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1) IS NOT TRUE;
+            AND coalesce((SELECT id FROM tenure_jobs WHERE app = app_ AND lock_key = next.lock_key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = true ORDER BY holds DESC, at, id LIMIT 1), next.id) = next.id;
         INSERT INTO tenure_jobs AS j (app, id, state, source, token, is_held_failed, queue, at, enqueued_at, scheduled_at, rank, failures, crashes, secret, message_id, attempts, arguments, module, headers, lock_key, unique_key, holds, entity)
         VALUES (app_, next.id,
             CASE WHEN source_ IS NOT NULL THEN 6 WHEN next.state = 7 THEN 7
@@ -584,29 +891,26 @@ BEGIN
             OR next.state <> 7 AND (j.state = 7 OR j.is_held_failed));
         CONTINUE WHEN NOT FOUND;
         n := n + 1;
-        CONTINUE WHEN next.unique_key = '' OR next.state = 7;
+        CONTINUE WHEN next.unique_key = '' OR next.state = 7
+            OR NOT ((CASE WHEN pg_try_advisory_lock_shared(hashtextextended(concat_ws(chr(9), 'tenure_jobs'::regclass::oid, app_, next.queue), 0)) THEN pg_advisory_unlock_shared(hashtextextended(concat_ws(chr(9), 'tenure_jobs'::regclass::oid, app_, next.queue), 0)) ELSE false END) AND (CASE WHEN pg_try_advisory_lock_shared(hashtextextended(concat_ws(chr(9), 'tenure_jobs'::regclass::oid, app_, next.queue, next.unique_key), 0)) THEN pg_advisory_unlock_shared(hashtextextended(concat_ws(chr(9), 'tenure_jobs'::regclass::oid, app_, next.queue, next.unique_key), 0)) ELSE false END));
         BEGIN
             UPDATE tenure_jobs SET unique_key = next.unique_key WHERE app = app_ AND id = next.id;
         EXCEPTION WHEN unique_violation THEN
         END;
     END LOOP;
+    UPDATE tenure_job_meta SET confirmations = confirmations + 1 WHERE id > '';
     WITH holders AS (
             UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
-                SELECT (SELECT CASE WHEN NOT holds AND (state <> 0 OR at <= clock) THEN ctid END
-                    FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1)
-                FROM unnest(keys) key))
+                SELECT tenure_job_next_holder_42b87a33(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
-    IF n < cardinality(ids) THEN
-        UPDATE tenure_job_meta SET confirmations = confirmations + 1 WHERE id > '';
-    END IF;
     reply := int8send(n);
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_hold_stored_58533af2' <> ALL (existing) THEN
-CREATE PROCEDURE tenure_job_hold_stored_58533af2(INOUT reply bytea, app_ text, queue_ text, most bigint, source_ text, token_ bigint, ttl float8, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_hold_stored_64a92340' <> ALL (existing) THEN
+CREATE PROCEDURE tenure_job_hold_stored_64a92340(INOUT reply bytea, app_ text, queue_ text, most bigint, source_ text, token_ bigint, ttl float8, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); job tid; jobs tid[]; j tenure_jobs; parts bytea[] := '{}'; size bigint := 0; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
 BEGIN
@@ -620,7 +924,7 @@ BEGIN
     settings := set_config('lock_timeout', lock_timeout::text, true);
     settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true);
     PERFORM pg_advisory_xact_lock('tenure_job_workers'::regclass::oid::integer, hashtext(app_));
-    IF ARRAY(SELECT id FROM tenure_job_workers WHERE app = app_ AND beat_at > clock - ttl)
+    IF ARRAY(SELECT id FROM tenure_job_workers WHERE app = app_ AND abs(clock - beat_at) < ttl)
         && ARRAY(SELECT owner FROM tenure_jobs WHERE app = app_ AND state = 3 AND queue = queue_
             ORDER BY state, queue, rank, at, id) THEN
         most := 0;
@@ -630,7 +934,7 @@ BEGIN
             SELECT ctid, rank, at, id FROM tenure_jobs WHERE app = app_ AND state = one AND state < 7 AND queue = queue_ ORDER BY state, queue, rank, at, id LIMIT most FOR NO KEY UPDATE) first
         ORDER BY rank, at, id
     ) || ARRAY(SELECT ctid FROM tenure_jobs WHERE app = app_ AND state = 7 AND queue = queue_ ORDER BY at, id LIMIT most FOR UPDATE);
-    IF ARRAY(SELECT id FROM tenure_job_workers WHERE app = app_ AND beat_at > clock - ttl)
+    IF ARRAY(SELECT id FROM tenure_job_workers WHERE app = app_ AND abs(clock - beat_at) < ttl)
         && ARRAY(SELECT owner FROM tenure_jobs WHERE app = app_ AND state = 3 AND queue = queue_
             ORDER BY state, queue, rank, at, id) THEN
         jobs := '{}';
@@ -644,7 +948,7 @@ BEGIN
         parts := parts || (float8send(j.at) || float8send(j.enqueued_at) || float8send(j.scheduled_at) || int4send(j.failures)
             || int4send(j.crashes) || int2send((j.state)::smallint) || int2send(j.rank) || boolsend(j.holds)
             || int8send(octet_length(j.id)) || textsend(j.id) || int8send(octet_length(j.queue)) || textsend(j.queue) || int8send(octet_length(j.secret)) || textsend(j.secret)
-            || int8send(octet_length(coalesce(j.message_id, ''))) || textsend(coalesce(j.message_id, '')) || int8send(octet_length(coalesce(j.module, ''))) || textsend(coalesce(j.module, '')) || int8send(octet_length(coalesce(j.headers, ''))) || textsend(coalesce(j.headers, '')) || int8send(octet_length(coalesce(j.lock_key, ''))) || textsend(coalesce(j.lock_key, '')) || int8send(octet_length(coalesce(j.unique_key, ''))) || textsend(coalesce(j.unique_key, '')) || int8send(octet_length(coalesce(array_to_json(j.attempts)::text, '[]'))) || textsend(coalesce(array_to_json(j.attempts)::text, '[]'))
+            || int8send(octet_length(coalesce(j.message_id, ''))) || textsend(coalesce(j.message_id, '')) || int8send(octet_length(coalesce(j.module, ''))) || textsend(coalesce(j.module, '')) || int8send(octet_length(coalesce(j.headers, ''))) || textsend(coalesce(j.headers, '')) || int8send(octet_length(coalesce(j.lock_key, ''))) || textsend(coalesce(j.lock_key, '')) || int8send(octet_length(coalesce(split_part(j.unique_key, chr(9), 1), ''))) || textsend(coalesce(split_part(j.unique_key, chr(9), 1), '')) || int8send(octet_length(coalesce(array_to_json(j.attempts)::text, '[]'))) || textsend(coalesce(array_to_json(j.attempts)::text, '[]'))
             || int8send(coalesce(octet_length(j.entity), 0)) || coalesce(j.entity, '')
             || int8send(octet_length(j.arguments)) || j.arguments);
             size := size + octet_length(j.arguments);
@@ -652,9 +956,7 @@ BEGIN
     END LOOP;
     WITH holders AS (
             UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
-                SELECT (SELECT CASE WHEN NOT holds AND (state <> 0 OR at <= clock) THEN ctid END
-                    FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1)
-                FROM unnest(keys) key))
+                SELECT tenure_job_next_holder_42b87a33(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
@@ -662,9 +964,9 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_held_edfeaea3' <> ALL (existing) THEN
-CREATE FUNCTION tenure_job_held_edfeaea3(app_ text, source_ text) RETURNS SETOF bytea LANGUAGE plpgsql STABLE
-    SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
+IF 'tenure_job_held_7d9bd0fb' <> ALL (existing) THEN
+CREATE FUNCTION tenure_job_held_7d9bd0fb(app_ text, source_ text) RETURNS SETOF bytea LANGUAGE plpgsql
+    STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); 
 BEGIN
     IF pg_is_in_recovery() THEN
@@ -674,14 +976,14 @@ BEGIN
             || int4send(j.crashes) || int2send((CASE WHEN is_held_failed THEN 7 ELSE CASE WHEN at > clock THEN 0 WHEN lock_key IS NOT NULL AND NOT holds THEN 4
         WHEN crashes >= 2 THEN 2 ELSE 1 END END)::smallint) || int2send(j.rank) || boolsend(j.holds)
             || int8send(octet_length(j.id)) || textsend(j.id) || int8send(octet_length(j.queue)) || textsend(j.queue) || int8send(octet_length(j.secret)) || textsend(j.secret)
-            || int8send(octet_length(coalesce(j.message_id, ''))) || textsend(coalesce(j.message_id, '')) || int8send(octet_length(coalesce(j.module, ''))) || textsend(coalesce(j.module, '')) || int8send(octet_length(coalesce(j.headers, ''))) || textsend(coalesce(j.headers, '')) || int8send(octet_length(coalesce(j.lock_key, ''))) || textsend(coalesce(j.lock_key, '')) || int8send(octet_length(coalesce(j.unique_key, ''))) || textsend(coalesce(j.unique_key, '')) || int8send(octet_length(coalesce(array_to_json(j.attempts)::text, '[]'))) || textsend(coalesce(array_to_json(j.attempts)::text, '[]'))
+            || int8send(octet_length(coalesce(j.message_id, ''))) || textsend(coalesce(j.message_id, '')) || int8send(octet_length(coalesce(j.module, ''))) || textsend(coalesce(j.module, '')) || int8send(octet_length(coalesce(j.headers, ''))) || textsend(coalesce(j.headers, '')) || int8send(octet_length(coalesce(j.lock_key, ''))) || textsend(coalesce(j.lock_key, '')) || int8send(octet_length(coalesce(split_part(j.unique_key, chr(9), 1), ''))) || textsend(coalesce(split_part(j.unique_key, chr(9), 1), '')) || int8send(octet_length(coalesce(array_to_json(j.attempts)::text, '[]'))) || textsend(coalesce(array_to_json(j.attempts)::text, '[]'))
             || int8send(coalesce(octet_length(j.entity), 0)) || coalesce(j.entity, '')
             || int8send(octet_length(j.arguments)) || j.arguments || int8send(octet_length(source)) || textsend(source) || int8send(token)
     FROM (SELECT * FROM tenure_jobs WHERE app = app_ AND state = 6 AND (source = source_ OR source_ IS NULL) ORDER BY state, queue, rank, at, id) j;
 END $$;
 END IF;
-IF 'tenure_job_release_held_22d62658' <> ALL (existing) THEN
-CREATE PROCEDURE tenure_job_release_held_22d62658(INOUT reply bytea, app_ text, ids text[], token_ bigint, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_release_held_2e0c62b3' <> ALL (existing) THEN
+CREATE PROCEDURE tenure_job_release_held_2e0c62b3(INOUT reply bytea, app_ text, ids text[], token_ bigint, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); id_ text;
 BEGIN
@@ -699,11 +1001,12 @@ BEGIN
         WHEN crashes >= 2 THEN 2 ELSE 1 END END, source = NULL, token = NULL, is_held_failed = NULL, replaced_numbers = NULL, replaced_texts = NULL
         WHERE app = app_ AND id = id_ AND state + 0 = 6 AND token = coalesce(token_, token);
     END LOOP;
+    UPDATE tenure_job_meta SET confirmations = confirmations + 1 WHERE id > '';
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_drop_held_f55521e8' <> ALL (existing) THEN
-CREATE PROCEDURE tenure_job_drop_held_f55521e8(INOUT reply bytea, app_ text, source_ text, below bigint, ids text[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_drop_held_f24841d5' <> ALL (existing) THEN
+CREATE PROCEDURE tenure_job_drop_held_f24841d5(INOUT reply bytea, app_ text, source_ text, below bigint, ids text[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); jobs tid[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
 BEGIN
@@ -729,9 +1032,7 @@ BEGIN
     WHERE ctid = ANY (jobs);
     WITH holders AS (
             UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
-                SELECT (SELECT CASE WHEN NOT holds AND (state <> 0 OR at <= clock) THEN ctid END
-                    FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1)
-                FROM unnest(keys) key))
+                SELECT tenure_job_next_holder_42b87a33(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
@@ -739,186 +1040,9 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_insert_8790e613' <> ALL (existing) THEN
-CREATE PROCEDURE tenure_job_insert_8790e613(INOUT reply bytea, app_ text, ids text[], queues text[], ranks bigint[], delays float8[], times float8[], secrets text[], data bytea[], modules text[], header_texts text[], lock_keys text[], entities bytea[], capacities bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
-DECLARE
-    settings text; clock float8 := date_part('epoch', clock_timestamp()); next record; current tenure_job_queues; room bigint; is_counted boolean; has_repeat boolean := false; began float8 := clock;
-BEGIN
-    IF NOT (current_setting('transaction_isolation') = 'read committed'
-        AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
-        COMMIT;
-        SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
-        PERFORM set_config('client_min_messages', 'warning', true),
-        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true);
-    END IF;
-    settings := set_config('lock_timeout', lock_timeout::text, true);
-    settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true);
-    reply := '';
-    FOR next IN SELECT * FROM unnest(queues, capacities) wanted (name, capacity) LOOP
-        IF NOT EXISTS (SELECT FROM tenure_job_queues WHERE app = app_ AND name = next.name) THEN
-            PERFORM pg_advisory_xact_lock('tenure_job_meta'::regclass::oid::integer, 0);
-            INSERT INTO tenure_job_queues (app, name, id, created_at, capacity, max_running)
-            SELECT app_, next.name, coalesce(max(id), 0) + 1, clock, next.capacity, NULL FROM tenure_job_queues
-            ON CONFLICT (app, name) DO NOTHING;
-            INSERT INTO tenure_job_counts (app, queue) VALUES (app_, next.name) ON CONFLICT (app, queue) DO NOTHING;
-        END IF;
-    END LOOP;
-    FOR next IN
-        SELECT *, lead(queue) OVER (ORDER BY queue COLLATE "C", place) IS DISTINCT FROM queue AS is_last
-        FROM unnest(ids, queues, ranks, delays, times, secrets, data, modules, header_texts, lock_keys, entities) WITH ORDINALITY job (id, queue, rank, delay, scheduled_at, secret, arguments, module, headers, lock_key, entity, place)
-        ORDER BY queue COLLATE "C", place
-    LOOP
-        IF EXISTS (SELECT FROM tenure_jobs WHERE app = app_ AND id = next.id) THEN
-            has_repeat := true;
-        ELSE
-            IF room IS NULL THEN
-                PERFORM pg_advisory_xact_lock('tenure_job_queues'::regclass::oid::integer, hashtext(app_ || '/' || next.queue));
-                SELECT * INTO current FROM tenure_job_queues WHERE app = app_ AND name = next.queue;
-                IF NOT FOUND THEN
-                    RAISE serialization_failure USING MESSAGE = 'the queue has just been deleted';
-                END IF;
-                clock := date_part('epoch', clock_timestamp());
-                is_counted := (current.full_until BETWEEN clock AND clock + current.capacity * 3e-06)
-                    IS NOT TRUE;
-                room := 0;
-                IF is_counted THEN
-                    room := current.capacity - (SELECT count(*) FROM generate_series(0, 5) states (one), LATERAL (
-            SELECT FROM tenure_jobs WHERE app = app_ AND state = one AND state < 7 AND queue = next.queue
-            ORDER BY state, queue, rank, at, id LIMIT current.capacity) counted);
-                END IF;
-            END IF;
-            IF room > 0 THEN
-                INSERT INTO tenure_jobs (app, id, queue, state, rank, at, enqueued_at, scheduled_at, secret, arguments,
-            module, headers, lock_key, entity, unique_key)
-        SELECT app_, id, queue,
-            CASE WHEN delay > 0 THEN 0 WHEN lock_key IS NULL THEN 1 ELSE 4 END, rank,
-            began + delay + (place - 1) * 1e-06::float8, began, coalesce(scheduled_at, began + delay), secret, arguments,
-            module, headers, lock_key, entity, NULL
-        FROM (VALUES (next.id, next.queue, next.rank, next.delay, next.scheduled_at, next.secret, next.arguments, next.module, next.headers, next.lock_key, next.entity, next.place)) job (id, queue, rank, delay, scheduled_at, secret, arguments, module, headers, lock_key, entity, place) WHERE true
-        ON CONFLICT (app, id) DO NOTHING;
-                room := room - FOUND::integer;
-                has_repeat := has_repeat OR NOT FOUND;
-            ELSIF NOT EXISTS (SELECT FROM tenure_jobs WHERE app = app_ AND id = next.id) THEN
-                reply := reply || int8send(next.place - 1);
-            ELSE
-                has_repeat := true;
-            END IF;
-        END IF;
-        IF next.is_last AND room IS NOT NULL THEN
-            current.full_until := CASE WHEN room > 0 OR current.capacity <= 100 THEN NULL
-                WHEN current.capacity <= 10000 THEN 0
-                ELSE clock + current.capacity * 3e-06 END;
-            UPDATE tenure_job_queues SET full_until = current.full_until
-            WHERE app = app_ AND name = next.queue AND is_counted AND full_until IS DISTINCT FROM current.full_until;
-            room := NULL;
-        END IF;
-    END LOOP;
-    IF has_repeat THEN
-        UPDATE tenure_job_meta SET confirmations = confirmations + 1 WHERE id > '';
-    END IF;
-    COMMIT;
-END $$;
-END IF;
-IF 'tenure_job_all_or_none_0e44d77d' <> ALL (existing) THEN
-CREATE PROCEDURE tenure_job_all_or_none_0e44d77d(INOUT reply bytea, app_ text, ids text[], queues text[], ranks bigint[], delays float8[], times float8[], secrets text[], data bytea[], modules text[], header_texts text[], lock_keys text[], entities bytea[], capacities bigint[], unique_keys text[], count_per_job float8, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
-DECLARE
-    settings text; clock float8 := date_part('epoch', clock_timestamp()); next record; current tenure_job_queues; room bigint; is_counted boolean; existing text; added text[] := '{}';
-    duplicates bytea[] := '{}';
-BEGIN
-    IF NOT (current_setting('transaction_isolation') = 'read committed'
-        AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
-        COMMIT;
-        SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
-        PERFORM set_config('client_min_messages', 'warning', true),
-        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true);
-    END IF;
-    settings := set_config('lock_timeout', lock_timeout::text, true);
-    settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true);
-    FOR next IN SELECT DISTINCT ON (name) * FROM unnest(queues, capacities) wanted (name, capacity) LOOP
-        IF NOT EXISTS (SELECT FROM tenure_job_queues WHERE app = app_ AND name = next.name) THEN
-            PERFORM pg_advisory_xact_lock('tenure_job_meta'::regclass::oid::integer, 0);
-            INSERT INTO tenure_job_queues (app, name, id, created_at, capacity, max_running)
-            SELECT app_, next.name, coalesce(max(id), 0) + 1, clock, next.capacity, NULL FROM tenure_job_queues
-            ON CONFLICT (app, name) DO NOTHING;
-            INSERT INTO tenure_job_counts (app, queue) VALUES (app_, next.name) ON CONFLICT (app, queue) DO NOTHING;
-        END IF;
-    END LOOP;
-    FOR next IN SELECT * FROM unnest(ids, queues, ranks, delays, times, secrets, data, modules, header_texts, lock_keys, entities, unique_keys) WITH ORDINALITY job (id, queue, rank, delay, scheduled_at, secret, arguments, module, headers, lock_key, entity, unique_key, place)
-        ORDER BY queue COLLATE "C", unique_key COLLATE "C", place
-    LOOP
-        LOOP
-            INSERT INTO tenure_jobs (app, id, queue, state, rank, at, enqueued_at, scheduled_at, secret, arguments,
-            module, headers, lock_key, entity, unique_key)
-        SELECT app_, id, queue,
-            CASE WHEN delay > 0 THEN 0 WHEN lock_key IS NULL THEN 1 ELSE 4 END, rank,
-            clock + delay + (place - 1) * 1e-06::float8, clock, coalesce(scheduled_at, clock + delay), secret, arguments,
-            module, headers, lock_key, entity, next.unique_key
-        FROM (VALUES (next.id, next.queue, next.rank, next.delay, next.scheduled_at, next.secret, next.arguments, next.module, next.headers, next.lock_key, next.entity, next.place)) job (id, queue, rank, delay, scheduled_at, secret, arguments, module, headers, lock_key, entity, place) WHERE true
-        ON CONFLICT DO NOTHING;
-            IF FOUND THEN
-                added := added || next.queue;
-                EXIT;
-            END IF;
-            EXIT WHEN EXISTS (SELECT FROM tenure_jobs WHERE app = app_ AND id = next.id);
-            SELECT id INTO existing FROM tenure_jobs WHERE app = app_ AND queue = next.queue
-            AND unique_key BETWEEN next.unique_key AND next.unique_key ORDER BY unique_key LIMIT 1 FOR KEY SHARE;
-            CONTINUE WHEN NOT FOUND;
-            duplicates := duplicates || (int8send(next.place - 1) || int8send(octet_length(existing)) || textsend(existing));
-            EXIT;
-        END LOOP;
-    END LOOP;
-    FOR next IN SELECT queue, count(*) AS n FROM unnest(added) job (queue) GROUP BY queue ORDER BY queue COLLATE "C"
-    LOOP
-        IF (SELECT full_until IS NULL AND capacity > count_per_job * next.n FROM tenure_job_queues
-            WHERE app = app_ AND name = next.queue) IS NOT TRUE
-        THEN
-            PERFORM pg_advisory_xact_lock('tenure_job_queues'::regclass::oid::integer, hashtext(app_ || '/' || next.queue));
-                SELECT * INTO current FROM tenure_job_queues WHERE app = app_ AND name = next.queue;
-                IF NOT FOUND THEN
-                    RAISE serialization_failure USING MESSAGE = 'the queue has just been deleted';
-                END IF;
-                clock := date_part('epoch', clock_timestamp());
-                is_counted := (current.full_until BETWEEN clock AND clock + current.capacity * 3e-06)
-                    IS NOT TRUE;
-            room := -1;
-            IF is_counted THEN
-                room := current.capacity - (SELECT count(*) FROM generate_series(0, 5) states (one), LATERAL (
-            SELECT FROM tenure_jobs WHERE app = app_ AND state = one AND state < 7 AND queue = next.queue
-            ORDER BY state, queue, rank, at, id LIMIT least(current.capacity, 1e18) + 1) counted);
-            END IF;
-            IF room < 0 THEN
-                ROLLBACK AND CHAIN;
-        settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true) || set_config('lock_timeout', lock_timeout::text, true);
-        PERFORM set_config('client_min_messages', 'warning', true),
-        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true);
-                reply := int8send(-1) || int8send(octet_length(next.queue)) || textsend(next.queue);
-                room := room + next.n;
-            END IF;
-            current.full_until := CASE WHEN room > 0 OR current.capacity <= 100 THEN NULL
-                WHEN current.capacity <= 10000 THEN 0
-                ELSE clock + current.capacity * 3e-06 END;
-            UPDATE tenure_job_queues SET full_until = current.full_until
-            WHERE app = app_ AND name = next.queue AND is_counted AND full_until IS DISTINCT FROM current.full_until;
-            EXIT WHEN reply IS NOT NULL;
-        END IF;
-    END LOOP;
-    IF added = '{}' THEN
-        settings := set_config('synchronous_commit', 'off', true);
-        COMMIT AND CHAIN;
-        settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true) || set_config('lock_timeout', lock_timeout::text, true);
-        PERFORM set_config('client_min_messages', 'warning', true),
-        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true);
-        PERFORM FROM tenure_job_meta WHERE id > '' FOR KEY SHARE;
-    END IF;
-    IF reply IS NULL AND duplicates <> '{}' THEN
-        SELECT string_agg(part, '') INTO reply FROM unnest(duplicates) part;
-    END IF;
-    COMMIT;
-END $$;
-END IF;
-IF 'tenure_job_find_2c1cb950' <> ALL (existing) THEN
-CREATE FUNCTION tenure_job_find_2c1cb950(app_ text, id_ text, with_arguments boolean) RETURNS bytea LANGUAGE plpgsql STABLE
-    SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
+IF 'tenure_job_find_dad5f525' <> ALL (existing) THEN
+CREATE FUNCTION tenure_job_find_dad5f525(app_ text, id_ text, with_arguments boolean) RETURNS bytea LANGUAGE plpgsql
+    STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); j tenure_jobs; worker text; holder text;
 BEGIN
     IF pg_is_in_recovery() THEN
@@ -934,21 +1058,21 @@ BEGIN
             WHEN 3 THEN (
                 SELECT format('{"worker": %s}', name) FROM tenure_job_workers WHERE app = app_ AND id = j.owner)
             WHEN 8 THEN j.attempts[cardinality(j.attempts)]::text END, '{}'); holder := coalesce(CASE WHEN j.lock_key IS NOT NULL AND j.state < 6 AND NOT j.holds
-            THEN (SELECT CASE WHEN holds THEN id END FROM tenure_jobs WHERE app = app_ AND lock_key = j.lock_key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1) END, '');
+            THEN (SELECT id FROM tenure_jobs WHERE app = app_ AND lock_key = j.lock_key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = true ORDER BY holds DESC, at, id LIMIT 1) END, '');
     RETURN float8send(clock) || float8send(coalesce(j.started_at, 'NaN')) || boolsend(j.is_cancelled)
             || int8send(octet_length(worker)) || textsend(worker) || int8send(octet_length(holder)) || textsend(holder) || int8send(coalesce(octet_length(j.result), 0))
             || coalesce(j.result, '') || float8send(j.at) || float8send(j.enqueued_at) || float8send(j.scheduled_at) || int4send(j.failures)
             || int4send(j.crashes) || int2send((j.state)::smallint) || int2send(j.rank) || boolsend(j.holds)
             || int8send(octet_length(j.id)) || textsend(j.id) || int8send(octet_length(j.queue)) || textsend(j.queue) || int8send(octet_length(j.secret)) || textsend(j.secret)
-            || int8send(octet_length(coalesce(j.message_id, ''))) || textsend(coalesce(j.message_id, '')) || int8send(octet_length(coalesce(j.module, ''))) || textsend(coalesce(j.module, '')) || int8send(octet_length(coalesce(j.headers, ''))) || textsend(coalesce(j.headers, '')) || int8send(octet_length(coalesce(j.lock_key, ''))) || textsend(coalesce(j.lock_key, '')) || int8send(octet_length(coalesce(j.unique_key, ''))) || textsend(coalesce(j.unique_key, '')) || int8send(octet_length(coalesce(array_to_json(j.attempts)::text, '[]'))) || textsend(coalesce(array_to_json(j.attempts)::text, '[]'))
+            || int8send(octet_length(coalesce(j.message_id, ''))) || textsend(coalesce(j.message_id, '')) || int8send(octet_length(coalesce(j.module, ''))) || textsend(coalesce(j.module, '')) || int8send(octet_length(coalesce(j.headers, ''))) || textsend(coalesce(j.headers, '')) || int8send(octet_length(coalesce(j.lock_key, ''))) || textsend(coalesce(j.lock_key, '')) || int8send(octet_length(coalesce(split_part(j.unique_key, chr(9), 1), ''))) || textsend(coalesce(split_part(j.unique_key, chr(9), 1), '')) || int8send(octet_length(coalesce(array_to_json(j.attempts)::text, '[]'))) || textsend(coalesce(array_to_json(j.attempts)::text, '[]'))
             || int8send(coalesce(octet_length(j.entity), 0)) || coalesce(j.entity, '')
             || int8send(octet_length(j.arguments)) || j.arguments;
 END $$;
 END IF;
-IF 'tenure_job_newest_4b6b0811' <> ALL (existing) THEN
-CREATE FUNCTION tenure_job_newest_4b6b0811(app_ text, name_ text, states bigint[], causes bigint[], most bigint, after_time float8, after_at float8, after_id text,
-    below_at float8, below_id text) RETURNS SETOF bytea LANGUAGE plpgsql STABLE
-    SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
+IF 'tenure_job_newest_09b14301' <> ALL (existing) THEN
+CREATE FUNCTION tenure_job_newest_09b14301(app_ text, name_ text, states bigint[], causes bigint[], most bigint, after_time float8, after_at float8, after_id text,
+    below_at float8, below_id text) RETURNS SETOF bytea LANGUAGE plpgsql
+    STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); j tenure_jobs; worker text; holder text; queue_ text; one bigint; rank_ integer; due float8; job tid; jobs tid[] := '{}';
     size bigint := 0;
 BEGIN
@@ -997,13 +1121,13 @@ BEGIN
             WHEN 3 THEN (
                 SELECT format('{"worker": %s}', name) FROM tenure_job_workers WHERE app = app_ AND id = j.owner)
             WHEN 8 THEN j.attempts[cardinality(j.attempts)]::text END, '{}'); holder := coalesce(CASE WHEN j.lock_key IS NOT NULL AND j.state < 6 AND NOT j.holds
-            THEN (SELECT CASE WHEN holds THEN id END FROM tenure_jobs WHERE app = app_ AND lock_key = j.lock_key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1) END, '');
+            THEN (SELECT id FROM tenure_jobs WHERE app = app_ AND lock_key = j.lock_key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = true ORDER BY holds DESC, at, id LIMIT 1) END, '');
         RETURN NEXT float8send(clock) || float8send(coalesce(j.started_at, 'NaN')) || boolsend(j.is_cancelled)
             || int8send(octet_length(worker)) || textsend(worker) || int8send(octet_length(holder)) || textsend(holder) || int8send(coalesce(octet_length(j.result), 0))
             || coalesce(j.result, '') || float8send(j.at) || float8send(j.enqueued_at) || float8send(j.scheduled_at) || int4send(j.failures)
             || int4send(j.crashes) || int2send((j.state)::smallint) || int2send(j.rank) || boolsend(j.holds)
             || int8send(octet_length(j.id)) || textsend(j.id) || int8send(octet_length(j.queue)) || textsend(j.queue) || int8send(octet_length(j.secret)) || textsend(j.secret)
-            || int8send(octet_length(coalesce(j.message_id, ''))) || textsend(coalesce(j.message_id, '')) || int8send(octet_length(coalesce(j.module, ''))) || textsend(coalesce(j.module, '')) || int8send(octet_length(coalesce(j.headers, ''))) || textsend(coalesce(j.headers, '')) || int8send(octet_length(coalesce(j.lock_key, ''))) || textsend(coalesce(j.lock_key, '')) || int8send(octet_length(coalesce(j.unique_key, ''))) || textsend(coalesce(j.unique_key, '')) || int8send(octet_length(coalesce(array_to_json(j.attempts)::text, '[]'))) || textsend(coalesce(array_to_json(j.attempts)::text, '[]'))
+            || int8send(octet_length(coalesce(j.message_id, ''))) || textsend(coalesce(j.message_id, '')) || int8send(octet_length(coalesce(j.module, ''))) || textsend(coalesce(j.module, '')) || int8send(octet_length(coalesce(j.headers, ''))) || textsend(coalesce(j.headers, '')) || int8send(octet_length(coalesce(j.lock_key, ''))) || textsend(coalesce(j.lock_key, '')) || int8send(octet_length(coalesce(split_part(j.unique_key, chr(9), 1), ''))) || textsend(coalesce(split_part(j.unique_key, chr(9), 1), '')) || int8send(octet_length(coalesce(array_to_json(j.attempts)::text, '[]'))) || textsend(coalesce(array_to_json(j.attempts)::text, '[]'))
             || int8send(coalesce(octet_length(j.entity), 0)) || coalesce(j.entity, '')
             || int8send(octet_length(j.arguments)) || j.arguments;
         size := size + octet_length(j.arguments);
@@ -1011,8 +1135,8 @@ BEGIN
     END LOOP;
 END $$;
 END IF;
-IF 'tenure_job_cancel_a649e33b' <> ALL (existing) THEN
-CREATE PROCEDURE tenure_job_cancel_a649e33b(INOUT reply bytea, app_ text, queue_ text, ids text[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_cancel_522537f8' <> ALL (existing) THEN
+CREATE PROCEDURE tenure_job_cancel_522537f8(INOUT reply bytea, app_ text, queue_ text, ids text[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); id_ text; next record; ended text[]; rest text[]; n bigint := 0; has_passed boolean := false;
     reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
@@ -1033,7 +1157,7 @@ BEGIN
             owner = NULL, holds = false, unique_key = NULL WHERE ctid = ANY (ARRAY(
                 SELECT job FROM unnest(ids) wanted (id), LATERAL (SELECT ctid AS job FROM tenure_jobs WHERE app = app_ AND id = wanted.id
                     AND queue = queue_ AND state + 0 < 6 AND state + 0 <> 3
-                    FOR UPDATE SKIP LOCKED) locked))
+                    FOR NO KEY UPDATE SKIP LOCKED) locked))
             RETURNING id, lock_key, entity)
         SELECT array_agg(id), array_agg(DISTINCT lock_key), array_agg(id) FILTER (WHERE entity IS NOT NULL) INTO ended, keys, reported FROM cancelled;
         IF reported <> '{}' AND to_regclass('tenure_entity_meta') IS NOT NULL THEN
@@ -1054,9 +1178,7 @@ BEGIN
         END IF;
         WITH holders AS (
             UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
-                SELECT (SELECT CASE WHEN NOT holds AND (state <> 0 OR at <= clock) THEN ctid END
-                    FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1)
-                FROM unnest(keys) key))
+                SELECT tenure_job_next_holder_42b87a33(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
@@ -1080,7 +1202,7 @@ BEGIN
                 n := n + FOUND::integer;
                 CONTINUE WHEN FOUND;
             ELSE
-                PERFORM FROM tenure_jobs WHERE app = app_ AND id = id_ FOR UPDATE;
+                PERFORM FROM tenure_jobs WHERE app = app_ AND id = id_ FOR NO KEY UPDATE;
             END IF;
             rest := rest || id_;
         END LOOP;
@@ -1096,9 +1218,9 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_cancelled_99b3853a' <> ALL (existing) THEN
-CREATE FUNCTION tenure_job_cancelled_99b3853a(app_ text, ids text[]) RETURNS bytea LANGUAGE plpgsql STABLE
-    SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
+IF 'tenure_job_cancelled_a5433afc' <> ALL (existing) THEN
+CREATE FUNCTION tenure_job_cancelled_a5433afc(app_ text, ids text[]) RETURNS bytea LANGUAGE plpgsql
+    STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); 
 BEGIN
     IF pg_is_in_recovery() THEN
@@ -1108,9 +1230,9 @@ BEGIN
         WHERE (SELECT is_cancelled FROM tenure_jobs WHERE app = app_ AND id = claim.id));
 END $$;
 END IF;
-IF 'tenure_job_has_room_bfa43b3c' <> ALL (existing) THEN
-CREATE FUNCTION tenure_job_has_room_bfa43b3c(app_ text, queue_ text) RETURNS bytea LANGUAGE plpgsql STABLE
-    SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
+IF 'tenure_job_has_room_08563e1c' <> ALL (existing) THEN
+CREATE FUNCTION tenure_job_has_room_08563e1c(app_ text, queue_ text) RETURNS bytea LANGUAGE plpgsql
+    STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); most bigint;
 BEGIN
     IF pg_is_in_recovery() THEN
@@ -1151,9 +1273,9 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_overview_88c36a13' <> ALL (existing) THEN
-CREATE FUNCTION tenure_job_overview_88c36a13(app_ text, name_ text, with_counts boolean, ttl float8) RETURNS bytea LANGUAGE plpgsql STABLE
-    SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
+IF 'tenure_job_overview_00063dbe' <> ALL (existing) THEN
+CREATE FUNCTION tenure_job_overview_00063dbe(app_ text, name_ text, with_counts boolean, ttl float8) RETURNS bytea LANGUAGE plpgsql
+    STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); current tenure_job_queues; queue_ text; one bigint; rank_ integer; due float8; first float8; declined bigint;
     fields jsonb; records jsonb[] := '{}';
 BEGIN
@@ -1176,9 +1298,6 @@ BEGIN
                     first := least(first, due);
                 END LOOP;
             END LOOP;
-            one := 0;
-            fields := fields || jsonb_build_object(
-                'scheduled', (SELECT count(*) FROM (SELECT FROM tenure_jobs WHERE app = app_ AND state = one AND state < 7 AND queue = queue_ ORDER BY rank, at) sorted));
             one := 9;
             fields := fields || jsonb_build_object('overdue', declined, 'wait', (clock - first)::numeric,
                 'retrying', (SELECT count(*) FROM (SELECT FROM tenure_jobs WHERE app = app_ AND state = 0 AND queue = queue_ AND at > clock AND (CASE WHEN result IS NOT NULL THEN 2 WHEN failures + crashes > 0 THEN 1 ELSE 0 END) = 1 ORDER BY enqueued_at) sorted),
@@ -1194,7 +1313,7 @@ BEGIN
         records := records || fields;
     END LOOP;
     RETURN textsend(json_build_array(records, ARRAY(SELECT json_build_array(id, name, joined_at::numeric, beat_at::numeric, queues)
-        FROM tenure_job_workers WHERE app = app_ AND beat_at > clock - ttl ORDER BY joined_at, id),
+        FROM tenure_job_workers WHERE app = app_ AND abs(clock - beat_at) < ttl ORDER BY joined_at, id),
         ARRAY(SELECT json_build_array(queue, count(*), (clock - min(at))::numeric) FROM (
             SELECT queue, at FROM tenure_jobs WHERE app = app_ AND with_counts AND state = 0 AND expires_at IS NULL AND at <= clock
             ORDER BY state, expires_at, at) overdue GROUP BY queue),
@@ -1256,22 +1375,126 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_enqueue_548b993c' <> ALL (existing) THEN
-CREATE FUNCTION tenure_job_enqueue_548b993c(location text, lines text, body bytea) RETURNS bytea LANGUAGE plpgsql AS $$
+IF 'tenure_job_enqueue_lines_f785daed' <> ALL (existing) THEN
+CREATE FUNCTION tenure_job_enqueue_lines_f785daed(lines text, data bytea) RETURNS bytea LANGUAGE plpgsql
+    SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
+DECLARE clock float8 := date_part('epoch', clock_timestamp()); job text[]; at_ float8; body bytea; key text; existing text; replies bytea[] := '{}'; settings text;
+    entry text; memo text; is_known boolean; must_look boolean; has_guard boolean;
+    is_read_committed boolean := current_setting('transaction_isolation') LIKE 'read%';
+    guards integer := concat('0', current_setting('tenure.guards', true));
+    pauses integer := concat('0', current_setting('tenure.pauses', true));
+BEGIN
+    PERFORM pg_current_xact_id();
+    clock := date_part('epoch', clock_timestamp());
+    FOR job, at_ IN SELECT line, CASE WHEN lock_key IS NULL AND due IS NULL THEN clock + delay + (place - 1) * 1e-06::float8 ELSE tenure_job_place_c914d3d9(app, lock_key, due, delay, clock, (place - 1) * 1e-06::float8) END FROM (
+        SELECT line, line[14] AS app, line[9] AS lock_key, line[6]::float8 AS due,
+            line[5]::float8 AS delay, line[1]::bigint + 1 AS place
+        FROM unnest(string_to_array(lines, E'\n')) fields, string_to_array(fields, E'\t', '') line) jobs
+    LOOP
+        body := substr(data, job[3]::integer, job[4]::integer);
+        key := job[10];
+        IF key IS NULL THEN
+            INSERT INTO tenure_jobs (app, id, queue, state, rank, at, enqueued_at, scheduled_at, secret,
+                module, headers, lock_key, unique_key, arguments)
+            SELECT job[14], job[2], job[15],
+                CASE WHEN job[6]::float8 > clock THEN 0 ELSE job[12]::smallint END,
+                job[13]::smallint, at_, clock,
+                CASE WHEN job[6] IS NULL THEN coalesce(job[7]::float8, clock + job[5]::float8)
+                    ELSE greatest(job[6]::float8, clock) END,
+                coalesce(job[16], ''), job[17], job[8], job[9], job[10], body;
+            CONTINUE;
+        END IF;
+        entry := concat(' ', hashtextextended(concat_ws(chr(9), 'tenure_jobs'::regclass::oid, job[14], job[15], key), 0), '=');
+        memo := 'tenure.duplicates_' || (hashtext(entry) & 63);
+        existing := split_part(split_part(coalesce(current_setting(memo, true), ''), entry, 2), ' ', 1);
+        is_known := false;
+        IF existing <> '' THEN
+            is_known := EXISTS (SELECT FROM tenure_jobs WHERE app = job[14] AND id = existing AND state + 0 < 6);
+        END IF;
+        must_look := current_setting('transaction_isolation') <> 'serializable';
+        has_guard := false;
+        <<tries>>
+        WHILE NOT is_known LOOP
+            IF is_read_committed THEN
+                    SELECT id FROM tenure_jobs WHERE app = job[14] AND queue = job[15]
+                AND unique_key >= key AND unique_key < key || chr(10)
+                AND (unique_key = key OR result IS NULL
+                    OR (arguments, module) IS NOT DISTINCT FROM (body, job[17]))
+                ORDER BY unique_key LIMIT 1 FOR KEY SHARE INTO existing;
+                    EXIT WHEN FOUND;
+                ELSIF must_look THEN
+                    FOR existing IN SELECT id FROM tenure_jobs WHERE app = job[14] AND queue = job[15]
+                AND unique_key >= key AND unique_key < key || chr(10)
+                AND (unique_key = key OR result IS NULL
+                    OR (arguments, module) IS NOT DISTINCT FROM (body, job[17]))
+                ORDER BY unique_key LOOP
+                        BEGIN
+                            PERFORM FROM tenure_jobs WHERE app = job[14] AND id = existing FOR SHARE;
+                            RAISE unique_violation;
+                        EXCEPTION WHEN serialization_failure THEN
+                            NULL;
+                        WHEN unique_violation THEN
+                            PERFORM FROM tenure_jobs WHERE app = job[14] AND id = existing FOR KEY SHARE;
+                            EXIT tries;
+                        END;
+                    END LOOP;
+                END IF;
+            IF NOT has_guard THEN
+                has_guard := pg_try_advisory_xact_lock(CASE WHEN guards < 32
+                    THEN hashtextextended(concat_ws(chr(9), 'tenure_jobs'::regclass::oid, job[14], job[15], key), 0) ELSE hashtextextended(concat_ws(chr(9), 'tenure_jobs'::regclass::oid, job[14], job[15]), 0) END);
+                guards := guards + has_guard::integer;
+            END IF;
+            IF NOT has_guard AND is_read_committed AND pauses < 25 THEN
+                PERFORM pg_sleep(0.01);
+                pauses := pauses + 1;
+                CONTINUE;
+            ELSIF NOT (CASE WHEN has_guard THEN pg_try_advisory_xact_lock_shared(hashtextextended(concat_ws(chr(9), 'tenure_jobs'::regclass::oid, job[14], job[15]), 0)) ELSE false END) THEN
+                IF NOT must_look THEN
+                    must_look := true;
+                    CONTINUE;
+                END IF;
+                job[10] := key || chr(9) || job[2];
+            END IF;
+            INSERT INTO tenure_jobs (app, id, queue, state, rank, at, enqueued_at, scheduled_at, secret,
+                module, headers, lock_key, unique_key, arguments)
+            SELECT job[14], job[2], job[15],
+                CASE WHEN job[6]::float8 > clock THEN 0 ELSE job[12]::smallint END,
+                job[13]::smallint, at_, clock,
+                CASE WHEN job[6] IS NULL THEN coalesce(job[7]::float8, clock + job[5]::float8)
+                    ELSE greatest(job[6]::float8, clock) END,
+                coalesce(job[16], ''), job[17], job[8], job[9], job[10], body
+            ON CONFLICT (app, queue, unique_key) WHERE unique_key IS NOT NULL DO NOTHING RETURNING id INTO existing;
+            EXIT WHEN FOUND;
+            must_look := true;
+        END LOOP;
+        CONTINUE WHEN existing = job[2];
+        replies := replies || (int8send(job[1]::bigint) || int8send(octet_length(existing)) || textsend(existing));
+        IF is_read_committed AND NOT is_known THEN
+            settings := set_config(memo, left(concat(entry, existing, current_setting(memo, true)), 32000), true);
+        END IF;
+    END LOOP;
+    settings := set_config('tenure.guards', guards::text, true) || set_config('tenure.pauses', pauses::text, true);
+    RETURN (SELECT string_agg(part, '') FROM unnest(replies) part);
+END $$;
+END IF;
+IF 'tenure_job_enqueue_d2e3f3e8' <> ALL (existing) THEN
+CREATE FUNCTION tenure_job_enqueue_d2e3f3e8(location text, lines text, body bytea) RETURNS bytea LANGUAGE plpgsql AS $$
 DECLARE
     job text[] := string_to_array(lines, E'\t', ''); clock float8 := date_part('epoch', clock_timestamp());
-    data bytea; line text; path text; existing text; reply bytea;
+    at_ float8 := clock + job[5]::float8; line text; path text; reply bytea;
 BEGIN
-    IF location = concat(current_database(), '/', current_schema()) AND cardinality(job) = 17
-        AND job[9] IS NULL
+    IF location = concat(current_database(), '/', current_schema()) AND cardinality(job) = 18
+        AND coalesce(job[10], job[9], job[6]) IS NULL
     THEN
         INSERT INTO tenure_jobs (app, id, queue, state, rank, at, enqueued_at, scheduled_at, secret,
                 module, headers, lock_key, unique_key, arguments)
-            SELECT job[13], job[2], job[14], job[11]::smallint, job[12]::smallint,
-                clock + job[5]::float8, clock,
-                coalesce(job[6]::float8, clock + job[5]::float8), coalesce(job[15], ''),
-                job[16], job[7], job[8], job[9], body FROM tenure_job_queues WHERE app = job[13] AND name = job[14]
-                AND full_until IS NULL AND capacity > job[10]::float8 AND NOT EXISTS (SELECT FROM tenure_job_meta WHERE format <> 1 OR id <> job[17]);
+            SELECT job[14], job[2], job[15],
+                CASE WHEN job[6]::float8 > clock THEN 0 ELSE job[12]::smallint END,
+                job[13]::smallint, at_, clock,
+                CASE WHEN job[6] IS NULL THEN coalesce(job[7]::float8, clock + job[5]::float8)
+                    ELSE greatest(job[6]::float8, clock) END,
+                coalesce(job[16], ''), job[17], job[8], job[9], job[10], body FROM tenure_job_queues WHERE app = job[14] AND name = job[15]
+                AND full_until IS NULL AND capacity > job[11]::float8 AND NOT EXISTS (SELECT FROM tenure_job_meta WHERE format <> 1 OR id <> job[18]);
         IF FOUND THEN
             RETURN NULL;
         END IF;
@@ -1279,44 +1502,77 @@ BEGIN
     IF NOT starts_with(location, current_database() || '/') THEN
         RETURN 't';
     END IF;
-    data := body;
     path := current_setting('search_path');
     location := substr(location, length(current_database()) + 2);
     PERFORM set_config('search_path', quote_ident(location), true) WHERE location <> '';
     FOREACH line IN ARRAY string_to_array(lines, E'\n') LOOP
         job := string_to_array(line, E'\t', '');
-        reply := CASE WHEN EXISTS (SELECT FROM tenure_job_meta WHERE format <> 1 OR id <> job[17]) THEN 't'::bytea
-            WHEN job[10] IS NOT NULL AND NOT EXISTS (SELECT FROM tenure_job_queues WHERE app = job[13] AND name = job[14]
-                AND full_until IS NULL AND capacity > job[10]::float8)
+        reply := CASE WHEN EXISTS (SELECT FROM tenure_job_meta WHERE format <> 1 OR id <> job[18]) THEN 't'::bytea
+            WHEN job[11] IS NOT NULL AND NOT EXISTS (SELECT FROM tenure_job_queues WHERE app = job[14] AND name = job[15]
+                AND full_until IS NULL AND capacity > job[11]::float8)
             THEN 'r' END;
         EXIT WHEN reply IS NOT NULL;
     END LOOP;
-    FOREACH line IN ARRAY string_to_array(CASE WHEN reply IS NULL THEN lines ELSE '' END, E'\n') LOOP
-        job := string_to_array(line, E'\t', '');
-        body := substr(data, job[3]::integer, job[4]::integer);
-        LOOP
-            INSERT INTO tenure_jobs (app, id, queue, state, rank, at, enqueued_at, scheduled_at, secret,
-                module, headers, lock_key, unique_key, arguments)
-            SELECT job[13], job[2], job[14], job[11]::smallint, job[12]::smallint,
-                clock + job[5]::float8, clock,
-                coalesce(job[6]::float8, clock + job[5]::float8), coalesce(job[15], ''),
-                job[16], job[7], job[8], job[9], body
-            ON CONFLICT (app, queue, unique_key) WHERE unique_key IS NOT NULL DO NOTHING;
-            EXIT WHEN FOUND;
-            EXECUTE 'SELECT id FROM tenure_jobs WHERE app = $1 AND queue = $2 AND unique_key = $3 FOR KEY SHARE'
-            INTO existing USING job[13], job[14], job[9];
-            CONTINUE WHEN existing IS NULL;
-            reply := coalesce(reply, '') || int8send(job[1]::bigint) || int8send(octet_length(existing)) || textsend(existing);
-            EXIT;
-        END LOOP;
-    END LOOP;
+    IF reply IS NULL THEN
+        reply := tenure_job_enqueue_lines_f785daed(lines, body);
+    END IF;
     PERFORM set_config('search_path', path, true);
     RETURN reply;
 END $$;
 END IF;
-IF 'tenure_job_join_af227d8d' <> ALL (existing) THEN
-CREATE PROCEDURE tenure_job_join_af227d8d(INOUT reply bytea, app_ text, me bigint, epoch_ bigint, name_ text, queues_ text[], threads_ bigint, ids text[], tokens bigint[],
-    ttl float8, own_connections bigint, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_count_running_48b3b9b2' <> ALL (existing) THEN
+CREATE FUNCTION tenure_job_count_running_48b3b9b2(app_ text, queue_ text, lows bigint[]) RETURNS bigint LANGUAGE plpgsql
+    STABLE AS $$
+DECLARE clock float8 := date_part('epoch', clock_timestamp()); n bigint; one integer := 3; rank_ integer; first record; floor_ float8 := '-infinity'; lowest float8; line text; slot text; entry jsonb; visited bigint;
+BEGIN
+    line := concat_ws(' ', 'tenure_jobs_by_queue'::regclass::oid, app_, chr(9), queue_);
+    slot := 'tenure.floor_' || (hashtext(line) & 255);
+    entry := nullif(current_setting(slot, true), '')::jsonb;
+    IF entry IS NOT NULL THEN
+        IF entry ->> 'line' = concat_ws(' ', line, (SELECT confirmations FROM tenure_job_meta WHERE id > '')) AND clock * 1e6 BETWEEN (entry -> 'time')::bigint AND (entry -> 'end')::bigint
+        THEN
+            SELECT least((entry -> 'floor')::bigint, min(since::bigint)) / 1e6 INTO floor_
+            FROM jsonb_each(entry -> 'open') other (id, since)
+            WHERE pg_visible_in_snapshot(id::xid8, pg_current_snapshot());
+        ELSE
+            entry := NULL;
+        END IF;
+    END IF;
+    visited := pg_stat_get_xact_tuples_returned('tenure_jobs_by_queue'::regclass);
+    SELECT count(*) INTO n FROM (
+        SELECT low, lead(low, 1, 32768::bigint) OVER (ORDER BY low) AS above
+        FROM unnest(CASE WHEN entry IS NULL THEN '{-32768}' ELSE lows || '{-32768, 0}' END) low) ranges,
+        LATERAL (SELECT FROM tenure_jobs WHERE app = app_ AND state = one AND state < 7 AND queue = queue_ AND rank >= low AND rank < above AND at >= floor_ ORDER BY state, queue, rank, at, id OFFSET 0) jobs;
+    visited := pg_stat_get_xact_tuples_returned('tenure_jobs_by_queue'::regclass) - visited;
+    IF visited > 200 + coalesce((entry -> 'unavoidable')::bigint, 0) THEN
+        FOR one IN 0 .. 5 LOOP
+            rank_ := -32768;
+            LOOP
+                SELECT rank, at INTO first FROM tenure_jobs WHERE app = app_ AND state = one AND state < 7 AND queue = queue_ AND rank >= rank_ AND at >= floor_
+                ORDER BY state, queue, rank, at, id LIMIT 1;
+                EXIT WHEN NOT FOUND;
+                rank_ := first.rank + 1;
+                lowest := least(lowest, first.at);
+            END LOOP;
+        END LOOP;
+        lowest := least(lowest, date_part('epoch', now()) - 1.0);
+        PERFORM set_config(slot, jsonb_build_object('line', concat_ws(' ', line, (SELECT confirmations FROM tenure_job_meta WHERE id > '')), 'floor', ((lowest) * 1e6)::bigint - 1,
+            'time', ((date_part('epoch', now())) * 1e6)::bigint - 1,
+            'end', coalesce((entry -> 'end')::bigint, ((clock + 30.0) * 1e6)::bigint - 1),
+            'unavoidable', CASE WHEN lowest < floor_ + 1e-5 THEN visited ELSE 0 END,
+            'open', coalesce(jsonb_object_agg(id,
+                coalesce((entry -> 'open' -> id)::bigint, (entry -> 'time')::bigint - 1000000, 0)), '{}')
+            )::text, false)
+        FROM (SELECT pg_snapshot_xip(pg_current_snapshot())::text UNION ALL
+            SELECT generate_series(pg_snapshot_xmax(pg_current_snapshot())::text::bigint,
+                pg_current_xact_id()::text::bigint - 1)::text) others (id);
+    END IF;
+    RETURN n;
+END $$;
+END IF;
+IF 'tenure_job_join_895c7ea5' <> ALL (existing) THEN
+CREATE PROCEDURE tenure_job_join_895c7ea5(INOUT reply bytea, app_ text, me bigint, epoch_ bigint, name_ text, queues_ text[], threads_ bigint, ids text[], tokens bigint[],
+    ttl float8, own_connections bigint, limits text, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); returned bigint := 0; lost bytea; i integer; queue_ text; most bigint; room bigint; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
 BEGIN
@@ -1370,23 +1626,21 @@ BEGIN
             PERFORM pg_advisory_xact_lock('tenure_job_workers'::regclass::oid::integer, hashtext(app_));
             WITH holders AS (
             UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
-                SELECT (SELECT CASE WHEN NOT holds AND (state <> 0 OR at <= clock) THEN ctid END
-                    FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1)
-                FROM unnest(keys) key))
+                SELECT tenure_job_next_holder_42b87a33(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
         END IF;
         FOR i, queue_, most IN SELECT place, job.* FROM unnest(ids) WITH ORDINALITY claim (id, place), LATERAL (
-                SELECT queue, (SELECT max_running FROM tenure_job_queues WHERE app = app_ AND name = queue)
+                SELECT queue, least((limits::jsonb ->> queue)::bigint,
+                    (SELECT max_running FROM tenure_job_queues WHERE app = app_ AND name = queue)) AS max_running
                 FROM tenure_jobs WHERE app = app_ AND id = claim.id LIMIT 1) job
             ORDER BY max_running IS NOT NULL, place
         LOOP
             IF most IS NOT NULL THEN
                 room := 1;
                 PERFORM pg_advisory_xact_lock('tenure_jobs'::regclass::oid::integer, hashtext(app_));
-                SELECT least(room, most - count(*)) INTO room FROM (SELECT FROM tenure_jobs
-                    WHERE app = app_ AND state = 3 AND queue = queue_ ORDER BY state, queue, rank, at, id LIMIT most) running;
+                room := least(room, most - tenure_job_count_running_48b3b9b2(app_, queue_, NULL));
                 CONTINUE WHEN room < 1;
             END IF;
             UPDATE tenure_jobs SET state = 3, crashes = crashes - 1,
@@ -1399,15 +1653,16 @@ BEGIN
         WHERE app = app_ AND id = claim.id) IS NOT TRUE;
     SELECT int8send(returned + coalesce(cardinality(keys), 0)) || int8send(coalesce(sum(threads + own_connections), 0)::bigint)
         || int8send(current_setting('max_connections')::bigint) || coalesce(lost, '')
-    INTO reply FROM tenure_job_workers WHERE beat_at > clock - ttl;
+    INTO reply FROM tenure_job_workers WHERE abs(clock - beat_at) < ttl;
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_exchange_74bb6304' <> ALL (existing) THEN
-CREATE PROCEDURE tenure_job_exchange_74bb6304(INOUT reply bytea, app_ text, me bigint, epoch_ bigint, ids text[], tokens bigint[],
+IF 'tenure_job_exchange_3b62099a' <> ALL (existing) THEN
+CREATE PROCEDURE tenure_job_exchange_3b62099a(INOUT reply bytea, app_ text, me bigint, epoch_ bigint, ids text[], tokens bigint[],
     other_ids text[], other_tokens bigint[], other_delays float8[], other_failures text[], other_results bytea[],
-    other_keeps float8[],
-    queues text[], states bigint[], rooms bigint[], lows bigint[], highs bigint[], floors float8[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+    other_keeps float8[], other_keys text[],
+    queues text[], states bigint[], rooms bigint[], limits bigint[],
+    lows bigint[], highs bigint[], floors float8[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); worker json; ended record; room bigint; is_paused boolean; most bigint; n bigint; budget bigint;
     freed text; is_reported boolean; success json; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
@@ -1445,10 +1700,10 @@ BEGIN
     END IF;
     IF other_ids IS NOT NULL THEN
         FOR ended IN SELECT *, delay = 0 AND failure = '' AS is_returned, (failure = 'crash')::integer AS crash
-            FROM unnest(other_ids, other_tokens, other_delays, other_failures, other_results, other_keeps)
-                WITH ORDINALITY claim (id, runs, delay, failure, result, keep, place)
+            FROM unnest(other_ids, other_tokens, other_delays, other_failures, other_results, other_keeps, other_keys)
+                WITH ORDINALITY claim (id, runs, delay, failure, result, keep, key, place)
         LOOP
-            UPDATE tenure_jobs SET owner = NULL, holds = holds AND ended.delay IS NOT NULL AND NOT is_cancelled,
+            UPDATE tenure_jobs j SET owner = NULL, holds = holds AND ended.delay IS NOT NULL AND NOT is_cancelled,
                 state = CASE WHEN ended.keep IS NOT NULL THEN 8 WHEN is_cancelled THEN 9
                     WHEN ended.delay IS NULL THEN 7
                     ELSE CASE WHEN clock + ended.delay > clock THEN 0 WHEN lock_key IS NOT NULL AND NOT holds THEN 4
@@ -1457,6 +1712,10 @@ BEGIN
                     ELSE clock + coalesce(ended.delay, 0) + (ended.place - 1) * 1e-06::float8 END,
                 expires_at = clock + coalesce(ended.keep, CASE WHEN is_cancelled THEN 604800.0 END),
                 result = ended.result,
+                unique_key = CASE WHEN ended.key IS NULL OR is_cancelled THEN NULL
+                    WHEN (SELECT id FROM tenure_jobs WHERE app = app_ AND queue = j.queue
+                AND unique_key >= ended.key AND unique_key < ended.key || chr(10) ORDER BY unique_key LIMIT 1) IS NULL
+                    THEN ended.key || chr(9) || id END,
                 failures = failures + (ended.failure <> '')::integer - ended.crash, crashes = crashes + ended.crash,
                 attempts = CASE WHEN ended.keep IS NOT NULL THEN attempts || success
                     WHEN ended.failure = '' THEN attempts
@@ -1498,9 +1757,7 @@ BEGIN
         clock := date_part('epoch', clock_timestamp());
         WITH holders AS (
             UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
-                SELECT (SELECT CASE WHEN NOT holds AND (state <> 0 OR at <= clock) THEN ctid END
-                    FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1)
-                FROM unnest(keys) key))
+                SELECT tenure_job_next_holder_42b87a33(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
@@ -1516,10 +1773,10 @@ BEGIN
             SELECT paused, max_running INTO is_paused, most FROM tenure_job_queues
             WHERE app = app_ AND name = queues[i];
             room := CASE WHEN is_paused THEN 0 ELSE rooms[i] END;
+            most := least(most, nullif(limits[i], 0));
             IF most IS NOT NULL THEN
                 PERFORM pg_advisory_xact_lock('tenure_jobs'::regclass::oid::integer, hashtext(app_));
-                SELECT least(room, most - count(*)) INTO room FROM (SELECT FROM tenure_jobs
-                    WHERE app = app_ AND state = 3 AND queue = queues[i] ORDER BY state, queue, rank, at, id LIMIT most) running;
+                room := least(room, most - tenure_job_count_running_48b3b9b2(app_, queues[i], lows));
             END IF;
         END IF;
         budget := 67108864 - octet_length(reply);
@@ -1527,16 +1784,20 @@ BEGIN
             WITH claimed AS (
                 UPDATE tenure_jobs SET state = 3, owner = me, runs = runs + 1, started_at = clock,
                     unique_key = NULL
-                WHERE ctid = ANY (ARRAY(SELECT ctid FROM (
-                    SELECT ctid, sum(size) OVER (ROWS UNBOUNDED PRECEDING) - size AS before FROM (
-                        SELECT ctid, octet_length(arguments) AS size FROM tenure_jobs
+                FROM (
+                    SELECT ctid AS version, key, sum(size) OVER (ROWS UNBOUNDED PRECEDING) - size AS before FROM (
+                        SELECT ctid, unique_key AS key, octet_length(arguments) AS size FROM tenure_jobs
                         WHERE app = app_ AND state = states[i] AND state < 7 AND queue = queues[i]
                             AND rank BETWEEN lows[i] AND highs[i] AND at >= floors[i]
+                            AND CASE WHEN unique_key IS NULL OR xmax = 0 OR at BETWEEN clock - CASE WHEN floors[i] > 0 THEN -1.0 ELSE 1.0 END AND clock + 1.0
+                                OR octet_length(coalesce(current_setting('tenure.skipped', true), '')) > 10000 THEN true
+                                ELSE set_config('tenure.skipped', concat(coalesce(current_setting('tenure.skipped', true), ''), ' ', ctid), true) <> '' END
                         ORDER BY state, queue, rank, at, id LIMIT room FOR UPDATE SKIP LOCKED) locked) sized
-                    WHERE before < budget))
+                WHERE ctid = version AND before < budget
                 RETURNING rank, at, scheduled_at, runs, failures, crashes, holds, arguments,
                     id || E'\n' || coalesce(module, '') || E'\n' || coalesce(headers, '')
-                        || E'\n' || coalesce(encode(entity, 'escape'), '') AS names)
+                        || E'\n' || coalesce(encode(entity, 'escape'), '')
+                        || E'\n' || coalesce(split_part(key, chr(9), 1), '') AS names)
             SELECT room - count(*), reply || (int4send(count(*)::integer) || boolsend(room > count(*)) || boolsend(most IS NOT NULL)) || coalesce(string_agg(
                 int2send(rank) || float8send(at) || float8send(scheduled_at) || int4send(runs)
                 || int4send(failures) || int4send(crashes) || boolsend(holds) || int4send(octet_length(names))
@@ -1546,6 +1807,11 @@ BEGIN
             reply := reply || (int4send(0::integer) || boolsend(room > 0) || boolsend(most IS NOT NULL));
         END IF;
     END LOOP;
+    IF coalesce(current_setting('tenure.skipped', true), '') <> '' THEN
+        UPDATE tenure_jobs SET unique_key = NULL WHERE ctid = ANY (ARRAY(
+            SELECT ctid FROM tenure_jobs WHERE ctid = ANY (string_to_array(ltrim(coalesce(current_setting('tenure.skipped', true), '')), ' ')::tid[])
+            FOR NO KEY UPDATE SKIP LOCKED));
+    END IF;
     IF holder_ids IS NOT NULL THEN
         SELECT reply || string_agg(int2send(state) || float8send(at) || int8send(octet_length(id)) || textsend(id) || int8send(octet_length(queue)) || textsend(queue), '')
         INTO reply FROM unnest(holder_ids, holder_queues, holder_states, holder_times) holder (id, queue, state, at);
@@ -1553,11 +1819,11 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_survey_43cb1b60' <> ALL (existing) THEN
-CREATE PROCEDURE tenure_job_survey_43cb1b60(INOUT reply bytea, app_ text, looked float8, since float8, queues text[], lows bigint[], highs bigint[], floors float8[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_survey_0a871b8e' <> ALL (existing) THEN
+CREATE PROCEDURE tenure_job_survey_0a871b8e(INOUT reply bytea, app_ text, looked float8, since float8, queues text[], lows bigint[], highs bigint[], floors float8[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); due float8; promoted bigint := 0; visited bigint; head record; last text := ''; heads bytea[] := '{}';
-    incoming float8; is_urgent boolean := false; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[]; jobs tid[]; reached float8; seen bigint := 0;
+    incoming float8; is_urgent boolean := false; is_due boolean; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[]; jobs tid[]; reached float8; seen bigint := 0;
 BEGIN
     IF NOT (current_setting('transaction_isolation') = 'read committed'
         AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
@@ -1574,12 +1840,18 @@ BEGIN
     visited := pg_stat_get_xact_tuples_returned('tenure_jobs_by_queue'::regclass)
         + pg_stat_get_xact_tuples_returned('tenure_jobs_by_time'::regclass);
     SELECT at INTO due FROM tenure_jobs WHERE app = app_ AND state = 0 AND expires_at IS NULL AND at >= since ORDER BY state, expires_at, at LIMIT 1;
-    IF due <= clock THEN
+    is_due := due <= clock;
+    IF is_due THEN
         visited := visited - (pg_stat_get_xact_tuples_returned('tenure_jobs_by_queue'::regclass)
         + pg_stat_get_xact_tuples_returned('tenure_jobs_by_time'::regclass));
         settings := set_config('synchronous_commit', 'off', true);
-        UPDATE tenure_jobs SET state = CASE WHEN at > clock THEN 0 WHEN lock_key IS NOT NULL AND NOT holds THEN 4
-        WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
+        clock := date_part('epoch', clock_timestamp());
+        UPDATE tenure_jobs j SET state = CASE WHEN at > clock THEN 0 WHEN lock_key IS NOT NULL AND NOT holds THEN 4
+        WHEN crashes >= 2 THEN 2 ELSE 1 END, at = CASE WHEN lock_key IS NULL OR holds THEN at
+            ELSE coalesce((SELECT (SELECT at FROM tenure_jobs WHERE app = app_ AND lock_key = j.lock_key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = false AND at >= clock + 0.5 AND state + 0 <> 0
+            ORDER BY holds, at DESC, id DESC LIMIT 1) FROM (SELECT ctid, at, state FROM tenure_jobs WHERE app = app_ AND lock_key = j.lock_key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = false AND at >= clock + 0.5 ORDER BY holds DESC, at, id LIMIT 100
+            ) ahead WHERE state <> 0 LIMIT 1) + 1e-06::float8 + (at - due), at) END
+        WHERE ctid = ANY (ARRAY(
             SELECT ctid FROM tenure_jobs WHERE app = app_ AND state = 0 AND expires_at IS NULL AND at >= since AND at BETWEEN due AND clock ORDER BY state, expires_at, at LIMIT 1000
             FOR NO KEY UPDATE SKIP LOCKED));
         GET DIAGNOSTICS promoted = ROW_COUNT;
@@ -1591,7 +1863,7 @@ BEGIN
     IF FOUND THEN
         visited := visited - (pg_stat_get_xact_tuples_returned('tenure_jobs_by_queue'::regclass)
         + pg_stat_get_xact_tuples_returned('tenure_jobs_by_time'::regclass));
-        IF promoted > 0 THEN
+        IF is_due THEN
             COMMIT AND CHAIN;
         settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true) || set_config('lock_timeout', lock_timeout::text, true);
         PERFORM set_config('client_min_messages', 'warning', true),
@@ -1612,9 +1884,7 @@ BEGIN
         END IF;
         WITH holders AS (
             UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
-                SELECT (SELECT CASE WHEN NOT holds AND (state <> 0 OR at <= clock) THEN ctid END
-                    FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1)
-                FROM unnest(keys) key))
+                SELECT tenure_job_next_holder_42b87a33(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
@@ -1653,10 +1923,12 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_beat_2b507a47' <> ALL (existing) THEN
-CREATE PROCEDURE tenure_job_beat_2b507a47(INOUT reply bytea, app_ text, me bigint, had_error boolean, max_gap float8, ttl float8, finished_queues text[], amounts bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_beat_b4487533' <> ALL (existing) THEN
+CREATE PROCEDURE tenure_job_beat_b4487533(INOUT reply bytea, app_ text, me bigint, had_error boolean, max_gap float8, ttl float8, elapsed float8, limits text,
+    finished_queues text[], amounts bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
-    settings text; clock float8 := date_part('epoch', clock_timestamp()); since float8; is_member boolean; dead record; n bigint; rescued bigint := 0; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
+    settings text; clock float8 := date_part('epoch', clock_timestamp()); since float8; is_member boolean; dead record; n bigint; rescued bigint := 0; step float8; joined float8;
+    wanted jsonb := limits; has_changed boolean; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
 BEGIN
     IF NOT (current_setting('transaction_isolation') = 'read committed'
         AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
@@ -1667,10 +1939,13 @@ BEGIN
     END IF;
     settings := set_config('lock_timeout', lock_timeout::text, true);
     settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true);
+    SELECT least(clock - beat_at - elapsed + 0.5, 0) INTO step FROM tenure_job_workers WHERE app = app_ AND id = me;
     UPDATE tenure_job_workers w SET beat_at = clock, healthy_since = CASE
-        WHEN had_error OR clock - beat_at NOT BETWEEN 0 AND max_gap OR NOT (w.server_started = pg_postmaster_start_time() AND w.table_id = w.tableoid)
-        THEN clock ELSE healthy_since END
-    WHERE app = app_ AND id = me RETURNING healthy_since, (w.server_started = pg_postmaster_start_time() AND w.table_id = w.tableoid) INTO since, is_member;
+        WHEN had_error OR clock - beat_at > max_gap OR NOT (w.server_started = pg_postmaster_start_time() AND w.table_id = w.tableoid) THEN clock
+        ELSE least(clock, healthy_since + step) END
+    WHERE app = app_ AND id = me RETURNING healthy_since, (w.server_started = pg_postmaster_start_time() AND w.table_id = w.tableoid), joined_at INTO since, is_member, joined;
+    UPDATE tenure_job_workers SET beat_at = least(clock, beat_at + step) WHERE ctid = ANY (ARRAY(
+        SELECT ctid FROM tenure_job_workers WHERE app = app_ AND beat_at > date_part('epoch', clock_timestamp()) FOR UPDATE SKIP LOCKED));
     IF since <= clock - ttl THEN
         FOR dead IN SELECT id, name FROM tenure_job_workers WHERE app = app_ AND beat_at <= clock - ttl LOOP
             CONTINUE WHEN NOT pg_try_advisory_xact_lock(dead.id);
@@ -1719,23 +1994,32 @@ BEGIN
             PERFORM pg_advisory_xact_lock('tenure_job_workers'::regclass::oid::integer, hashtext(app_));
             WITH holders AS (
             UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
-                SELECT (SELECT CASE WHEN NOT holds AND (state <> 0 OR at <= clock) THEN ctid END
-                    FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1)
-                FROM unnest(keys) key))
+                SELECT tenure_job_next_holder_42b87a33(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
         END IF;
     END IF;
+    UPDATE tenure_job_queues SET max_running = (wanted ->> name)::bigint WHERE ctid = ANY (ARRAY(
+        SELECT ctid FROM tenure_job_queues q WHERE app = app_ AND is_member AND wanted ? name
+            AND max_running IS DISTINCT FROM (wanted ->> name)::bigint
+            AND NOT EXISTS (SELECT FROM tenure_job_workers
+                WHERE app = app_ AND joined_at > joined AND abs(clock - beat_at) < ttl AND q.name = ANY (queues))
+        FOR NO KEY UPDATE SKIP LOCKED));
+    has_changed := FOUND;
     FOR i IN 1 .. cardinality(finished_queues) LOOP
         UPDATE tenure_job_counts SET finished = finished + amounts[i] WHERE app = app_ AND queue = finished_queues[i];
     END LOOP;
-    reply := int8send((is_member IS TRUE)::integer) || int8send(rescued + coalesce(cardinality(keys), 0));
+    IF step < 0 THEN
+        UPDATE tenure_job_meta SET confirmations = confirmations + 1 WHERE id > '';
+    END IF;
+    reply := int8send((is_member IS TRUE)::integer) || int8send(rescued + coalesce(cardinality(keys), 0))
+        || int8send(has_changed::integer);
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_leave_6a2ddd4a' <> ALL (existing) THEN
-CREATE PROCEDURE tenure_job_leave_6a2ddd4a(INOUT reply bytea, app_ text, me bigint, finished_queues text[], amounts bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_leave_8c11cae0' <> ALL (existing) THEN
+CREATE PROCEDURE tenure_job_leave_8c11cae0(INOUT reply bytea, app_ text, me bigint, finished_queues text[], amounts bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); returned bigint; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
 BEGIN
@@ -1782,9 +2066,7 @@ BEGIN
             PERFORM pg_advisory_xact_lock('tenure_job_workers'::regclass::oid::integer, hashtext(app_));
             WITH holders AS (
             UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
-                SELECT (SELECT CASE WHEN NOT holds AND (state <> 0 OR at <= clock) THEN ctid END
-                    FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1)
-                FROM unnest(keys) key))
+                SELECT tenure_job_next_holder_42b87a33(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
@@ -1803,7 +2085,7 @@ FOR command IN
         FROM pg_class, unnest(ARRAY['tenure_job_meta', 'tenure_job_queues', 'tenure_job_counts', 'tenure_job_workers', 'tenure_jobs']) name WHERE oid = 'tenure_store'::regclass AND is_new
         UNION ALL
         SELECT 'ROUTINE ' || added.oid::regprocedure, proowner, coalesce(proacl, acldefault('f', proowner))
-        FROM pg_proc, (SELECT oid FROM pg_proc WHERE proname IN ('tenure_job_declare_e274f893', 'tenure_job_configure_526ee15a', 'tenure_job_apps_44d9edd1', 'tenure_job_now_2b9f7ebd', 'tenure_job_queue_ids_e68e55f2', 'tenure_job_queues_f98a4264', 'tenure_job_delete_queue_9395301c', 'tenure_job_get_be716bac', 'tenure_job_queue_of_failed_b2ca745a', 'tenure_job_page_b54ba024', 'tenure_job_retry_927a94a4', 'tenure_job_discard_36a4ffb3', 'tenure_job_clean_up_cdff9c5a', 'tenure_job_copy_a0d2be9c', 'tenure_job_hold_stored_58533af2', 'tenure_job_held_edfeaea3', 'tenure_job_release_held_22d62658', 'tenure_job_drop_held_f55521e8', 'tenure_job_insert_8790e613', 'tenure_job_all_or_none_0e44d77d', 'tenure_job_find_2c1cb950', 'tenure_job_newest_4b6b0811', 'tenure_job_cancel_a649e33b', 'tenure_job_cancelled_99b3853a', 'tenure_job_has_room_bfa43b3c', 'tenure_job_pause_4efcb6b6', 'tenure_job_overview_88c36a13', 'tenure_job_reserve_0e17e4f8', 'tenure_job_enqueue_548b993c', 'tenure_job_join_af227d8d', 'tenure_job_exchange_74bb6304', 'tenure_job_survey_43cb1b60', 'tenure_job_beat_2b507a47', 'tenure_job_leave_6a2ddd4a') AND pronamespace = (SELECT oid FROM pg_namespace WHERE nspname = current_schema()) AND proname <> ALL (existing)) added
+        FROM pg_proc, (SELECT oid FROM pg_proc WHERE proname IN ('tenure_job_next_holder_42b87a33', 'tenure_job_place_c914d3d9', 'tenure_job_insert_f4fa606d', 'tenure_job_all_or_none_43a25797', 'tenure_job_first_full_a8d94498', 'tenure_job_declare_e274f893', 'tenure_job_configure_526ee15a', 'tenure_job_apps_9843af38', 'tenure_job_now_3372911f', 'tenure_job_queue_ids_3a6a0a96', 'tenure_job_queues_4b56224f', 'tenure_job_delete_queue_a0f5d234', 'tenure_job_get_b135b3b2', 'tenure_job_queue_of_failed_6f2fe738', 'tenure_job_page_274d2bcb', 'tenure_job_retry_7b44de16', 'tenure_job_discard_e1583cce', 'tenure_job_clean_up_cdff9c5a', 'tenure_job_copy_327a9014', 'tenure_job_hold_stored_64a92340', 'tenure_job_held_7d9bd0fb', 'tenure_job_release_held_2e0c62b3', 'tenure_job_drop_held_f24841d5', 'tenure_job_find_dad5f525', 'tenure_job_newest_09b14301', 'tenure_job_cancel_522537f8', 'tenure_job_cancelled_a5433afc', 'tenure_job_has_room_08563e1c', 'tenure_job_pause_4efcb6b6', 'tenure_job_overview_00063dbe', 'tenure_job_reserve_0e17e4f8', 'tenure_job_enqueue_lines_f785daed', 'tenure_job_enqueue_d2e3f3e8', 'tenure_job_count_running_48b3b9b2', 'tenure_job_join_895c7ea5', 'tenure_job_exchange_3b62099a', 'tenure_job_survey_0a871b8e', 'tenure_job_beat_b4487533', 'tenure_job_leave_8c11cae0') AND pronamespace = (SELECT oid FROM pg_namespace WHERE nspname = current_schema()) AND proname <> ALL (existing)) added
         WHERE proname = 'tenure_confirm_1' AND pronamespace = (SELECT oid FROM pg_namespace WHERE nspname = current_schema())
     )
     SELECT format('GRANT %s ON %s TO %s', privilege_type, object, coalesce(nullif(grantee, 0)::regrole::text, 'PUBLIC'))

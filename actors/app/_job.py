@@ -296,6 +296,7 @@ class Job(Generic[P, R_co]):
             module=job.origin,
             lock=lock or msgspec.UNSET,
             unique=unique or msgspec.UNSET,
+            due=msgspec.UNSET if at is None else at,
         )
 
     @property

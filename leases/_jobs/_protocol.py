@@ -10,7 +10,14 @@ been due holds nothing, and a failed job that is retried goes to the end. No key
 whatever overlaps or is interrupted. The cost of a call does not grow with the number of blocked jobs. Blocked jobs
 count as waiting, and toward the capacity. A holder that becomes `HELD` keeps its key until it is dropped.
 
-Limits: No claim and no `join` brings a queue's `RUNNING` jobs, suspects included, above its `max_running`. A job has
+Order: Jobs with one `NewJob.due` are in the order of their inserts. A job that becomes due goes behind the due jobs
+with its lock key, also if the clock has stepped back since those.
+
+Unique keys: A job has its key until a claim. If it returns without having started, it gets the key back. A job that a
+worker has declined may never run, so it then stands only for calls with the same arguments and module.
+
+Limits: No claim and no `join` brings a queue's `RUNNING` jobs, suspects included, above its `max_running`, or above the
+worker's own limit. Heartbeats keep `max_running` at the limit of the live worker that has joined last. A job has
 its place until it is settled, returned, rescued or deleted. Workers then get a hint if a job is waiting for that place,
 even if the worker that freed it claims no more. A queue at its limit causes no hints and no shorter `Survey.wait`.
 """
@@ -94,6 +101,8 @@ class JobStore(Protocol):
         If a job of the same queue has the unique key, which may be an earlier one of `jobs`, nothing is stored or
         changed for this one, and it needs no room. That job is durable when the call returns, and was unclaimed at some
         time during the call. Concurrent calls neither deadlock nor fail each other, whatever the order of their keys.
+        A key that an application's open transaction has added does not count. After a refusal, calls for that queue
+        write nothing until it has room.
         """
         ...
 

@@ -7,9 +7,12 @@ Times are seconds since the epoch by the store's clock, and durations are second
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import Final, Literal, NamedTuple
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 from lifecycle._util._struct import Struct
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
 
 FORMAT: Final = 1
 
@@ -38,6 +41,11 @@ COUNT_EVERY: Final = 100
 
 MAX_KEY_BYTES: Final = 500
 """The longest lock key or unique key, in UTF-8. A key may contain any character except a lone surrogate."""
+
+CLOCK_STEP: Final = 0.5
+"""A due job whose time is this many seconds ahead is from before a backward step of the clock."""
+TIE_GAP: Final = 0.01
+"""Jobs with one `NewJob.due` get consecutive times. The search for the last ends at a gap of this many seconds."""
 
 MAX_PAGE_BYTES: Final = 16 * 1024**2
 
@@ -98,6 +106,13 @@ class NewJob(NamedTuple):
     """Likewise. Only `insert_all` takes a job that has one."""
     entity: str = ""
     """The `Recipient` to tell of its end, or empty. See `_ends.py`."""
+    due: float | None = None
+    """Instead of a `delay`, the time at which it is due. If that has passed, the job is due at the insert."""
+
+    @property
+    def may_be_delayed(self) -> bool:
+        """Whether workers need a survey to find it."""
+        return self.delay > 0 or self.due is not None
 
 
 class Inserted(NamedTuple):
@@ -123,6 +138,8 @@ class ClaimedJob(Struct, frozen=True, gc=False):
     headers: str = ""
     has_lock: bool = False
     entity: str = ""
+    unique_key: str = ""
+    """The key that this claim has freed."""
 
 
 class Failure(Struct, frozen=True, kw_only=True):
@@ -170,6 +187,8 @@ class Settlement(Struct, frozen=True, gc=False):
     """The result of a success that has `keep`. For a job that is "waiting", the reason that the worker declined it."""
     keep: float | None = None
     """For a success, the seconds until the job expires. Until then it keeps its arguments and `result`."""
+    unique_key: str = ""
+    """For a job that is "waiting" and has not started, the key that it gets back unless another job has it."""
 
 
 class Survey(NamedTuple):
@@ -220,6 +239,8 @@ class WorkerDeclaration(NamedTuple):
     queues: tuple[str, ...]
     threads: int
     """The most `def` jobs that it normally runs at a time, each of which may hold a connection of its own."""
+    limits: Mapping[str, int | None] = {}
+    """The `max_running` that its code gives its queues."""
 
 
 class WorkerRecord(NamedTuple):

@@ -220,7 +220,8 @@ def leave_for_another(run: WorkerRun, label: str, error: UnknownFields | OtherFu
             "one in %r. Pass another name= for one of them. If the function has moved, restart with the new code."
         )
         run.warnings.warning("other function", text, label, error.origin, error.own)
-    return min(MAX_PASS_DELAY, max(MIN_PASS_DELAY, age / 10))
+    # The jitter keeps the same process from being the first to look each time.
+    return min(MAX_PASS_DELAY, max(MIN_PASS_DELAY, age / 10)) * run.context.system.random.uniform(0.75, 1.0)
 
 
 def arguments_of(data: bytes) -> dict[str, bytes]:

@@ -192,7 +192,7 @@ class Enqueuer(JobQueues):
             counts = self.counters.of(row.queue)
             counts.put += 1
             counts.put_bytes += len(row.arguments)
-            self.on_stored(None if row.delay else row.queue)
+            self.on_stored(None if row.may_be_delayed else row.queue)
 
 
 def _batch_length(rows: Sequence[NewJob]) -> int:

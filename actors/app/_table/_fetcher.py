@@ -25,6 +25,7 @@ from actors.app._attempt._attempts import flag_cancelled
 from leases import LeasesError
 from leases._jobs._values import Settlement
 from lifecycle._util._background import running
+from lifecycle._util._struct import replace
 
 from ._slots import Claim, allot
 
@@ -53,9 +54,6 @@ MAX_PAUSE: Final = 0.02
 """After an exchange that has emptied its queues, the next waits, so that a stream of jobs is claimed in batches."""
 CANCEL_POLL: Final = 1.0
 """A process that has jobs asks this often whether they have been cancelled."""
-PASS_LAG: Final = 0.25
-PASS_LAG_FOR: Final = 60.0
-"""A process that has had to leave a job to other code lets the others claim first for a while."""
 
 
 @final
@@ -90,8 +88,9 @@ class Fetcher:
         self._isolated: Claim | None = None
         self._ready: dict[Slots, None] = {}
         """The queues that may have work, in the order of their turns."""
-        self._lagging: dict[Slots, float] = {}
         self._suspect: dict[Slots, None] = {}
+        """The queues from which to claim a suspect next, out of `_surveyed_suspects`."""
+        self._surveyed_suspects: list[Slots] = []
         self._claimed_ahead: dict[Slots, float] = {}
         self._settle_at = self._first_unwritten = inf
         self._pause_until = self._start_before = -inf
@@ -121,11 +120,8 @@ class Fetcher:
         if queue is None:
             self._survey_wanted.set()
         elif (slots := self.queues.get(queue)) is not None and slots not in self._ready:
-            if (now := trio.current_time()) < slots.passed_at + PASS_LAG_FOR:
-                self._wake_at(self._lagging.setdefault(slots, now + PASS_LAG))
-            else:
-                self._ready[slots] = None
-                self._wake_at(self._pause_until)
+            self._ready[slots] = None
+            self._wake_at(self._pause_until)
 
     def set_suspended(self, queue: str, is_suspended: bool) -> None:
         """Stop or resume claiming the jobs of a queue. Running ones continue."""
@@ -189,6 +185,8 @@ class Fetcher:
             self._start_before = min(self._start_before, now + MAX_UNWRITTEN)
             self._settle_at = min(self._settle_at, now + SETTLE_DELAY)
             self._wake_at(self._settle_at)
+        if claim.job.unique_key and claim.attempt is None and settlement.outcome == "waiting":
+            settlement = replace(settlement, unique_key=claim.job.unique_key)
         self._settlements.append(settlement)
         frees_a_job = claim.slots.has_shared_limit or claim.job.has_lock
         if frees_a_job or claim.job.entity or claim.slots.is_awaited:  # Something may be waiting only for this write.
@@ -196,6 +194,8 @@ class Fetcher:
             self._wake_at(self._settle_at)
             if frees_a_job:
                 self.hint(claim.slots.queue)
+                if claim.slots in self._surveyed_suspects:  # Otherwise a ready job would get every free place.
+                    self._suspect[claim.slots] = None
 
     def put_back(self, claim: Claim) -> None:
         """Return a job to its place in the queue, without counting an attempt."""
@@ -246,7 +246,8 @@ class Fetcher:
             retry.reset()
             for queue in survey.ready:
                 self.hint(queue)
-            self._suspect = dict.fromkeys(self.queues[each] for each in survey.suspect if each in self.queues)
+            self._surveyed_suspects = [self.queues[each] for each in survey.suspect if each in self.queues]
+            self._suspect = dict.fromkeys(self._surveyed_suspects)
             if self._suspect:
                 self.wake()
             now = trio.current_time()
@@ -277,7 +278,7 @@ class Fetcher:
     async def _step(self) -> None:
         """Make an exchange if there is a reason, or else sleep until there may be one."""
         now = trio.current_time()
-        timer = self._run_timers(now) if self._lagging or self._claimed_ahead else inf
+        timer = self._run_timers(now) if self._claimed_ahead else inf
         granted: dict[Slots, int] = {}
         suspect = None
         if now >= self._pause_until and not self.stopping.is_set():
@@ -301,9 +302,6 @@ class Fetcher:
 
     def _run_timers(self, now: float) -> float:
         """Do what is due, and return the time of the next timer."""
-        for slots in [each for each, due in self._lagging.items() if due <= now]:
-            del self._lagging[slots]
-            self._ready[slots] = None
         for slots, due in list(self._claimed_ahead.items()):
             if slots.waiting and due <= now:
                 self.return_waiting(slots)
@@ -311,7 +309,7 @@ class Fetcher:
                 self._settle_at = -inf
             if not slots.waiting:
                 del self._claimed_ahead[slots]
-        return min((*self._lagging.values(), *self._claimed_ahead.values()), default=inf)
+        return min(self._claimed_ahead.values(), default=inf)
 
     def _choose_suspect(self) -> Slots | None:
         """Return a queue from which to claim a suspect, and take the process's isolation slot for that."""

@@ -228,7 +228,6 @@ class JobWorker(QueueWorkerBase[Claim]):
             )
         except (UnknownFields, OtherFunction) as error:
             delay = leave_for_another(run, self._label(claim), error, self._stores.clock.now() - job.scheduled_at)
-            self._slots.passed_at = trio.current_time()
             note = printable(other_code_note(error)).encode()
             self._fetcher.settle(claim, Settlement(job.id, job.runs, "waiting", delay, result=note))
             return True

@@ -5,14 +5,18 @@ from __future__ import annotations
 from typing import Final
 
 from .._values import MAX_PAGE_BYTES, SIZE_SAMPLE
-from ._locks import KEY_VARIABLES, LOCK_KEYS, PASS_ON, delete_jobs, first_in_line
+from ._insert import PLACE
+from ._line_floors import DISCARD_FLOORS
+from ._locks import KEY_VARIABLES, LOCK_KEYS, PASS_ON, delete_jobs, holder_of
 from ._sql import (
     BLOCKED,
     CANCELLED,
+    CLOCK,
     EACH_UNFINISHED_STATE,
     FAILED,
     HELD,
     INCOMING,
+    IS_LIVE,
     LIVE_WORKERS,
     QUEUE_ORDER,
     READY,
@@ -31,6 +35,7 @@ from ._sql import (
     sized,
     waiting_state,
 )
+from ._unique import is_unguarded
 
 _QUEUE: Final = "app = app_ AND name = queue_"
 _FAILED_JOBS: Final = f"tenure_jobs WHERE app = app_ AND state = {FAILED} AND queue = queue_"
@@ -154,7 +159,7 @@ DELETE_QUEUE: Final = procedure(
     SELECT max_running INTO most FROM tenure_job_queues WHERE {_QUEUE} FOR UPDATE;
     reply := int8send(FOUND::integer);
     IF most IS NULL OR NOT EXISTS (
-        SELECT FROM tenure_job_workers WHERE app = app_ AND beat_at > clock - ttl AND queue_ = ANY (queues))
+        SELECT FROM tenure_job_workers WHERE app = app_ AND {IS_LIVE} AND queue_ = ANY (queues))
     THEN
         DELETE FROM tenure_job_queues WHERE {_QUEUE};
         DELETE FROM tenure_job_counts WHERE app = app_ AND queue = queue_;
@@ -210,7 +215,7 @@ PAGE: Final = function(
 )
 
 _RETRY: Final = f"""UPDATE tenure_jobs SET state = CASE WHEN lock_key IS NULL THEN {READY} ELSE {INCOMING} END,
-            rank = 0, failures = 0, crashes = 0"""
+            rank = 0, failures = 0, crashes = 0, at = {PLACE}(app_, lock_key, NULL, 0, {CLOCK}, {TICK})"""
 
 # One step. The first has no `started` and `room`, and counts the queue. It returns both, and the number of jobs.
 RETRY: Final = procedure(
@@ -219,7 +224,7 @@ RETRY: Final = procedure(
     "n bigint := 0; job tid;",
     f"""
     IF id_ IS NOT NULL THEN
-        {_RETRY}, at = clock WHERE {_FIND_FAILED};
+        {_RETRY} WHERE {_FIND_FAILED};
         n := FOUND::integer;
     ELSE
         IF started IS NULL THEN
@@ -228,9 +233,9 @@ RETRY: Final = procedure(
             room := greatest(room - {count_unfinished("queue_", "coalesce(room, 0)")}, 0);
         END IF;
         FOR job IN SELECT ctid FROM {_FAILED_JOBS} AND {_BEFORE_START.format("at")}
-            {_FAILED_ORDER} LIMIT least(room, most) FOR UPDATE
+            {_FAILED_ORDER} LIMIT least(room, most) FOR NO KEY UPDATE
         LOOP
-            {_RETRY}, at = clock + n * {TICK} WHERE ctid = job;
+            {_RETRY} WHERE ctid = job;
             n := n + FOUND::integer;
         END LOOP;
         IF n = room AND n > 0 THEN
@@ -343,8 +348,8 @@ _COPIED: Final = (
 
 _IS_STALE: Final = "j.source = source_ AND j.token < token_"
 
-# Without a `source_` it restores the jobs, and otherwise it holds them. It returns the number of rows written. Like an
-# insert, it makes a write if it finds a job, which may be from a commit that no standby has confirmed.
+# Without a `source_` it restores the jobs, and otherwise it holds them. It returns the number of rows written. It
+# always makes a write, because a job that it finds may be from a commit that no standby has confirmed.
 COPY: Final = procedure(
     "copy",
     """ids text[], queues text[], states bigint[], times float8[], enqueue_times float8[], scheduled_times float8[],
@@ -367,7 +372,7 @@ COPY: Final = procedure(
             arguments, module, headers, lock_key, unique_key, holds, entity)
     LOOP
         has_key := next.holds = 1 AND next.lock_key <> '' AND next.state <> {FAILED}
-            AND (SELECT holds AND id <> next.id {first_in_line("next.lock_key")}) IS NOT TRUE;
+            AND coalesce({holder_of("next.lock_key")}, next.id) = next.id;
         INSERT INTO tenure_jobs AS j (app, id, state, source, token, is_held_failed, {_COPIED})
         VALUES (app_, next.id,
             CASE WHEN source_ IS NOT NULL THEN {HELD} WHEN next.state = {FAILED} THEN {FAILED}
@@ -388,20 +393,19 @@ COPY: Final = procedure(
             OR next.state <> {FAILED} AND (j.state = {FAILED} OR j.is_held_failed));
         CONTINUE WHEN NOT FOUND;
         n := n + 1;
-        CONTINUE WHEN next.unique_key = '' OR next.state = {FAILED};
+        CONTINUE WHEN next.unique_key = '' OR next.state = {FAILED}
+            OR NOT ({is_unguarded("app_", "next.queue", "next.unique_key")});
         BEGIN
             UPDATE tenure_jobs SET unique_key = next.unique_key WHERE app = app_ AND id = next.id;
         EXCEPTION WHEN unique_violation THEN
         END;
     END LOOP;
+    {DISCARD_FLOORS}
     {PASS_ON}
-    IF n < cardinality(ids) THEN
-        UPDATE tenure_job_meta SET confirmations = confirmations + 1 WHERE id > '';
-    END IF;
     reply := int8send(n);""",
 )
 
-_IS_BEING_SERVED: Final = f"""ARRAY(SELECT id FROM tenure_job_workers WHERE app = app_ AND beat_at > clock - ttl)
+_IS_BEING_SERVED: Final = f"""ARRAY(SELECT id FROM tenure_job_workers WHERE app = app_ AND {IS_LIVE})
         && ARRAY(SELECT owner FROM tenure_jobs WHERE app = app_ AND state = {RUNNING} AND queue = queue_
             {QUEUE_ORDER})"""
 
@@ -453,7 +457,8 @@ RELEASE_HELD: Final = procedure(
     FOREACH id_ IN ARRAY ids LOOP
         UPDATE tenure_jobs SET state = {_RELEASED_STATE}, {_NOT_HELD}
         WHERE app = app_ AND id = id_ AND state + 0 = {HELD} AND token = coalesce(token_, token);
-    END LOOP;""",
+    END LOOP;
+    {DISCARD_FLOORS}""",
 )
 
 # It returns whether a job has got a lock key.

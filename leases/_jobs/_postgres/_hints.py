@@ -48,7 +48,7 @@ class Hints:
 
     def words(self, jobs: Iterable[NewJob]) -> Collection[bytes]:
         """Return what an insert must announce."""
-        queues = {None if job.delay > 0 or job.lock_key else job.queue for job in jobs}
+        queues = {None if job.may_be_delayed or job.lock_key else job.queue for job in jobs}
         if len(queues) > _MAX_WORDS:
             return [self.survey]
         return [self.survey if queue is None else self.word(queue) for queue in queues]

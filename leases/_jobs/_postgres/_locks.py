@@ -18,7 +18,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from ._sql import BLOCKED, DUE_STATE, HELD, INCOMING, REPORT_ENDS, SCHEDULED, TIME_ORDER, WITH_ENTITY, lock
+from .._values import CLOCK_STEP
+from ._line_floors import FLOOR_VARIABLES, with_floor
+from ._sql import BLOCKED, DUE_STATE, HELD, INCOMING, REPORT_ENDS, SCHEDULED, TIME_ORDER, WITH_ENTITY, helper, lock
 
 LOCK_KEYS: Final = lock("tenure_job_workers", "hashtext(app_)")
 
@@ -26,16 +28,59 @@ IN_LINE: Final = f"lock_key IS NOT NULL AND (state < {HELD} OR holds)"
 """The condition of the index on keys."""
 
 
-def first_in_line(key: str) -> str:
-    """Return the clauses that find the holder of a key, or else the job with the lowest time."""
-    return f"FROM tenure_jobs WHERE app = app_ AND lock_key = {key} AND {IN_LINE} ORDER BY holds DESC, at, id LIMIT 1"
+_LINE_ORDER: Final = "ORDER BY holds DESC, at, id"
 
+_MAX_DELAYED: Final = 100
+"""The most delayed jobs of a key that a search for a due one passes. Only a step of the clock puts one behind them."""
+
+
+def _line(key: str, holds: str) -> str:
+    return f"FROM tenure_jobs WHERE app = app_ AND lock_key = {key} AND {IN_LINE} AND holds = {holds}"
+
+
+def holder_of(key: str) -> str:
+    """Return an expression for the id of the job that holds a key."""
+    return f"(SELECT id {_line(key, 'true')} {_LINE_ORDER} LIMIT 1)"
+
+
+def _first_due(key: str, since: str) -> str:
+    return f"""FROM (SELECT ctid, at, state {_line(key, "false")} AND at >= {since} {_LINE_ORDER} LIMIT {_MAX_DELAYED}
+            ) ahead WHERE state <> {SCHEDULED} LIMIT 1"""
+
+
+def last_due(key: str, since: str) -> str:
+    """Return an expression for the time of the last due job that waits for a key, or NULL if that is before `since`."""
+    return f"""(SELECT (SELECT at {_line(key, "false")} AND at >= {since} AND state + 0 <> {SCHEDULED}
+            ORDER BY holds, at DESC, id DESC LIMIT 1) {_first_due(key, since)})"""
+
+
+_NEXT_HOLDER: Final = helper(
+    "next_holder",
+    "app_ text, key text",
+    "tid",
+    with_floor(
+        "tenure_jobs_by_lock_key",
+        "key",
+        f"""SELECT at INTO held {_line("key", "true")} AND at >= floor_ {_LINE_ORDER} LIMIT 1;
+    SELECT ctid, at, state INTO first {_line("key", "false")} AND at >= floor_ {_LINE_ORDER} LIMIT 1;""",
+        "lowest := least(held, first.at);",
+    )
+    + f"""
+    IF held IS NOT NULL THEN
+        RETURN NULL;
+    ELSIF first.state = {SCHEDULED} THEN
+        SELECT ctid, at INTO due {_first_due("key", "first.at")};
+        IF first.at > clock OR due.at > clock + {CLOCK_STEP} THEN
+            RETURN due.ctid;
+        END IF;
+    END IF;
+    RETURN first.ctid;""",
+    f"held float8; first record; due record; {FLOOR_VARIABLES}",
+)
 
 PASS_ON: Final = f"""WITH holders AS (
             UPDATE tenure_jobs SET holds = true, state = {DUE_STATE} WHERE ctid = ANY (ARRAY(
-                SELECT (SELECT CASE WHEN NOT holds AND (state <> {SCHEDULED} OR at <= clock) THEN ctid END
-                    {first_in_line("key")})
-                FROM unnest(keys) key))
+                SELECT {_NEXT_HOLDER}(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;"""

@@ -22,8 +22,10 @@ from ._floors import MIN_RANK
 from ._hints import NOTIFY, Hints
 from ._insert import (
     COUNTING_INSERT,
+    FIRST_FULL,
     INSERT_ALL,
     counting_arguments,
+    first_full_arguments,
     insert_all_arguments,
     inserted,
     plain_insert,
@@ -46,6 +48,9 @@ STEP: Final = 1000
 """The most jobs that one transaction changes for an operator."""
 
 _SETUP_ADVICE: Final = "to create the job tables and their routines, run `tenure migrate URL` as the schema's owner"
+
+_READ_FIRST_FOR: Final = 10.0
+"""Seconds after a refusal for which the batches for that queue look for room before they write."""
 
 _DISCARD_STEP: Final = Struct("!dq")  # its start, jobs
 
@@ -93,6 +98,7 @@ class PostgresJobs:
         self._app = app
         self._encoded_app = text(app)
         self._cleaner = Cleaner(self, session)
+        self._refused_at: dict[str, float] = {}  # by queue, the last time at which it lacked room for a batch
 
     @property
     def can_listen(self) -> bool:
@@ -179,11 +185,24 @@ class PostgresJobs:
         if not jobs:
             await self.pool.waits.checkpoint()
             return Inserted([])
-        arguments = insert_all_arguments(self._app, jobs, self.pool.random())[1:]
-        result = inserted(jobs, await self.write("enqueue", INSERT_ALL, *arguments, extra_time=COUNTING_TIME))
-        if result.ids:  # Also for a duplicate, which a claim may have skipped while it was locked.
+        if full_queue := self._refused_at and await self._first_full(jobs):
+            result = Inserted([], full_queue)
+        else:
+            arguments = insert_all_arguments(self._app, jobs, self.pool.random())[1:]
+            result = inserted(jobs, await self.write("enqueue", INSERT_ALL, *arguments, extra_time=COUNTING_TIME))
+        if result.full_queue:
+            self._refused_at[result.full_queue] = self.pool.waits.now()
+        else:  # Also for a duplicate, which a claim may have skipped while it was locked.
             await self.announce(self.hints.words(jobs))
         return result
+
+    async def _first_full(self, jobs: Sequence[NewJob]) -> str:
+        """Look for room with a read if a queue has just lacked it, because a refused insert leaves dead rows."""
+        recently = self.pool.waits.now() - _READ_FIRST_FOR
+        if all(self._refused_at.get(job.queue, -inf) < recently for job in jobs):
+            return ""
+        reply = await self.read("enqueue", FIRST_FULL, *first_full_arguments(jobs), extra_time=COUNTING_TIME)
+        return reply.text() if reply else ""
 
     async def _insert_plainly(self, jobs: Sequence[NewJob], words: Collection[bytes]) -> int:
         """Return the number of jobs that it has stored."""

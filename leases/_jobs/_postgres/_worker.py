@@ -18,7 +18,7 @@ from lifecycle._util._logs import get_logger
 from .._values import WORKER_TTL, Beat, ClaimedJob, State, Survey
 from . import _floors, _worker_routines
 from ._control_routines import CANCELLED_CLAIMS
-from ._encoding import failure_json, text, texts, unescape
+from ._encoding import failure_json, optional_texts, text, texts, unescape
 from ._floors import WHOLE_QUEUE, Floors
 from ._hints import WINDOW
 
@@ -71,6 +71,9 @@ class PostgresWorker:
         self._queues = {jobs.hints.word(queue): queue for queue in worker.queues}
         self._served = frozenset(worker.queues)
         self._has_warned = False
+        self._limits = json.dumps({text(queue).decode(): limit for queue, limit in worker.limits.items()}).encode()
+        self._has_limits = any(worker.limits.values())
+        self._beat_at: float | None = None
         self._floors: Floors | None = None
         self._discarded: Floors | None = None
         self._rescans = 0
@@ -94,7 +97,7 @@ class PostgresWorker:
         arguments = (
             *(self._id, bigint(epoch), json.dumps(worker.name).encode(), texts(worker.queues), bigint(worker.threads)),
             *(texts(claims), bigint_array(claims.values())),
-            *(double(WORKER_TTL), bigint(MAX_CONNECTIONS + 1)),
+            *(double(WORKER_TTL), bigint(MAX_CONNECTIONS + 1), self._limits),
         )
         try:
             reply = await self._write("join", _worker_routines.JOIN, *arguments)
@@ -134,15 +137,17 @@ class PostgresWorker:
         ]
         if suspect is not None:
             claims.append((suspect, State.SUSPECT, 1, WHOLE_QUEUE))
+        queues = [queue for queue, _, _, ranges in claims for _ in ranges]
         reply = await self._write(
             "exchange",
             _worker_routines.EXCHANGE,
             *(self._id, bigint(epoch)),
             *_successes([one for one in settlements if one.outcome == "succeeded" and one.keep is None]),
             *_other_settlements(others),
-            texts([queue for queue, _, _, ranges in claims for _ in ranges]),
+            texts(queues),
             bigint_array([state for _, state, _, ranges in claims for _ in ranges]),
             bigint_array([0 if i else room for _, _, room, ranges in claims for i in range(len(ranges))]),
+            bigint_array([self._worker.limits.get(queue) or 0 for queue in queues]) if self._has_limits else None,
             *_range_columns([one for _, _, _, ranges in claims for one in ranges]),
         )
         if not reply:
@@ -292,11 +297,18 @@ class PostgresWorker:
         self._rescans += 1
 
     async def beat(self, finished: Mapping[str, int], *, had_error: bool) -> Beat:
-        arguments = self._id, boolean(had_error), double(2 * self.beat_interval), double(WORKER_TTL)
-        reply = await self._write("beat", _worker_routines.BEAT, *arguments, *_counts(finished), kind="renewal")
-        beat = Beat(bool(reply.number()), reply.number())
+        max_gap, elapsed = 2 * self.beat_interval, 0.0
+        if self._beat_at is not None:
+            elapsed, self._beat_at = trio.current_time() - self._beat_at, None  # A call that fails may commit.
+        arguments = self._id, boolean(had_error or elapsed > max_gap), *map(double, (max_gap, WORKER_TTL, elapsed))
+        reply = await self._write(
+            "beat", _worker_routines.BEAT, *arguments, self._limits, *_counts(finished), kind="renewal"
+        )
+        self._beat_at = trio.current_time()
+        beat, has_changed_a_limit = Beat(bool(reply.number()), reply.number()), reply.number()
         if beat.rescued:
             self._discard_floors()
+        if beat.rescued or has_changed_a_limit:
             await self._jobs.announce_rescan("renewal")
         return beat
 
@@ -313,13 +325,14 @@ def _successes(settlements: Sequence[Settlement]) -> Sequence[bytes | None]:
 
 def _other_settlements(settlements: Sequence[Settlement]) -> Sequence[bytes | None]:
     if not settlements:
-        return (None,) * 6
+        return (None,) * 7
     return (
         *_successes(settlements),
         double_array([None if one.outcome in ("failed", "succeeded") else max(one.delay, 0.0) for one in settlements]),
         text_array([_failure(one) for one in settlements]),
         bytea_array([one.result or None for one in settlements]),
         double_array([one.keep for one in settlements]),
+        optional_texts([one.unique_key for one in settlements]),
     )
 
 
@@ -346,11 +359,12 @@ def _read_claims(reply: Reader, queue: str, ranges: int) -> tuple[list[tuple[int
         for _ in range(count):
             rank, at, scheduled_at, runs, failures, crashes, holds, names_size, size = reply.fields(_CLAIM)
             names = reply.take(names_size)  # Escaped text has no line break, and seldom an escape.
-            job_id, module, headers, entity = (
+            job_id, module, headers, entity, key = (
                 map(unescape, names.split(b"\n")) if b"\\" in names else names.decode().split("\n")
             )
+            data = reply.take(size)
             job = ClaimedJob(
-                job_id, queue, runs, failures, crashes, scheduled_at, reply.take(size), module, headers, holds, entity
+                job_id, queue, runs, failures, crashes, scheduled_at, data, module, headers, holds, entity, key
             )
             found.append((rank, at, job))
     found.sort(key=lambda claim: (claim[0], claim[1], claim[2].id))

@@ -169,6 +169,8 @@ def _settle(tx: JobTransaction, worker: WorkerDeclaration, settlement: Settlemen
         state = SCHEDULED if delay else waiting_state(at, crashes, inf).value
         statement = "UPDATE tenure_jobs SET state = ?, at = ?, owner = NULL, result = ? WHERE rowid = ?"
         execute(statement, (state, at, settlement.result or None, rowid))
+        if settlement.unique_key:
+            execute("UPDATE OR IGNORE tenure_jobs SET unique_key = ? WHERE rowid = ?", (settlement.unique_key, rowid))
         tx.hint()
         return
     pass_on(tx, [lock_key])
@@ -179,23 +181,23 @@ def _settle(tx: JobTransaction, worker: WorkerDeclaration, settlement: Settlemen
 def _claim(tx: JobTransaction, worker: WorkerDeclaration, queue: str, state: int, count: int) -> list[ClaimedJob]:
     execute = tx.connection.execute
     query = """
-        SELECT id, min(?3, waiting, coalesce(max_running - running, ?3)) FROM tenure_job_queues
-        WHERE app = ?1 AND name = ?2 AND NOT paused"""
-    id, count = execute(query, (tx.app, queue, count)).fetchone() or (0, 0)
+        SELECT id, min(?3, waiting, coalesce(max_running - running, ?3), coalesce(?4 - running, ?3))
+        FROM tenure_job_queues WHERE app = ?1 AND name = ?2 AND NOT paused"""
+    id, count = execute(query, (tx.app, queue, count, worker.limits.get(queue))).fetchone() or (0, 0)
     if count <= 0:
         return []
     query = f"""
-        SELECT rowid, id, runs + 1, failures, crashes, scheduled_at, arguments, module, trace, holds, unique_key,
-            notify
+        SELECT rowid, id, runs + 1, failures, crashes, scheduled_at, arguments, module, trace, holds,
+            coalesce(notify, ''), coalesce(unique_key, '')
         FROM tenure_jobs WHERE {IS_ACTIVE} AND state = {state} AND queue = ? ORDER BY rank, at, id LIMIT ?"""
     rows = execute(query, (id, count)).fetchall()
     statement = f"""
         UPDATE OR FAIL tenure_jobs SET state = {RUNNING}, owner = ?, worker = ?, started_at = ?, runs = runs + 1
         WHERE rowid = ?"""
     tx.connection.executemany(statement, [(worker.id, worker.name, tx.now, row[0]) for row in rows])
-    if unique := [row[:1] for row in rows if row[10]]:  # In the statement above, every job would pay for the index.
+    if unique := [row[:1] for row in rows if row[-1]]:  # In the statement above, every job would pay for the index.
         tx.connection.executemany("UPDATE tenure_jobs SET unique_key = NULL WHERE rowid = ?", unique)
     return [
-        ClaimedJob(id, queue, runs, failures, crashes, scheduled_at, arguments, module, trace, holds == 1, entity or "")
-        for _, id, runs, failures, crashes, scheduled_at, arguments, module, trace, holds, _, entity in rows
+        ClaimedJob(id, queue, runs, failures, crashes, scheduled_at, arguments, module, trace, holds == 1, entity, key)
+        for _, id, runs, failures, crashes, scheduled_at, arguments, module, trace, holds, entity, key in rows
     ]

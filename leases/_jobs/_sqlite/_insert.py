@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING, Final
 
-from leases._jobs._values import FORMAT, Inserted
+from leases._jobs._values import FORMAT, TIE_GAP, Inserted
 
-from ._locks import MUST_WAIT
+from ._locks import LAST_BLOCKED, MUST_WAIT
 from ._schema import BLOCKED, READY, SCHEDULED
+from ._transaction import TICK
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -26,23 +27,36 @@ _TEMPLATE: Final = f"""
     VALUES (?1, CASE WHEN ?2 != '' THEN ?2 END, ?3, (
         SELECT id FROM tenure_job_queues WHERE app = ?1 AND name = ?4 AND waiting + scheduled + running < capacity
             AND (SELECT format FROM tenure_job_meta) = {FORMAT}
-    ), ?5, ?6, ?7, ?8, ?9, ?10, ?11, CASE WHEN ?12 != '' THEN ?12 END, ?13, CASE WHEN ?14 != '' THEN ?14 END,
+    ), ?5, ?6, {{}}, ?8, ?9, ?10, ?11, CASE WHEN ?12 != '' THEN ?12 END, ?13, CASE WHEN ?14 != '' THEN ?14 END,
         {{}}, {{}})"""
-_INSERT_READY: Final = _TEMPLATE.format(READY, 0)
-_INSERT_DELAYED: Final = _TEMPLATE.format(SCHEDULED, 0)
-_INSERT_LOCKED: Final = _TEMPLATE.format(f"CASE WHEN {MUST_WAIT} THEN {BLOCKED} ELSE {READY} END", f"NOT {MUST_WAIT}")
+_INSERT_READY: Final = _TEMPLATE.format("?7", READY, 0)
+_INSERT_DELAYED: Final = _TEMPLATE.format("?7", SCHEDULED, 0)
+_INSERT_LOCKED: Final = _TEMPLATE.format(
+    f"max(?7, {LAST_BLOCKED} + {TICK})", f"CASE WHEN {MUST_WAIT} THEN {BLOCKED} ELSE {READY} END", f"NOT {MUST_WAIT}"
+)
+_AFTER_TIES: Final = f"""(
+    WITH RECURSIVE ties(next) AS (
+        SELECT ?7
+        UNION ALL
+        SELECT (SELECT at + {2 * TICK} FROM tenure_jobs WHERE state = {SCHEDULED} AND app = ?1
+            AND at BETWEEN next AND next + {TIE_GAP} AND scheduled_at = ?7 ORDER BY at DESC LIMIT 1)
+        FROM ties WHERE next IS NOT NULL
+    )
+    SELECT max(next) FROM ties)"""
+_INSERT_AT: Final = _TEMPLATE.format(_AFTER_TIES, SCHEDULED, 0)
 
 _EXISTS: Final = "SELECT 1 FROM tenure_jobs WHERE app = ? AND id = ?"
 
 
 def insert_statement(app: str, job: NewJob, now: float, at: float) -> tuple[str, tuple[object, ...]]:
     """Return a statement that inserts one job by itself, and its parameters. It changes no row if anything is amiss."""
-    id, queue, arguments, _, priority, delay, scheduled_at, secret, module, headers, lock_key, unique_key, entity = job
-    if delay > 0:
-        statement = _INSERT_DELAYED
+    id, queue, data, _, priority, delay, scheduled_at, secret, module, headers, lock_key, unique_key, entity, due = job
+    if due is not None and due > now:
+        statement, at, scheduled_at = _INSERT_AT, due, due
+    elif delay > 0:
+        statement, at = _INSERT_DELAYED, at + delay
     else:
         statement, delay = _INSERT_LOCKED if lock_key else _INSERT_READY, 0.0
-    at, due = at + delay, now + delay if scheduled_at is None else scheduled_at
     return statement, (
         app,
         lock_key,
@@ -51,19 +65,19 @@ def insert_statement(app: str, job: NewJob, now: float, at: float) -> tuple[str,
         id,
         -priority,
         at,
-        due,
+        now + delay if scheduled_at is None else scheduled_at,
         secret,
         module,
         headers,
         unique_key,
-        arguments,
+        data,
         entity,
     )
 
 
 def hint_for(job: NewJob) -> str | None:
     """Return the hint for a new job. A delayed one needs a survey, which finds the next due time."""
-    return None if job.delay > 0 else job.queue
+    return None if job.may_be_delayed else job.queue
 
 
 def insert(tx: JobTransaction, jobs: Sequence[NewJob]) -> list[str]:
@@ -91,7 +105,7 @@ def insert_all(tx: JobTransaction, jobs: Sequence[NewJob]) -> Inserted:
         id, key = job.id, (job.queue, job.unique_key)
         if id not in missing and not execute(_EXISTS, (tx.app, id)).fetchone():
             if job.unique_key:
-                id = by_key.get(key) or find_unique(tx, *key) or id
+                id = by_key.get(key) or _duplicate(tx, job) or id
             if id == job.id:
                 missing[id] = job
         by_key.setdefault(key, id)
@@ -108,6 +122,16 @@ def insert_all(tx: JobTransaction, jobs: Sequence[NewJob]) -> Inserted:
         if id == job.id:
             tx.hint(hint_for(job))  # also for a repeat
     return Inserted(ids)
+
+
+def _duplicate(tx: JobTransaction, job: NewJob) -> str | None:
+    """Return the id of the job that stands for this one. A different job that was declined loses its key instead."""
+    if (id := find_unique(tx, job.queue, job.unique_key)) is None:
+        return None
+    statement = """
+        UPDATE tenure_jobs SET unique_key = NULL
+        WHERE app = ? AND id = ? AND result IS NOT NULL AND (arguments, module) != (?, ?)"""
+    return None if tx.connection.execute(statement, (tx.app, id, job.arguments, job.module)).rowcount else id
 
 
 def find_unique(tx: JobTransaction, queue: str, key: str) -> str | None:

@@ -8,10 +8,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from leases._jobs._values import KEEP_CANCELLED
+from leases._jobs._values import CLOCK_STEP, KEEP_CANCELLED
 
 from ._ends import report_ends
 from ._schema import BLOCKED, CANCELLED, DUE_STATE, INCOMING, IS_ACTIVE, SCHEDULED, SUSPECT
+from ._transaction import TICK
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -28,10 +29,11 @@ _OVERDUE: Final = f"{_WITH_KEY} AND holds = 0 AND state = {SCHEDULED} AND at <= 
 HAS_HOLDER: Final = f"EXISTS (SELECT 1 {_WITH_KEY} AND holds = 1)"
 MUST_WAIT: Final = f"({HAS_HOLDER} OR EXISTS (SELECT 1 {_OVERDUE}))"
 """Whether a new job is blocked."""
+LAST_BLOCKED: Final = f"coalesce((SELECT at {_BLOCKED} ORDER BY at DESC LIMIT 1), 0)"
 
 _NEXT_HOLDER: Final = f"""
-    SELECT at, rowid, {DUE_STATE}, (SELECT name FROM tenure_job_queues WHERE id = queue) FROM tenure_jobs
-    WHERE NOT {HAS_HOLDER}
+    SELECT at <= ?3 + {CLOCK_STEP}, at, rowid, {DUE_STATE}, (SELECT name FROM tenure_job_queues WHERE id = queue)
+    FROM tenure_jobs WHERE NOT {HAS_HOLDER}
     AND rowid IN ((SELECT rowid {_BLOCKED} ORDER BY at LIMIT 1), (SELECT rowid {_OVERDUE} ORDER BY at LIMIT 1))"""
 
 
@@ -40,17 +42,21 @@ def pass_on(tx: JobTransaction, keys: Iterable[str | None]) -> None:
     execute = tx.connection.execute
     for key in dict.fromkeys(keys):
         if key and (candidates := execute(_NEXT_HOLDER, (tx.app, key, tx.now)).fetchall()):
-            _, rowid, state, queue = min(candidates)
+            _, _, rowid, state, queue = min(candidates)
             execute("UPDATE tenure_jobs SET state = ?, holds = 1 WHERE rowid = ?", (state, rowid))
             tx.hint(None if state == SUSPECT else queue)
 
 
 def admit(tx: JobTransaction) -> None:
     """Make each `INCOMING` job the holder of its key, or else blocked."""
-    is_incoming = f"{IS_ACTIVE} AND state = {INCOMING}"
-    if keys := [key for (key,) in tx.connection.execute(f"SELECT lock_key FROM tenure_jobs WHERE {is_incoming}")]:
-        tx.connection.execute(f"UPDATE tenure_jobs SET state = {BLOCKED} WHERE {is_incoming}")
-        pass_on(tx, keys)
+    query = f"SELECT lock_key, rowid FROM tenure_jobs WHERE {IS_ACTIVE} AND state = {INCOMING} ORDER BY at, id"
+    statement = f"""
+        UPDATE tenure_jobs SET state = {BLOCKED},
+            at = CASE WHEN {LAST_BLOCKED} > ?3 + {CLOCK_STEP} THEN max(at, {LAST_BLOCKED} + {TICK}) ELSE at END
+        WHERE rowid = ?4"""
+    if rows := tx.connection.execute(query).fetchall():
+        tx.connection.executemany(statement, [(tx.app, key, tx.now, rowid) for key, rowid in rows])
+        pass_on(tx, [key for key, _ in rows])
 
 
 def holder_of(tx: JobTransaction, key: str) -> str:

@@ -216,7 +216,7 @@ class _Session:
 
     async def beat(self, finished: Mapping[str, int], *, had_error: bool) -> Beat:
         return await self._executor.write(
-            "beat", _workers.beat, self._worker.id, self.beat_interval, {**finished}, had_error, is_durable=False
+            "beat", _workers.beat, self._worker, self.beat_interval, {**finished}, had_error, is_durable=False
         )
 
     async def leave(self, finished: Mapping[str, int]) -> None:

@@ -21,7 +21,7 @@ BEAT_INTERVAL: Final = 5.0
 STEP: Final = 1000
 """The most jobs that one transaction of a call in steps changes."""
 
-_TICK: Final = 2**-21
+TICK: Final = 2**-21
 """About half a microsecond, which a float can add to any time before the year 2106 without rounding."""
 
 
@@ -48,7 +48,7 @@ class JobTransaction:
     def take_at(self) -> float:
         """Return the present as a value for the column `at`. Each one is later, so that jobs keep their order."""
         at = self.next_at
-        self.next_at = at + _TICK
+        self.next_at = at + TICK
         return at
 
     def hint(self, queue: str | None = None) -> None:

@@ -48,20 +48,26 @@ def join(
         _return_jobs(tx, worker.id, claims)
     lost: list[str] = []
     for id, runs in claims.items():
-        query = "SELECT rowid, state, attempts FROM tenure_jobs WHERE app = ? AND owner = ? AND id = ? AND runs = ?"
+        query = """
+            SELECT rowid, state, attempts, (SELECT name FROM tenure_job_queues WHERE id = queue) FROM tenure_jobs
+            WHERE app = ? AND owner = ? AND id = ? AND runs = ?"""
         found = execute(query, (*key, id, runs)).fetchone()
         if found is None or not (is_current or found[1] == RUNNING):
             lost.append(id)
         elif found[1] != RUNNING:  # Only a rescue keeps the owner, and its crash is the last record.
             statement = f"""
                 UPDATE tenure_jobs SET state = {RUNNING}, crashes = crashes - 1, attempts = ? WHERE rowid = ?
-                AND NOT EXISTS (SELECT 1 FROM tenure_job_queues WHERE id = queue AND running >= max_running)"""
-            if not execute(statement, (encode_attempts(decode_attempts(found[2])[:-1]), found[0])).rowcount:
+                AND NOT EXISTS (
+                    SELECT 1 FROM tenure_job_queues WHERE id = queue AND (running >= max_running OR running >= ?))"""
+            attempts = encode_attempts(decode_attempts(found[2])[:-1])
+            if not execute(statement, (attempts, found[0], worker.limits.get(found[3]))).rowcount:
                 lost.append(id)
     return lost
 
 
-def beat(tx: JobTransaction, worker: int, interval: float, finished: Mapping[str, int], had_error: bool) -> Beat:
+def beat(
+    tx: JobTransaction, worker: WorkerDeclaration, interval: float, finished: Mapping[str, int], had_error: bool
+) -> Beat:
     """See `WorkerSession.beat`."""
     execute, ttl = tx.connection.execute, worker_ttl(interval)
     _count_finished(tx, finished)
@@ -70,13 +76,26 @@ def beat(tx: JobTransaction, worker: int, interval: float, finished: Mapping[str
         SET healthy_since = CASE WHEN {_IS_RECENT} AND NOT ?6 THEN healthy_since ELSE ?3 END, beat = ?3, boot_id = ?2
         WHERE app = ?1 AND id = ?5"""
     # A gap of exactly two intervals is no gap, although the comparison is strict.
-    if not execute(statement, (tx.app, tx.boot_id, tx.uptime, 2 * interval + 1e-6, worker, had_error)).rowcount:
+    if not execute(statement, (tx.app, tx.boot_id, tx.uptime, 2 * interval + 1e-6, worker.id, had_error)).rowcount:
         return Beat(is_member=False, rescued=0)
     query = f"""
         SELECT id FROM tenure_job_workers WHERE app = ?1 AND NOT ({_IS_RECENT})
         AND (SELECT healthy_since FROM tenure_job_workers WHERE app = ?1 AND id = ?5) <= ?3 - ?4"""
-    dead = execute(query, (tx.app, tx.boot_id, tx.uptime, ttl, worker)).fetchall()
+    dead = execute(query, (tx.app, tx.boot_id, tx.uptime, ttl, worker.id)).fetchall()
+    _restore_limits(tx, worker, interval)
     return Beat(is_member=True, rescued=sum(_rescue(tx, id) for (id,) in dead))
+
+
+def _restore_limits(tx: JobTransaction, worker: WorkerDeclaration, interval: float) -> None:
+    """Give the worker's limits to the queues of which it is the newest live worker."""
+    stored = tx.connection.execute("SELECT name, max_running FROM tenure_job_queues WHERE app = ?", (tx.app,))
+    differing = [name for name, limit in stored if worker.limits.get(name, limit) != limit]
+    workers = by_queue(tx, interval) if differing else {}
+    for name in differing:
+        if workers[name][-1].id == worker.id:
+            statement = "UPDATE tenure_job_queues SET max_running = ? WHERE app = ? AND name = ?"
+            tx.connection.execute(statement, (worker.limits[name], tx.app, name))
+            tx.hint()
 
 
 def leave(tx: JobTransaction, worker: int, finished: Mapping[str, int]) -> None:

@@ -1,0 +1,78 @@
+"""Where the scans of one *line* begin: the unfinished jobs with one lock key, or those of one queue with a limit.
+
+Invariants:
+- No job of a line has a time below its floor. Unlike `_floors`, this is exact, because order and limits depend on it.
+- A job's time does not decrease, and a new job's time is at most `_MARGIN` before its transaction got an id. Whatever
+  breaks that, which is a transfer or a step of the clock, runs `DISCARD_FLOORS`.
+
+Design: An open snapshot keeps the index entries of all finished jobs in front of a line. A scan that has visited many
+finds the lowest time in the line, and keeps it in a setting of the server's session. Transactions that were open then
+can add older jobs, so the setting lists them, each with the time before which it had no id. The end of one lowers the
+floor to that time. A floor is a fact about the table, so it is valid for any client of a pooler, and whatever other
+workers and releases do.
+
+Rejected:
+- Starting at the time of the departing holder, or of the oldest running job. A late commit is older than those.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+DISCARD_FLOORS: Final = "UPDATE tenure_job_meta SET confirmations = confirmations + 1 WHERE id > '';"
+
+_MIN_VISITED: Final = 200
+_MARGIN: Final = 1.0
+_MAX_AGE: Final = 30.0
+"""Seconds until a line is scanned without a floor again."""
+
+FLOOR_VARIABLES: Final = (
+    "floor_ float8 := '-infinity'; lowest float8; line text; slot text; entry jsonb; visited bigint;"
+)
+
+_VERSION: Final = "concat_ws(' ', line, (SELECT confirmations FROM tenure_job_meta WHERE id > ''))"
+
+
+def _stored(seconds: str) -> str:
+    """JSON would round a `float8`, possibly upward."""
+    return f"(({seconds}) * 1e6)::bigint - 1"
+
+
+def with_floor(index: str, name: str, scan: str, find_lowest: str) -> str:
+    """Return statements for a `STABLE` function, which therefore have one snapshot.
+
+    `scan` reads the line `name` in `index` from the time `floor_`. `find_lowest` sets `lowest` to the line's lowest
+    time, or leaves it NULL.
+    """
+    returned = f"pg_stat_get_xact_tuples_returned('{index}'::regclass)"
+    return f"""
+    line := concat_ws(' ', '{index}'::regclass::oid, app_, chr(9), {name});
+    slot := 'tenure.floor_' || (hashtext(line) & 255);
+    entry := nullif(current_setting(slot, true), '')::jsonb;
+    IF entry IS NOT NULL THEN
+        IF entry ->> 'line' = {_VERSION} AND clock * 1e6 BETWEEN (entry -> 'time')::bigint AND (entry -> 'end')::bigint
+        THEN
+            SELECT least((entry -> 'floor')::bigint, min(since::bigint)) / 1e6 INTO floor_
+            FROM jsonb_each(entry -> 'open') other (id, since)
+            WHERE pg_visible_in_snapshot(id::xid8, pg_current_snapshot());
+        ELSE
+            entry := NULL;
+        END IF;
+    END IF;
+    visited := {returned};
+    {scan}
+    visited := {returned} - visited;
+    IF visited > {_MIN_VISITED} + coalesce((entry -> 'unavoidable')::bigint, 0) THEN
+        {find_lowest}
+        lowest := least(lowest, date_part('epoch', now()) - {_MARGIN});
+        PERFORM set_config(slot, jsonb_build_object('line', {_VERSION}, 'floor', {_stored("lowest")},
+            'time', {_stored("date_part('epoch', now())")},
+            'end', coalesce((entry -> 'end')::bigint, {_stored(f"clock + {_MAX_AGE}")}),
+            'unavoidable', CASE WHEN lowest < floor_ + 1e-5 THEN visited ELSE 0 END,
+            'open', coalesce(jsonb_object_agg(id,
+                coalesce((entry -> 'open' -> id)::bigint, (entry -> 'time')::bigint - {int(_MARGIN * 1e6)}, 0)), '{{}}')
+            )::text, false)
+        FROM (SELECT pg_snapshot_xip(pg_current_snapshot())::text UNION ALL
+            SELECT generate_series(pg_snapshot_xmax(pg_current_snapshot())::text::bigint,
+                pg_current_xact_id()::text::bigint - 1)::text) others (id);
+    END IF;"""
