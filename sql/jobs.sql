@@ -1,7 +1,7 @@
 DO $create$ DECLARE command text; is_new boolean; existing name[]; BEGIN
 PERFORM pg_advisory_xact_lock(92794621620837);
 is_new := NOT EXISTS (SELECT 1 FROM pg_tables WHERE schemaname = current_schema() AND tablename = 'tenure_job_meta');
-existing := ARRAY(SELECT proname FROM pg_proc WHERE proname IN ('tenure_job_next_holder_42b87a33', 'tenure_job_place_c914d3d9', 'tenure_job_insert_f4fa606d', 'tenure_job_all_or_none_43a25797', 'tenure_job_first_full_a8d94498', 'tenure_job_declare_e274f893', 'tenure_job_configure_526ee15a', 'tenure_job_apps_9843af38', 'tenure_job_now_3372911f', 'tenure_job_queue_ids_3a6a0a96', 'tenure_job_queues_4b56224f', 'tenure_job_delete_queue_a0f5d234', 'tenure_job_get_b135b3b2', 'tenure_job_queue_of_failed_6f2fe738', 'tenure_job_page_274d2bcb', 'tenure_job_retry_7b44de16', 'tenure_job_discard_e1583cce', 'tenure_job_clean_up_cdff9c5a', 'tenure_job_copy_327a9014', 'tenure_job_hold_stored_64a92340', 'tenure_job_held_7d9bd0fb', 'tenure_job_release_held_2e0c62b3', 'tenure_job_drop_held_f24841d5', 'tenure_job_find_dad5f525', 'tenure_job_newest_09b14301', 'tenure_job_cancel_522537f8', 'tenure_job_cancelled_a5433afc', 'tenure_job_has_room_08563e1c', 'tenure_job_pause_4efcb6b6', 'tenure_job_overview_00063dbe', 'tenure_job_reserve_0e17e4f8', 'tenure_job_enqueue_lines_f785daed', 'tenure_job_enqueue_d2e3f3e8', 'tenure_job_count_running_48b3b9b2', 'tenure_job_join_895c7ea5', 'tenure_job_exchange_3b62099a', 'tenure_job_survey_0a871b8e', 'tenure_job_beat_b4487533', 'tenure_job_leave_8c11cae0') AND pronamespace = (SELECT oid FROM pg_namespace WHERE nspname = current_schema()));
+existing := ARRAY(SELECT proname FROM pg_proc WHERE proname IN ('tenure_job_next_holder_42b87a33', 'tenure_job_place_0d39f01e', 'tenure_job_insert_65016408', 'tenure_job_all_or_none_dd14b99d', 'tenure_job_first_full_56df1b84', 'tenure_job_declare_e274f893', 'tenure_job_configure_526ee15a', 'tenure_job_apps_9843af38', 'tenure_job_now_3372911f', 'tenure_job_queue_ids_3a6a0a96', 'tenure_job_queues_4b56224f', 'tenure_job_delete_queue_a0f5d234', 'tenure_job_get_b135b3b2', 'tenure_job_queue_of_failed_6f2fe738', 'tenure_job_page_274d2bcb', 'tenure_job_retry_6f7bb907', 'tenure_job_discard_e1583cce', 'tenure_job_clean_up_cdff9c5a', 'tenure_job_copy_327a9014', 'tenure_job_hold_stored_64a92340', 'tenure_job_held_7d9bd0fb', 'tenure_job_release_held_2e0c62b3', 'tenure_job_drop_held_f24841d5', 'tenure_job_find_dad5f525', 'tenure_job_newest_09b14301', 'tenure_job_cancel_522537f8', 'tenure_job_cancelled_a5433afc', 'tenure_job_has_room_08563e1c', 'tenure_job_pause_4efcb6b6', 'tenure_job_overview_00063dbe', 'tenure_job_reserve_0e17e4f8', 'tenure_job_enqueue_lines_1c0a842f', 'tenure_job_enqueue_dcdab883', 'tenure_job_count_running_48b3b9b2', 'tenure_job_join_895c7ea5', 'tenure_job_exchange_474544b8', 'tenure_job_survey_0a871b8e', 'tenure_job_beat_b4487533', 'tenure_job_leave_8c11cae0') AND pronamespace = (SELECT oid FROM pg_namespace WHERE nspname = current_schema()));
 IF is_new THEN
 CREATE TABLE tenure_job_meta (format bigint NOT NULL, id text PRIMARY KEY, confirmations bigint NOT NULL)
     WITH (vacuum_truncate = off);
@@ -137,8 +137,8 @@ BEGIN
     RETURN first.ctid;
 END $$;
 END IF;
-IF 'tenure_job_place_c914d3d9' <> ALL (existing) THEN
-CREATE FUNCTION tenure_job_place_c914d3d9(app_ text, key text, due float8, delay float8, began float8, step float8) RETURNS float8 LANGUAGE plpgsql
+IF 'tenure_job_place_0d39f01e' <> ALL (existing) THEN
+CREATE FUNCTION tenure_job_place_0d39f01e(app_ text, key text, due float8, delay float8, began float8, step float8) RETURNS float8 LANGUAGE plpgsql
     STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); may_read boolean := current_setting('transaction_isolation') <> 'serializable'; free float8 := due; last float8;
 BEGIN
@@ -150,6 +150,11 @@ BEGIN
             EXIT WHEN NOT FOUND;
             free := last + 1e-06::float8;
         END LOOP;
+        IF due <= clock AND key IS NOT NULL AND may_read THEN
+            free := greatest(free, (SELECT (SELECT at FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = false AND at >= due AND state + 0 <> 0
+            ORDER BY holds, at DESC, id DESC LIMIT 1) FROM (SELECT ctid, at, state FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = false AND at >= due ORDER BY holds DESC, at, id LIMIT 100
+            ) ahead WHERE state <> 0 LIMIT 1) + 1e-06::float8);
+        END IF;
         RETURN free + delay;
     ELSIF due IS NULL AND delay > 0 THEN
         RETURN began + delay + step;
@@ -161,8 +166,8 @@ BEGIN
     RETURN greatest(began, last + 1e-06::float8) + step;
 END $$;
 END IF;
-IF 'tenure_job_insert_f4fa606d' <> ALL (existing) THEN
-CREATE PROCEDURE tenure_job_insert_f4fa606d(INOUT reply bytea, app_ text, ids text[], queues text[], ranks bigint[], delays float8[], times float8[], secrets text[], data bytea[], modules text[], header_texts text[], lock_keys text[], entities bytea[], dues float8[], capacities bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_insert_65016408' <> ALL (existing) THEN
+CREATE PROCEDURE tenure_job_insert_65016408(INOUT reply bytea, app_ text, ids text[], queues text[], ranks bigint[], delays float8[], times float8[], secrets text[], data bytea[], modules text[], header_texts text[], lock_keys text[], entities bytea[], dues float8[], capacities bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); next record; current tenure_job_queues; room bigint; is_counted boolean; has_repeat boolean := false; began float8 := clock; first_write float8;
 BEGIN
@@ -187,7 +192,7 @@ BEGIN
     END LOOP;
     FOR next IN
         SELECT *, lead(queue) OVER (ORDER BY queue COLLATE "C", place) IS DISTINCT FROM queue AS is_last,
-            CASE WHEN lock_key IS NULL AND due IS NULL THEN began + delay + (place - 1) * 1e-06::float8 ELSE tenure_job_place_c914d3d9(app_, lock_key, due, delay, began, (place - 1) * 1e-06::float8) END AS at
+            CASE WHEN lock_key IS NULL AND due IS NULL THEN began + delay + (place - 1) * 1e-06::float8 ELSE tenure_job_place_0d39f01e(app_, lock_key, due, delay, began, (place - 1) * 1e-06::float8) END AS at
         FROM unnest(ids, queues, ranks, delays, times, secrets, data, modules, header_texts, lock_keys, entities, dues) WITH ORDINALITY job (id, queue, rank, delay, scheduled_at, secret, arguments, module, headers, lock_key, entity, due, place)
         ORDER BY queue COLLATE "C", place
     LOOP
@@ -245,11 +250,11 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_all_or_none_43a25797' <> ALL (existing) THEN
-CREATE PROCEDURE tenure_job_all_or_none_43a25797(INOUT reply bytea, app_ text, ids text[], queues text[], ranks bigint[], delays float8[], times float8[], secrets text[], data bytea[], modules text[], header_texts text[], lock_keys text[], entities bytea[], dues float8[], capacities bigint[], unique_keys text[], count_per_job float8, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_all_or_none_dd14b99d' <> ALL (existing) THEN
+CREATE PROCEDURE tenure_job_all_or_none_dd14b99d(INOUT reply bytea, app_ text, ids text[], queues text[], ranks bigint[], delays float8[], times float8[], secrets text[], data bytea[], modules text[], header_texts text[], lock_keys text[], entities bytea[], dues float8[], capacities bigint[], unique_keys text[], count_per_job float8, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); next record; current tenure_job_queues; room bigint; is_counted boolean; existing text; added text[] := '{}';
-    duplicates bytea[] := '{}'; key text;
+    duplicates bytea[] := '{}'; key text; must_look boolean;
 BEGIN
     IF NOT (current_setting('transaction_isolation') = 'read committed'
         AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
@@ -276,10 +281,13 @@ BEGIN
     END IF;
     settings := pg_current_xact_id();
     clock := date_part('epoch', clock_timestamp());
-    FOR next IN SELECT *, CASE WHEN lock_key IS NULL AND due IS NULL THEN clock + delay + (place - 1) * 1e-06::float8 ELSE tenure_job_place_c914d3d9(app_, lock_key, due, delay, clock, (place - 1) * 1e-06::float8) END AS at
+    FOR next IN SELECT *, CASE WHEN lock_key IS NULL AND due IS NULL THEN clock + delay + (place - 1) * 1e-06::float8 ELSE tenure_job_place_0d39f01e(app_, lock_key, due, delay, clock, (place - 1) * 1e-06::float8) END AS at,
+            job.unique_key IS NOT NULL AND (SELECT id FROM tenure_jobs WHERE app = app_ AND queue = job.queue
+                AND unique_key >= job.unique_key AND unique_key < job.unique_key || chr(10) ORDER BY unique_key LIMIT 1) IS NOT NULL AS is_used
         FROM unnest(ids, queues, ranks, delays, times, secrets, data, modules, header_texts, lock_keys, entities, dues, unique_keys) WITH ORDINALITY job (id, queue, rank, delay, scheduled_at, secret, arguments, module, headers, lock_key, entity, due, unique_key, place)
         ORDER BY queue COLLATE "C", unique_key COLLATE "C", place
     LOOP
+        must_look := next.is_used OR next.unique_key = rtrim(key, chr(9));
         LOOP
             IF next.unique_key IS NULL THEN
                 INSERT INTO tenure_jobs (app, id, queue, state, rank, at, enqueued_at, scheduled_at, secret, arguments,
@@ -293,15 +301,17 @@ BEGIN
         FROM (VALUES (next.id, next.queue, next.rank, next.delay, next.scheduled_at, next.secret, next.arguments, next.module, next.headers, next.lock_key, next.entity, next.due, next.place)) job (id, queue, rank, delay, scheduled_at, secret, arguments, module, headers, lock_key, entity, due, place) WHERE true
         ON CONFLICT (app, id) DO NOTHING;
             ELSE
-                SELECT id FROM tenure_jobs WHERE app = app_ AND queue = next.queue
+                IF must_look THEN
+                    SELECT id FROM tenure_jobs WHERE app = app_ AND queue = next.queue
                 AND unique_key >= next.unique_key AND unique_key < next.unique_key || chr(10)
                 AND (unique_key = next.unique_key OR result IS NULL
                     OR (arguments, module) IS NOT DISTINCT FROM (next.arguments, next.module))
                 ORDER BY unique_key LIMIT 1 FOR KEY SHARE INTO existing;
-                IF FOUND THEN
-                    EXIT WHEN EXISTS (SELECT FROM tenure_jobs WHERE app = app_ AND id = next.id);
-                    duplicates := duplicates || (int8send(next.place - 1) || int8send(octet_length(existing)) || textsend(existing));
-                    EXIT;
+                    IF FOUND THEN
+                        EXIT WHEN EXISTS (SELECT FROM tenure_jobs WHERE app = app_ AND id = next.id);
+                        duplicates := duplicates || (int8send(next.place - 1) || int8send(octet_length(existing)) || textsend(existing));
+                        EXIT;
+                    END IF;
                 END IF;
                 key := CASE WHEN (CASE WHEN pg_try_advisory_lock_shared(hashtextextended(concat_ws(chr(9), 'tenure_jobs'::regclass::oid, app_, next.queue), 0)) THEN pg_advisory_unlock_shared(hashtextextended(concat_ws(chr(9), 'tenure_jobs'::regclass::oid, app_, next.queue), 0)) ELSE false END) AND (CASE WHEN pg_try_advisory_lock_shared(hashtextextended(concat_ws(chr(9), 'tenure_jobs'::regclass::oid, app_, next.queue, next.unique_key), 0)) THEN pg_advisory_unlock_shared(hashtextextended(concat_ws(chr(9), 'tenure_jobs'::regclass::oid, app_, next.queue, next.unique_key), 0)) ELSE false END) THEN next.unique_key ELSE next.unique_key || chr(9) END;
                 INSERT INTO tenure_jobs (app, id, queue, state, rank, at, enqueued_at, scheduled_at, secret, arguments,
@@ -320,6 +330,7 @@ BEGIN
                 EXIT;
             END IF;
             EXIT WHEN EXISTS (SELECT FROM tenure_jobs WHERE app = app_ AND id = next.id);
+            must_look := true;
         END LOOP;
     END LOOP;
     settings := set_config('lock_timeout', lock_timeout::text, true);
@@ -372,8 +383,8 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_first_full_a8d94498' <> ALL (existing) THEN
-CREATE FUNCTION tenure_job_first_full_a8d94498(app_ text, ids text[], queues text[], unique_keys text[]) RETURNS bytea LANGUAGE plpgsql
+IF 'tenure_job_first_full_56df1b84' <> ALL (existing) THEN
+CREATE FUNCTION tenure_job_first_full_56df1b84(app_ text, ids text[], queues text[], unique_keys text[]) RETURNS bytea LANGUAGE plpgsql
     STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); next record; current tenure_job_queues;
 BEGIN
@@ -383,8 +394,8 @@ BEGIN
     FOR next IN SELECT name, count(DISTINCT coalesce(key, chr(9) || job_id)) AS n
         FROM unnest(ids, queues, unique_keys) job (job_id, name, key)
         WHERE (SELECT id FROM tenure_jobs WHERE app = app_ AND id = job_id) IS NULL
-            AND (SELECT id FROM tenure_jobs WHERE app = app_ AND queue = name
-                AND unique_key >= key AND unique_key < key || chr(10) ORDER BY unique_key LIMIT 1) IS NULL
+            AND NOT (SELECT id FROM tenure_jobs WHERE app = app_ AND queue = name
+                AND unique_key >= key AND unique_key < key || chr(10) ORDER BY unique_key LIMIT 1) IS NOT NULL
         GROUP BY name
     LOOP
         SELECT * INTO current FROM tenure_job_queues WHERE app = app_ AND name = next.name;
@@ -649,8 +660,8 @@ BEGIN
     RETURN (SELECT string_agg(part, '') FROM unnest(parts) part);
 END $$;
 END IF;
-IF 'tenure_job_retry_7b44de16' <> ALL (existing) THEN
-CREATE PROCEDURE tenure_job_retry_7b44de16(INOUT reply bytea, app_ text, queue_ text, id_ text, started float8, room bigint, most bigint, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_retry_6f7bb907' <> ALL (existing) THEN
+CREATE PROCEDURE tenure_job_retry_6f7bb907(INOUT reply bytea, app_ text, queue_ text, id_ text, started float8, room bigint, most bigint, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); n bigint := 0; job tid;
 BEGIN
@@ -665,7 +676,7 @@ BEGIN
     settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true);
     IF id_ IS NOT NULL THEN
         UPDATE tenure_jobs SET state = CASE WHEN lock_key IS NULL THEN 1 ELSE 4 END,
-            rank = 0, failures = 0, crashes = 0, at = tenure_job_place_c914d3d9(app_, lock_key, NULL, 0, date_part('epoch', clock_timestamp()), 1e-06::float8) WHERE ctid = (SELECT ctid FROM tenure_jobs WHERE app = app_ AND id = id_ AND queue = queue_ AND state + 0 = 7
+            rank = 0, failures = 0, crashes = 0, at = tenure_job_place_0d39f01e(app_, lock_key, NULL, 0, date_part('epoch', clock_timestamp()), 1e-06::float8) WHERE ctid = (SELECT ctid FROM tenure_jobs WHERE app = app_ AND id = id_ AND queue = queue_ AND state + 0 = 7
         UNION ALL
         (SELECT ctid FROM tenure_jobs WHERE app = app_ AND message_id BETWEEN id_ AND id_ AND queue = queue_
             AND state + 0 = 7 ORDER BY message_id)
@@ -683,7 +694,7 @@ BEGIN
             ORDER BY at, id LIMIT least(room, most) FOR NO KEY UPDATE
         LOOP
             UPDATE tenure_jobs SET state = CASE WHEN lock_key IS NULL THEN 1 ELSE 4 END,
-            rank = 0, failures = 0, crashes = 0, at = tenure_job_place_c914d3d9(app_, lock_key, NULL, 0, date_part('epoch', clock_timestamp()), 1e-06::float8) WHERE ctid = job;
+            rank = 0, failures = 0, crashes = 0, at = tenure_job_place_0d39f01e(app_, lock_key, NULL, 0, date_part('epoch', clock_timestamp()), 1e-06::float8) WHERE ctid = job;
             n := n + FOUND::integer;
         END LOOP;
         IF n = room AND n > 0 THEN
@@ -1375,23 +1386,28 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_enqueue_lines_f785daed' <> ALL (existing) THEN
-CREATE FUNCTION tenure_job_enqueue_lines_f785daed(lines text, data bytea) RETURNS bytea LANGUAGE plpgsql
+IF 'tenure_job_enqueue_lines_1c0a842f' <> ALL (existing) THEN
+CREATE FUNCTION tenure_job_enqueue_lines_1c0a842f(lines text, data bytea) RETURNS bytea LANGUAGE plpgsql
     SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); job text[]; at_ float8; body bytea; key text; existing text; replies bytea[] := '{}'; settings text;
-    entry text; memo text; is_known boolean; must_look boolean; has_guard boolean;
+    key_guard bigint; memo text; is_known boolean; must_look boolean; has_guard boolean;
     is_read_committed boolean := current_setting('transaction_isolation') LIKE 'read%';
+    may_read boolean := current_setting('transaction_isolation') <> 'serializable';
     guards integer := concat('0', current_setting('tenure.guards', true));
     pauses integer := concat('0', current_setting('tenure.pauses', true));
 BEGIN
-    PERFORM pg_current_xact_id();
+    settings := pg_current_xact_id();
     clock := date_part('epoch', clock_timestamp());
-    FOR job, at_ IN SELECT line, CASE WHEN lock_key IS NULL AND due IS NULL THEN clock + delay + (place - 1) * 1e-06::float8 ELSE tenure_job_place_c914d3d9(app, lock_key, due, delay, clock, (place - 1) * 1e-06::float8) END FROM (
-        SELECT line, line[14] AS app, line[9] AS lock_key, line[6]::float8 AS due,
+    FOR job, at_, must_look IN SELECT line, CASE WHEN lock_key IS NULL AND due IS NULL THEN clock + delay + (place - 1) * 1e-06::float8 ELSE tenure_job_place_0d39f01e(app, lock_key, due, delay, clock, (place - 1) * 1e-06::float8) END,
+        call_key IS NOT NULL AND may_read AND (SELECT id FROM tenure_jobs WHERE app = jobs.app AND queue = jobs.queue
+                AND unique_key >= call_key AND unique_key < call_key || chr(10) ORDER BY unique_key LIMIT 1) IS NOT NULL FROM (
+        SELECT line, line[14] AS app, line[15] AS queue, line[9] AS lock_key,
+            line[10] AS call_key, line[6]::float8 AS due,
             line[5]::float8 AS delay, line[1]::bigint + 1 AS place
         FROM unnest(string_to_array(lines, E'\n')) fields, string_to_array(fields, E'\t', '') line) jobs
     LOOP
         body := substr(data, job[3]::integer, job[4]::integer);
+        must_look := must_look OR may_read AND job[10] IS NOT DISTINCT FROM key;
         key := job[10];
         IF key IS NULL THEN
             INSERT INTO tenure_jobs (app, id, queue, state, rank, at, enqueued_at, scheduled_at, secret,
@@ -1404,18 +1420,17 @@ BEGIN
                 coalesce(job[16], ''), job[17], job[8], job[9], job[10], body;
             CONTINUE;
         END IF;
-        entry := concat(' ', hashtextextended(concat_ws(chr(9), 'tenure_jobs'::regclass::oid, job[14], job[15], key), 0), '=');
-        memo := 'tenure.duplicates_' || (hashtext(entry) & 63);
-        existing := split_part(split_part(coalesce(current_setting(memo, true), ''), entry, 2), ' ', 1);
+        key_guard := hashtextextended(concat_ws(chr(9), 'tenure_jobs'::regclass::oid, job[14], job[15], key), 0);
+        memo := 'tenure.duplicates_' || (key_guard & 63);
+        existing := split_part(split_part(current_setting(memo, true), concat(' ', key_guard, '='), 2), ' ', 1);
         is_known := false;
         IF existing <> '' THEN
             is_known := EXISTS (SELECT FROM tenure_jobs WHERE app = job[14] AND id = existing AND state + 0 < 6);
         END IF;
-        must_look := current_setting('transaction_isolation') <> 'serializable';
         has_guard := false;
         <<tries>>
         WHILE NOT is_known LOOP
-            IF is_read_committed THEN
+            IF must_look AND is_read_committed THEN
                     SELECT id FROM tenure_jobs WHERE app = job[14] AND queue = job[15]
                 AND unique_key >= key AND unique_key < key || chr(10)
                 AND (unique_key = key OR result IS NULL
@@ -1440,13 +1455,14 @@ BEGIN
                     END LOOP;
                 END IF;
             IF NOT has_guard THEN
-                has_guard := pg_try_advisory_xact_lock(CASE WHEN guards < 32
-                    THEN hashtextextended(concat_ws(chr(9), 'tenure_jobs'::regclass::oid, job[14], job[15], key), 0) ELSE hashtextextended(concat_ws(chr(9), 'tenure_jobs'::regclass::oid, job[14], job[15]), 0) END);
+                has_guard := pg_try_advisory_xact_lock(
+                    CASE WHEN guards < 32 THEN key_guard ELSE hashtextextended(concat_ws(chr(9), 'tenure_jobs'::regclass::oid, job[14], job[15]), 0) END);
                 guards := guards + has_guard::integer;
             END IF;
             IF NOT has_guard AND is_read_committed AND pauses < 25 THEN
                 PERFORM pg_sleep(0.01);
                 pauses := pauses + 1;
+                must_look := true;
                 CONTINUE;
             ELSIF NOT (CASE WHEN has_guard THEN pg_try_advisory_xact_lock_shared(hashtextextended(concat_ws(chr(9), 'tenure_jobs'::regclass::oid, job[14], job[15]), 0)) ELSE false END) THEN
                 IF NOT must_look THEN
@@ -1470,22 +1486,29 @@ BEGIN
         CONTINUE WHEN existing = job[2];
         replies := replies || (int8send(job[1]::bigint) || int8send(octet_length(existing)) || textsend(existing));
         IF is_read_committed AND NOT is_known THEN
-            settings := set_config(memo, left(concat(entry, existing, current_setting(memo, true)), 32000), true);
+            settings := concat(' ', key_guard, '=', existing, current_setting(memo, true));
+            settings := set_config(memo, left(settings, 32000), true);
         END IF;
     END LOOP;
     settings := set_config('tenure.guards', guards::text, true) || set_config('tenure.pauses', pauses::text, true);
+    IF cardinality(replies) <= 1 THEN
+        RETURN replies[1];
+    END IF;
     RETURN (SELECT string_agg(part, '') FROM unnest(replies) part);
 END $$;
 END IF;
-IF 'tenure_job_enqueue_d2e3f3e8' <> ALL (existing) THEN
-CREATE FUNCTION tenure_job_enqueue_d2e3f3e8(location text, lines text, body bytea) RETURNS bytea LANGUAGE plpgsql AS $$
+IF 'tenure_job_enqueue_dcdab883' <> ALL (existing) THEN
+CREATE FUNCTION tenure_job_enqueue_dcdab883(location text, lines text, body bytea) RETURNS bytea LANGUAGE plpgsql AS $$
 DECLARE
     job text[] := string_to_array(lines, E'\t', ''); clock float8 := date_part('epoch', clock_timestamp());
     at_ float8 := clock + job[5]::float8; line text; path text; reply bytea;
 BEGIN
     IF location = concat(current_database(), '/', current_schema()) AND cardinality(job) = 18
-        AND coalesce(job[10], job[9], job[6]) IS NULL
+        AND job[10] IS NULL
     THEN
+        IF coalesce(job[9], job[6]) IS NOT NULL THEN
+            at_ := tenure_job_place_0d39f01e(job[14], job[9], job[6]::float8, job[5]::float8, clock, 0);
+        END IF;
         INSERT INTO tenure_jobs (app, id, queue, state, rank, at, enqueued_at, scheduled_at, secret,
                 module, headers, lock_key, unique_key, arguments)
             SELECT job[14], job[2], job[15],
@@ -1514,7 +1537,7 @@ BEGIN
         EXIT WHEN reply IS NOT NULL;
     END LOOP;
     IF reply IS NULL THEN
-        reply := tenure_job_enqueue_lines_f785daed(lines, body);
+        reply := tenure_job_enqueue_lines_1c0a842f(lines, body);
     END IF;
     PERFORM set_config('search_path', path, true);
     RETURN reply;
@@ -1657,8 +1680,8 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_exchange_3b62099a' <> ALL (existing) THEN
-CREATE PROCEDURE tenure_job_exchange_3b62099a(INOUT reply bytea, app_ text, me bigint, epoch_ bigint, ids text[], tokens bigint[],
+IF 'tenure_job_exchange_474544b8' <> ALL (existing) THEN
+CREATE PROCEDURE tenure_job_exchange_474544b8(INOUT reply bytea, app_ text, me bigint, epoch_ bigint, ids text[], tokens bigint[],
     other_ids text[], other_tokens bigint[], other_delays float8[], other_failures text[], other_results bytea[],
     other_keeps float8[], other_keys text[],
     queues text[], states bigint[], rooms bigint[], limits bigint[],
@@ -1713,9 +1736,8 @@ BEGIN
                 expires_at = clock + coalesce(ended.keep, CASE WHEN is_cancelled THEN 604800.0 END),
                 result = ended.result,
                 unique_key = CASE WHEN ended.key IS NULL OR is_cancelled THEN NULL
-                    WHEN (SELECT id FROM tenure_jobs WHERE app = app_ AND queue = j.queue
-                AND unique_key >= ended.key AND unique_key < ended.key || chr(10) ORDER BY unique_key LIMIT 1) IS NULL
-                    THEN ended.key || chr(9) || id END,
+                    WHEN NOT (SELECT id FROM tenure_jobs WHERE app = app_ AND queue = j.queue
+                AND unique_key >= ended.key AND unique_key < ended.key || chr(10) ORDER BY unique_key LIMIT 1) IS NOT NULL THEN ended.key || chr(9) || id END,
                 failures = failures + (ended.failure <> '')::integer - ended.crash, crashes = crashes + ended.crash,
                 attempts = CASE WHEN ended.keep IS NOT NULL THEN attempts || success
                     WHEN ended.failure = '' THEN attempts
@@ -2085,7 +2107,7 @@ FOR command IN
         FROM pg_class, unnest(ARRAY['tenure_job_meta', 'tenure_job_queues', 'tenure_job_counts', 'tenure_job_workers', 'tenure_jobs']) name WHERE oid = 'tenure_store'::regclass AND is_new
         UNION ALL
         SELECT 'ROUTINE ' || added.oid::regprocedure, proowner, coalesce(proacl, acldefault('f', proowner))
-        FROM pg_proc, (SELECT oid FROM pg_proc WHERE proname IN ('tenure_job_next_holder_42b87a33', 'tenure_job_place_c914d3d9', 'tenure_job_insert_f4fa606d', 'tenure_job_all_or_none_43a25797', 'tenure_job_first_full_a8d94498', 'tenure_job_declare_e274f893', 'tenure_job_configure_526ee15a', 'tenure_job_apps_9843af38', 'tenure_job_now_3372911f', 'tenure_job_queue_ids_3a6a0a96', 'tenure_job_queues_4b56224f', 'tenure_job_delete_queue_a0f5d234', 'tenure_job_get_b135b3b2', 'tenure_job_queue_of_failed_6f2fe738', 'tenure_job_page_274d2bcb', 'tenure_job_retry_7b44de16', 'tenure_job_discard_e1583cce', 'tenure_job_clean_up_cdff9c5a', 'tenure_job_copy_327a9014', 'tenure_job_hold_stored_64a92340', 'tenure_job_held_7d9bd0fb', 'tenure_job_release_held_2e0c62b3', 'tenure_job_drop_held_f24841d5', 'tenure_job_find_dad5f525', 'tenure_job_newest_09b14301', 'tenure_job_cancel_522537f8', 'tenure_job_cancelled_a5433afc', 'tenure_job_has_room_08563e1c', 'tenure_job_pause_4efcb6b6', 'tenure_job_overview_00063dbe', 'tenure_job_reserve_0e17e4f8', 'tenure_job_enqueue_lines_f785daed', 'tenure_job_enqueue_d2e3f3e8', 'tenure_job_count_running_48b3b9b2', 'tenure_job_join_895c7ea5', 'tenure_job_exchange_3b62099a', 'tenure_job_survey_0a871b8e', 'tenure_job_beat_b4487533', 'tenure_job_leave_8c11cae0') AND pronamespace = (SELECT oid FROM pg_namespace WHERE nspname = current_schema()) AND proname <> ALL (existing)) added
+        FROM pg_proc, (SELECT oid FROM pg_proc WHERE proname IN ('tenure_job_next_holder_42b87a33', 'tenure_job_place_0d39f01e', 'tenure_job_insert_65016408', 'tenure_job_all_or_none_dd14b99d', 'tenure_job_first_full_56df1b84', 'tenure_job_declare_e274f893', 'tenure_job_configure_526ee15a', 'tenure_job_apps_9843af38', 'tenure_job_now_3372911f', 'tenure_job_queue_ids_3a6a0a96', 'tenure_job_queues_4b56224f', 'tenure_job_delete_queue_a0f5d234', 'tenure_job_get_b135b3b2', 'tenure_job_queue_of_failed_6f2fe738', 'tenure_job_page_274d2bcb', 'tenure_job_retry_6f7bb907', 'tenure_job_discard_e1583cce', 'tenure_job_clean_up_cdff9c5a', 'tenure_job_copy_327a9014', 'tenure_job_hold_stored_64a92340', 'tenure_job_held_7d9bd0fb', 'tenure_job_release_held_2e0c62b3', 'tenure_job_drop_held_f24841d5', 'tenure_job_find_dad5f525', 'tenure_job_newest_09b14301', 'tenure_job_cancel_522537f8', 'tenure_job_cancelled_a5433afc', 'tenure_job_has_room_08563e1c', 'tenure_job_pause_4efcb6b6', 'tenure_job_overview_00063dbe', 'tenure_job_reserve_0e17e4f8', 'tenure_job_enqueue_lines_1c0a842f', 'tenure_job_enqueue_dcdab883', 'tenure_job_count_running_48b3b9b2', 'tenure_job_join_895c7ea5', 'tenure_job_exchange_474544b8', 'tenure_job_survey_0a871b8e', 'tenure_job_beat_b4487533', 'tenure_job_leave_8c11cae0') AND pronamespace = (SELECT oid FROM pg_namespace WHERE nspname = current_schema()) AND proname <> ALL (existing)) added
         WHERE proname = 'tenure_confirm_1' AND pronamespace = (SELECT oid FROM pg_namespace WHERE nspname = current_schema())
     )
     SELECT format('GRANT %s ON %s TO %s', privilege_type, object, coalesce(nullif(grantee, 0)::regrole::text, 'PUBLIC'))

@@ -85,7 +85,7 @@ class Enqueuer(JobQueues):
                 if entry.result is True:
                     return
             with trio.move_on_at(entry.deadline):
-                if not is_behind and await self._store(request, entry):
+                if not is_behind and await self._store(entry):
                     return
                 retry.refused(request.channel)
                 async with turn:
@@ -135,11 +135,9 @@ class Enqueuer(JobQueues):
             self._stores.warnings.warning(f"{batch[0].queue} full", text, batch[0].queue)
             await trio.sleep(ENQUEUE_BACKOFF.delay(tries := tries + 1, self._stores.random))
 
-    async def _store(self, request: JobRequest, entry: _Entry) -> bool:
+    async def _store(self, entry: _Entry) -> bool:
         """Return whether the queue had room, retrying through outages with other callers. Raises `EnqueueFailed`."""
         while True:
-            if request.delay and request.at is not None:  # The delay shrinks while the caller waits.
-                entry.row = request.row(self._registry, self._stores.clock.now())
             await self._send_with_others(entry)
             result, entry.result = entry.result, None
             if not isinstance(result, LeasesError):

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING, Final
 
-from leases._jobs._values import FORMAT, TIE_GAP, Inserted
+from leases._jobs._values import CLOCK_STEP, FORMAT, TIE_GAP, Inserted
 
-from ._locks import LAST_BLOCKED, MUST_WAIT
+from ._locks import LAST_BLOCKED, LAST_BLOCKED_BY, MUST_WAIT
 from ._schema import BLOCKED, READY, SCHEDULED
 from ._transaction import TICK
 
@@ -34,6 +34,7 @@ _INSERT_DELAYED: Final = _TEMPLATE.format("?7", SCHEDULED, 0)
 _INSERT_LOCKED: Final = _TEMPLATE.format(
     f"max(?7, {LAST_BLOCKED} + {TICK})", f"CASE WHEN {MUST_WAIT} THEN {BLOCKED} ELSE {READY} END", f"NOT {MUST_WAIT}"
 )
+# The ties can have become due while the insert waited for the file.
 _AFTER_TIES: Final = f"""(
     WITH RECURSIVE ties(next) AS (
         SELECT ?7
@@ -42,7 +43,7 @@ _AFTER_TIES: Final = f"""(
             AND at BETWEEN next AND next + {TIE_GAP} AND scheduled_at = ?7 ORDER BY at DESC LIMIT 1)
         FROM ties WHERE next IS NOT NULL
     )
-    SELECT max(next) FROM ties)"""
+    SELECT max(max(next), {LAST_BLOCKED_BY.format(f"?7 + {CLOCK_STEP}")} + {2 * TICK}) FROM ties)"""
 _INSERT_AT: Final = _TEMPLATE.format(_AFTER_TIES, SCHEDULED, 0)
 
 _EXISTS: Final = "SELECT 1 FROM tenure_jobs WHERE app = ? AND id = ?"

@@ -29,7 +29,8 @@ _OVERDUE: Final = f"{_WITH_KEY} AND holds = 0 AND state = {SCHEDULED} AND at <= 
 HAS_HOLDER: Final = f"EXISTS (SELECT 1 {_WITH_KEY} AND holds = 1)"
 MUST_WAIT: Final = f"({HAS_HOLDER} OR EXISTS (SELECT 1 {_OVERDUE}))"
 """Whether a new job is blocked."""
-LAST_BLOCKED: Final = f"coalesce((SELECT at {_BLOCKED} ORDER BY at DESC LIMIT 1), 0)"
+LAST_BLOCKED_BY: Final = f"coalesce((SELECT at {_BLOCKED} AND at <= {{}} ORDER BY at DESC LIMIT 1), 0)"
+LAST_BLOCKED: Final = LAST_BLOCKED_BY.format("1e999")
 
 _NEXT_HOLDER: Final = f"""
     SELECT at <= ?3 + {CLOCK_STEP}, at, rowid, {DUE_STATE}, (SELECT name FROM tenure_job_queues WHERE id = queue)

@@ -111,13 +111,13 @@ class Table:
             return await open_job_store(self.store.client("other"), app)
         return await open_job_store(await self._nursery.start(_keep_open, open_store(self.url)), app)
 
-    def declaration(self, queues=("q",)):
+    def declaration(self, queues=("q",), **fields):
         self._workers += 1
-        return WorkerDeclaration(2**62 - self._workers, f"host:{self._workers}", queues, 1)
+        return WorkerDeclaration(2**62 - self._workers, f"host:{self._workers}", queues, 1, **fields)
 
-    async def worker(self, queues=("q",), jobs=None):
+    async def worker(self, queues=("q",), jobs=None, **fields):
         """Return a worker that has joined, and whose process lives until the end of the test."""
-        declaration = self.declaration(queues)
+        declaration = self.declaration(queues, **fields)
         worker = Worker(declaration.id, await self._nursery.start(_keep_open, (jobs or self.jobs).worker(declaration)))
         await worker.join()
         return worker

@@ -143,3 +143,25 @@ async def test_concurrent_calls_agree_on_one_job_for_each_key_in_any_order(table
             nursery.start_soon(produce, name, "3", insert_all)
     assert (len(found), len({*found})) == (54, 15)
     assert sorted({*found}) == sorted(await table.listed(State.READY))
+
+
+@pytest.mark.parametrize("is_taken", [False, True])
+async def test_a_job_that_returns_without_having_started_gets_its_key_back(table, insert_all, is_taken):
+    await insert_all(new("a", unique_key="k\té"))
+    [claim] = await (worker := await table.worker()).claim()
+    if is_taken:
+        await insert_all(new("b", unique_key="k\té"))
+    await worker.settle([claim], "waiting", unique_key=claim.unique_key)
+    assert (await table.jobs.get("q", "a")).unique_key == ("" if is_taken else "k\té")
+    assert (await insert_all(new("c", unique_key="k\té"))).ids == ["b" if is_taken else "a"]
+
+
+@pytest.mark.parametrize("change", [{"arguments": b"new"}, {"module": "moved"}])
+async def test_a_declined_job_stands_only_for_calls_that_would_be_declined_too(table, insert_all, change):
+    call = {"unique_key": "k", "arguments": b"old"}
+    await insert_all(new("a", **call))
+    [claim] = await (worker := await table.worker()).claim()
+    await worker.settle([claim], "waiting", delay=30, result=b"unknown argument", unique_key=claim.unique_key)
+    assert (await insert_all(new("b", **call))).ids == ["a"]
+    assert (await insert_all(new("c", **call | change))).ids == ["c"]
+    assert (await insert_all(new("d", **call | change))).ids == ["c"]

@@ -128,3 +128,38 @@ async def test_a_queue_is_deleted_unless_a_live_worker_needs_its_limit(table, re
     await table.set_health([worker], silent_for=2 * table.ttl(worker) * (reason == "dead"))
     assert await table.jobs.delete("q")
     assert await table.jobs.queues("q") == []
+
+
+@pytest.mark.parametrize(("stored_limit", "own", "claims"), [(None, 1, 1), (3, 1, 1), (1, 3, 1), (2, None, 2)])
+async def test_a_claim_obeys_both_the_stored_limit_and_the_workers_own(table, stored_limit, own, claims):
+    await limit(table, stored_limit)
+    await table.add(*"abcde")
+    worker = await table.worker(limits={"q": own})
+    assert len(await worker.claim()) == claims
+    assert await worker.claim_suspect() == await worker.claim() == []
+
+
+async def test_a_worker_that_rejoins_obeys_its_own_limit(table):
+    await table.add("a", "b")
+    worker, other = await table.worker(limits={"q": 1}), await table.worker()
+    claims = await worker.claim()
+    await table.add("urgent", priority=1)
+    assert await table.rescue(other, worker) == 1
+    assert ids(await other.claim(1)) == ["urgent"]
+    assert await worker.join(claims) == ["a"]
+
+
+@pytest.mark.parametrize(("old", "new"), [(1, None), (None, 1), (4, 1)])
+@pytest.mark.parametrize("ending", ["leave", "die"])
+async def test_the_stored_limit_is_that_of_the_live_worker_that_joined_last(table, old, new, ending):
+    first = await table.worker(limits={"q": old})
+    await trio.sleep(0.001)
+    await limit(table, new)
+    canary = await table.worker(limits={"q": new})
+    await table.worker(("r",), limits={"r": 7})
+    for worker in canary, first:
+        await worker.beat()
+    assert (await table.record()).max_running == new
+    await (canary.session.leave({}) if ending == "leave" else table.rescue(first, canary))
+    await first.beat()
+    assert (await table.record()).max_running == old

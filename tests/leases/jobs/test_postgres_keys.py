@@ -269,3 +269,23 @@ async def test_keys_and_limits_hold_with_many_connections(postgres, postgres_url
                         "state = 'active' AND application_name = 'victim' AND datname = current_database() LIMIT 1) v",
                     )
     assert sorted(started, key=key_of) == sorted(set(started), key=lambda id: (key_of(id), id))
+
+
+async def test_a_refused_batch_writes_nothing_more_until_there_is_room(table, other):
+    await table.jobs.insert([new(name, capacity=3) for name in "ab"])
+    await table.jobs.insert_all([new("c", unique_key="k")])
+    batch = [new("d"), new("e", unique_key="k"), new("f", unique_key="new"), new("g", unique_key="new")]
+    assert (await table.jobs.insert_all(batch)).full_queue == "q"
+    other.execute("BEGIN; LOCK tenure_jobs IN EXCLUSIVE MODE")
+    assert (await table.jobs.insert_all(batch)).full_queue == "q"
+    other.execute("COMMIT")
+    await table.jobs.control.cancel("q", ["a", "b"])
+    assert (await table.jobs.insert_all(batch)).ids == ["d", "c", "f", "f"]
+
+
+async def test_a_batch_stores_no_unique_job_while_the_index_is_missing(table, other):
+    await table.jobs.insert_all([new("a", unique_key="k")])
+    other.execute("DROP INDEX tenure_jobs_by_unique_key")
+    with pytest.raises(StoreUnavailable):
+        await table.jobs.insert_all([new("b", unique_key="other")])
+    assert await table.listed(State.READY) == ["a"]

@@ -67,6 +67,14 @@ def test_a_time_is_kept_and_a_past_time_means_now(route):
     assert past.scheduled_at >= now - ROUNDING
 
 
+@pytest.mark.system
+def test_jobs_with_one_time_and_one_lock_run_in_the_order_of_their_enqueues(route):
+    job = route.work.options(at=datetime.now(UTC) + timedelta(seconds=0.3), lock="key")
+    ids = [job.enqueue(str(number)) for number in range(8)]
+    route.finish("work", ids[-1])
+    assert [*route.runs] == ids
+
+
 def test_the_highest_priority_starts_first_and_then_the_oldest(route):
     with route.paused("work"):
         calls = ("low", -1000), ("first", 0), ("high", 1000), ("second", 0)
