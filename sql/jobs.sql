@@ -1,7 +1,7 @@
 DO $create$ DECLARE command text; is_new boolean; existing name[]; BEGIN
 PERFORM pg_advisory_xact_lock(92794621620837);
 is_new := NOT EXISTS (SELECT 1 FROM pg_tables WHERE schemaname = current_schema() AND tablename = 'tenure_job_meta');
-existing := ARRAY(SELECT proname FROM pg_proc WHERE proname IN ('tenure_job_next_holder_42b87a33', 'tenure_job_place_0d39f01e', 'tenure_job_insert_65016408', 'tenure_job_all_or_none_dd14b99d', 'tenure_job_first_full_56df1b84', 'tenure_job_declare_e274f893', 'tenure_job_configure_526ee15a', 'tenure_job_apps_9843af38', 'tenure_job_now_3372911f', 'tenure_job_queue_ids_3a6a0a96', 'tenure_job_queues_4b56224f', 'tenure_job_delete_queue_a0f5d234', 'tenure_job_get_b135b3b2', 'tenure_job_queue_of_failed_6f2fe738', 'tenure_job_page_274d2bcb', 'tenure_job_retry_6f7bb907', 'tenure_job_discard_e1583cce', 'tenure_job_clean_up_cdff9c5a', 'tenure_job_copy_327a9014', 'tenure_job_hold_stored_64a92340', 'tenure_job_held_7d9bd0fb', 'tenure_job_release_held_2e0c62b3', 'tenure_job_drop_held_f24841d5', 'tenure_job_find_dad5f525', 'tenure_job_newest_09b14301', 'tenure_job_cancel_522537f8', 'tenure_job_cancelled_a5433afc', 'tenure_job_has_room_08563e1c', 'tenure_job_pause_4efcb6b6', 'tenure_job_overview_00063dbe', 'tenure_job_reserve_0e17e4f8', 'tenure_job_enqueue_lines_1c0a842f', 'tenure_job_enqueue_dcdab883', 'tenure_job_count_running_48b3b9b2', 'tenure_job_join_895c7ea5', 'tenure_job_exchange_474544b8', 'tenure_job_survey_0a871b8e', 'tenure_job_beat_b4487533', 'tenure_job_leave_8c11cae0') AND pronamespace = (SELECT oid FROM pg_namespace WHERE nspname = current_schema()));
+existing := ARRAY(SELECT proname FROM pg_proc WHERE proname IN ('tenure_job_next_holder_42b87a33', 'tenure_job_note_skipped_13446965', 'tenure_job_place_0d39f01e', 'tenure_job_insert_65016408', 'tenure_job_all_or_none_dd14b99d', 'tenure_job_first_full_56df1b84', 'tenure_job_declare_e274f893', 'tenure_job_configure_526ee15a', 'tenure_job_apps_9843af38', 'tenure_job_now_3372911f', 'tenure_job_queue_ids_3a6a0a96', 'tenure_job_queues_4b56224f', 'tenure_job_delete_queue_a0f5d234', 'tenure_job_get_b135b3b2', 'tenure_job_queue_of_failed_6f2fe738', 'tenure_job_page_274d2bcb', 'tenure_job_retry_6f7bb907', 'tenure_job_discard_e1583cce', 'tenure_job_clean_up_cdff9c5a', 'tenure_job_copy_327a9014', 'tenure_job_hold_stored_64a92340', 'tenure_job_held_7d9bd0fb', 'tenure_job_release_held_2e0c62b3', 'tenure_job_drop_held_f24841d5', 'tenure_job_find_dad5f525', 'tenure_job_newest_09b14301', 'tenure_job_cancel_522537f8', 'tenure_job_cancelled_a5433afc', 'tenure_job_has_room_08563e1c', 'tenure_job_pause_4efcb6b6', 'tenure_job_overview_00063dbe', 'tenure_job_reserve_0e17e4f8', 'tenure_job_enqueue_lines_1c0a842f', 'tenure_job_enqueue_dcdab883', 'tenure_job_count_running_48b3b9b2', 'tenure_job_join_895c7ea5', 'tenure_job_exchange_96bd7bbb', 'tenure_job_survey_0a871b8e', 'tenure_job_beat_b4487533', 'tenure_job_leave_8c11cae0') AND pronamespace = (SELECT oid FROM pg_namespace WHERE nspname = current_schema()));
 IF is_new THEN
 CREATE TABLE tenure_job_meta (format bigint NOT NULL, id text PRIMARY KEY, confirmations bigint NOT NULL)
     WITH (vacuum_truncate = off);
@@ -135,6 +135,17 @@ BEGIN
         END IF;
     END IF;
     RETURN first.ctid;
+END $$;
+END IF;
+IF 'tenure_job_note_skipped_13446965' <> ALL (existing) THEN
+CREATE FUNCTION tenure_job_note_skipped_13446965(job tid, at float8, floor_ float8) RETURNS boolean LANGUAGE plpgsql
+    VOLATILE AS $$
+DECLARE clock float8 := date_part('epoch', clock_timestamp()); 
+BEGIN
+    IF (floor_ > 0 OR abs(clock - at) > 1.0) AND octet_length(coalesce(current_setting('tenure.skipped', true), '')) < 10000 THEN
+        PERFORM set_config('tenure.skipped', concat(coalesce(current_setting('tenure.skipped', true), ''), ' ', job), true);
+    END IF;
+    RETURN true;
 END $$;
 END IF;
 IF 'tenure_job_place_0d39f01e' <> ALL (existing) THEN
@@ -1680,8 +1691,8 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_exchange_474544b8' <> ALL (existing) THEN
-CREATE PROCEDURE tenure_job_exchange_474544b8(INOUT reply bytea, app_ text, me bigint, epoch_ bigint, ids text[], tokens bigint[],
+IF 'tenure_job_exchange_96bd7bbb' <> ALL (existing) THEN
+CREATE PROCEDURE tenure_job_exchange_96bd7bbb(INOUT reply bytea, app_ text, me bigint, epoch_ bigint, ids text[], tokens bigint[],
     other_ids text[], other_tokens bigint[], other_delays float8[], other_failures text[], other_results bytea[],
     other_keeps float8[], other_keys text[],
     queues text[], states bigint[], rooms bigint[], limits bigint[],
@@ -1811,15 +1822,12 @@ BEGIN
                         SELECT ctid, unique_key AS key, octet_length(arguments) AS size FROM tenure_jobs
                         WHERE app = app_ AND state = states[i] AND state < 7 AND queue = queues[i]
                             AND rank BETWEEN lows[i] AND highs[i] AND at >= floors[i]
-                            AND CASE WHEN unique_key IS NULL OR xmax = 0 OR at BETWEEN clock - CASE WHEN floors[i] > 0 THEN -1.0 ELSE 1.0 END AND clock + 1.0
-                                OR octet_length(coalesce(current_setting('tenure.skipped', true), '')) > 10000 THEN true
-                                ELSE set_config('tenure.skipped', concat(coalesce(current_setting('tenure.skipped', true), ''), ' ', ctid), true) <> '' END
+                            AND (unique_key IS NULL OR xmax = 0 OR tenure_job_note_skipped_13446965(ctid, at, floors[i]))
                         ORDER BY state, queue, rank, at, id LIMIT room FOR UPDATE SKIP LOCKED) locked) sized
                 WHERE ctid = version AND before < budget
                 RETURNING rank, at, scheduled_at, runs, failures, crashes, holds, arguments,
-                    id || E'\n' || coalesce(module, '') || E'\n' || coalesce(headers, '')
-                        || E'\n' || coalesce(encode(entity, 'escape'), '')
-                        || E'\n' || coalesce(split_part(key, chr(9), 1), '') AS names)
+                    concat_ws(E'\n', id, coalesce(module, ''), coalesce(headers, ''),
+                        coalesce(encode(entity, 'escape'), ''), split_part(coalesce(key, ''), E'\t', 1)) AS names)
             SELECT room - count(*), reply || (int4send(count(*)::integer) || boolsend(room > count(*)) || boolsend(most IS NOT NULL)) || coalesce(string_agg(
                 int2send(rank) || float8send(at) || float8send(scheduled_at) || int4send(runs)
                 || int4send(failures) || int4send(crashes) || boolsend(holds) || int4send(octet_length(names))
@@ -2107,7 +2115,7 @@ FOR command IN
         FROM pg_class, unnest(ARRAY['tenure_job_meta', 'tenure_job_queues', 'tenure_job_counts', 'tenure_job_workers', 'tenure_jobs']) name WHERE oid = 'tenure_store'::regclass AND is_new
         UNION ALL
         SELECT 'ROUTINE ' || added.oid::regprocedure, proowner, coalesce(proacl, acldefault('f', proowner))
-        FROM pg_proc, (SELECT oid FROM pg_proc WHERE proname IN ('tenure_job_next_holder_42b87a33', 'tenure_job_place_0d39f01e', 'tenure_job_insert_65016408', 'tenure_job_all_or_none_dd14b99d', 'tenure_job_first_full_56df1b84', 'tenure_job_declare_e274f893', 'tenure_job_configure_526ee15a', 'tenure_job_apps_9843af38', 'tenure_job_now_3372911f', 'tenure_job_queue_ids_3a6a0a96', 'tenure_job_queues_4b56224f', 'tenure_job_delete_queue_a0f5d234', 'tenure_job_get_b135b3b2', 'tenure_job_queue_of_failed_6f2fe738', 'tenure_job_page_274d2bcb', 'tenure_job_retry_6f7bb907', 'tenure_job_discard_e1583cce', 'tenure_job_clean_up_cdff9c5a', 'tenure_job_copy_327a9014', 'tenure_job_hold_stored_64a92340', 'tenure_job_held_7d9bd0fb', 'tenure_job_release_held_2e0c62b3', 'tenure_job_drop_held_f24841d5', 'tenure_job_find_dad5f525', 'tenure_job_newest_09b14301', 'tenure_job_cancel_522537f8', 'tenure_job_cancelled_a5433afc', 'tenure_job_has_room_08563e1c', 'tenure_job_pause_4efcb6b6', 'tenure_job_overview_00063dbe', 'tenure_job_reserve_0e17e4f8', 'tenure_job_enqueue_lines_1c0a842f', 'tenure_job_enqueue_dcdab883', 'tenure_job_count_running_48b3b9b2', 'tenure_job_join_895c7ea5', 'tenure_job_exchange_474544b8', 'tenure_job_survey_0a871b8e', 'tenure_job_beat_b4487533', 'tenure_job_leave_8c11cae0') AND pronamespace = (SELECT oid FROM pg_namespace WHERE nspname = current_schema()) AND proname <> ALL (existing)) added
+        FROM pg_proc, (SELECT oid FROM pg_proc WHERE proname IN ('tenure_job_next_holder_42b87a33', 'tenure_job_note_skipped_13446965', 'tenure_job_place_0d39f01e', 'tenure_job_insert_65016408', 'tenure_job_all_or_none_dd14b99d', 'tenure_job_first_full_56df1b84', 'tenure_job_declare_e274f893', 'tenure_job_configure_526ee15a', 'tenure_job_apps_9843af38', 'tenure_job_now_3372911f', 'tenure_job_queue_ids_3a6a0a96', 'tenure_job_queues_4b56224f', 'tenure_job_delete_queue_a0f5d234', 'tenure_job_get_b135b3b2', 'tenure_job_queue_of_failed_6f2fe738', 'tenure_job_page_274d2bcb', 'tenure_job_retry_6f7bb907', 'tenure_job_discard_e1583cce', 'tenure_job_clean_up_cdff9c5a', 'tenure_job_copy_327a9014', 'tenure_job_hold_stored_64a92340', 'tenure_job_held_7d9bd0fb', 'tenure_job_release_held_2e0c62b3', 'tenure_job_drop_held_f24841d5', 'tenure_job_find_dad5f525', 'tenure_job_newest_09b14301', 'tenure_job_cancel_522537f8', 'tenure_job_cancelled_a5433afc', 'tenure_job_has_room_08563e1c', 'tenure_job_pause_4efcb6b6', 'tenure_job_overview_00063dbe', 'tenure_job_reserve_0e17e4f8', 'tenure_job_enqueue_lines_1c0a842f', 'tenure_job_enqueue_dcdab883', 'tenure_job_count_running_48b3b9b2', 'tenure_job_join_895c7ea5', 'tenure_job_exchange_96bd7bbb', 'tenure_job_survey_0a871b8e', 'tenure_job_beat_b4487533', 'tenure_job_leave_8c11cae0') AND pronamespace = (SELECT oid FROM pg_namespace WHERE nspname = current_schema()) AND proname <> ALL (existing)) added
         WHERE proname = 'tenure_confirm_1' AND pronamespace = (SELECT oid FROM pg_namespace WHERE nspname = current_schema())
     )
     SELECT format('GRANT %s ON %s TO %s', privilege_type, object, coalesce(nullif(grantee, 0)::regrole::text, 'PUBLIC'))

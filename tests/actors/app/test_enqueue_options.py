@@ -151,3 +151,51 @@ async def test_etcd_refuses_each_feature_by_name(simulation):
     with pytest.raises(InvalidSetting, match="global_concurrency= of job work needs the job table"):
         async with recording(ETCD, global_concurrency=1)[0].open():
             pass
+
+
+@simulated
+async def test_a_job_that_has_crashed_twice_gets_a_place_under_global_concurrency(simulation):
+    app, work, runs = recording(SIMULATED, global_concurrency=1)
+    async with app.open(jobs="none"):
+        await work.options(priority=1000).enqueue("urgent", 10)
+        for crashes in 1, 2:
+            host = await start(simulation, f"crashes-{crashes}", app)
+            await until(lambda: len(runs) == crashes, 60)  # noqa: B023
+            await host.kill()
+        await app.enqueue_many([work.prepare("bulk", 1)] * 200)
+    await start(simulation, "healthy", app)
+    await until(lambda: "urgent ended" in runs, 60)
+    assert runs.count("bulk began") < 10
+
+
+@simulated
+@pytest.mark.parametrize(("limit", "canary_limit"), [(1, None), (3, 1)])
+async def test_global_concurrency_returns_to_that_of_the_live_workers(simulation, limit, canary_limit):
+    app, work, runs = recording(SIMULATED, global_concurrency=limit)
+    await start(simulation, "stable", app)
+    await trio.sleep(1)
+    async with recording(SIMULATED, global_concurrency=canary_limit)[0].open():
+        await trio.sleep(1)
+    await trio.sleep(6)
+    async with app.open(jobs="none"):
+        await app.enqueue_many([work.prepare("", 10)] * 6)
+    await until(lambda: len(runs) == 12, 70)
+    assert max(runs[:end].count(" began") - runs[:end].count(" ended") for end in range(12)) == limit
+
+
+@simulated
+async def test_a_declined_call_keeps_its_unique_key_and_slows_no_other(simulation):
+    (app, work, runs), other_code = recording(SIMULATED), App("shop", store=SIMULATED)
+
+    @other_code.job(name="work")
+    async def old_work(legacy: bool):
+        raise AssertionError
+
+    await start(simulation, "worker", app)
+    async with other_code.open(jobs="none"):
+        ids = [await trio.sleep(1) or await old_work.options(unique="key").enqueue(True) for _ in range(5)]
+    assert len({*ids}) == 1
+    async with app.open(jobs="none"):
+        await app.enqueue_many([work.options(lock="account", unique="key").prepare("new")])
+        await app.enqueue_many([work.options(lock="account").prepare("new")] * 59)
+    await until(lambda: len(runs) == 120, 3)
