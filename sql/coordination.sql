@@ -43,7 +43,61 @@ CREATE TABLE tenure_epochs (revision bigint PRIMARY KEY, previous bigint NOT NUL
 -- Its row is stale after a restart, lost in a crash or failover, and has another xmin after a restore from a dump.
 CREATE UNLOGGED TABLE tenure_run (epoch bigint PRIMARY KEY, started timestamptz NOT NULL, writer xid NOT NULL);
 INSERT INTO tenure_store VALUES (1, left(encode(sha256(uuid_send(gen_random_uuid())), 'hex'), 16), 0);
+END IF;
+DECLARE
+    missing name[]; command text; path text := current_setting('search_path');
+    timeout text := current_setting('lock_timeout');
+BEGIN IF ARRAY(SELECT format FROM tenure_store) = '{1}' THEN
+missing := ARRAY(SELECT name FROM unnest('{tenure_store_pkey,tenure_log_pkey,tenure_log_by_revision,tenure_live_pkey,tenure_live_by_lease,tenure_leases_pkey,tenure_payloads_pkey,tenure_floors_pkey,tenure_epochs_pkey,tenure_run_pkey,tenure_lock_timeout,tenure_state_1,tenure_confirm_1,tenure_page_1,tenure_range_1,tenure_read_transactions_1,tenure_write_transactions_1,tenure_changes_1,tenure_compact_1,tenure_status_1,tenure_grant_1,tenure_keep_alive_1,tenure_time_to_live_1,tenure_revocable_1,tenure_revoke_1,tenure_put_payloads_1,tenure_delete_payloads_1,tenure_get_payloads_1,tenure_list_payloads_1,tenure_collect_payloads_1}'::name[]) name, (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_store')) store (schema)
+    WHERE coalesce((SELECT indisvalid FROM pg_index JOIN pg_class c ON c.oid = indexrelid
+            WHERE relname = name AND relnamespace = schema),
+        EXISTS (SELECT FROM pg_proc WHERE proname = name AND pronamespace = schema LIMIT 1 OFFSET 0)
+            OR EXISTS (SELECT FROM pg_type WHERE typname = name AND typnamespace = schema LIMIT 1 OFFSET 0)) IS FALSE);
+IF missing && '{tenure_store_pkey,tenure_log_pkey,tenure_log_by_revision,tenure_live_pkey,tenure_live_by_lease,tenure_leases_pkey,tenure_payloads_pkey,tenure_floors_pkey,tenure_epochs_pkey,tenure_run_pkey}' THEN
+    IF EXISTS (SELECT FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'pg_restore') THEN
+        RAISE lock_not_available USING MESSAGE = 'pg_restore is still running';
+    ELSIF NOT pg_has_role((SELECT relowner FROM pg_class WHERE oid = 'tenure_store'::regclass), 'USAGE') THEN
+        RAISE insufficient_privilege USING MESSAGE = 'only the owner of the tables can create an index';
+    END IF;
+END IF;
+PERFORM set_config('search_path', (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_store'))::regnamespace::text, true),
+    set_config('lock_timeout', coalesce(nullif(timeout, '0'), '4s'), true);
+IF 'tenure_store_pkey' = ANY (missing) THEN
+ALTER TABLE tenure_store DROP CONSTRAINT IF EXISTS tenure_store_pkey, ADD CONSTRAINT tenure_store_pkey PRIMARY KEY (id);
+END IF;
+IF 'tenure_log_pkey' = ANY (missing) THEN
+ALTER TABLE tenure_log DROP CONSTRAINT IF EXISTS tenure_log_pkey, ADD CONSTRAINT tenure_log_pkey PRIMARY KEY (key, revision);
+END IF;
+IF 'tenure_log_by_revision' = ANY (missing) THEN
+DROP INDEX IF EXISTS tenure_log_by_revision;
+CREATE INDEX tenure_log_by_revision ON tenure_log (revision, seq) WHERE seq > 0;
+END IF;
+IF 'tenure_live_pkey' = ANY (missing) THEN
+ALTER TABLE tenure_live DROP CONSTRAINT IF EXISTS tenure_live_pkey, ADD CONSTRAINT tenure_live_pkey PRIMARY KEY (key);
+END IF;
+IF 'tenure_live_by_lease' = ANY (missing) THEN
+DROP INDEX IF EXISTS tenure_live_by_lease;
+CREATE INDEX tenure_live_by_lease ON tenure_live (lease) WHERE lease <> 0;
+END IF;
+IF 'tenure_leases_pkey' = ANY (missing) THEN
+ALTER TABLE tenure_leases DROP CONSTRAINT IF EXISTS tenure_leases_pkey, ADD CONSTRAINT tenure_leases_pkey PRIMARY KEY (id);
+END IF;
+IF 'tenure_payloads_pkey' = ANY (missing) THEN
+ALTER TABLE tenure_payloads DROP CONSTRAINT IF EXISTS tenure_payloads_pkey, ADD CONSTRAINT tenure_payloads_pkey PRIMARY KEY (owner, name);
+END IF;
+IF 'tenure_floors_pkey' = ANY (missing) THEN
+ALTER TABLE tenure_floors DROP CONSTRAINT IF EXISTS tenure_floors_pkey, ADD CONSTRAINT tenure_floors_pkey PRIMARY KEY (revision);
+END IF;
+IF 'tenure_epochs_pkey' = ANY (missing) THEN
+ALTER TABLE tenure_epochs DROP CONSTRAINT IF EXISTS tenure_epochs_pkey, ADD CONSTRAINT tenure_epochs_pkey PRIMARY KEY (revision);
+END IF;
+IF 'tenure_run_pkey' = ANY (missing) THEN
+ALTER TABLE tenure_run DROP CONSTRAINT IF EXISTS tenure_run_pkey, ADD CONSTRAINT tenure_run_pkey PRIMARY KEY (epoch);
+END IF;
+IF 'tenure_lock_timeout' = ANY (missing) THEN
 CREATE DOMAIN tenure_lock_timeout bigint CHECK (set_config('statement_timeout', '0', true) = '0');
+END IF;
+IF 'tenure_state_1' = ANY (missing) THEN
 CREATE FUNCTION tenure_state_1(OUT epoch bigint, OUT head bigint, OUT total bigint) RETURNS record LANGUAGE plpgsql STABLE AS $$
 DECLARE stored bigint;
 BEGIN
@@ -67,6 +121,8 @@ BEGIN
     END IF;
     head := greatest(head, epoch);
 END $$;
+END IF;
+IF 'tenure_confirm_1' = ANY (missing) THEN
 CREATE PROCEDURE tenure_confirm_1(INOUT result bytea, restart_leases boolean, lock_timeout tenure_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; epoch bigint; head bigint; total bigint; 
@@ -101,6 +157,8 @@ BEGIN
     END IF;
     COMMIT;
 END $$;
+END IF;
+IF 'tenure_page_1' = ANY (missing) THEN
 CREATE FUNCTION tenure_page_1(start bytea, stop bytea, first bytea, most bigint, keys_only boolean, at bigint, head bigint) RETURNS bytea LANGUAGE plpgsql STABLE AS $$
 DECLARE items bytea; n bigint; matching bigint; lookahead bigint := nullif(least(most, 1e18), 0) + 1;
 BEGIN
@@ -127,6 +185,8 @@ BEGIN
     RETURN int8send(at) || int8send(matching) || int8send(coalesce(n = lookahead, false)::integer) || int8send(least(n, nullif(most, 0)))
         || coalesce(items, '');
 END $$;
+END IF;
+IF 'tenure_range_1' = ANY (missing) THEN
 CREATE FUNCTION tenure_range_1(start bytea, stop bytea, first bytea, most bigint, keys_only boolean, at bigint) RETURNS bytea LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE epoch bigint; head bigint; total bigint; 
 BEGIN
@@ -140,6 +200,8 @@ BEGIN
     END IF;
     RETURN int8send(0) || int8send(head) || tenure_page_1(start, stop, first, most, keys_only, at, head);
 END $$;
+END IF;
+IF 'tenure_read_transactions_1' = ANY (missing) THEN
 CREATE FUNCTION tenure_read_transactions_1(sizes bigint[], kinds bigint[], keys bytea[], numbers bigint[], data bytea[]) RETURNS bytea LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE epoch bigint; head bigint; total bigint; next integer := 1; first integer; last integer; sign integer; holds boolean;
     known_lease bigint := 0; missing bigint; revision_ bigint; position bigint; n bigint; item bytea;
@@ -229,6 +291,8 @@ BEGIN
     SELECT string_agg(part, '') INTO item FROM unnest(results) part;
     RETURN item;
 END $$;
+END IF;
+IF 'tenure_write_transactions_1' = ANY (missing) THEN
 CREATE PROCEDURE tenure_write_transactions_1(INOUT result bytea, sizes bigint[], kinds bigint[], keys bytea[], numbers bigint[], data bytea[], hint text, lock_timeout tenure_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; epoch bigint; head bigint; total bigint; next integer := 1; first integer; last integer; sign integer; holds boolean;
@@ -344,6 +408,8 @@ BEGIN
     END IF;
     COMMIT;
 END $$;
+END IF;
+IF 'tenure_changes_1' = ANY (missing) THEN
 CREATE FUNCTION tenure_changes_1(after bigint, bounds bytea[]) RETURNS bytea LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE epoch bigint; head bigint; total bigint; v record; reached bigint; last bigint := 0; size bigint := 0; items bytea[] := '{}'; item bytea;
 BEGIN
@@ -371,6 +437,8 @@ BEGIN
     END IF;
     RETURN int8send(0) || int8send(head) || int8send(epoch) || int8send(reached) || int8send(cardinality(items)) || coalesce(item, '');
 END $$;
+END IF;
+IF 'tenure_compact_1' = ANY (missing) THEN
 CREATE PROCEDURE tenure_compact_1(INOUT result bytea, target bigint, lock_timeout tenure_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; epoch bigint; head bigint; total bigint; old_floor bigint; new_floor bigint; new_weight bigint;
@@ -412,6 +480,8 @@ BEGIN
     result := int8send(old_floor) || int8send(greatest(new_floor, old_floor));
     COMMIT;
 END $$;
+END IF;
+IF 'tenure_status_1' = ANY (missing) THEN
 CREATE FUNCTION tenure_status_1(seen bigint) RETURNS bytea LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE epoch bigint; head bigint; total bigint; 
 BEGIN
@@ -421,6 +491,8 @@ BEGIN
         || float8send(date_part('epoch', clock_timestamp())) || float8send(coalesce((SELECT min(deadline) FROM tenure_leases), 'infinity'))
         || convert_to((SELECT max(id) FROM tenure_store) || ' ' || current_setting('server_version'), 'UTF8');
 END $$;
+END IF;
+IF 'tenure_grant_1' = ANY (missing) THEN
 CREATE PROCEDURE tenure_grant_1(INOUT result bytea, lease_id bigint, seconds bigint, lock_timeout tenure_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; epoch bigint; head bigint; total bigint; 
@@ -439,6 +511,8 @@ BEGIN
     result := int8send(FOUND::integer);
     COMMIT;
 END $$;
+END IF;
+IF 'tenure_keep_alive_1' = ANY (missing) THEN
 CREATE PROCEDURE tenure_keep_alive_1(INOUT result bytea, ids bigint[], lock_timeout tenure_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; epoch bigint; head bigint; total bigint; lease_id bigint; seconds bigint;
@@ -460,6 +534,8 @@ BEGIN
     END LOOP;
     COMMIT;
 END $$;
+END IF;
+IF 'tenure_time_to_live_1' = ANY (missing) THEN
 CREATE FUNCTION tenure_time_to_live_1(lease_id bigint, with_keys boolean) RETURNS bytea LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE epoch bigint; head bigint; total bigint; 
 BEGIN
@@ -469,6 +545,8 @@ BEGIN
         SELECT string_agg(int8send(octet_length(key)) || key, '' ORDER BY key)
         FROM tenure_live WHERE lease = lease_id AND lease <> 0 AND with_keys), '') FROM tenure_leases WHERE id = lease_id), '');
 END $$;
+END IF;
+IF 'tenure_revocable_1' = ANY (missing) THEN
 CREATE FUNCTION tenure_revocable_1(lease_id bigint, due float8) RETURNS bytea LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE epoch bigint; head bigint; total bigint; 
 BEGIN
@@ -479,6 +557,8 @@ BEGIN
         (SELECT id FROM tenure_leases WHERE lease_id = 0 AND deadline <= due ORDER BY deadline LIMIT 100)) chosen,
         LATERAL (SELECT count(*) AS keys FROM tenure_live WHERE lease = id AND lease <> 0) counted);
 END $$;
+END IF;
+IF 'tenure_revoke_1' = ANY (missing) THEN
 CREATE PROCEDURE tenure_revoke_1(INOUT result bytea, ids bigint[], due float8, lock_timeout tenure_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; epoch bigint; head bigint; total bigint; lease_id bigint; revision_ bigint; position bigint; n bigint; revoked bigint := 0; before bigint;
@@ -532,6 +612,8 @@ BEGIN
     result := int8send(revoked) || int8send(head);
     COMMIT;
 END $$;
+END IF;
+IF 'tenure_put_payloads_1' = ANY (missing) THEN
 CREATE PROCEDURE tenure_put_payloads_1(INOUT result bytea, lease_id bigint, names bytea[], sizes bigint[], data bytea[], lock_timeout tenure_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; epoch bigint; head bigint; total bigint; lease_owner bigint;
@@ -554,6 +636,8 @@ BEGIN
     result := int8send((lease_owner IS NOT NULL)::integer);
     COMMIT;
 END $$;
+END IF;
+IF 'tenure_delete_payloads_1' = ANY (missing) THEN
 CREATE PROCEDURE tenure_delete_payloads_1(INOUT result bytea, lease_id bigint, names bytea[], lock_timeout tenure_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; epoch bigint; head bigint; total bigint; lease_owner bigint; one bytea; n bigint := 0;
@@ -576,6 +660,8 @@ BEGIN
     result := int8send(n);
     COMMIT;
 END $$;
+END IF;
+IF 'tenure_get_payloads_1' = ANY (missing) THEN
 CREATE FUNCTION tenure_get_payloads_1(lease_id bigint, names bytea[]) RETURNS SETOF bytea LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE epoch bigint; head bigint; total bigint;
 BEGIN
@@ -583,6 +669,8 @@ BEGIN
     RETURN QUERY SELECT (SELECT value FROM tenure_payloads WHERE owner = (SELECT owner FROM tenure_leases WHERE id = lease_id) AND name = one)
     FROM unnest(names) one;
 END $$;
+END IF;
+IF 'tenure_list_payloads_1' = ANY (missing) THEN
 CREATE FUNCTION tenure_list_payloads_1(lease_id bigint, prefix bytea, with_names boolean) RETURNS bytea LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE epoch bigint; head bigint; total bigint; 
 BEGIN
@@ -592,6 +680,8 @@ BEGIN
         || coalesce(string_agg(int8send(octet_length(name)) || name, '') FILTER (WHERE with_names), '')
         FROM tenure_payloads WHERE owner = (SELECT owner FROM tenure_leases WHERE id = lease_id) AND name >= prefix AND name < prefix || '\xff'::bytea);
 END $$;
+END IF;
+IF 'tenure_collect_payloads_1' = ANY (missing) THEN
 CREATE PROCEDURE tenure_collect_payloads_1(INOUT result bytea, most_bytes bigint, lock_timeout tenure_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; epoch bigint; head bigint; total bigint; orphan bigint := 0; n bigint := 0;
@@ -620,4 +710,25 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
+FOR command IN
+    WITH copies (object, owner, acl) AS (
+        SELECT object, proowner, CASE WHEN is_routine THEN coalesce(proacl, acldefault('f', proowner)) END
+        FROM (SELECT proowner, proacl FROM pg_proc WHERE proname = ANY (ARRAY['tenure_lock_timeout', 'tenure_state_1', 'tenure_confirm_1', 'tenure_page_1', 'tenure_range_1', 'tenure_read_transactions_1', 'tenure_write_transactions_1', 'tenure_changes_1', 'tenure_compact_1', 'tenure_status_1', 'tenure_grant_1', 'tenure_keep_alive_1', 'tenure_time_to_live_1', 'tenure_revocable_1', 'tenure_revoke_1', 'tenure_put_payloads_1', 'tenure_delete_payloads_1', 'tenure_get_payloads_1', 'tenure_list_payloads_1', 'tenure_collect_payloads_1', '']::name[])
+            AND proname <> ALL (missing) AND pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_store')) ORDER BY oid LIMIT 1) model,
+            (SELECT 'ROUTINE ' || oid::regprocedure, true FROM pg_proc
+            WHERE proname = ANY (missing) AND pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_store'))
+            UNION ALL
+            SELECT 'DOMAIN ' || typname, false FROM pg_type
+            WHERE typname = ANY (missing) AND typnamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_store'))) added (object, is_routine))
+    SELECT format('GRANT %s ON %s TO %s', privilege_type, object, coalesce(nullif(grantee, 0)::regrole::text, 'PUBLIC'))
+    FROM copies, aclexplode(acl)
+    UNION ALL
+    SELECT format('ALTER %s OWNER TO %s', object, owner::regrole) FROM copies
+    WHERE pg_has_role(owner, 'USAGE') AND has_schema_privilege(owner, current_schema(), 'CREATE')
+LOOP
+    EXECUTE command;
+END LOOP;
+PERFORM set_config('search_path', path, true), set_config('lock_timeout', timeout, true),
+    set_config('tenure.repaired', array_to_string(missing, ' '), true);
+END IF; END;
 END $create$;

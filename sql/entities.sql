@@ -55,7 +55,65 @@ ALTER TABLE tenure_entity_messages ADD unfinished bigint NOT NULL DEFAULT 0, ADD
 CREATE TABLE tenure_entity_hosts (id text COLLATE "C" PRIMARY KEY, renewed bigint NOT NULL, info text NOT NULL)
     WITH (vacuum_truncate = off);
 
-            CREATE DOMAIN tenure_entity_lock_timeout bigint CHECK (set_config('statement_timeout', '0', true) = '0');CREATE PROCEDURE tenure_entity_renew(INOUT owners json, store_id text, store_format bigint, host text, host_info text,
+            INSERT INTO tenure_entity_meta VALUES (2, <random store ID>, 'xxh3_64', 0, 64);
+        END IF;
+        DECLARE
+    missing name[]; command text; path text := current_setting('search_path');
+    timeout text := current_setting('lock_timeout');
+BEGIN IF ARRAY(SELECT format FROM tenure_entity_meta) = '{2}' THEN
+missing := ARRAY(SELECT name FROM unnest('{tenure_entity_meta_pkey,tenure_entity_partitions_pkey,tenure_entity_states_pkey,tenure_entity_replies_pkey,tenure_entity_replies_by_expiry,tenure_entity_messages_pkey,tenure_entity_messages_by_partition,tenure_entity_messages_by_due,tenure_entity_reminders,tenure_entity_hosts_pkey,tenure_entity_lock_timeout,tenure_entity_renew,tenure_entity_commit_batch,tenure_entity_check_epochs,tenure_entity_load,tenure_entity_due,tenure_entity_backlog}'::name[]) name, (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_entity_meta')) store (schema)
+    WHERE coalesce((SELECT indisvalid FROM pg_index JOIN pg_class c ON c.oid = indexrelid
+            WHERE relname = name AND relnamespace = schema),
+        EXISTS (SELECT FROM pg_proc WHERE proname = name AND pronamespace = schema LIMIT 1 OFFSET 0)
+            OR EXISTS (SELECT FROM pg_type WHERE typname = name AND typnamespace = schema LIMIT 1 OFFSET 0)) IS FALSE);
+IF missing && '{tenure_entity_meta_pkey,tenure_entity_partitions_pkey,tenure_entity_states_pkey,tenure_entity_replies_pkey,tenure_entity_replies_by_expiry,tenure_entity_messages_pkey,tenure_entity_messages_by_partition,tenure_entity_messages_by_due,tenure_entity_reminders,tenure_entity_hosts_pkey}' THEN
+    IF EXISTS (SELECT FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'pg_restore') THEN
+        RAISE lock_not_available USING MESSAGE = 'pg_restore is still running';
+    ELSIF NOT pg_has_role((SELECT relowner FROM pg_class WHERE oid = 'tenure_entity_meta'::regclass), 'USAGE') THEN
+        RAISE insufficient_privilege USING MESSAGE = 'only the owner of the tables can create an index';
+    END IF;
+END IF;
+PERFORM set_config('search_path', (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_entity_meta'))::regnamespace::text, true),
+    set_config('lock_timeout', coalesce(nullif(timeout, '0'), '4s'), true);
+IF 'tenure_entity_meta_pkey' = ANY (missing) THEN
+ALTER TABLE tenure_entity_meta DROP CONSTRAINT IF EXISTS tenure_entity_meta_pkey, ADD CONSTRAINT tenure_entity_meta_pkey PRIMARY KEY (id);
+END IF;
+IF 'tenure_entity_partitions_pkey' = ANY (missing) THEN
+ALTER TABLE tenure_entity_partitions DROP CONSTRAINT IF EXISTS tenure_entity_partitions_pkey, ADD CONSTRAINT tenure_entity_partitions_pkey PRIMARY KEY (name);
+END IF;
+IF 'tenure_entity_states_pkey' = ANY (missing) THEN
+ALTER TABLE tenure_entity_states DROP CONSTRAINT IF EXISTS tenure_entity_states_pkey, ADD CONSTRAINT tenure_entity_states_pkey PRIMARY KEY (kind, key);
+END IF;
+IF 'tenure_entity_replies_pkey' = ANY (missing) THEN
+ALTER TABLE tenure_entity_replies DROP CONSTRAINT IF EXISTS tenure_entity_replies_pkey, ADD CONSTRAINT tenure_entity_replies_pkey PRIMARY KEY (kind, key, request_id);
+END IF;
+IF 'tenure_entity_replies_by_expiry' = ANY (missing) THEN
+DROP INDEX IF EXISTS tenure_entity_replies_by_expiry;
+CREATE INDEX tenure_entity_replies_by_expiry ON tenure_entity_replies (expires);
+END IF;
+IF 'tenure_entity_messages_pkey' = ANY (missing) THEN
+ALTER TABLE tenure_entity_messages DROP CONSTRAINT IF EXISTS tenure_entity_messages_pkey, ADD CONSTRAINT tenure_entity_messages_pkey PRIMARY KEY (id);
+END IF;
+IF 'tenure_entity_messages_by_partition' = ANY (missing) THEN
+DROP INDEX IF EXISTS tenure_entity_messages_by_partition;
+CREATE INDEX tenure_entity_messages_by_partition ON tenure_entity_messages (partition, due, seq);
+END IF;
+IF 'tenure_entity_messages_by_due' = ANY (missing) THEN
+DROP INDEX IF EXISTS tenure_entity_messages_by_due;
+CREATE INDEX tenure_entity_messages_by_due ON tenure_entity_messages (due);
+END IF;
+IF 'tenure_entity_reminders' = ANY (missing) THEN
+DROP INDEX IF EXISTS tenure_entity_reminders;
+CREATE INDEX tenure_entity_reminders ON tenure_entity_messages (kind, key) WHERE reminder IS NOT NULL;
+END IF;
+IF 'tenure_entity_hosts_pkey' = ANY (missing) THEN
+ALTER TABLE tenure_entity_hosts DROP CONSTRAINT IF EXISTS tenure_entity_hosts_pkey, ADD CONSTRAINT tenure_entity_hosts_pkey PRIMARY KEY (id);
+END IF;
+IF 'tenure_entity_lock_timeout' = ANY (missing) THEN
+CREATE DOMAIN tenure_entity_lock_timeout bigint CHECK (set_config('statement_timeout', '0', true) = '0');
+END IF;
+IF 'tenure_entity_renew' = ANY (missing) THEN
+CREATE PROCEDURE tenure_entity_renew(INOUT owners json, store_id text, store_format bigint, host text, host_info text,
     evicted_ids text[], evicted_stamps bigint[], names text[], epochs bigint[], new_owners text[], lock_timeout tenure_entity_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; change record;
@@ -101,6 +159,8 @@ BEGIN
     ) INTO owners;
     COMMIT;
 END $$;
+END IF;
+IF 'tenure_entity_commit_batch' = ANY (missing) THEN
 CREATE PROCEDURE tenure_entity_commit_batch(INOUT stale json, names text[], epochs bigint[], number bigint, is_recorded boolean,
     state_kinds text[], state_keys bytea[], state_versions bigint[], state_data bytea[],
     deleted_kinds text[], deleted_keys bytea[],
@@ -179,6 +239,8 @@ BEGIN
     END IF;
     COMMIT;
 END $$;
+END IF;
+IF 'tenure_entity_check_epochs' = ANY (missing) THEN
 CREATE FUNCTION tenure_entity_check_epochs(names text[], epochs bigint[]) RETURNS TABLE (stale json) LANGUAGE plpgsql STABLE
     SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 #variable_conflict use_column
@@ -188,6 +250,8 @@ BEGIN
     END IF;
     RETURN QUERY SELECT json_agg(f.name) FROM (SELECT unnest(names), unnest(epochs)) f (name, epoch) WHERE (SELECT epoch FROM tenure_entity_partitions WHERE name = f.name AND epoch = f.epoch AND run = pg_postmaster_start_time()) IS NULL;
 END $$;
+END IF;
+IF 'tenure_entity_load' = ANY (missing) THEN
 CREATE FUNCTION tenure_entity_load(text[], bytea[], text[], bytea[], bytea[]) RETURNS TABLE (kind text, key bytea, data bytea, version bigint, name bytea, message_type text, ttl float8) LANGUAGE plpgsql STABLE
     SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 #variable_conflict use_column
@@ -209,6 +273,8 @@ BEGIN
         WHERE kind = r.kind AND key = r.key AND request_id = r.id LIMIT 1
     ) hit WHERE ttl > 0;
 END $$;
+END IF;
+IF 'tenure_entity_due' = ANY (missing) THEN
 CREATE FUNCTION tenure_entity_due(text[], float8, bigint, text[], bytea[]) RETURNS TABLE (seq bigint, id bytea, partition text, kind text, key bytea, message_type text, data bytea, due float8,
     reminder bytea, every float8, attempts bigint, error text, unfinished bigint, scheduled float8) LANGUAGE plpgsql STABLE
     SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
@@ -233,6 +299,8 @@ BEGIN
         NULL, NULL
     ORDER BY due, seq;
 END $$;
+END IF;
+IF 'tenure_entity_backlog' = ANY (missing) THEN
 CREATE FUNCTION tenure_entity_backlog(float8, bigint) RETURNS TABLE (pending bigint, dead bigint) LANGUAGE plpgsql STABLE
     SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 #variable_conflict use_column
@@ -244,7 +312,27 @@ BEGIN
     (SELECT count(*) FROM (SELECT FROM tenure_entity_messages WHERE due <= $1 ORDER BY due LIMIT $2) pending),
     (SELECT count(*) FROM (SELECT FROM tenure_entity_messages WHERE due IS NULL ORDER BY due LIMIT $2) dead);
 END $$;
+END IF;
+FOR command IN
+    WITH copies (object, owner, acl) AS (
+        SELECT object, proowner, CASE WHEN is_routine THEN coalesce(proacl, acldefault('f', proowner)) END
+        FROM (SELECT proowner, proacl FROM pg_proc WHERE proname = ANY (ARRAY['tenure_entity_lock_timeout', 'tenure_entity_renew', 'tenure_entity_commit_batch', 'tenure_entity_check_epochs', 'tenure_entity_load', 'tenure_entity_due', 'tenure_entity_backlog', '']::name[])
+            AND proname <> ALL (missing) AND pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_entity_meta')) ORDER BY oid LIMIT 1) model,
+            (SELECT 'ROUTINE ' || oid::regprocedure, true FROM pg_proc
+            WHERE proname = ANY (missing) AND pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_entity_meta'))
+            UNION ALL
+            SELECT 'DOMAIN ' || typname, false FROM pg_type
+            WHERE typname = ANY (missing) AND typnamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_entity_meta'))) added (object, is_routine))
+    SELECT format('GRANT %s ON %s TO %s', privilege_type, object, coalesce(nullif(grantee, 0)::regrole::text, 'PUBLIC'))
+    FROM copies, aclexplode(acl)
+    UNION ALL
+    SELECT format('ALTER %s OWNER TO %s', object, owner::regrole) FROM copies
+    WHERE pg_has_role(owner, 'USAGE') AND has_schema_privilege(owner, current_schema(), 'CREATE')
+LOOP
+    EXECUTE command;
+END LOOP;
+PERFORM set_config('search_path', path, true), set_config('lock_timeout', timeout, true),
+    set_config('tenure.repaired', array_to_string(missing, ' '), true);
+END IF; END;
 
-            INSERT INTO tenure_entity_meta VALUES (2, <random store ID>, 'xxh3_64', 0, 64);
-        END IF;
     END $create$;

@@ -1,8 +1,6 @@
-DO $create$ DECLARE command text; is_new boolean; existing name[]; BEGIN
+DO $create$ DECLARE command text; BEGIN
 PERFORM pg_advisory_xact_lock(92794621620837);
-is_new := NOT EXISTS (SELECT 1 FROM pg_tables WHERE schemaname = current_schema() AND tablename = 'tenure_job_meta');
-existing := ARRAY(SELECT proname FROM pg_proc WHERE proname IN ('tenure_job_declare_e274f893', 'tenure_job_configure_526ee15a', 'tenure_job_apps_44d9edd1', 'tenure_job_now_2b9f7ebd', 'tenure_job_queue_ids_e68e55f2', 'tenure_job_queues_f98a4264', 'tenure_job_delete_queue_9395301c', 'tenure_job_get_be716bac', 'tenure_job_queue_of_failed_b2ca745a', 'tenure_job_page_b54ba024', 'tenure_job_retry_927a94a4', 'tenure_job_discard_36a4ffb3', 'tenure_job_clean_up_cdff9c5a', 'tenure_job_copy_a0d2be9c', 'tenure_job_hold_stored_58533af2', 'tenure_job_held_edfeaea3', 'tenure_job_release_held_22d62658', 'tenure_job_drop_held_f55521e8', 'tenure_job_insert_8790e613', 'tenure_job_all_or_none_0e44d77d', 'tenure_job_find_2c1cb950', 'tenure_job_newest_4b6b0811', 'tenure_job_cancel_a649e33b', 'tenure_job_cancelled_99b3853a', 'tenure_job_has_room_bfa43b3c', 'tenure_job_pause_4efcb6b6', 'tenure_job_overview_88c36a13', 'tenure_job_reserve_0e17e4f8', 'tenure_job_enqueue_548b993c', 'tenure_job_join_af227d8d', 'tenure_job_exchange_74bb6304', 'tenure_job_survey_43cb1b60', 'tenure_job_beat_2b507a47', 'tenure_job_leave_6a2ddd4a') AND pronamespace = (SELECT oid FROM pg_namespace WHERE nspname = current_schema()));
-IF is_new THEN
+IF NOT EXISTS (SELECT 1 FROM pg_tables WHERE schemaname = current_schema() AND tablename = 'tenure_job_meta') THEN
 CREATE TABLE tenure_job_meta (format bigint NOT NULL, id text PRIMARY KEY, confirmations bigint NOT NULL)
     WITH (vacuum_truncate = off);
 CREATE TABLE tenure_job_queues (      -- every insert and claim reads it, and no ordinary job writes it
@@ -87,9 +85,97 @@ CREATE INDEX tenure_jobs_by_message ON tenure_jobs (app, message_id) WHERE messa
 CREATE UNIQUE INDEX tenure_jobs_by_unique_key ON tenure_jobs (app, queue, unique_key) WHERE unique_key IS NOT NULL;
 CREATE INDEX tenure_jobs_by_lock_key ON tenure_jobs (app, lock_key, holds DESC, at, id) WHERE lock_key IS NOT NULL AND (state < 6 OR holds);
 INSERT INTO tenure_job_meta VALUES (1, left(encode(sha256(uuid_send(gen_random_uuid())), 'hex'), 16), 0);
+FOR command IN
+    WITH copies (object, owner, acl) AS (SELECT 'TABLE ' || name, relowner, coalesce(relacl, acldefault('r', relowner))
+        FROM pg_class, unnest(ARRAY['tenure_job_meta', 'tenure_job_queues', 'tenure_job_counts', 'tenure_job_workers', 'tenure_jobs']) name WHERE oid = 'tenure_store'::regclass)
+    SELECT format('GRANT %s ON %s TO %s', privilege_type, object, coalesce(nullif(grantee, 0)::regrole::text, 'PUBLIC'))
+    FROM copies, aclexplode(acl)
+    UNION ALL
+    SELECT format('ALTER %s OWNER TO %s', object, owner::regrole) FROM copies
+    WHERE pg_has_role(owner, 'USAGE') AND has_schema_privilege(owner, current_schema(), 'CREATE')
+LOOP
+    EXECUTE command;
+END LOOP;
+END IF;
+DECLARE
+    missing name[]; command text; path text := current_setting('search_path');
+    timeout text := current_setting('lock_timeout');
+BEGIN IF ARRAY(SELECT format FROM tenure_job_meta) = '{1}' THEN
+missing := ARRAY(SELECT name FROM unnest('{tenure_job_meta_pkey,tenure_job_queues_pkey,tenure_job_queues_by_id,tenure_job_counts_pkey,tenure_job_workers_pkey,tenure_jobs_pkey,tenure_jobs_by_queue,tenure_jobs_by_time,tenure_jobs_failed,tenure_jobs_delayed,tenure_jobs_kept,tenure_jobs_by_message,tenure_jobs_by_unique_key,tenure_jobs_by_lock_key,tenure_job_lock_timeout,tenure_job_declare_e274f893,tenure_job_configure_526ee15a,tenure_job_apps_44d9edd1,tenure_job_now_2b9f7ebd,tenure_job_queue_ids_e68e55f2,tenure_job_queues_f98a4264,tenure_job_delete_queue_9395301c,tenure_job_get_be716bac,tenure_job_queue_of_failed_b2ca745a,tenure_job_page_b54ba024,tenure_job_retry_927a94a4,tenure_job_discard_36a4ffb3,tenure_job_clean_up_cdff9c5a,tenure_job_copy_a0d2be9c,tenure_job_hold_stored_58533af2,tenure_job_held_edfeaea3,tenure_job_release_held_22d62658,tenure_job_drop_held_f55521e8,tenure_job_insert_8790e613,tenure_job_all_or_none_0e44d77d,tenure_job_find_2c1cb950,tenure_job_newest_4b6b0811,tenure_job_cancel_a649e33b,tenure_job_cancelled_99b3853a,tenure_job_has_room_bfa43b3c,tenure_job_pause_4efcb6b6,tenure_job_overview_88c36a13,tenure_job_reserve_0e17e4f8,tenure_job_enqueue_548b993c,tenure_job_join_af227d8d,tenure_job_exchange_74bb6304,tenure_job_survey_43cb1b60,tenure_job_beat_2b507a47,tenure_job_leave_6a2ddd4a}'::name[]) name, (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta')) store (schema)
+    WHERE coalesce((SELECT indisvalid FROM pg_index JOIN pg_class c ON c.oid = indexrelid
+            WHERE relname = name AND relnamespace = schema),
+        EXISTS (SELECT FROM pg_proc WHERE proname = name AND pronamespace = schema LIMIT 1 OFFSET 0)
+            OR EXISTS (SELECT FROM pg_type WHERE typname = name AND typnamespace = schema LIMIT 1 OFFSET 0)) IS FALSE);
+IF missing && '{tenure_job_meta_pkey,tenure_job_queues_pkey,tenure_job_queues_by_id,tenure_job_counts_pkey,tenure_job_workers_pkey,tenure_jobs_pkey,tenure_jobs_by_queue,tenure_jobs_by_time,tenure_jobs_failed,tenure_jobs_delayed,tenure_jobs_kept,tenure_jobs_by_message,tenure_jobs_by_unique_key,tenure_jobs_by_lock_key}' THEN
+    IF EXISTS (SELECT FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'pg_restore') THEN
+        RAISE lock_not_available USING MESSAGE = 'pg_restore is still running';
+    ELSIF NOT pg_has_role((SELECT relowner FROM pg_class WHERE oid = 'tenure_job_meta'::regclass), 'USAGE') THEN
+        RAISE insufficient_privilege USING MESSAGE = 'only the owner of the tables can create an index';
+    END IF;
+END IF;
+PERFORM set_config('search_path', (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta'))::regnamespace::text, true),
+    set_config('lock_timeout', coalesce(nullif(timeout, '0'), '4s'), true);
+IF 'tenure_job_meta_pkey' = ANY (missing) THEN
+ALTER TABLE tenure_job_meta DROP CONSTRAINT IF EXISTS tenure_job_meta_pkey, ADD CONSTRAINT tenure_job_meta_pkey PRIMARY KEY (id);
+END IF;
+IF 'tenure_job_queues_pkey' = ANY (missing) THEN
+ALTER TABLE tenure_job_queues DROP CONSTRAINT IF EXISTS tenure_job_queues_pkey, ADD CONSTRAINT tenure_job_queues_pkey PRIMARY KEY (app, name);
+END IF;
+IF 'tenure_job_queues_by_id' = ANY (missing) THEN
+DROP INDEX IF EXISTS tenure_job_queues_by_id;
+CREATE UNIQUE INDEX tenure_job_queues_by_id ON tenure_job_queues (id);
+END IF;
+IF 'tenure_job_counts_pkey' = ANY (missing) THEN
+ALTER TABLE tenure_job_counts DROP CONSTRAINT IF EXISTS tenure_job_counts_pkey, ADD CONSTRAINT tenure_job_counts_pkey PRIMARY KEY (app, queue);
+END IF;
+IF 'tenure_job_workers_pkey' = ANY (missing) THEN
+ALTER TABLE tenure_job_workers DROP CONSTRAINT IF EXISTS tenure_job_workers_pkey, ADD CONSTRAINT tenure_job_workers_pkey PRIMARY KEY (app, id);
+END IF;
+IF 'tenure_jobs_pkey' = ANY (missing) THEN
+ALTER TABLE tenure_jobs DROP CONSTRAINT IF EXISTS tenure_jobs_pkey, ADD CONSTRAINT tenure_jobs_pkey PRIMARY KEY (app, id) WITH (deduplicate_items = off);
+END IF;
+IF 'tenure_jobs_by_queue' = ANY (missing) THEN
+DROP INDEX IF EXISTS tenure_jobs_by_queue;
+CREATE INDEX tenure_jobs_by_queue ON tenure_jobs (app, state, queue, rank, at, id) WHERE state < 7;
+END IF;
+IF 'tenure_jobs_by_time' = ANY (missing) THEN
+DROP INDEX IF EXISTS tenure_jobs_by_time;
+CREATE INDEX tenure_jobs_by_time ON tenure_jobs (app, state, expires_at, at)
+    WHERE state = 0 OR state = 4 OR state >= 8;
+END IF;
+IF 'tenure_jobs_failed' = ANY (missing) THEN
+DROP INDEX IF EXISTS tenure_jobs_failed;
+CREATE INDEX tenure_jobs_failed ON tenure_jobs (app, queue, at, id) WHERE state = 7;
+END IF;
+IF 'tenure_jobs_delayed' = ANY (missing) THEN
+DROP INDEX IF EXISTS tenure_jobs_delayed;
+CREATE INDEX tenure_jobs_delayed ON tenure_jobs (app, queue, (CASE WHEN result IS NOT NULL THEN 2 WHEN failures + crashes > 0 THEN 1 ELSE 0 END), enqueued_at, at, id)
+    WHERE state = 0;
+END IF;
+IF 'tenure_jobs_kept' = ANY (missing) THEN
+DROP INDEX IF EXISTS tenure_jobs_kept;
+CREATE INDEX tenure_jobs_kept ON tenure_jobs (app, state, queue, at, id, expires_at) WHERE expires_at IS NOT NULL;
+END IF;
+IF 'tenure_jobs_by_message' = ANY (missing) THEN
+DROP INDEX IF EXISTS tenure_jobs_by_message;
+CREATE INDEX tenure_jobs_by_message ON tenure_jobs (app, message_id) WHERE message_id IS NOT NULL;
+END IF;
+IF 'tenure_jobs_by_unique_key' = ANY (missing) THEN
+LOCK TABLE tenure_jobs IN EXCLUSIVE MODE;
+UPDATE tenure_jobs SET unique_key = NULL WHERE ctid = ANY (ARRAY(SELECT ctid FROM (
+    SELECT ctid, row_number() OVER (PARTITION BY app, queue, unique_key ORDER BY enqueued_at, id) AS place
+    FROM tenure_jobs WHERE unique_key IS NOT NULL) keyed WHERE place > 1));
+DROP INDEX IF EXISTS tenure_jobs_by_unique_key;
+CREATE UNIQUE INDEX tenure_jobs_by_unique_key ON tenure_jobs (app, queue, unique_key) WHERE unique_key IS NOT NULL;
+END IF;
+IF 'tenure_jobs_by_lock_key' = ANY (missing) THEN
+DROP INDEX IF EXISTS tenure_jobs_by_lock_key;
+CREATE INDEX tenure_jobs_by_lock_key ON tenure_jobs (app, lock_key, holds DESC, at, id) WHERE lock_key IS NOT NULL AND (state < 6 OR holds);
+END IF;
+IF 'tenure_job_lock_timeout' = ANY (missing) THEN
 CREATE DOMAIN tenure_job_lock_timeout bigint CHECK (set_config('statement_timeout', '0', true) = '0');
 END IF;
-IF 'tenure_job_declare_e274f893' <> ALL (existing) THEN
+IF 'tenure_job_declare_e274f893' = ANY (missing) THEN
 CREATE PROCEDURE tenure_job_declare_e274f893(INOUT reply bytea, app_ text, names text[], capacities bigint[], limits bigint[], served bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); 
@@ -124,7 +210,7 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_configure_526ee15a' <> ALL (existing) THEN
+IF 'tenure_job_configure_526ee15a' = ANY (missing) THEN
 CREATE PROCEDURE tenure_job_configure_526ee15a(INOUT reply bytea, app_ text, queue_ text, capacity_ bigint, max_failed_ bigint, settings_ text, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); 
@@ -146,7 +232,7 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_apps_44d9edd1' <> ALL (existing) THEN
+IF 'tenure_job_apps_44d9edd1' = ANY (missing) THEN
 CREATE FUNCTION tenure_job_apps_44d9edd1(app_ text) RETURNS bytea LANGUAGE plpgsql STABLE
     SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); 
@@ -158,7 +244,7 @@ BEGIN
         FROM (SELECT app, count(*) AS queues FROM tenure_job_queues GROUP BY app) apps);
 END $$;
 END IF;
-IF 'tenure_job_now_2b9f7ebd' <> ALL (existing) THEN
+IF 'tenure_job_now_2b9f7ebd' = ANY (missing) THEN
 CREATE FUNCTION tenure_job_now_2b9f7ebd(app_ text) RETURNS bytea LANGUAGE plpgsql STABLE
     SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); 
@@ -168,7 +254,7 @@ BEGIN
     END IF;RETURN int8send((clock * 1e6)::bigint);
 END $$;
 END IF;
-IF 'tenure_job_queue_ids_e68e55f2' <> ALL (existing) THEN
+IF 'tenure_job_queue_ids_e68e55f2' = ANY (missing) THEN
 CREATE FUNCTION tenure_job_queue_ids_e68e55f2(app_ text) RETURNS bytea LANGUAGE plpgsql STABLE
     SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); 
@@ -179,7 +265,7 @@ BEGIN
     RETURN (SELECT string_agg(int8send(octet_length(name)) || textsend(name) || int8send(id), '') FROM tenure_job_queues WHERE app = app_);
 END $$;
 END IF;
-IF 'tenure_job_queues_f98a4264' <> ALL (existing) THEN
+IF 'tenure_job_queues_f98a4264' = ANY (missing) THEN
 CREATE FUNCTION tenure_job_queues_f98a4264(app_ text, name_ text, ttl float8) RETURNS bytea LANGUAGE plpgsql STABLE
     SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); current tenure_job_queues; queue_ text; counts record; failed record; totals record; records json[] := '{}';
@@ -215,7 +301,7 @@ BEGIN
         FROM tenure_job_workers WHERE app = app_ AND beat_at > clock - ttl ORDER BY joined_at, id))::text);
 END $$;
 END IF;
-IF 'tenure_job_delete_queue_9395301c' <> ALL (existing) THEN
+IF 'tenure_job_delete_queue_9395301c' = ANY (missing) THEN
 CREATE PROCEDURE tenure_job_delete_queue_9395301c(INOUT reply bytea, app_ text, queue_ text, ttl float8, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); jobs tid[]; n bigint; most bigint; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
@@ -269,7 +355,7 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_get_be716bac' <> ALL (existing) THEN
+IF 'tenure_job_get_be716bac' = ANY (missing) THEN
 CREATE FUNCTION tenure_job_get_be716bac(app_ text, queue_ text, id_ text) RETURNS bytea LANGUAGE plpgsql STABLE
     SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); 
@@ -289,7 +375,7 @@ BEGIN
         LIMIT 1));
 END $$;
 END IF;
-IF 'tenure_job_queue_of_failed_b2ca745a' <> ALL (existing) THEN
+IF 'tenure_job_queue_of_failed_b2ca745a' = ANY (missing) THEN
 CREATE FUNCTION tenure_job_queue_of_failed_b2ca745a(app_ text, id_ text) RETURNS bytea LANGUAGE plpgsql STABLE
     SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); 
@@ -304,7 +390,7 @@ BEGIN
     ) matches LIMIT 1);
 END $$;
 END IF;
-IF 'tenure_job_page_b54ba024' <> ALL (existing) THEN
+IF 'tenure_job_page_b54ba024' = ANY (missing) THEN
 CREATE FUNCTION tenure_job_page_b54ba024(app_ text, queue_ text, one bigint, most bigint, after_rank bigint, after_at float8, after_id text) RETURNS bytea LANGUAGE plpgsql STABLE
     SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); j tenure_jobs; parts bytea[] := '{}'; size bigint := 0;
@@ -340,7 +426,7 @@ BEGIN
     RETURN (SELECT string_agg(part, '') FROM unnest(parts) part);
 END $$;
 END IF;
-IF 'tenure_job_retry_927a94a4' <> ALL (existing) THEN
+IF 'tenure_job_retry_927a94a4' = ANY (missing) THEN
 CREATE PROCEDURE tenure_job_retry_927a94a4(INOUT reply bytea, app_ text, queue_ text, id_ text, started float8, room bigint, most bigint, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); n bigint := 0; job tid;
@@ -385,7 +471,7 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_discard_36a4ffb3' <> ALL (existing) THEN
+IF 'tenure_job_discard_36a4ffb3' = ANY (missing) THEN
 CREATE PROCEDURE tenure_job_discard_36a4ffb3(INOUT reply bytea, app_ text, queue_ text, is_failed boolean, id_ text, started float8, most bigint, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); jobs tid[]; n bigint; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
@@ -466,7 +552,7 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_clean_up_cdff9c5a' <> ALL (existing) THEN
+IF 'tenure_job_clean_up_cdff9c5a' = ANY (missing) THEN
 CREATE PROCEDURE tenure_job_clean_up_cdff9c5a(INOUT reply bytea, app_ text, oldest float8, cutoff float8, keep float8, min_keep float8, max_finished bigint, most bigint, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); visited bigint := 0; n bigint := 0; queue_ text; kept bigint; excess bigint := 0; drops bytea := ''; expired bigint; has_more boolean := false;
@@ -525,7 +611,7 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_copy_a0d2be9c' <> ALL (existing) THEN
+IF 'tenure_job_copy_a0d2be9c' = ANY (missing) THEN
 CREATE PROCEDURE tenure_job_copy_a0d2be9c(INOUT reply bytea, app_ text, ids text[], queues text[], states bigint[], times float8[], enqueue_times float8[], scheduled_times float8[],
     ranks bigint[], failure_counts bigint[], crash_counts bigint[], secrets text[], message_ids text[], records text[],
     data bytea[], modules text[], header_texts text[], lock_keys text[], unique_keys text[], holders bigint[],
@@ -605,7 +691,7 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_hold_stored_58533af2' <> ALL (existing) THEN
+IF 'tenure_job_hold_stored_58533af2' = ANY (missing) THEN
 CREATE PROCEDURE tenure_job_hold_stored_58533af2(INOUT reply bytea, app_ text, queue_ text, most bigint, source_ text, token_ bigint, ttl float8, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); job tid; jobs tid[]; j tenure_jobs; parts bytea[] := '{}'; size bigint := 0; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
@@ -662,7 +748,7 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_held_edfeaea3' <> ALL (existing) THEN
+IF 'tenure_job_held_edfeaea3' = ANY (missing) THEN
 CREATE FUNCTION tenure_job_held_edfeaea3(app_ text, source_ text) RETURNS SETOF bytea LANGUAGE plpgsql STABLE
     SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); 
@@ -680,7 +766,7 @@ BEGIN
     FROM (SELECT * FROM tenure_jobs WHERE app = app_ AND state = 6 AND (source = source_ OR source_ IS NULL) ORDER BY state, queue, rank, at, id) j;
 END $$;
 END IF;
-IF 'tenure_job_release_held_22d62658' <> ALL (existing) THEN
+IF 'tenure_job_release_held_22d62658' = ANY (missing) THEN
 CREATE PROCEDURE tenure_job_release_held_22d62658(INOUT reply bytea, app_ text, ids text[], token_ bigint, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); id_ text;
@@ -702,7 +788,7 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_drop_held_f55521e8' <> ALL (existing) THEN
+IF 'tenure_job_drop_held_f55521e8' = ANY (missing) THEN
 CREATE PROCEDURE tenure_job_drop_held_f55521e8(INOUT reply bytea, app_ text, source_ text, below bigint, ids text[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); jobs tid[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
@@ -739,7 +825,7 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_insert_8790e613' <> ALL (existing) THEN
+IF 'tenure_job_insert_8790e613' = ANY (missing) THEN
 CREATE PROCEDURE tenure_job_insert_8790e613(INOUT reply bytea, app_ text, ids text[], queues text[], ranks bigint[], delays float8[], times float8[], secrets text[], data bytea[], modules text[], header_texts text[], lock_keys text[], entities bytea[], capacities bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); next record; current tenure_job_queues; room bigint; is_counted boolean; has_repeat boolean := false; began float8 := clock;
@@ -819,7 +905,7 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_all_or_none_0e44d77d' <> ALL (existing) THEN
+IF 'tenure_job_all_or_none_0e44d77d' = ANY (missing) THEN
 CREATE PROCEDURE tenure_job_all_or_none_0e44d77d(INOUT reply bytea, app_ text, ids text[], queues text[], ranks bigint[], delays float8[], times float8[], secrets text[], data bytea[], modules text[], header_texts text[], lock_keys text[], entities bytea[], capacities bigint[], unique_keys text[], count_per_job float8, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); next record; current tenure_job_queues; room bigint; is_counted boolean; existing text; added text[] := '{}';
@@ -916,7 +1002,7 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_find_2c1cb950' <> ALL (existing) THEN
+IF 'tenure_job_find_2c1cb950' = ANY (missing) THEN
 CREATE FUNCTION tenure_job_find_2c1cb950(app_ text, id_ text, with_arguments boolean) RETURNS bytea LANGUAGE plpgsql STABLE
     SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); j tenure_jobs; worker text; holder text;
@@ -945,7 +1031,7 @@ BEGIN
             || int8send(octet_length(j.arguments)) || j.arguments;
 END $$;
 END IF;
-IF 'tenure_job_newest_4b6b0811' <> ALL (existing) THEN
+IF 'tenure_job_newest_4b6b0811' = ANY (missing) THEN
 CREATE FUNCTION tenure_job_newest_4b6b0811(app_ text, name_ text, states bigint[], causes bigint[], most bigint, after_time float8, after_at float8, after_id text,
     below_at float8, below_id text) RETURNS SETOF bytea LANGUAGE plpgsql STABLE
     SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
@@ -1011,7 +1097,7 @@ BEGIN
     END LOOP;
 END $$;
 END IF;
-IF 'tenure_job_cancel_a649e33b' <> ALL (existing) THEN
+IF 'tenure_job_cancel_a649e33b' = ANY (missing) THEN
 CREATE PROCEDURE tenure_job_cancel_a649e33b(INOUT reply bytea, app_ text, queue_ text, ids text[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); id_ text; next record; ended text[]; rest text[]; n bigint := 0; has_passed boolean := false;
@@ -1096,7 +1182,7 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_cancelled_99b3853a' <> ALL (existing) THEN
+IF 'tenure_job_cancelled_99b3853a' = ANY (missing) THEN
 CREATE FUNCTION tenure_job_cancelled_99b3853a(app_ text, ids text[]) RETURNS bytea LANGUAGE plpgsql STABLE
     SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); 
@@ -1108,7 +1194,7 @@ BEGIN
         WHERE (SELECT is_cancelled FROM tenure_jobs WHERE app = app_ AND id = claim.id));
 END $$;
 END IF;
-IF 'tenure_job_has_room_bfa43b3c' <> ALL (existing) THEN
+IF 'tenure_job_has_room_bfa43b3c' = ANY (missing) THEN
 CREATE FUNCTION tenure_job_has_room_bfa43b3c(app_ text, queue_ text) RETURNS bytea LANGUAGE plpgsql STABLE
     SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); most bigint;
@@ -1126,7 +1212,7 @@ BEGIN
             ORDER BY state, queue, rank, at, id LIMIT most) counted) < most)::integer);
 END $$;
 END IF;
-IF 'tenure_job_pause_4efcb6b6' <> ALL (existing) THEN
+IF 'tenure_job_pause_4efcb6b6' = ANY (missing) THEN
 CREATE PROCEDURE tenure_job_pause_4efcb6b6(INOUT reply bytea, app_ text, queue_ text, capacity_ bigint, is_paused boolean, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); 
@@ -1151,7 +1237,7 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_overview_88c36a13' <> ALL (existing) THEN
+IF 'tenure_job_overview_88c36a13' = ANY (missing) THEN
 CREATE FUNCTION tenure_job_overview_88c36a13(app_ text, name_ text, with_counts boolean, ttl float8) RETURNS bytea LANGUAGE plpgsql STABLE
     SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); current tenure_job_queues; queue_ text; one bigint; rank_ integer; due float8; first float8; declined bigint;
@@ -1203,7 +1289,7 @@ BEGIN
     )::text);
 END $$;
 END IF;
-IF 'tenure_job_reserve_0e17e4f8' <> ALL (existing) THEN
+IF 'tenure_job_reserve_0e17e4f8' = ANY (missing) THEN
 CREATE PROCEDURE tenure_job_reserve_0e17e4f8(INOUT reply bytea, app_ text, names text[], capacities bigint[], amounts bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); next record; current tenure_job_queues; room bigint; is_counted boolean; refused text := '';
@@ -1256,7 +1342,7 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_enqueue_548b993c' <> ALL (existing) THEN
+IF 'tenure_job_enqueue_548b993c' = ANY (missing) THEN
 CREATE FUNCTION tenure_job_enqueue_548b993c(location text, lines text, body bytea) RETURNS bytea LANGUAGE plpgsql AS $$
 DECLARE
     job text[] := string_to_array(lines, E'\t', ''); clock float8 := date_part('epoch', clock_timestamp());
@@ -1314,7 +1400,7 @@ BEGIN
     RETURN reply;
 END $$;
 END IF;
-IF 'tenure_job_join_af227d8d' <> ALL (existing) THEN
+IF 'tenure_job_join_af227d8d' = ANY (missing) THEN
 CREATE PROCEDURE tenure_job_join_af227d8d(INOUT reply bytea, app_ text, me bigint, epoch_ bigint, name_ text, queues_ text[], threads_ bigint, ids text[], tokens bigint[],
     ttl float8, own_connections bigint, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
@@ -1403,7 +1489,7 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_exchange_74bb6304' <> ALL (existing) THEN
+IF 'tenure_job_exchange_74bb6304' = ANY (missing) THEN
 CREATE PROCEDURE tenure_job_exchange_74bb6304(INOUT reply bytea, app_ text, me bigint, epoch_ bigint, ids text[], tokens bigint[],
     other_ids text[], other_tokens bigint[], other_delays float8[], other_failures text[], other_results bytea[],
     other_keeps float8[],
@@ -1553,7 +1639,7 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_survey_43cb1b60' <> ALL (existing) THEN
+IF 'tenure_job_survey_43cb1b60' = ANY (missing) THEN
 CREATE PROCEDURE tenure_job_survey_43cb1b60(INOUT reply bytea, app_ text, looked float8, since float8, queues text[], lows bigint[], highs bigint[], floors float8[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); due float8; promoted bigint := 0; visited bigint; head record; last text := ''; heads bytea[] := '{}';
@@ -1653,7 +1739,7 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_beat_2b507a47' <> ALL (existing) THEN
+IF 'tenure_job_beat_2b507a47' = ANY (missing) THEN
 CREATE PROCEDURE tenure_job_beat_2b507a47(INOUT reply bytea, app_ text, me bigint, had_error boolean, max_gap float8, ttl float8, finished_queues text[], amounts bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); since float8; is_member boolean; dead record; n bigint; rescued bigint := 0; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
@@ -1734,7 +1820,7 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_leave_6a2ddd4a' <> ALL (existing) THEN
+IF 'tenure_job_leave_6a2ddd4a' = ANY (missing) THEN
 CREATE PROCEDURE tenure_job_leave_6a2ddd4a(INOUT reply bytea, app_ text, me bigint, finished_queues text[], amounts bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); returned bigint; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
@@ -1796,24 +1882,25 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-
 FOR command IN
     WITH copies (object, owner, acl) AS (
-        SELECT 'TABLE ' || name, relowner, coalesce(relacl, acldefault('r', relowner))
-        FROM pg_class, unnest(ARRAY['tenure_job_meta', 'tenure_job_queues', 'tenure_job_counts', 'tenure_job_workers', 'tenure_jobs']) name WHERE oid = 'tenure_store'::regclass AND is_new
-        UNION ALL
-        SELECT 'ROUTINE ' || added.oid::regprocedure, proowner, coalesce(proacl, acldefault('f', proowner))
-        FROM pg_proc, (SELECT oid FROM pg_proc WHERE proname IN ('tenure_job_declare_e274f893', 'tenure_job_configure_526ee15a', 'tenure_job_apps_44d9edd1', 'tenure_job_now_2b9f7ebd', 'tenure_job_queue_ids_e68e55f2', 'tenure_job_queues_f98a4264', 'tenure_job_delete_queue_9395301c', 'tenure_job_get_be716bac', 'tenure_job_queue_of_failed_b2ca745a', 'tenure_job_page_b54ba024', 'tenure_job_retry_927a94a4', 'tenure_job_discard_36a4ffb3', 'tenure_job_clean_up_cdff9c5a', 'tenure_job_copy_a0d2be9c', 'tenure_job_hold_stored_58533af2', 'tenure_job_held_edfeaea3', 'tenure_job_release_held_22d62658', 'tenure_job_drop_held_f55521e8', 'tenure_job_insert_8790e613', 'tenure_job_all_or_none_0e44d77d', 'tenure_job_find_2c1cb950', 'tenure_job_newest_4b6b0811', 'tenure_job_cancel_a649e33b', 'tenure_job_cancelled_99b3853a', 'tenure_job_has_room_bfa43b3c', 'tenure_job_pause_4efcb6b6', 'tenure_job_overview_88c36a13', 'tenure_job_reserve_0e17e4f8', 'tenure_job_enqueue_548b993c', 'tenure_job_join_af227d8d', 'tenure_job_exchange_74bb6304', 'tenure_job_survey_43cb1b60', 'tenure_job_beat_2b507a47', 'tenure_job_leave_6a2ddd4a') AND pronamespace = (SELECT oid FROM pg_namespace WHERE nspname = current_schema()) AND proname <> ALL (existing)) added
-        WHERE proname = 'tenure_confirm_1' AND pronamespace = (SELECT oid FROM pg_namespace WHERE nspname = current_schema())
-    )
+        SELECT object, proowner, CASE WHEN is_routine THEN coalesce(proacl, acldefault('f', proowner)) END
+        FROM (SELECT proowner, proacl FROM pg_proc WHERE proname = ANY (ARRAY['tenure_job_lock_timeout', 'tenure_job_declare_e274f893', 'tenure_job_configure_526ee15a', 'tenure_job_apps_44d9edd1', 'tenure_job_now_2b9f7ebd', 'tenure_job_queue_ids_e68e55f2', 'tenure_job_queues_f98a4264', 'tenure_job_delete_queue_9395301c', 'tenure_job_get_be716bac', 'tenure_job_queue_of_failed_b2ca745a', 'tenure_job_page_b54ba024', 'tenure_job_retry_927a94a4', 'tenure_job_discard_36a4ffb3', 'tenure_job_clean_up_cdff9c5a', 'tenure_job_copy_a0d2be9c', 'tenure_job_hold_stored_58533af2', 'tenure_job_held_edfeaea3', 'tenure_job_release_held_22d62658', 'tenure_job_drop_held_f55521e8', 'tenure_job_insert_8790e613', 'tenure_job_all_or_none_0e44d77d', 'tenure_job_find_2c1cb950', 'tenure_job_newest_4b6b0811', 'tenure_job_cancel_a649e33b', 'tenure_job_cancelled_99b3853a', 'tenure_job_has_room_bfa43b3c', 'tenure_job_pause_4efcb6b6', 'tenure_job_overview_88c36a13', 'tenure_job_reserve_0e17e4f8', 'tenure_job_enqueue_548b993c', 'tenure_job_join_af227d8d', 'tenure_job_exchange_74bb6304', 'tenure_job_survey_43cb1b60', 'tenure_job_beat_2b507a47', 'tenure_job_leave_6a2ddd4a', 'tenure_confirm_1']::name[])
+            AND proname <> ALL (missing) AND pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta')) ORDER BY oid LIMIT 1) model,
+            (SELECT 'ROUTINE ' || oid::regprocedure, true FROM pg_proc
+            WHERE proname = ANY (missing) AND pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta'))
+            UNION ALL
+            SELECT 'DOMAIN ' || typname, false FROM pg_type
+            WHERE typname = ANY (missing) AND typnamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta'))) added (object, is_routine))
     SELECT format('GRANT %s ON %s TO %s', privilege_type, object, coalesce(nullif(grantee, 0)::regrole::text, 'PUBLIC'))
     FROM copies, aclexplode(acl)
     UNION ALL
-    SELECT format('ALTER %s OWNER TO %s', object, owner::regrole)
-    FROM (SELECT object, owner FROM copies
-        UNION ALL (SELECT 'DOMAIN tenure_job_lock_timeout', owner FROM copies WHERE is_new LIMIT 1)) objects
+    SELECT format('ALTER %s OWNER TO %s', object, owner::regrole) FROM copies
     WHERE pg_has_role(owner, 'USAGE') AND has_schema_privilege(owner, current_schema(), 'CREATE')
 LOOP
     EXECUTE command;
 END LOOP;
+PERFORM set_config('search_path', path, true), set_config('lock_timeout', timeout, true),
+    set_config('tenure.repaired', array_to_string(missing, ' '), true);
+END IF; END;
 END $create$;

@@ -132,7 +132,9 @@ class BlockingPool(ConnectionPool):
         kind: CallKind = "ordinary",
         extra_time: float = 0.0,
     ) -> PGresult:
-        seconds = min(self._url.timeout + extra_time, _TIME_LIMIT.get())
+        seconds = self._url.timeout + extra_time
+        if operation != "repair":  # If the deadline undid a repair, each later call would lock the table again.
+            seconds = min(seconds, _TIME_LIMIT.get())
         return await self._run(operation, sql, parameters, write, seconds)
 
     async def _abandon(self, connection: Connection, shared: SharedConnections) -> None:

@@ -27,11 +27,14 @@ if TYPE_CHECKING:
 # SQLSTATE codes and classes. Other errors, such as a cancellation or shutdown, can also strike after the commit.
 _DISK_FULL: Final = "53100"
 _NO_PRIVILEGE: Final = "42501"
-_MISSING_OBJECT: Final = ("3F", "42P01", "42P10", "42703", "42704", "42883")
+_MISSING_OBJECT: Final = ("3F", "42P01", "42703")
+_REPAIRABLE: Final = ("42P10", "42704", "42883")  # the index for ON CONFLICT, a domain, a routine
+_MISSING_INDEX: Final = "an index of the store is missing"  # from `tenure_state`
 _DROPPED_TYPE: Final = "cache lookup failed for type"  # of a prepared statement, after a restore; never translated
 _RETRYABLE: Final = ("25006", "40001", "40P01", "55P03")  # read-only, serialization, deadlock, lock timeout
 _REJECTED: Final = ("22", "23", "42", "54", "P0")
 
+REPAIR_ADVICE: Final = "unless a restore is running, run `tenure migrate URL` as the schema's owner"
 READ_ONLY: Final = "the server is a standby or the database is read-only; connect to a primary that accepts writes"
 NOT_POSTGRES: Final = "the program on this port is not PostgreSQL; check the host and port"
 
@@ -66,7 +69,11 @@ def statement_error(url: PostgresUrl, operation: str, failure: StatementFailed, 
         return StoreFull(url.uid, operation)
     if code == _NO_PRIVILEGE:
         return PermissionRefused(url.uid, url.user, f"{operation}: {failure}")
-    if code.startswith(_MISSING_OBJECT) or problem.startswith(_DROPPED_TYPE):
+    if code in _REPAIRABLE or problem.startswith(_DROPPED_TYPE):
+        return NotAStore(url.uid, f"{problem}; an index or routine is missing; {REPAIR_ADVICE}")
+    if problem.startswith(_MISSING_INDEX):
+        problem = f"{problem}; {REPAIR_ADVICE}"
+    if code.startswith(_MISSING_OBJECT):
         return NotAStore(url.uid, f"{problem}; check the database, its search_path and USAGE on the schema")
     if code.startswith(_REJECTED):
         return ServerError(url.uid, operation, None, problem)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from ._repair import Repair
 from ._routines import FORMAT, INDEXES, ROUTINES
 from ._settings import SCHEMA_LOCK
 
@@ -59,14 +60,16 @@ CREATE UNLOGGED TABLE tenure_run (epoch bigint PRIMARY KEY, started timestamptz 
 INSERT INTO tenure_store VALUES ({FORMAT}, left(encode(sha256(uuid_send(gen_random_uuid())), 'hex'), 16), 0);
 """
 
+REPAIR: Final = Repair("tenure_store", FORMAT, _TABLES, ROUTINES)
+
 # `to_regclass` would answer from a cache that waiting for the lock does not refresh.
 CREATION: Final = f"""DO $create$ BEGIN
 SET LOCAL standard_conforming_strings = on;
 PERFORM pg_advisory_xact_lock({SCHEMA_LOCK});
 PERFORM FROM pg_tables WHERE schemaname = current_schema() AND tablename = 'tenure_store';
-IF NOT FOUND THEN{_TABLES}{"".join(ROUTINES.values())}END IF;
-END $create$"""
-"""A script that creates the schema, unless a concurrent client already has."""
+IF NOT FOUND THEN{_TABLES}END IF;
+{REPAIR.block}END $create$"""
+"""A script that creates the schema, or repairs it if it exists."""
 
 _NAMES: Final = sorted({"tenure_store", *(index.removesuffix("_pkey") for index in INDEXES if index.endswith("_pkey"))})
 

@@ -17,13 +17,13 @@ Rejected:
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, final
+from typing import TYPE_CHECKING, final
 
 import attrs
 
 from lifecycle._util._logs import get_logger
 
-from ._settings import SET_PLANNER, script_settings
+from ._settings import REPAIR_TIME, SET_PLANNER, script_settings
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -31,9 +31,6 @@ if TYPE_CHECKING:
     from psycopg.pq.abc import PGresult
 
     from ._url import PostgresUrl
-
-_REPAIR_TIME: Final = 600.0
-"""Extra seconds for a repair, which may read or update every row."""
 
 _log = get_logger("tenure.leases.postgres")
 
@@ -85,7 +82,7 @@ class IdentityColumn:
         ELSIF following <= highest THEN
             {self.renumber}
         END IF;"""
-        copy = (await run(self._script(url, repair), _REPAIR_TIME)).get_value(0, 0) or b""
+        copy = (await run(self._script(url, repair), REPAIR_TIME)).get_value(0, 0) or b""
         text = "Repaired the sequence of %s in %s, which was behind the rows, as it is after logical replication."
         _log.info(text, self.table, url.uid, extra={"store": url.uid})
         return bytes.fromhex(copy.decode())

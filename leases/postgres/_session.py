@@ -26,7 +26,7 @@ from . import _routines
 from ._binary import bigint, boolean, decode_rows
 from ._encoding import Reply
 from ._pool import ConnectionPool
-from ._schema import CREATION, HAS_SCHEMA, MISSING_PRIVILEGES, SELECT_FORMAT, SELECT_SCHEMAS
+from ._schema import CREATION, HAS_SCHEMA, MISSING_PRIVILEGES, REPAIR, SELECT_FORMAT, SELECT_SCHEMAS
 from ._settings import script_settings
 
 if TYPE_CHECKING:
@@ -136,8 +136,8 @@ class Session:
         self.pool.is_open = True
 
     async def set_up(self) -> None:
-        """Check the schema, and create it if it is missing."""
-        if not await self.has_schema():
+        """Check the schema, and create or repair it if necessary."""
+        if not await REPAIR.run(self.pool, self.url, HAS_SCHEMA):
             await self.create(CREATION, _SETUP_ADVICE)
         await self.check_privileges(MISSING_PRIVILEGES)
         await self._check_format()

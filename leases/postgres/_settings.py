@@ -7,6 +7,9 @@ from typing import Final
 SCHEMA_LOCK: Final = int.from_bytes(b"Tenure")
 """The advisory lock for creating and migrating tables."""
 
+REPAIR_TIME: Final = 3600.0
+"""Extra seconds for a repair, which may read or update every row."""
+
 # Each statement is planned once per server session, often while the tables are still empty. These settings, and
 # LATERAL subqueries, leave the planner only index lookups, whatever the statistics say.
 _PLANNER: Final = {

@@ -14,11 +14,12 @@ from lifecycle._util._logs import get_logger
 from ._commit_signal import CommitListener
 from ._connection import GuardedConnection
 from ._error_mapping import is_full
-from ._schema import APPLICATION_ID, SCHEMA, SCHEMA_OBJECTS
+from ._repair import missing_objects, repair
+from ._schema import APPLICATION_ID, BEFORE_REPAIR, SCHEMA, TABLES
 from ._transaction import Transaction, check_format
 
 if TYPE_CHECKING:
-    from collections.abc import Generator, Sequence
+    from collections.abc import Generator, Mapping, Sequence
     from contextlib import AbstractContextManager
     from pathlib import Path
 
@@ -55,6 +56,7 @@ class Database:
             names = (bytes(path) + suffix for suffix in (b"", b"-wal", b"-shm"))
             self._main, self._log, self._index = ((name, os.stat(name)) for name in names)
             self._initialize()
+            self.repair(SCHEMA, BEFORE_REPAIR)
         except BaseException:
             self._file.close()
             raise
@@ -85,6 +87,15 @@ class Database:
                 yield Transaction(self._connection, self._uid)
             finally:
                 self._file.end_read()
+
+    def repair(self, schema: Sequence[str], before: Mapping[str, Sequence[str]]) -> None:
+        """Create the indexes and triggers of `schema` that are missing; see `repair`."""
+        with self.transaction(write=False):
+            missing = missing_objects(self._connection, schema)
+        if missing:
+            with self.transaction(write=True) as transaction:
+                repair(self._connection, self._uid, schema, before)
+                transaction.commit()
 
     def autocommit(self, sql: str, parameters: Sequence[object]) -> int:
         """Run one statement as its own transaction, and return the number of rows that it changed."""
@@ -201,6 +212,6 @@ class Database:
             raise NotAStore(self._uid, "the database belongs to another application; give Tenure a file of its own")
         # This is a store that was restored from a SQL dump, which omits the application ID.
         check_format(self._uid, execute("SELECT format FROM meta").fetchone())
-        if missing := ", ".join(sorted(SCHEMA_OBJECTS - objects)):
+        if missing := ", ".join(sorted(TABLES - objects)):
             raise NotAStore(self._uid, f"the schema lacks {missing}; restore from a dump of the whole database")
         return SCHEMA[:1]

@@ -38,6 +38,8 @@ def store_error(error: Exception, uid: str, operation: str, *, committing: bool 
         mapped = StoreFull(uid, operation)
     elif is_corrupt(error):
         mapped = NotAStore(uid, f"{problem}; check the path, or restore the file from a backup")
+    elif problem.startswith("no such index"):
+        mapped = StoreUnavailable(uid, operation, f"{problem}; run `tenure migrate URL` to create it")
     elif committing:
         mapped = OutcomeUnknown(uid, operation, problem)
     elif isinstance(error, PermissionError) or _code(error) in _NOT_WRITABLE:

@@ -62,4 +62,16 @@ SCHEMA: Final = (
         PRIMARY KEY (lease, name)
     )""",
 )
-SCHEMA_OBJECTS: Final = frozenset(statement.split()[2] for statement in SCHEMA if statement.startswith("CREATE"))
+TABLES: Final = frozenset(statement.split()[2] for statement in SCHEMA if statement.startswith("CREATE TABLE"))
+
+# The end of a lease has deleted only the keys that were listed.
+_REBUILD_KEYS: Final = (
+    "DELETE FROM keys",
+    """INSERT INTO keys SELECT key, id, create_revision, mod_revision, version, lease, length(key) + length(value)
+        FROM changes WHERE id IN (SELECT max(id) FROM changes GROUP BY key) AND version > 0
+            AND (lease = 0 OR lease IN (SELECT id FROM leases))""",
+)
+_RECOUNT: Final = """UPDATE meta SET
+    history_size = (SELECT coalesce(sum(previous_size), 0) FROM changes WHERE mod_revision > compacted)"""
+BEFORE_REPAIR: Final = {"apply_put": _REBUILD_KEYS, "apply_delete": _REBUILD_KEYS, "count_history": (_RECOUNT,)}
+"""The statements that make up for the writes that a trigger has missed."""

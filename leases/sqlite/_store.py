@@ -28,12 +28,13 @@ from lifecycle._util._thread_limit import on_thread_limit
 
 from ._client import WorkerClient
 from ._payloads import SqlitePayloads
+from ._repair import file_size, missing_objects, repair
 from ._requests import SqliteRequest, WatchPosition
 from ._url import SqliteUrl
 from ._watch import SqliteWatch
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable, Collection, Sequence
+    from collections.abc import AsyncGenerator, Callable, Collection, Mapping, Sequence
     from types import TracebackType
     from typing import Self
 
@@ -127,6 +128,12 @@ class SqliteStore(StoreBase):
 
         request = SqliteRequest("write", operation, run, statement=(sql, parameters))
         return await self._connected().call_unordered(request)
+
+    async def repair_(self, schema: Sequence[str], before: Mapping[str, Sequence[str]]) -> None:
+        """Internal: see `Database.repair`. The timeout grows with the size of the file."""
+        if await self.run_sql_("open", missing_objects, schema):
+            size = await self.run_sql_("open", file_size)
+            await self.run_sql_("repair", repair, self._uid, schema, before, write=True, size=size)
 
     async def open_jobs_(self, app: str, *, create: bool = True) -> JobStore | None:
         """Internal: see `open_job_store`."""

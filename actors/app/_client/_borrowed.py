@@ -32,6 +32,7 @@ from leases._jobs._postgres._borrowed import (
 from leases._jobs._postgres._encoding import Reader
 from leases._jobs._postgres._insert import RECOUNT_FREELY, inserted
 from leases._jobs._values import COUNT_EVERY
+from leases.postgres._error_mapping import REPAIR_ADVICE
 from leases.postgres._url import PostgresUrl
 from lifecycle._util._logs import get_logger
 
@@ -52,7 +53,9 @@ if TYPE_CHECKING:
 PAUSE_AFTER_ERROR: Final = 30.0
 """Seconds for which callers do without Tenure's own connection, if they can, after it has failed."""
 
-_NO_TABLES: Final = ("3F000", "42883", "42P01")  # an undefined schema, function or table
+_NO_TABLES: Final = ("3F000", "42P01")  # an undefined schema or table
+_NO_INDEX: Final = "42P10"  # for ON CONFLICT
+_NO_ROUTINE: Final = "42883"
 
 _log: Final = get_logger("tenure.app")
 
@@ -80,10 +83,16 @@ class Inserter:
             try:
                 return bytes(await query(connection, insert_sql(location.schema, is_first), arguments) or b"")
             except Exception as error:
-                if sqlstate_of(error) not in _NO_TABLES:
+                if (code := sqlstate_of(error)) not in (*_NO_TABLES, _NO_INDEX, _NO_ROUTINE):
                     raise
                 self._location = None  # The database may have been created again.
-                raise self._other_database() from error
+                if code in _NO_TABLES:
+                    raise self._other_database() from error
+                if code == _NO_ROUTINE and not is_first:  # Only the first query shows that the tables are there.
+                    advice = f"If the database is the right one, a routine is missing; {REPAIR_ADVICE}."
+                    raise InvalidSetting(f"{self._other_database()} {advice}") from error
+                missing = "the index tenure_jobs_by_unique_key" if code == _NO_INDEX else "a routine"
+                raise requests[0].failure(f"{self._store.uid} lacks {missing}; {REPAIR_ADVICE}") from error
 
         async def reserve() -> Location:
             location, full = await self._reserve(client, caller, rows)
@@ -121,7 +130,12 @@ class Inserter:
     async def find(self, client: Client, id: str, connection: object) -> JobDetails | None:
         """Return a job as the transaction of a blocking connection sees it, if its search path has the tables."""
         query, location = query_for(connection, is_async=False), await self._locate(client, BLOCKING)
-        reply = await query(connection, find_sql(location.schema), find_arguments(self._registry.name, id))
+        try:
+            reply = await query(connection, find_sql(location.schema), find_arguments(self._registry.name, id))
+        except Exception as error:
+            if sqlstate_of(error) == _NO_ROUTINE:
+                error.add_note(f"A routine of {self._store.uid} is missing; {REPAIR_ADVICE}.")
+            raise
         return Reader(bytes(reply)).details() if reply else None
 
     async def _locate(self, client: Client, caller: Caller) -> Location:

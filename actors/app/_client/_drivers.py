@@ -124,11 +124,33 @@ async def _sqlalchemy_async(connection: Any, sql: str, arguments: Arguments) -> 
 
 
 async def _session(session: Any, sql: str, arguments: Arguments) -> Any:
-    return _scalar(session.connection(), sql, arguments)
+    try:
+        connection = session.connection()
+    except sys.modules["sqlalchemy.exc"].UnboundExecutionError:
+        connection = session.connection(bind_arguments={"bind": _postgres_bind(session)})
+    return _scalar(connection, sql, arguments)
 
 
 async def _session_async(session: Any, sql: str, arguments: Arguments) -> Any:
-    return await _scalar(await session.connection(), sql, arguments)
+    try:
+        connection = await session.connection()
+    except sys.modules["sqlalchemy.exc"].UnboundExecutionError:
+        bind = _postgres_bind(session)
+        bind = getattr(bind, "sync_connection", bind.sync_engine)
+        connection = await session.connection(bind_arguments={"bind": bind})
+    return await _scalar(connection, sql, arguments)
+
+
+def _postgres_bind(session: Any) -> Any:
+    """Return the only engine or connection for PostgreSQL in `session.binds`, which is public since SQLAlchemy 2.1."""
+    binds = {bind for bind in getattr(session, "binds", {}).values() if bind.dialect.name == "postgresql"}
+    if len(binds) != 1:
+        raise InvalidSetting(
+            f"connection is a session without a default bind, so it needs exactly one for PostgreSQL (found "
+            f"{len(binds)}). Pass session.connection(bind_arguments={{'mapper': MODEL}}), with a model in the app's "
+            "database."
+        )
+    return binds.pop()
 
 
 _DRIVERS: Final[tuple[tuple[str, str, Query, bool], ...]] = (

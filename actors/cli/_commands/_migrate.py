@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import logging
+import sys
 
 from actors.cli._help import STORE, fail
 from actors.cli._parser import Parser, integer
@@ -11,9 +13,9 @@ from lifecycle._util._parse import backend_of
 from ._store_argument import StoreArgument
 
 DESCRIPTION = """\
-Covers the tables for jobs, leases, clusters, channels and entities, and is safe to repeat. On PostgreSQL, run it as the
-owner of the schema; the application's role then needs only SELECT, INSERT, UPDATE and DELETE on the tables. Upgrading
-the entity tables fences processes of older releases."""
+Covers the tables for jobs, leases, clusters, channels and entities, and is safe to repeat. It also creates missing
+indexes, routines and triggers. On PostgreSQL, run it as the owner of the schema; the application's role then needs only
+SELECT, INSERT, UPDATE and DELETE on the tables. Upgrading the entity tables fences processes of older releases."""
 
 EPILOG = "Exit status: 0 success; 1 store error; 2 invalid arguments; 130 interrupted."
 
@@ -67,6 +69,14 @@ def run(arguments: list[str]) -> int:
     from actors.entities._admin._transfer import migrate_store, postgres_script
     from leases import LeaseContractViolation, LeasesError
 
+    # The stores log what they repair.
+    log, output = (
+        logging.getLogger("tenure.leases"),
+        logging.StreamHandler(sys.stderr if options.as_json else sys.stdout),
+    )
+    level = log.level
+    log.setLevel(logging.INFO)
+    log.addHandler(output)
     try:
         if options.sql or url is None:
             script = _script(postgres_script(options.partitions))
@@ -78,6 +88,9 @@ def run(arguments: list[str]) -> int:
         return fail("migrate", str(error), 2)
     except LeasesError as error:
         return fail("migrate", str(error), 1)
+    finally:
+        log.removeHandler(output)
+        log.setLevel(level)
     if options.as_json:
         print(json.dumps({"store": uid, "entities": entities}))
     else:
@@ -99,5 +112,5 @@ def _script(entities: str) -> str:
     from leases.postgres._schema import CREATION
 
     # It has no BEGIN and COMMIT, because migration tools add their own. Each statement is atomic.
-    head = "-- Creates or upgrades Tenure's tables in the first schema of the search_path. Safe to repeat."
+    head = "-- Creates, upgrades or repairs Tenure's tables in the first schema of the search_path. Safe to repeat."
     return f"{head}\n{CREATION};\n{JOB_CREATION};\n{entities}"

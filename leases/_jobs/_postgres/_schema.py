@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from leases.postgres._repair import Repair, copy_privileges
 from leases.postgres._settings import SCHEMA_LOCK, lock_timeout_domain
 
 from .._control import DELAY_CAUSE
@@ -21,7 +22,6 @@ HAS_TABLES: Final = "SELECT 1 FROM pg_tables WHERE schemaname = current_schema()
 
 _SCHEMA: Final = "(SELECT oid FROM pg_namespace WHERE nspname = current_schema())"
 _OUR_ROUTINES: Final = f"pg_proc WHERE proname IN {tuple(ROUTINES)!r} AND pronamespace = {_SCHEMA}"
-HAS_ROUTINES: Final = f"SELECT 1 FROM {_OUR_ROUTINES} HAVING count(*) = {len(ROUTINES)}"
 SELECT_FORMAT: Final = "SELECT format, id FROM tenure_job_meta"
 
 TABLES: Final = ("tenure_job_meta", "tenure_job_queues", "tenure_job_counts", "tenure_job_workers", "tenure_jobs")
@@ -115,44 +115,34 @@ CREATE INDEX tenure_jobs_by_message ON tenure_jobs (app, message_id) WHERE messa
 CREATE UNIQUE INDEX tenure_jobs_by_unique_key ON tenure_jobs (app, queue, unique_key) WHERE unique_key IS NOT NULL;
 CREATE INDEX tenure_jobs_by_lock_key ON tenure_jobs (app, lock_key, holds DESC, at, id) WHERE {IN_LINE};
 INSERT INTO tenure_job_meta VALUES ({FORMAT}, left(encode(sha256(uuid_send(gen_random_uuid())), 'hex'), 16), 0);
-{lock_timeout_domain(DOMAIN)}
 """
 
-_ADD_ROUTINES: Final = "".join(
-    f"IF '{name}' <> ALL (existing) THEN\n{definition}END IF;\n" for name, definition in ROUTINES.items()
+# Duplicates can get in while the unique index is missing. The oldest keeps the key.
+_CLEAR_DUPLICATE_KEYS: Final = """LOCK TABLE tenure_jobs IN EXCLUSIVE MODE;
+UPDATE tenure_jobs SET unique_key = NULL WHERE ctid = ANY (ARRAY(SELECT ctid FROM (
+    SELECT ctid, row_number() OVER (PARTITION BY app, queue, unique_key ORDER BY enqueued_at, id) AS place
+    FROM tenure_jobs WHERE unique_key IS NOT NULL) keyed WHERE place > 1));
+"""
+
+REPAIR: Final = Repair(
+    "tenure_job_meta",
+    FORMAT,
+    _TABLES,
+    {DOMAIN: lock_timeout_domain(DOMAIN), **ROUTINES},
+    before={"tenure_jobs_by_unique_key": _CLEAR_DUPLICATE_KEYS},
+    model="tenure_confirm_1",
 )
 
-# New objects get the owner and the privileges of the coordination store's, whoever creates them. A role that cannot
-# give them away keeps them.
-_COPY_PRIVILEGES: Final = f"""
-FOR command IN
-    WITH copies (object, owner, acl) AS (
-        SELECT 'TABLE ' || name, relowner, coalesce(relacl, acldefault('r', relowner))
-        FROM pg_class, unnest(ARRAY{list(TABLES)!r}) name WHERE oid = 'tenure_store'::regclass AND is_new
-        UNION ALL
-        SELECT 'ROUTINE ' || added.oid::regprocedure, proowner, coalesce(proacl, acldefault('f', proowner))
-        FROM pg_proc, (SELECT oid FROM {_OUR_ROUTINES} AND proname <> ALL (existing)) added
-        WHERE proname = 'tenure_confirm_1' AND pronamespace = {_SCHEMA}
-    )
-    SELECT format('GRANT %s ON %s TO %s', privilege_type, object, coalesce(nullif(grantee, 0)::regrole::text, 'PUBLIC'))
-    FROM copies, aclexplode(acl)
-    UNION ALL
-    SELECT format('ALTER %s OWNER TO %s', object, owner::regrole)
-    FROM (SELECT object, owner FROM copies
-        UNION ALL (SELECT 'DOMAIN {DOMAIN}', owner FROM copies WHERE is_new LIMIT 1)) objects
-    WHERE pg_has_role(owner, 'USAGE') AND has_schema_privilege(owner, current_schema(), 'CREATE')
-LOOP
-    EXECUTE command;
-END LOOP;
-"""
+# New tables get the owner and the privileges of the coordination store's, whoever creates them.
+_NEW_TABLES: Final = f"""SELECT 'TABLE ' || name, relowner, coalesce(relacl, acldefault('r', relowner))
+        FROM pg_class, unnest(ARRAY{list(TABLES)!r}) name WHERE oid = 'tenure_store'::regclass"""
 
-CREATION: Final = f"""DO $create$ DECLARE command text; is_new boolean; existing name[]; BEGIN
+CREATION: Final = f"""DO $create$ DECLARE command text; BEGIN
 PERFORM pg_advisory_xact_lock({SCHEMA_LOCK});
-is_new := NOT EXISTS ({HAS_TABLES});
-existing := ARRAY(SELECT proname FROM {_OUR_ROUTINES});
-IF is_new THEN{_TABLES}END IF;
-{_ADD_ROUTINES}{_COPY_PRIVILEGES}END $create$"""
-"""A script that creates the missing job tables and routines, beside those of the coordination store."""
+IF NOT EXISTS ({HAS_TABLES}) THEN{_TABLES}{copy_privileges(_NEW_TABLES)}
+END IF;
+{REPAIR.block}END $create$"""
+"""A script that creates the job tables beside those of the coordination store, or repairs them if they exist."""
 
 MISSING_PRIVILEGES: Final = f"""
     SELECT string_agg(privilege, ', ') || ' on ' || name

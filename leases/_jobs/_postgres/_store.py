@@ -29,7 +29,7 @@ from ._insert import (
     plain_insert,
     refused_ids,
 )
-from ._schema import CREATION, HAS_ROUTINES, HAS_TABLES, MISSING_PRIVILEGES, SELECT_FORMAT
+from ._schema import CREATION, HAS_TABLES, MISSING_PRIVILEGES, REPAIR, SELECT_FORMAT
 from ._worker import PostgresWorker
 
 if TYPE_CHECKING:
@@ -51,9 +51,9 @@ _DISCARD_STEP: Final = Struct("!dq")  # its start, jobs
 
 
 async def open_jobs(session: Session, app: str, *, create: bool) -> PostgresJobs | None:
-    """Check the job tables, create them if they are missing and `create` is true, and add missing routines."""
+    """Check and repair the job tables. Create them if they are missing and `create` is true."""
     run, uid = session.pool.run, session.uid
-    if not (await run("open", HAS_TABLES, None)).ntuples:
+    if not await REPAIR.run(session.pool, session.url, HAS_TABLES):
         if not create:
             return None
         await session.create(CREATION, _SETUP_ADVICE)
@@ -63,8 +63,6 @@ async def open_jobs(session: Session, app: str, *, create: bool) -> PostgresJobs
         return check_format(uid, decode_rows(await run("open", SELECT_FORMAT, ())))
 
     tables_id, session.check_job_format = await read_id(), read_id
-    if not (await run("open", HAS_ROUTINES, None)).ntuples:
-        await session.create(CREATION, _SETUP_ADVICE)
     return PostgresJobs(session, app, tables_id)
 
 

@@ -25,7 +25,7 @@ from lifecycle._util._environment import id_random
 from ._control import SqliteControl
 from ._file import MAX_STATEMENT_BYTES, begin, send_signal
 from ._insert import insert_all, insert_statement
-from ._schema import create_tables, has_tables
+from ._schema import BEFORE_REPAIR, SCHEMA, create_tables, has_tables
 from ._subprocess import call_in_subprocess
 from ._transaction import BEAT_INTERVAL
 
@@ -254,6 +254,7 @@ class BlockingSqlite:
                     with database.transaction(write=True) as transaction:
                         transaction.run_sql(create_tables, (self.uid,))
                         transaction.commit()
+                database.repair(SCHEMA, BEFORE_REPAIR)
                 self._open = database, transaction.connection
             except BaseException:
                 database.close()

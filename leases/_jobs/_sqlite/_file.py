@@ -16,7 +16,7 @@ from leases.sqlite._presence import hold_presence_lock
 from lifecycle._util._logs import get_logger
 
 from ._insert import hint_for, insert_statement
-from ._schema import check_format, create_tables, has_tables
+from ._schema import BEFORE_REPAIR, SCHEMA, check_format, create_tables, has_tables
 from ._store import SqliteJobStore
 from ._transaction import BEAT_INTERVAL, JobTransaction
 
@@ -50,6 +50,7 @@ async def open_file_jobs(file: SqliteStore, path: Path, app: str, *, create: boo
         if not create:
             return None
         await file.run_sql_("open", create_tables, file.uid, write=True)
+    await file.repair_(SCHEMA, BEFORE_REPAIR)
     return SqliteJobStore(_FileExecutor(file, path, app))
 
 

@@ -29,7 +29,7 @@ IS_ACTIVE: Final = f"state < {FAILED}"
 """Unfinished or held."""
 DUE_STATE: Final = f"CASE WHEN crashes >= {ISOLATE_AFTER} THEN {SUSPECT} ELSE {READY} END"
 
-_TABLES: Final = (
+SCHEMA: Final = (
     "CREATE TABLE tenure_job_meta (format INTEGER NOT NULL)",
     f"INSERT INTO tenure_job_meta VALUES ({FORMAT})",
     """CREATE TABLE tenure_job_queues (
@@ -143,6 +143,21 @@ _TABLES: Final = (
     END""",
 )
 
+# Duplicates can get in while the unique index is missing. The oldest keeps the key.
+_CLEAR_DUPLICATE_KEYS: Final = """UPDATE tenure_jobs SET unique_key = NULL WHERE rowid IN (SELECT job FROM (
+    SELECT rowid AS job, row_number() OVER (PARTITION BY queue, unique_key ORDER BY enqueued_at, rowid) AS place
+    FROM tenure_jobs WHERE unique_key IS NOT NULL) WHERE place > 1)"""
+_RECOUNT: Final = f"""WITH counts AS (SELECT queue, state, count(*) AS n FROM tenure_jobs GROUP BY queue, state)
+    UPDATE tenure_job_queues SET (waiting, scheduled, running, failed) = (
+        SELECT total(n * (state > {SCHEDULED} AND state < {HELD} AND state != {RUNNING})),
+            total(n * (state = {SCHEDULED})), total(n * (state = {RUNNING})), total(n * (state = {FAILED}))
+        FROM counts WHERE queue = id)"""
+BEFORE_REPAIR: Final = {
+    "tenure_jobs_unique": (_CLEAR_DUPLICATE_KEYS,),
+    **{f"tenure_jobs_count_{event}": (_RECOUNT,) for event in ("insert", "update", "delete")},
+}
+"""The statements that correct the rows before an index or a trigger is created again."""
+
 
 def has_tables(connection: Connection, uid: str) -> bool:
     """Return whether the job tables exist. Raises like `check_format`."""
@@ -155,7 +170,7 @@ def has_tables(connection: Connection, uid: str) -> bool:
 def create_tables(connection: Connection, uid: str) -> None:
     """In a write transaction, create the job tables unless they exist. Raises like `check_format`."""
     if not has_tables(connection, uid):
-        for statement in _TABLES:
+        for statement in SCHEMA:
             connection.execute(statement)
 
 

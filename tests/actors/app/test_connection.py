@@ -149,6 +149,61 @@ def test_another_database_is_refused(driver, has_tables, postgres, make_job):
     assert stored(job) + stored(other) == ["own"] * has_tables
 
 
+@asynccontextmanager
+async def session_with_binds(driver, urls, *, bind_connections=False):
+    """Yield a session that has no default bind, but one for each URL, and a second one for the first URL."""
+    kind, _, dialect = driver.partition("+")
+    if driver in ASYNC:
+        create, session = sqlalchemy_asyncio.create_async_engine, sqlalchemy_asyncio.AsyncSession
+        scoped = partial(sqlalchemy_asyncio.async_scoped_session, scopefunc=asyncio.current_task)
+    else:
+        create, session, scoped = sqlalchemy.create_engine, sqlalchemy.orm.Session, sqlalchemy.orm.scoped_session
+    engines = [create(url.replace("postgresql", f"postgresql+{dialect}")) for url in urls]
+    connections = [await resolved(engine.connect()) for engine in engines if bind_connections]
+    binds = connections or engines
+    tables = {sqlalchemy.Table("orders", sqlalchemy.MetaData()): bind for bind in [*binds, *binds[:1]]}
+    factory = partial(session, binds=tables)
+    yield (opened := scoped(factory) if kind == "scoped" else factory()), [*tables]
+    for each in opened, *connections:
+        await resolved(each.close())
+    for engine in engines:
+        await resolved(engine.dispose())
+
+
+@pytest.mark.parametrize("bind_connections", [False, True])
+@pytest.mark.parametrize("driver", ["session+psycopg", "scoped+asyncpg", "scoped+psycopg2", "session+asyncpg"])
+def test_a_session_with_binds_uses_its_only_one_for_postgresql(driver, bind_connections, url, make_job):
+    job, urls = make_job(), [url] if driver in ASYNC else [url, "sqlite://"]
+
+    async def main():
+        async with session_with_binds(driver, urls, bind_connections=bind_connections) as (session, _):
+            await enqueue(driver, job, session, "rolled back")
+            await resolved(session.rollback())
+            await enqueue(driver, job, session, "committed")
+            assert stored(job) == []
+            await resolved(session.commit())
+
+    asyncio.run(main())
+    assert stored(job) == ["committed"]
+
+
+@pytest.mark.parametrize("databases", [2, 0])
+@pytest.mark.parametrize("driver", ["session+psycopg", "scoped+asyncpg"])
+def test_a_session_whose_bind_is_unclear_is_refused(driver, databases, url, make_job):
+    job = make_job()
+
+    async def main():
+        async with session_with_binds(driver, [url] * databases) as (session, tables):
+            with pytest.raises(InvalidSetting, match=rf"found {databases}\). Pass session.connection\(bind_arguments="):
+                await enqueue(driver, job, session, "refused")
+            for table in tables[:1]:
+                await enqueue(driver, job, await resolved(session.connection(bind_arguments={"clause": table})), "a")
+            await resolved(session.commit())
+
+    asyncio.run(main())
+    assert stored(job) == (["a"] if databases else [])
+
+
 def test_tables_with_another_id_are_refused(url, make_job):
     """That is how a database with the same name on another server appears."""
     job = make_job()

@@ -80,7 +80,7 @@ async def test_database_of_another_application(path, statement, mode):
 
 @pytest.mark.parametrize(
     ("change", "error", "problem"),
-    [("DROP TRIGGER apply_put", NotAStore, "lacks apply_put"), ("UPDATE meta SET format = 2", NewerFormat, "2")],
+    [("DROP TABLE payloads", NotAStore, "lacks payloads"), ("UPDATE meta SET format = 2", NewerFormat, "2")],
 )
 async def test_dump_that_is_incomplete_or_newer(path, url, change, error, problem):
     await populate(url)

@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from actors.entities._stores._common import FENCED_RELEASE
-from actors.entities._stores._metadata import new_metadata_row
+from actors.entities._stores._metadata import FORMAT, new_metadata_row
+from leases.postgres._repair import Repair
 from leases.postgres._settings import SCHEMA_LOCK
 
 from ._routines import DOMAIN, ROUTINES
@@ -71,6 +72,8 @@ CREATE TABLE tenure_entity_hosts (id text COLLATE "C" PRIMARY KEY, renewed bigin
     WITH (vacuum_truncate = off);
 """
 
+REPAIR: Final = Repair("tenure_entity_meta", FORMAT, _FORMAT_1 + _FORMAT_2, ROUTINES)
+
 _OUR_ROUTINES: Final = f"""pg_proc WHERE proname IN {tuple(ROUTINES)!r}
     AND pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = 'tenure_entity_meta'::regclass)"""
 
@@ -119,7 +122,7 @@ MISSING_PRIVILEGES: Final = f"""
 
 
 def creation_script(partitions: int | None) -> str:
-    """Return a script that creates the schema, unless a concurrent client already has."""
+    """Return a script that creates the schema, or repairs it if it exists."""
     # `to_regclass` would answer from a cache that waiting for the lock does not refresh.
     return f"""DO $create$ BEGIN
         PERFORM pg_advisory_xact_lock({SCHEMA_LOCK});
@@ -127,7 +130,7 @@ def creation_script(partitions: int | None) -> str:
         IF NOT FOUND THEN
             {_FORMAT_1}
             {_FORMAT_2}
-            {"".join(ROUTINES.values())}
             INSERT INTO tenure_entity_meta VALUES {new_metadata_row(partitions)!r};
         END IF;
+        {REPAIR.block}
     END $create$"""

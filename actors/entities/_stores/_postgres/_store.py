@@ -29,7 +29,7 @@ from leases.postgres._settings import lock_timeout, script_settings
 from leases.postgres._url import PostgresUrl
 
 from . import _routines
-from ._schema import HAS_SCHEMA, MIGRATION, MISSING_PRIVILEGES, SELECT_SCHEMA, creation_script
+from ._schema import HAS_SCHEMA, MIGRATION, MISSING_PRIVILEGES, REPAIR, SELECT_SCHEMA, creation_script
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Collection, Mapping, Sequence
@@ -45,7 +45,7 @@ _ONE_PACKET_BYTES: Final = 1000
 
 @asynccontextmanager
 async def open_postgres(url: str, partitions: int | None) -> AsyncGenerator[EntityStore]:
-    """Connect to the database, and create or migrate the entity tables if necessary."""
+    """Connect to the database, and create, migrate or repair the entity tables if necessary."""
     with closing(PostgresEntityStore(PostgresUrl.parse(url))) as store:
         await store.open(partitions)
         yield store
@@ -67,11 +67,12 @@ class PostgresEntityStore:
 
     async def open(self, partitions: int | None) -> None:
         run = self._pool.run
-        if not (await run("open", HAS_SCHEMA, None)).ntuples:
+        if not await REPAIR.run(self._pool, self._url, HAS_SCHEMA):
             await self._change_schema("create", creation_script(partitions))
         metadata = check_metadata(self.uid, decode_rows(await run("open", SELECT_METADATA, ())), partitions)
         if metadata.format < FORMAT:
             await self._change_schema("migrate", MIGRATION)
+            await REPAIR.run(self._pool, self._url, HAS_SCHEMA)
         if missing := [name for (name,) in decode_rows(await run("open", MISSING_PRIVILEGES, ()))]:
             raise PermissionRefused(self.uid, self._url.user, f"open: it needs {', '.join(missing)}")
         [(schema,)] = decode_rows(await run("open", SELECT_SCHEMA, None))

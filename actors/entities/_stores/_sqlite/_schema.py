@@ -77,6 +77,8 @@ _FORMAT_2: Final = (
     "UPDATE tenure_entity_meta SET format = 2",
 )
 
+SCHEMA: Final = _FORMAT_1 + _FORMAT_2
+
 
 def read_metadata(connection: Connection) -> list[Any] | None:
     """Return the rows of `tenure_entity_meta`, or None if the file has no entity tables."""

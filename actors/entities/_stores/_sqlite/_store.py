@@ -10,7 +10,7 @@ from actors.entities._stores._metadata import FORMAT, check_metadata
 from leases import SqliteStore
 
 from . import _queries
-from ._schema import migrate, read_metadata
+from ._schema import SCHEMA, migrate, read_metadata
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Collection, Mapping, Sequence
@@ -31,12 +31,14 @@ if TYPE_CHECKING:
 
 @asynccontextmanager
 async def open_sqlite(url: str, partitions: int | None) -> AsyncGenerator[EntityStore]:
-    """Open the file, and create or migrate its entity tables if necessary."""
+    """Open the file, and create, migrate or repair its entity tables if necessary."""
     async with SqliteStore(url) as file:
         rows = await file.run_sql_("open", read_metadata)
         if rows is None or check_metadata(file.uid, rows, partitions).format < FORMAT:
             rows = await file.run_sql_("open", migrate, partitions, write=True)
-        yield SqliteEntityStore(file, check_metadata(file.uid, rows, partitions))
+        metadata = check_metadata(file.uid, rows, partitions)
+        await file.repair_(SCHEMA, {})
+        yield SqliteEntityStore(file, metadata)
 
 
 @final
