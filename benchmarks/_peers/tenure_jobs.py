@@ -1,7 +1,8 @@
 """A no-op job in Tenure, through `App` with default settings; see `_jobs.py`.
 
 It uses only public names, so that it also runs on an earlier release. `TENURE_BENCH_KIND` makes it a "def" job,
-a "process" job, or one with a key from `KEYS`.
+a "process" job, a "limited" one, or one with a key from `KEYS`. With a kind from `BULK`, a sync producer enqueues each
+order in batches.
 """
 
 from __future__ import annotations
@@ -15,8 +16,9 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import redirect_stdout
 from functools import cache
+from importlib import import_module
 from importlib.metadata import version
-from itertools import count, cycle, repeat
+from itertools import count, cycle, islice, repeat
 from typing import IO, Any
 
 import trio
@@ -31,6 +33,9 @@ KEYS: dict[str, Iterator[dict[str, Any]]] = {
     "lock": cycle({"lock": f"account:{number}"} for number in range(100)),
     "one_lock": repeat({"lock": "account"}),
 }
+BULK = ("bulk_unique", "bulk_unique_connection")
+BATCH = 1000
+SETTINGS: dict[str, dict[str, Any]] = {"process": {"process": True}, "limited": {"global_concurrency": 4}}
 OBSTACLES: dict[str, dict[str, Any]] = {
     "delayed": {"delay": 86_400},
     "unserved": {},
@@ -64,8 +69,7 @@ def _tally_starts(starts: IO[str], tally: Tally) -> None:
 
 
 function: Callable[[str], Any] = noop_sync if KIND in ("def", "process") else noop
-settings: dict[str, Any] = {"process": True} if KIND == "process" else {}
-jobs = {name: app.job(name=name, **settings)(function) for name in TYPES}
+jobs = {name: app.job(name=name, **SETTINGS.get(KIND, {}))(function) for name in TYPES}
 
 
 async def produce(url: str, orders: Iterator[Order]) -> None:
@@ -88,7 +92,22 @@ async def produce(url: str, orders: Iterator[Order]) -> None:
 
 def produce_sync(url: str, orders: Iterator[Order]) -> None:
     os.environ["TENURE_STORE"] = url
-    produce_in_threads(orders, lambda name, text: jobs[name].enqueue_sync(text))
+    if KIND in BULK:
+        produce_in_bulk(url, orders)
+    else:
+        produce_in_threads(orders, lambda name, text: jobs[name].enqueue_sync(text))
+
+
+def produce_in_bulk(url: str, orders: Iterator[Order]) -> None:
+    """Give each job a new unique key. With a connection, all batches of an order are one transaction."""
+    job, keys = jobs[TYPES[0]], KEYS["unique"]
+    connection = import_module("psycopg").connect(url) if KIND == "bulk_unique_connection" else None
+    for order in orders:
+        for start in range(0, order.each, BATCH):
+            options = islice(keys, min(BATCH, order.each - start))
+            app.enqueue_many_sync([job.options(connection=connection, **each).prepare(argument()) for each in options])
+        if connection is not None:
+            connection.commit()
 
 
 async def work(url: str, tally: Tally) -> None:

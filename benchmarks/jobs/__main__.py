@@ -45,6 +45,13 @@ OBSTACLES: Final = {
     "locked": "behind 100,000 jobs that wait for one lock key",
     "snapshot": "after 100,000 jobs under an open snapshot",
 }
+UNDER_SNAPSHOT: Final = {"one_lock": "with lock= and one key", "limited": "with global_concurrency"}
+BULK: Final = (
+    ("sqlite", "bulk_unique", "batches"),
+    ("postgres", "bulk_unique", "batches"),
+    ("postgres", "bulk_unique_connection", "batches in one transaction"),
+)
+"""The store, the workload and its description."""
 KINDS: Final = {
     "process": ("with process=True / of a plain def job", "def", 2),
     "unique": ("with unique= / of a plain job", "plain", 2),
@@ -85,6 +92,10 @@ def _at_scale(store: str) -> Iterator[Figure]:
             pair = f"{store}.behind_{obstacle}", f"{store}.behind_nothing"
             yield Figure(f"{store}_{obstacle}_cost", f"CPU time per job {where}", *pair, 1.3, "cost")
             yield ExtraRatio(f"{store}_{obstacle}_paced_cost", "the same at 50 per second", *pair, 1.3, key="paced_us")
+    for kind, text in UNDER_SNAPSHOT.items() if store == "postgres" else ():
+        pair = f"{store}.{kind}_behind_snapshot", f"{store}.{kind}_behind_nothing"
+        description = f"CPU time per job {text}, after 50,000 under an open snapshot"
+        yield Figure(f"{store}_snapshot_{kind}_cost", description, *pair, 2, "cost")
     pair = f"{store}.start_300", f"{store}.start_3"
     yield Figure(f"{store}_start_300_cost", "start time with 300 job types / with 3", *pair, 2, "cost", "wall")
     idle, million = f"{store}.idle_300", f"{store}.million"
@@ -109,6 +120,17 @@ FIGURES: Final = (
     _versus("sqlite", "huey_1ms", "latency"),
     *(_versus("postgres", peer, one) for peer in ("pgqueuer", "procrastinate", "dramatiq") for one in DESCRIPTIONS),
     *(_versus(store, "baseline", one) for store in STORES for one in DESCRIPTIONS if one in TARGETS["baseline"]),
+    *(
+        Figure(
+            f"{store}_{one}_cost_vs_baseline",
+            f"CPU time of new unique keys in {text} / the baseline's",
+            f"{store}.{one}",
+            f"baseline_{store}.{one}",
+            1.5,
+            "cost",
+        )
+        for store, one, text in BULK
+    ),
     *(
         Figure(f"{store}_backlog_10x_cost", _TENFOLD, f"{store}.backlog_100k", f"{store}.backlog_10k", None, "cost")
         for store in STORES

@@ -20,7 +20,7 @@ from benchmarks._environments import SCRIPTS, Peer, ensure_environment
 from benchmarks.channels._servers import running
 from benchmarks.jobs import _operators, _scale, _transactions
 from benchmarks.jobs._deployment import Library, Store
-from benchmarks.jobs._workloads import Backlog, Stream, of_kind
+from benchmarks.jobs._workloads import Backlog, Stream, bulk, of_kind
 from tests._postgres import PostgresServer, sql
 
 PEERS: Final = {
@@ -60,6 +60,12 @@ WORKLOADS: Final = {
         f"behind_{obstacle}": Workload(partial(_scale.behind, obstacle), 100_000, "behind")
         for obstacle in ("nothing", "delayed", "unserved", "locked", "snapshot")
     },
+    **{
+        f"{kind}_behind_{obstacle}": Workload(partial(_scale.behind, obstacle, kind=kind), 50_000, f"{kind}_behind")
+        for kind in ("one_lock", "limited")
+        for obstacle in ("nothing", "snapshot")
+    },
+    **{kind: Workload(partial(bulk, kind), 30_000) for kind in ("bulk_unique", "bulk_unique_connection")},
     **{
         f"kind_{kind}": Workload(partial(of_kind, kind), 1500, "kind")
         for kind in ("plain", "unique", "lock", "one_lock", "def", "process")

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import os
+import sqlite3
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AbstractContextManager, ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager
 from typing import Any, Final, NamedTuple
 
 import attrs
@@ -41,6 +42,10 @@ class Library:
     command: Sequence[str]
     open_store: Callable[[], AbstractContextManager[Store]]
     variables: Mapping[str, str] = attrs.Factory(dict)
+
+    def of_kind(self, kind: str) -> Library:
+        """Return Tenure's script with a `TENURE_BENCH_KIND`."""
+        return attrs.evolve(self, variables={**self.variables, "TENURE_BENCH_KIND": kind})
 
 
 class Deployment:
@@ -100,6 +105,14 @@ class Deployment:
         """Update PostgreSQL's statistics, as autovacuum would."""
         if self.store.is_postgres:
             sql(self.store.url, "ANALYZE")
+
+    def stored_jobs(self) -> int:
+        """Return the number of rows in the job table."""
+        query = "SELECT count(*) FROM tenure_jobs"
+        if self.store.is_postgres:
+            return int(sql(self.store.url, query)[0][0])
+        with closing(sqlite3.connect(self.store.url.removeprefix("sqlite:"))) as connection:
+            return int(connection.execute(query).fetchone()[0])
 
     def check(self, last: int = 1) -> float:
         """Return the median latency of the `last` jobs. Raises `CaseFailed` unless each job ran once and finished."""

@@ -19,18 +19,22 @@ from benchmarks.jobs._deployment import Library, Store, deploy
 from tests._postgres import sql
 
 _FILLING_TASKS: Final = 256
+_SERIAL_JOBS: Final = 2560
+"""So many jobs finish within a deployment's timeout, even if they run one at a time."""
 _SIZE: Final = (
     "SELECT sum(pg_total_relation_size(oid)) FROM pg_class WHERE relkind = 'r' AND starts_with(relname, 'tenure_')"
 )
 
 
-def behind(obstacle: str, library: Library, count: int) -> Sample:
+def behind(obstacle: str, library: Library, count: int, kind: str = "") -> Sample:
     """Measure one producer's jobs behind `count` others that are "delayed", "unserved" or "locked".
 
-    With "snapshot", they have finished under one, and with "nothing", there are none.
+    With "snapshot", they have finished under one, and with "nothing", there are none. `kind` is the
+    `TENURE_BENCH_KIND` of all jobs.
+
     The extra `paced_us` is the CPU time per job at 50 jobs per second.
     """
-    with deploy(library) as deployment, ExitStack() as stack:
+    with deploy(library.of_kind(kind)) as deployment, ExitStack() as stack:
         deployment.start(20)
         if obstacle == "locked":
             deployment.enqueue(1, obstacle="holder")
@@ -38,7 +42,10 @@ def behind(obstacle: str, library: Library, count: int) -> Sample:
             dump = stack.enter_context(psycopg.connect(deployment.store.url))
             dump.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
             dump.execute("SELECT count(*) FROM pg_class")
-            deployment.enqueue(count, min(count, _FILLING_TASKS))
+            steps = -(-count // _SERIAL_JOBS) if kind else 1
+            for _ in range(steps):
+                deployment.enqueue(count // steps, min(count, _FILLING_TASKS))
+                deployment.wait()
         elif obstacle != "nothing":
             deployment.enqueue(count, min(count, _FILLING_TASKS), obstacle=obstacle)
         deployment.wait()

@@ -32,7 +32,7 @@ class Stream:
 
 def of_kind(kind: str, library: Library, jobs: int) -> Sample:
     """Measure one producer's jobs of a `TENURE_BENCH_KIND`. The worker's children count once they have started."""
-    with deploy(attrs.evolve(library, variables={**library.variables, "TENURE_BENCH_KIND": kind})) as deployment:
+    with deploy(library.of_kind(kind)) as deployment:
         deployment.start(64, 16)
         worker, producer = deployment.watch.others
         for _ in range(5):
@@ -43,6 +43,19 @@ def of_kind(kind: str, library: Library, jobs: int) -> Sample:
                 deployment.check()
                 return sample
     raise CaseFailed("the worker started or ended a child process during each measurement")
+
+
+def bulk(kind: str, library: Library, jobs: int) -> Sample:
+    """Measure one producer that enqueues jobs of a bulk `TENURE_BENCH_KIND`. No worker runs."""
+    with deploy(library.of_kind(kind), ["sync"]) as deployment:
+        deployment.ask_worker("install")
+        deployment.watch.others = [each["pid"] for each in deployment.ask_producers("ready")]
+        total = deployment.enqueue(20)
+        with deployment.watch as watch:
+            total += deployment.enqueue(jobs)
+        if (stored := deployment.stored_jobs()) != total:
+            raise CaseFailed(f"expected {total} jobs (got {stored})")
+    return Sample(jobs, watch.wall, watch.cpu)
 
 
 def _family(pid: int) -> set[int]:

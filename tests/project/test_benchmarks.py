@@ -635,7 +635,7 @@ def test_the_command_for_jobs_measures_scale_and_a_baseline(tmp_path: Path) -> N
     shutil.copytree(ROOT / "actors", baseline / "actors", ignore=shutil.ignore_patterns("__pycache__"))
     with (baseline / "actors/app/__init__.py").open("a") as module:
         module.write(f"\nopen({str(imported)!r}, 'w').close()\n")
-    keys = ["--only", "postgres_*_cost", "*_million_*", "sqlite_idle_300", "sqlite_sync_vs_baseline"]
+    keys = ["--only", "postgres_*_cost", "*_million_*", "sqlite_idle_300", "sqlite_sync_vs_baseline", "*_bulk_*"]
     keys += ["--skip", "*10x*", "*_operate_*"]
     assert jobs.main(["--quick", "--scale", "0.001", "--baseline", str(baseline), *keys, "--json", str(target)]) == 0
     found = json.loads(target.read_text())
@@ -652,6 +652,11 @@ def test_the_command_for_jobs_measures_scale_and_a_baseline(tmp_path: Path) -> N
     }
     for name in obstacles:
         expected[f"postgres_{name}_cost"] = cpu["postgres.behind_nothing"] / cpu[f"postgres.behind_{name}"]
+    for kind in "one_lock", "limited":
+        alone, after = (cpu[f"postgres.{kind}_behind_{name}"] for name in ("nothing", "snapshot"))
+        expected[f"postgres_snapshot_{kind}_cost"] = alone / after
+    for case in "sqlite.bulk_unique", "postgres.bulk_unique", "postgres.bulk_unique_connection":
+        expected[f"{case.replace('.', '_')}_cost_vs_baseline"] = cpu[f"baseline_{case}"] / cpu[case]
     for name, plain in kinds.items():
         expected[f"postgres_{name}_cost"] = cpu[f"postgres.kind_{plain}"] / cpu[f"postgres.kind_{name}"]
     assert {key: found[key] for key in expected} == pytest.approx(expected)
