@@ -89,6 +89,7 @@ class BlockingSqlite:
         self._waiting: dict[_Call, None] = {}
         self._open: tuple[Database, sqlite3.Connection] | None = None
         self._is_closed = False
+        self._has_connected = False
         self._is_writing = False
         self._was_interrupted = False
         self._streak_start = self._written_at = 0.0
@@ -254,8 +255,9 @@ class BlockingSqlite:
                     with database.transaction(write=True) as transaction:
                         transaction.run_sql(create_tables, (self.uid,))
                         transaction.commit()
-                database.repair(SCHEMA, BEFORE_REPAIR)
-                self._open = database, transaction.connection
+                if not self._has_connected:  # It connects again after each error, but only a start repairs.
+                    database.repair(SCHEMA, BEFORE_REPAIR)
+                self._open, self._has_connected = (database, transaction.connection), True
             except BaseException:
                 database.close()
                 raise
