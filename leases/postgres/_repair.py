@@ -57,11 +57,13 @@ class Repair:
         parts = {**indexes, **routines}
         steps = "".join(f"IF '{name}' = ANY (missing) THEN\n{sql.strip()}\nEND IF;\n" for name, sql in parts.items())
         schema = f"(SELECT relnamespace FROM pg_class WHERE oid = to_regclass('{meta}'))"
+        # `OFFSET 0` keeps the planner from hashing a whole catalog, instead of looking each name up.
         self.missing: str = f"""SELECT name FROM unnest('{{{",".join(parts)}}}'::name[]) name, {schema} store (schema)
     WHERE coalesce((SELECT indisvalid FROM pg_index JOIN pg_class c ON c.oid = indexrelid
             WHERE relname = name AND relnamespace = schema),
         EXISTS (SELECT FROM pg_proc WHERE proname = name AND pronamespace = schema LIMIT 1 OFFSET 0)
             OR EXISTS (SELECT FROM pg_type WHERE typname = name AND typnamespace = schema LIMIT 1 OFFSET 0)) IS FALSE"""
+        """A query for the names of what is missing or invalid."""
         self.block: str = f"""DECLARE
     missing name[]; command text; path text := current_setting('search_path');
     timeout text := current_setting('lock_timeout');
