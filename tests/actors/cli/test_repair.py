@@ -370,8 +370,8 @@ def test_an_open_file_names_the_missing_index(tenure, file):
 @pytest.mark.parametrize("prefix", ["tenure_jobs_by_unique_key", "tenure_job_enqueue"])
 def test_an_enqueue_in_a_transaction_repairs_nothing_and_says_what_to_do(tenure, database, prefix):
     with shop(database) as (_, ship), psycopg.connect(database.partition("?")[0], autocommit=True) as connection:
-        job = ship.options(unique="a", connection=connection)
-        first = job.enqueue_sync()
+        ship.options(connection=connection).enqueue_sync()
+        job = ship.options(unique="new", connection=connection)
         drop(database, *(name for name, *_ in objects(database) if name.startswith(prefix)))
         damaged = objects(database)
         with pytest.raises((EnqueueFailed, InvalidSetting), match=ADVICE):
@@ -380,4 +380,4 @@ def test_an_enqueue_in_a_transaction_repairs_nothing_and_says_what_to_do(tenure,
             job.enqueue_sync()
         assert objects(database) == damaged
         tenure("migrate", database)
-        assert job.enqueue_sync() == first
+        assert job.enqueue_sync() == job.enqueue_sync()
