@@ -1,8 +1,6 @@
-DO $create$ DECLARE command text; is_new boolean; existing name[]; BEGIN
+DO $create$ DECLARE command text; BEGIN
 PERFORM pg_advisory_xact_lock(92794621620837);
-is_new := NOT EXISTS (SELECT 1 FROM pg_tables WHERE schemaname = current_schema() AND tablename = 'tenure_job_meta');
-existing := ARRAY(SELECT proname FROM pg_proc WHERE proname IN ('tenure_job_next_holder_42b87a33', 'tenure_job_note_skipped_13446965', 'tenure_job_place_0d39f01e', 'tenure_job_insert_65016408', 'tenure_job_all_or_none_dd14b99d', 'tenure_job_first_full_56df1b84', 'tenure_job_declare_e274f893', 'tenure_job_configure_526ee15a', 'tenure_job_apps_9843af38', 'tenure_job_now_3372911f', 'tenure_job_queue_ids_3a6a0a96', 'tenure_job_queues_4b56224f', 'tenure_job_delete_queue_a0f5d234', 'tenure_job_get_b135b3b2', 'tenure_job_queue_of_failed_6f2fe738', 'tenure_job_page_274d2bcb', 'tenure_job_retry_6f7bb907', 'tenure_job_discard_e1583cce', 'tenure_job_clean_up_cdff9c5a', 'tenure_job_copy_327a9014', 'tenure_job_hold_stored_64a92340', 'tenure_job_held_7d9bd0fb', 'tenure_job_release_held_2e0c62b3', 'tenure_job_drop_held_f24841d5', 'tenure_job_find_dad5f525', 'tenure_job_newest_09b14301', 'tenure_job_cancel_522537f8', 'tenure_job_cancelled_a5433afc', 'tenure_job_has_room_08563e1c', 'tenure_job_pause_4efcb6b6', 'tenure_job_overview_00063dbe', 'tenure_job_reserve_0e17e4f8', 'tenure_job_enqueue_lines_1c0a842f', 'tenure_job_enqueue_dcdab883', 'tenure_job_count_running_48b3b9b2', 'tenure_job_join_895c7ea5', 'tenure_job_exchange_96bd7bbb', 'tenure_job_survey_0a871b8e', 'tenure_job_beat_b4487533', 'tenure_job_leave_8c11cae0') AND pronamespace = (SELECT oid FROM pg_namespace WHERE nspname = current_schema()));
-IF is_new THEN
+IF NOT EXISTS (SELECT 1 FROM pg_tables WHERE schemaname = current_schema() AND tablename = 'tenure_job_meta') THEN
 CREATE TABLE tenure_job_meta (format bigint NOT NULL, id text PRIMARY KEY, confirmations bigint NOT NULL)
     WITH (vacuum_truncate = off);
 CREATE TABLE tenure_job_queues (      -- every insert and claim reads it, and no ordinary job writes it
@@ -87,9 +85,97 @@ CREATE INDEX tenure_jobs_by_message ON tenure_jobs (app, message_id) WHERE messa
 CREATE UNIQUE INDEX tenure_jobs_by_unique_key ON tenure_jobs (app, queue, unique_key) WHERE unique_key IS NOT NULL;
 CREATE INDEX tenure_jobs_by_lock_key ON tenure_jobs (app, lock_key, holds DESC, at, id) WHERE lock_key IS NOT NULL AND (state < 6 OR holds);
 INSERT INTO tenure_job_meta VALUES (1, left(encode(sha256(uuid_send(gen_random_uuid())), 'hex'), 16), 0);
+FOR command IN
+    WITH copies (object, owner, acl) AS (SELECT 'TABLE ' || name, relowner, coalesce(relacl, acldefault('r', relowner))
+        FROM pg_class, unnest(ARRAY['tenure_job_meta', 'tenure_job_queues', 'tenure_job_counts', 'tenure_job_workers', 'tenure_jobs']) name WHERE oid = 'tenure_store'::regclass)
+    SELECT format('GRANT %s ON %s TO %s', privilege_type, object, coalesce(nullif(grantee, 0)::regrole::text, 'PUBLIC'))
+    FROM copies, aclexplode(acl)
+    UNION ALL
+    SELECT format('ALTER %s OWNER TO %s', object, owner::regrole) FROM copies
+    WHERE pg_has_role(owner, 'USAGE') AND has_schema_privilege(owner, current_schema(), 'CREATE')
+LOOP
+    EXECUTE command;
+END LOOP;
+END IF;
+DECLARE
+    missing name[]; command text; path text := current_setting('search_path');
+    timeout text := current_setting('lock_timeout');
+BEGIN IF ARRAY(SELECT format FROM tenure_job_meta) = '{1}' THEN
+missing := ARRAY(SELECT name FROM unnest('{tenure_job_meta_pkey,tenure_job_queues_pkey,tenure_job_queues_by_id,tenure_job_counts_pkey,tenure_job_workers_pkey,tenure_jobs_pkey,tenure_jobs_by_queue,tenure_jobs_by_time,tenure_jobs_failed,tenure_jobs_delayed,tenure_jobs_kept,tenure_jobs_by_message,tenure_jobs_by_unique_key,tenure_jobs_by_lock_key,tenure_job_lock_timeout,tenure_job_next_holder_42b87a33,tenure_job_note_skipped_13446965,tenure_job_place_0d39f01e,tenure_job_insert_65016408,tenure_job_all_or_none_dd14b99d,tenure_job_first_full_56df1b84,tenure_job_declare_e274f893,tenure_job_configure_526ee15a,tenure_job_apps_9843af38,tenure_job_now_3372911f,tenure_job_queue_ids_3a6a0a96,tenure_job_queues_4b56224f,tenure_job_delete_queue_a0f5d234,tenure_job_get_b135b3b2,tenure_job_queue_of_failed_6f2fe738,tenure_job_page_274d2bcb,tenure_job_retry_6f7bb907,tenure_job_discard_e1583cce,tenure_job_clean_up_cdff9c5a,tenure_job_copy_327a9014,tenure_job_hold_stored_64a92340,tenure_job_held_7d9bd0fb,tenure_job_release_held_2e0c62b3,tenure_job_drop_held_f24841d5,tenure_job_find_dad5f525,tenure_job_newest_09b14301,tenure_job_cancel_522537f8,tenure_job_cancelled_a5433afc,tenure_job_has_room_08563e1c,tenure_job_pause_4efcb6b6,tenure_job_overview_00063dbe,tenure_job_reserve_0e17e4f8,tenure_job_enqueue_lines_1c0a842f,tenure_job_enqueue_dcdab883,tenure_job_count_running_48b3b9b2,tenure_job_join_895c7ea5,tenure_job_exchange_96bd7bbb,tenure_job_survey_0a871b8e,tenure_job_beat_b4487533,tenure_job_leave_8c11cae0}'::name[]) name, (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta')) store (schema)
+    WHERE coalesce((SELECT indisvalid FROM pg_index JOIN pg_class c ON c.oid = indexrelid
+            WHERE relname = name AND relnamespace = schema),
+        EXISTS (SELECT FROM pg_proc WHERE proname = name AND pronamespace = schema LIMIT 1 OFFSET 0)
+            OR EXISTS (SELECT FROM pg_type WHERE typname = name AND typnamespace = schema LIMIT 1 OFFSET 0)) IS FALSE);
+IF missing && '{tenure_job_meta_pkey,tenure_job_queues_pkey,tenure_job_queues_by_id,tenure_job_counts_pkey,tenure_job_workers_pkey,tenure_jobs_pkey,tenure_jobs_by_queue,tenure_jobs_by_time,tenure_jobs_failed,tenure_jobs_delayed,tenure_jobs_kept,tenure_jobs_by_message,tenure_jobs_by_unique_key,tenure_jobs_by_lock_key}' THEN
+    IF EXISTS (SELECT FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'pg_restore') THEN
+        RAISE lock_not_available USING MESSAGE = 'pg_restore is still running';
+    ELSIF NOT pg_has_role((SELECT relowner FROM pg_class WHERE oid = 'tenure_job_meta'::regclass), 'USAGE') THEN
+        RAISE insufficient_privilege USING MESSAGE = 'only the owner of the tables can create an index';
+    END IF;
+END IF;
+PERFORM set_config('search_path', (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta'))::regnamespace::text, true),
+    set_config('lock_timeout', coalesce(nullif(timeout, '0'), '4s'), true);
+IF 'tenure_job_meta_pkey' = ANY (missing) THEN
+ALTER TABLE tenure_job_meta DROP CONSTRAINT IF EXISTS tenure_job_meta_pkey, ADD CONSTRAINT tenure_job_meta_pkey PRIMARY KEY (id);
+END IF;
+IF 'tenure_job_queues_pkey' = ANY (missing) THEN
+ALTER TABLE tenure_job_queues DROP CONSTRAINT IF EXISTS tenure_job_queues_pkey, ADD CONSTRAINT tenure_job_queues_pkey PRIMARY KEY (app, name);
+END IF;
+IF 'tenure_job_queues_by_id' = ANY (missing) THEN
+DROP INDEX IF EXISTS tenure_job_queues_by_id;
+CREATE UNIQUE INDEX tenure_job_queues_by_id ON tenure_job_queues (id);
+END IF;
+IF 'tenure_job_counts_pkey' = ANY (missing) THEN
+ALTER TABLE tenure_job_counts DROP CONSTRAINT IF EXISTS tenure_job_counts_pkey, ADD CONSTRAINT tenure_job_counts_pkey PRIMARY KEY (app, queue);
+END IF;
+IF 'tenure_job_workers_pkey' = ANY (missing) THEN
+ALTER TABLE tenure_job_workers DROP CONSTRAINT IF EXISTS tenure_job_workers_pkey, ADD CONSTRAINT tenure_job_workers_pkey PRIMARY KEY (app, id);
+END IF;
+IF 'tenure_jobs_pkey' = ANY (missing) THEN
+ALTER TABLE tenure_jobs DROP CONSTRAINT IF EXISTS tenure_jobs_pkey, ADD CONSTRAINT tenure_jobs_pkey PRIMARY KEY (app, id) WITH (deduplicate_items = off);
+END IF;
+IF 'tenure_jobs_by_queue' = ANY (missing) THEN
+DROP INDEX IF EXISTS tenure_jobs_by_queue;
+CREATE INDEX tenure_jobs_by_queue ON tenure_jobs (app, state, queue, rank, at, id) WHERE state < 7;
+END IF;
+IF 'tenure_jobs_by_time' = ANY (missing) THEN
+DROP INDEX IF EXISTS tenure_jobs_by_time;
+CREATE INDEX tenure_jobs_by_time ON tenure_jobs (app, state, expires_at, at)
+    WHERE state = 0 OR state = 4 OR state >= 8;
+END IF;
+IF 'tenure_jobs_failed' = ANY (missing) THEN
+DROP INDEX IF EXISTS tenure_jobs_failed;
+CREATE INDEX tenure_jobs_failed ON tenure_jobs (app, queue, at, id) WHERE state = 7;
+END IF;
+IF 'tenure_jobs_delayed' = ANY (missing) THEN
+DROP INDEX IF EXISTS tenure_jobs_delayed;
+CREATE INDEX tenure_jobs_delayed ON tenure_jobs (app, queue, (CASE WHEN result IS NOT NULL THEN 2 WHEN failures + crashes > 0 THEN 1 ELSE 0 END), enqueued_at, at, id)
+    WHERE state = 0;
+END IF;
+IF 'tenure_jobs_kept' = ANY (missing) THEN
+DROP INDEX IF EXISTS tenure_jobs_kept;
+CREATE INDEX tenure_jobs_kept ON tenure_jobs (app, state, queue, at, id, expires_at) WHERE expires_at IS NOT NULL;
+END IF;
+IF 'tenure_jobs_by_message' = ANY (missing) THEN
+DROP INDEX IF EXISTS tenure_jobs_by_message;
+CREATE INDEX tenure_jobs_by_message ON tenure_jobs (app, message_id) WHERE message_id IS NOT NULL;
+END IF;
+IF 'tenure_jobs_by_unique_key' = ANY (missing) THEN
+LOCK TABLE tenure_jobs IN EXCLUSIVE MODE;
+UPDATE tenure_jobs SET unique_key = NULL WHERE ctid = ANY (ARRAY(SELECT ctid FROM (
+    SELECT ctid, row_number() OVER (PARTITION BY app, queue, unique_key ORDER BY enqueued_at, id) AS place
+    FROM tenure_jobs WHERE unique_key IS NOT NULL) keyed WHERE place > 1));
+DROP INDEX IF EXISTS tenure_jobs_by_unique_key;
+CREATE UNIQUE INDEX tenure_jobs_by_unique_key ON tenure_jobs (app, queue, unique_key) WHERE unique_key IS NOT NULL;
+END IF;
+IF 'tenure_jobs_by_lock_key' = ANY (missing) THEN
+DROP INDEX IF EXISTS tenure_jobs_by_lock_key;
+CREATE INDEX tenure_jobs_by_lock_key ON tenure_jobs (app, lock_key, holds DESC, at, id) WHERE lock_key IS NOT NULL AND (state < 6 OR holds);
+END IF;
+IF 'tenure_job_lock_timeout' = ANY (missing) THEN
 CREATE DOMAIN tenure_job_lock_timeout bigint CHECK (set_config('statement_timeout', '0', true) = '0');
 END IF;
-IF 'tenure_job_next_holder_42b87a33' <> ALL (existing) THEN
+IF 'tenure_job_next_holder_42b87a33' = ANY (missing) THEN
 CREATE FUNCTION tenure_job_next_holder_42b87a33(app_ text, key text) RETURNS tid LANGUAGE plpgsql
     STABLE AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); held float8; first record; due record; floor_ float8 := '-infinity'; lowest float8; line text; slot text; entry jsonb; visited bigint;
@@ -137,7 +223,7 @@ BEGIN
     RETURN first.ctid;
 END $$;
 END IF;
-IF 'tenure_job_note_skipped_13446965' <> ALL (existing) THEN
+IF 'tenure_job_note_skipped_13446965' = ANY (missing) THEN
 CREATE FUNCTION tenure_job_note_skipped_13446965(job tid, at float8, floor_ float8) RETURNS boolean LANGUAGE plpgsql
     VOLATILE AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); 
@@ -148,7 +234,7 @@ BEGIN
     RETURN true;
 END $$;
 END IF;
-IF 'tenure_job_place_0d39f01e' <> ALL (existing) THEN
+IF 'tenure_job_place_0d39f01e' = ANY (missing) THEN
 CREATE FUNCTION tenure_job_place_0d39f01e(app_ text, key text, due float8, delay float8, began float8, step float8) RETURNS float8 LANGUAGE plpgsql
     STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); may_read boolean := current_setting('transaction_isolation') <> 'serializable'; free float8 := due; last float8;
@@ -177,7 +263,7 @@ BEGIN
     RETURN greatest(began, last + 1e-06::float8) + step;
 END $$;
 END IF;
-IF 'tenure_job_insert_65016408' <> ALL (existing) THEN
+IF 'tenure_job_insert_65016408' = ANY (missing) THEN
 CREATE PROCEDURE tenure_job_insert_65016408(INOUT reply bytea, app_ text, ids text[], queues text[], ranks bigint[], delays float8[], times float8[], secrets text[], data bytea[], modules text[], header_texts text[], lock_keys text[], entities bytea[], dues float8[], capacities bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); next record; current tenure_job_queues; room bigint; is_counted boolean; has_repeat boolean := false; began float8 := clock; first_write float8;
@@ -261,7 +347,7 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_all_or_none_dd14b99d' <> ALL (existing) THEN
+IF 'tenure_job_all_or_none_dd14b99d' = ANY (missing) THEN
 CREATE PROCEDURE tenure_job_all_or_none_dd14b99d(INOUT reply bytea, app_ text, ids text[], queues text[], ranks bigint[], delays float8[], times float8[], secrets text[], data bytea[], modules text[], header_texts text[], lock_keys text[], entities bytea[], dues float8[], capacities bigint[], unique_keys text[], count_per_job float8, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); next record; current tenure_job_queues; room bigint; is_counted boolean; existing text; added text[] := '{}';
@@ -394,7 +480,7 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_first_full_56df1b84' <> ALL (existing) THEN
+IF 'tenure_job_first_full_56df1b84' = ANY (missing) THEN
 CREATE FUNCTION tenure_job_first_full_56df1b84(app_ text, ids text[], queues text[], unique_keys text[]) RETURNS bytea LANGUAGE plpgsql
     STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); next record; current tenure_job_queues;
@@ -422,7 +508,7 @@ BEGIN
     RETURN NULL;
 END $$;
 END IF;
-IF 'tenure_job_declare_e274f893' <> ALL (existing) THEN
+IF 'tenure_job_declare_e274f893' = ANY (missing) THEN
 CREATE PROCEDURE tenure_job_declare_e274f893(INOUT reply bytea, app_ text, names text[], capacities bigint[], limits bigint[], served bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); 
@@ -457,7 +543,7 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_configure_526ee15a' <> ALL (existing) THEN
+IF 'tenure_job_configure_526ee15a' = ANY (missing) THEN
 CREATE PROCEDURE tenure_job_configure_526ee15a(INOUT reply bytea, app_ text, queue_ text, capacity_ bigint, max_failed_ bigint, settings_ text, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); 
@@ -479,7 +565,7 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_apps_9843af38' <> ALL (existing) THEN
+IF 'tenure_job_apps_9843af38' = ANY (missing) THEN
 CREATE FUNCTION tenure_job_apps_9843af38(app_ text) RETURNS bytea LANGUAGE plpgsql
     STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); 
@@ -491,7 +577,7 @@ BEGIN
         FROM (SELECT app, count(*) AS queues FROM tenure_job_queues GROUP BY app) apps);
 END $$;
 END IF;
-IF 'tenure_job_now_3372911f' <> ALL (existing) THEN
+IF 'tenure_job_now_3372911f' = ANY (missing) THEN
 CREATE FUNCTION tenure_job_now_3372911f(app_ text) RETURNS bytea LANGUAGE plpgsql
     STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); 
@@ -501,7 +587,7 @@ BEGIN
     END IF;RETURN int8send((clock * 1e6)::bigint);
 END $$;
 END IF;
-IF 'tenure_job_queue_ids_3a6a0a96' <> ALL (existing) THEN
+IF 'tenure_job_queue_ids_3a6a0a96' = ANY (missing) THEN
 CREATE FUNCTION tenure_job_queue_ids_3a6a0a96(app_ text) RETURNS bytea LANGUAGE plpgsql
     STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); 
@@ -512,7 +598,7 @@ BEGIN
     RETURN (SELECT string_agg(int8send(octet_length(name)) || textsend(name) || int8send(id), '') FROM tenure_job_queues WHERE app = app_);
 END $$;
 END IF;
-IF 'tenure_job_queues_4b56224f' <> ALL (existing) THEN
+IF 'tenure_job_queues_4b56224f' = ANY (missing) THEN
 CREATE FUNCTION tenure_job_queues_4b56224f(app_ text, name_ text, ttl float8) RETURNS bytea LANGUAGE plpgsql
     STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); current tenure_job_queues; queue_ text; counts record; failed record; totals record; records json[] := '{}';
@@ -548,7 +634,7 @@ BEGIN
         FROM tenure_job_workers WHERE app = app_ AND abs(clock - beat_at) < ttl ORDER BY joined_at, id))::text);
 END $$;
 END IF;
-IF 'tenure_job_delete_queue_a0f5d234' <> ALL (existing) THEN
+IF 'tenure_job_delete_queue_a0f5d234' = ANY (missing) THEN
 CREATE PROCEDURE tenure_job_delete_queue_a0f5d234(INOUT reply bytea, app_ text, queue_ text, ttl float8, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); jobs tid[]; n bigint; most bigint; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
@@ -600,7 +686,7 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_get_b135b3b2' <> ALL (existing) THEN
+IF 'tenure_job_get_b135b3b2' = ANY (missing) THEN
 CREATE FUNCTION tenure_job_get_b135b3b2(app_ text, queue_ text, id_ text) RETURNS bytea LANGUAGE plpgsql
     STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); 
@@ -620,7 +706,7 @@ BEGIN
         LIMIT 1));
 END $$;
 END IF;
-IF 'tenure_job_queue_of_failed_6f2fe738' <> ALL (existing) THEN
+IF 'tenure_job_queue_of_failed_6f2fe738' = ANY (missing) THEN
 CREATE FUNCTION tenure_job_queue_of_failed_6f2fe738(app_ text, id_ text) RETURNS bytea LANGUAGE plpgsql
     STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); 
@@ -635,7 +721,7 @@ BEGIN
     ) matches LIMIT 1);
 END $$;
 END IF;
-IF 'tenure_job_page_274d2bcb' <> ALL (existing) THEN
+IF 'tenure_job_page_274d2bcb' = ANY (missing) THEN
 CREATE FUNCTION tenure_job_page_274d2bcb(app_ text, queue_ text, one bigint, most bigint, after_rank bigint, after_at float8, after_id text) RETURNS bytea LANGUAGE plpgsql
     STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); j tenure_jobs; parts bytea[] := '{}'; size bigint := 0;
@@ -671,7 +757,7 @@ BEGIN
     RETURN (SELECT string_agg(part, '') FROM unnest(parts) part);
 END $$;
 END IF;
-IF 'tenure_job_retry_6f7bb907' <> ALL (existing) THEN
+IF 'tenure_job_retry_6f7bb907' = ANY (missing) THEN
 CREATE PROCEDURE tenure_job_retry_6f7bb907(INOUT reply bytea, app_ text, queue_ text, id_ text, started float8, room bigint, most bigint, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); n bigint := 0; job tid;
@@ -716,7 +802,7 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_discard_e1583cce' <> ALL (existing) THEN
+IF 'tenure_job_discard_e1583cce' = ANY (missing) THEN
 CREATE PROCEDURE tenure_job_discard_e1583cce(INOUT reply bytea, app_ text, queue_ text, is_failed boolean, id_ text, started float8, most bigint, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); jobs tid[]; n bigint; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
@@ -795,7 +881,7 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_clean_up_cdff9c5a' <> ALL (existing) THEN
+IF 'tenure_job_clean_up_cdff9c5a' = ANY (missing) THEN
 CREATE PROCEDURE tenure_job_clean_up_cdff9c5a(INOUT reply bytea, app_ text, oldest float8, cutoff float8, keep float8, min_keep float8, max_finished bigint, most bigint, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); visited bigint := 0; n bigint := 0; queue_ text; kept bigint; excess bigint := 0; drops bytea := ''; expired bigint; has_more boolean := false;
@@ -854,7 +940,7 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_copy_327a9014' <> ALL (existing) THEN
+IF 'tenure_job_copy_327a9014' = ANY (missing) THEN
 CREATE PROCEDURE tenure_job_copy_327a9014(INOUT reply bytea, app_ text, ids text[], queues text[], states bigint[], times float8[], enqueue_times float8[], scheduled_times float8[],
     ranks bigint[], failure_counts bigint[], crash_counts bigint[], secrets text[], message_ids text[], records text[],
     data bytea[], modules text[], header_texts text[], lock_keys text[], unique_keys text[], holders bigint[],
@@ -931,7 +1017,7 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_hold_stored_64a92340' <> ALL (existing) THEN
+IF 'tenure_job_hold_stored_64a92340' = ANY (missing) THEN
 CREATE PROCEDURE tenure_job_hold_stored_64a92340(INOUT reply bytea, app_ text, queue_ text, most bigint, source_ text, token_ bigint, ttl float8, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); job tid; jobs tid[]; j tenure_jobs; parts bytea[] := '{}'; size bigint := 0; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
@@ -986,7 +1072,7 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_held_7d9bd0fb' <> ALL (existing) THEN
+IF 'tenure_job_held_7d9bd0fb' = ANY (missing) THEN
 CREATE FUNCTION tenure_job_held_7d9bd0fb(app_ text, source_ text) RETURNS SETOF bytea LANGUAGE plpgsql
     STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); 
@@ -1004,7 +1090,7 @@ BEGIN
     FROM (SELECT * FROM tenure_jobs WHERE app = app_ AND state = 6 AND (source = source_ OR source_ IS NULL) ORDER BY state, queue, rank, at, id) j;
 END $$;
 END IF;
-IF 'tenure_job_release_held_2e0c62b3' <> ALL (existing) THEN
+IF 'tenure_job_release_held_2e0c62b3' = ANY (missing) THEN
 CREATE PROCEDURE tenure_job_release_held_2e0c62b3(INOUT reply bytea, app_ text, ids text[], token_ bigint, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); id_ text;
@@ -1027,7 +1113,7 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_drop_held_f24841d5' <> ALL (existing) THEN
+IF 'tenure_job_drop_held_f24841d5' = ANY (missing) THEN
 CREATE PROCEDURE tenure_job_drop_held_f24841d5(INOUT reply bytea, app_ text, source_ text, below bigint, ids text[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); jobs tid[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
@@ -1062,7 +1148,7 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_find_dad5f525' <> ALL (existing) THEN
+IF 'tenure_job_find_dad5f525' = ANY (missing) THEN
 CREATE FUNCTION tenure_job_find_dad5f525(app_ text, id_ text, with_arguments boolean) RETURNS bytea LANGUAGE plpgsql
     STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); j tenure_jobs; worker text; holder text;
@@ -1091,7 +1177,7 @@ BEGIN
             || int8send(octet_length(j.arguments)) || j.arguments;
 END $$;
 END IF;
-IF 'tenure_job_newest_09b14301' <> ALL (existing) THEN
+IF 'tenure_job_newest_09b14301' = ANY (missing) THEN
 CREATE FUNCTION tenure_job_newest_09b14301(app_ text, name_ text, states bigint[], causes bigint[], most bigint, after_time float8, after_at float8, after_id text,
     below_at float8, below_id text) RETURNS SETOF bytea LANGUAGE plpgsql
     STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
@@ -1157,7 +1243,7 @@ BEGIN
     END LOOP;
 END $$;
 END IF;
-IF 'tenure_job_cancel_522537f8' <> ALL (existing) THEN
+IF 'tenure_job_cancel_522537f8' = ANY (missing) THEN
 CREATE PROCEDURE tenure_job_cancel_522537f8(INOUT reply bytea, app_ text, queue_ text, ids text[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); id_ text; next record; ended text[]; rest text[]; n bigint := 0; has_passed boolean := false;
@@ -1240,7 +1326,7 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_cancelled_a5433afc' <> ALL (existing) THEN
+IF 'tenure_job_cancelled_a5433afc' = ANY (missing) THEN
 CREATE FUNCTION tenure_job_cancelled_a5433afc(app_ text, ids text[]) RETURNS bytea LANGUAGE plpgsql
     STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); 
@@ -1252,7 +1338,7 @@ BEGIN
         WHERE (SELECT is_cancelled FROM tenure_jobs WHERE app = app_ AND id = claim.id));
 END $$;
 END IF;
-IF 'tenure_job_has_room_08563e1c' <> ALL (existing) THEN
+IF 'tenure_job_has_room_08563e1c' = ANY (missing) THEN
 CREATE FUNCTION tenure_job_has_room_08563e1c(app_ text, queue_ text) RETURNS bytea LANGUAGE plpgsql
     STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); most bigint;
@@ -1270,7 +1356,7 @@ BEGIN
             ORDER BY state, queue, rank, at, id LIMIT most) counted) < most)::integer);
 END $$;
 END IF;
-IF 'tenure_job_pause_4efcb6b6' <> ALL (existing) THEN
+IF 'tenure_job_pause_4efcb6b6' = ANY (missing) THEN
 CREATE PROCEDURE tenure_job_pause_4efcb6b6(INOUT reply bytea, app_ text, queue_ text, capacity_ bigint, is_paused boolean, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); 
@@ -1295,7 +1381,7 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_overview_00063dbe' <> ALL (existing) THEN
+IF 'tenure_job_overview_00063dbe' = ANY (missing) THEN
 CREATE FUNCTION tenure_job_overview_00063dbe(app_ text, name_ text, with_counts boolean, ttl float8) RETURNS bytea LANGUAGE plpgsql
     STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); current tenure_job_queues; queue_ text; one bigint; rank_ integer; due float8; first float8; declined bigint;
@@ -1344,7 +1430,7 @@ BEGIN
     )::text);
 END $$;
 END IF;
-IF 'tenure_job_reserve_0e17e4f8' <> ALL (existing) THEN
+IF 'tenure_job_reserve_0e17e4f8' = ANY (missing) THEN
 CREATE PROCEDURE tenure_job_reserve_0e17e4f8(INOUT reply bytea, app_ text, names text[], capacities bigint[], amounts bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); next record; current tenure_job_queues; room bigint; is_counted boolean; refused text := '';
@@ -1397,7 +1483,7 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_enqueue_lines_1c0a842f' <> ALL (existing) THEN
+IF 'tenure_job_enqueue_lines_1c0a842f' = ANY (missing) THEN
 CREATE FUNCTION tenure_job_enqueue_lines_1c0a842f(lines text, data bytea) RETURNS bytea LANGUAGE plpgsql
     SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); job text[]; at_ float8; body bytea; key text; existing text; replies bytea[] := '{}'; settings text;
@@ -1508,7 +1594,7 @@ BEGIN
     RETURN (SELECT string_agg(part, '') FROM unnest(replies) part);
 END $$;
 END IF;
-IF 'tenure_job_enqueue_dcdab883' <> ALL (existing) THEN
+IF 'tenure_job_enqueue_dcdab883' = ANY (missing) THEN
 CREATE FUNCTION tenure_job_enqueue_dcdab883(location text, lines text, body bytea) RETURNS bytea LANGUAGE plpgsql AS $$
 DECLARE
     job text[] := string_to_array(lines, E'\t', ''); clock float8 := date_part('epoch', clock_timestamp());
@@ -1554,7 +1640,7 @@ BEGIN
     RETURN reply;
 END $$;
 END IF;
-IF 'tenure_job_count_running_48b3b9b2' <> ALL (existing) THEN
+IF 'tenure_job_count_running_48b3b9b2' = ANY (missing) THEN
 CREATE FUNCTION tenure_job_count_running_48b3b9b2(app_ text, queue_ text, lows bigint[]) RETURNS bigint LANGUAGE plpgsql
     STABLE AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); n bigint; one integer := 3; rank_ integer; first record; floor_ float8 := '-infinity'; lowest float8; line text; slot text; entry jsonb; visited bigint;
@@ -1604,7 +1690,7 @@ BEGIN
     RETURN n;
 END $$;
 END IF;
-IF 'tenure_job_join_895c7ea5' <> ALL (existing) THEN
+IF 'tenure_job_join_895c7ea5' = ANY (missing) THEN
 CREATE PROCEDURE tenure_job_join_895c7ea5(INOUT reply bytea, app_ text, me bigint, epoch_ bigint, name_ text, queues_ text[], threads_ bigint, ids text[], tokens bigint[],
     ttl float8, own_connections bigint, limits text, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
@@ -1691,7 +1777,7 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_exchange_96bd7bbb' <> ALL (existing) THEN
+IF 'tenure_job_exchange_96bd7bbb' = ANY (missing) THEN
 CREATE PROCEDURE tenure_job_exchange_96bd7bbb(INOUT reply bytea, app_ text, me bigint, epoch_ bigint, ids text[], tokens bigint[],
     other_ids text[], other_tokens bigint[], other_delays float8[], other_failures text[], other_results bytea[],
     other_keeps float8[], other_keys text[],
@@ -1849,7 +1935,7 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_survey_0a871b8e' <> ALL (existing) THEN
+IF 'tenure_job_survey_0a871b8e' = ANY (missing) THEN
 CREATE PROCEDURE tenure_job_survey_0a871b8e(INOUT reply bytea, app_ text, looked float8, since float8, queues text[], lows bigint[], highs bigint[], floors float8[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); due float8; promoted bigint := 0; visited bigint; head record; last text := ''; heads bytea[] := '{}';
@@ -1953,7 +2039,7 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_beat_b4487533' <> ALL (existing) THEN
+IF 'tenure_job_beat_b4487533' = ANY (missing) THEN
 CREATE PROCEDURE tenure_job_beat_b4487533(INOUT reply bytea, app_ text, me bigint, had_error boolean, max_gap float8, ttl float8, elapsed float8, limits text,
     finished_queues text[], amounts bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
@@ -2048,7 +2134,7 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_leave_8c11cae0' <> ALL (existing) THEN
+IF 'tenure_job_leave_8c11cae0' = ANY (missing) THEN
 CREATE PROCEDURE tenure_job_leave_8c11cae0(INOUT reply bytea, app_ text, me bigint, finished_queues text[], amounts bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); returned bigint; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
@@ -2108,24 +2194,25 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-
 FOR command IN
     WITH copies (object, owner, acl) AS (
-        SELECT 'TABLE ' || name, relowner, coalesce(relacl, acldefault('r', relowner))
-        FROM pg_class, unnest(ARRAY['tenure_job_meta', 'tenure_job_queues', 'tenure_job_counts', 'tenure_job_workers', 'tenure_jobs']) name WHERE oid = 'tenure_store'::regclass AND is_new
-        UNION ALL
-        SELECT 'ROUTINE ' || added.oid::regprocedure, proowner, coalesce(proacl, acldefault('f', proowner))
-        FROM pg_proc, (SELECT oid FROM pg_proc WHERE proname IN ('tenure_job_next_holder_42b87a33', 'tenure_job_note_skipped_13446965', 'tenure_job_place_0d39f01e', 'tenure_job_insert_65016408', 'tenure_job_all_or_none_dd14b99d', 'tenure_job_first_full_56df1b84', 'tenure_job_declare_e274f893', 'tenure_job_configure_526ee15a', 'tenure_job_apps_9843af38', 'tenure_job_now_3372911f', 'tenure_job_queue_ids_3a6a0a96', 'tenure_job_queues_4b56224f', 'tenure_job_delete_queue_a0f5d234', 'tenure_job_get_b135b3b2', 'tenure_job_queue_of_failed_6f2fe738', 'tenure_job_page_274d2bcb', 'tenure_job_retry_6f7bb907', 'tenure_job_discard_e1583cce', 'tenure_job_clean_up_cdff9c5a', 'tenure_job_copy_327a9014', 'tenure_job_hold_stored_64a92340', 'tenure_job_held_7d9bd0fb', 'tenure_job_release_held_2e0c62b3', 'tenure_job_drop_held_f24841d5', 'tenure_job_find_dad5f525', 'tenure_job_newest_09b14301', 'tenure_job_cancel_522537f8', 'tenure_job_cancelled_a5433afc', 'tenure_job_has_room_08563e1c', 'tenure_job_pause_4efcb6b6', 'tenure_job_overview_00063dbe', 'tenure_job_reserve_0e17e4f8', 'tenure_job_enqueue_lines_1c0a842f', 'tenure_job_enqueue_dcdab883', 'tenure_job_count_running_48b3b9b2', 'tenure_job_join_895c7ea5', 'tenure_job_exchange_96bd7bbb', 'tenure_job_survey_0a871b8e', 'tenure_job_beat_b4487533', 'tenure_job_leave_8c11cae0') AND pronamespace = (SELECT oid FROM pg_namespace WHERE nspname = current_schema()) AND proname <> ALL (existing)) added
-        WHERE proname = 'tenure_confirm_1' AND pronamespace = (SELECT oid FROM pg_namespace WHERE nspname = current_schema())
-    )
+        SELECT object, proowner, CASE WHEN is_routine THEN coalesce(proacl, acldefault('f', proowner)) END
+        FROM (SELECT proowner, proacl FROM pg_proc WHERE proname = ANY (ARRAY['tenure_job_lock_timeout', 'tenure_job_next_holder_42b87a33', 'tenure_job_note_skipped_13446965', 'tenure_job_place_0d39f01e', 'tenure_job_insert_65016408', 'tenure_job_all_or_none_dd14b99d', 'tenure_job_first_full_56df1b84', 'tenure_job_declare_e274f893', 'tenure_job_configure_526ee15a', 'tenure_job_apps_9843af38', 'tenure_job_now_3372911f', 'tenure_job_queue_ids_3a6a0a96', 'tenure_job_queues_4b56224f', 'tenure_job_delete_queue_a0f5d234', 'tenure_job_get_b135b3b2', 'tenure_job_queue_of_failed_6f2fe738', 'tenure_job_page_274d2bcb', 'tenure_job_retry_6f7bb907', 'tenure_job_discard_e1583cce', 'tenure_job_clean_up_cdff9c5a', 'tenure_job_copy_327a9014', 'tenure_job_hold_stored_64a92340', 'tenure_job_held_7d9bd0fb', 'tenure_job_release_held_2e0c62b3', 'tenure_job_drop_held_f24841d5', 'tenure_job_find_dad5f525', 'tenure_job_newest_09b14301', 'tenure_job_cancel_522537f8', 'tenure_job_cancelled_a5433afc', 'tenure_job_has_room_08563e1c', 'tenure_job_pause_4efcb6b6', 'tenure_job_overview_00063dbe', 'tenure_job_reserve_0e17e4f8', 'tenure_job_enqueue_lines_1c0a842f', 'tenure_job_enqueue_dcdab883', 'tenure_job_count_running_48b3b9b2', 'tenure_job_join_895c7ea5', 'tenure_job_exchange_96bd7bbb', 'tenure_job_survey_0a871b8e', 'tenure_job_beat_b4487533', 'tenure_job_leave_8c11cae0', 'tenure_confirm_1']::name[])
+            AND proname <> ALL (missing) AND pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta')) ORDER BY oid LIMIT 1) model,
+            (SELECT 'ROUTINE ' || oid::regprocedure, true FROM pg_proc
+            WHERE proname = ANY (missing) AND pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta'))
+            UNION ALL
+            SELECT 'DOMAIN ' || typname, false FROM pg_type
+            WHERE typname = ANY (missing) AND typnamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta'))) added (object, is_routine))
     SELECT format('GRANT %s ON %s TO %s', privilege_type, object, coalesce(nullif(grantee, 0)::regrole::text, 'PUBLIC'))
     FROM copies, aclexplode(acl)
     UNION ALL
-    SELECT format('ALTER %s OWNER TO %s', object, owner::regrole)
-    FROM (SELECT object, owner FROM copies
-        UNION ALL (SELECT 'DOMAIN tenure_job_lock_timeout', owner FROM copies WHERE is_new LIMIT 1)) objects
+    SELECT format('ALTER %s OWNER TO %s', object, owner::regrole) FROM copies
     WHERE pg_has_role(owner, 'USAGE') AND has_schema_privilege(owner, current_schema(), 'CREATE')
 LOOP
     EXECUTE command;
 END LOOP;
+PERFORM set_config('search_path', path, true), set_config('lock_timeout', timeout, true),
+    set_config('tenure.repaired', array_to_string(missing, ' '), true);
+END IF; END;
 END $create$;
