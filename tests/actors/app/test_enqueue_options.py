@@ -161,7 +161,7 @@ async def test_a_job_that_has_crashed_twice_gets_a_place_under_global_concurrenc
         for crashes in 1, 2:
             host = await start(simulation, f"crashes-{crashes}", app)
             await until(lambda: len(runs) == crashes, 60)  # noqa: B023
-            await host.kill()
+            host.crash()
         await app.enqueue_many([work.prepare("bulk", 1)] * 200)
     await start(simulation, "healthy", app)
     await until(lambda: "urgent ended" in runs, 60)
