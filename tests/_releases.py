@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+import atexit
 import io
+import shutil
 import subprocess
+import tempfile
 import zipfile
+from functools import cache
+from pathlib import Path
 
 from tests._missing import skip_or_fail
 from tests._subprocess import ROOT
@@ -24,3 +29,12 @@ def extract_release(commit, folder):
     with zipfile.ZipFile(io.BytesIO(archive)) as files:
         files.extractall(folder)
     return folder
+
+
+@cache
+def release_with_tests(commit):
+    """Return a directory with a release's packages and the current tests. It lasts until this process exits."""
+    folder = Path(tempfile.mkdtemp(prefix="tenure-release-")).resolve()
+    atexit.register(shutil.rmtree, folder)
+    (folder / "tests").symlink_to(ROOT / "tests")
+    return extract_release(commit, folder)

@@ -9,6 +9,17 @@ one with a global limit, a cron schedule and the same entities, whose turns can 
 checkers apply, with stricter rules: no cron tick may be lost or repeated, an outage of the database repeats no job,
 jobs start by priority over all processes, and failed jobs stay.
 
+The option mixture (`_option_mixture`) draws the options of jobs together, with cancels, pauses and workers that declare
+other limits. On PostgreSQL, its requests also enqueue in overlapping transactions, with savepoints, rollbacks and locks
+on rows that jobs update too. `_contention` says what a transaction may do to a unique key. One form runs beside a
+worker and a producer of release 0.3.0, which excuse only this:
+
+* An enqueue may wait for an uncommitted call with its unique key if either comes from 0.3.0, and so may that process's
+  other calls outside transactions.
+* A deadlock may involve a survey of 0.3.0, or an enqueue and a transaction of 0.3.0. It may abort its own victim.
+* The `at` of a 0.3.0 producer moves by the duration of the enqueue.
+* A 0.3.0 worker may obey the limit of the worker that started last.
+
 Checkers (`_checkers`; `_excuses` says what a fault excuses):
 
     safety        Nothing that was accepted is lost, changed, reordered or applied twice.
@@ -17,7 +28,10 @@ Checkers (`_checkers`; `_excuses` says what a fault excuses):
     isolation     A healthy message never fails or becomes a dead letter.
     delay         Ready work starts within 2 s of a free slot, or the failover time; overtaking and drift are bounded.
                   A free lock key and a free place under `global_concurrency` are taken as promptly.
-    options       `lock=`, `unique=`, `global_concurrency=`, `at=`, `enqueue_many` and `Retry(counts=False)` hold.
+    options       `lock=`, `unique=`, `global_concurrency=`, `at=`, `enqueue_many`, `Retry(counts=False)`, `cancel` and
+                  `pause` hold. While live workers declare different limits, any of those may apply.
+    transactions  No enqueue aborts or stalls the application's transaction, each run sees its callers' rows, and
+                  PostgreSQL's log has no deadlock.
     availability  Calls fail and processes exit only during a fault that affects them.
     diagnosis     Stalls log a warning, dead letters name their error, and no error is logged without a failure.
     cost          An idle process uses under 5% of a core, and none has over five connections to PostgreSQL.
@@ -35,7 +49,10 @@ Running it:
     python -m tests.acceptance --scenario 'entities-*'   Part of it, or short scenarios by name; see --list and --help.
     python -m tests.acceptance --simulate                The long form in virtual time, where a seed replays exactly.
 
-`make test` runs the tests of the checkers, and a few scenarios in the simulator.
+`--seed 1 --count 10` runs ten seeds, and `--release 6c548342` runs the application on that release, without excuses.
+The short option mixtures are `--scenario 'option_mixture*'`, and take about 25 s each.
+
+`make test` runs most tests of the checkers, and a few scenarios in the simulator.
 
 Reading a failure: each line names a checker, a piece of work such as `images-7`, and often a process and the seconds
 since the start. Search for the work's ID in `history.jsonl` in the directory that the failure names; `_events`

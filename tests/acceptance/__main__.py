@@ -12,6 +12,7 @@ from fnmatch import fnmatch
 from functools import partial
 from pathlib import Path
 
+import attrs
 import trio
 
 from tests.acceptance._long_scenarios import long_scenarios
@@ -39,6 +40,8 @@ def main():
     parser.add_argument("--scenario", action="append", metavar="PATTERN", help="run only these, such as 'entities-*'")
     parser.add_argument("--seconds", type=float, default=600, help="duration of each mixture (default: 600)")
     parser.add_argument("--seed", type=int, default=random.randrange(10**6), help="random seed")
+    parser.add_argument("--count", type=int, default=1, help="the number of consecutive seeds (default: 1)")
+    parser.add_argument("--release", default="", metavar="COMMIT", help="run the application on the code of a release")
     parser.add_argument("--jobs", type=int, default=8, help="scenarios to run at a time (default: 8)")
     parser.add_argument("--simulate", action="store_true", help="use the simulator instead of real processes")
     parser.add_argument("--list", action="store_true", help="print the names of the scenarios, and exit")
@@ -53,22 +56,27 @@ def main():
         scenarios = [each for each in known if any(fnmatch(each.name, pattern) for pattern in given.scenario)]
         if not scenarios:
             parser.error(f"no scenario matches {given.scenario}; --list --scenario '*' prints their names")
+    if given.release and given.simulate:
+        parser.error("--release needs real processes; remove --simulate")
     if given.list:
         print(*(each.name for each in scenarios), sep="\n")
         return 0
     folder, verdicts = Path(tempfile.mkdtemp(prefix="tenure-acceptance-")), []
-    print(f"{len(scenarios)} scenarios, seed {given.seed}. Histories and logs are in {folder}", flush=True)
+    scenarios = [attrs.evolve(each, commit=given.release) for each in scenarios]
 
-    def on_end(scenario):
-        verdicts.append(_report(folder / scenario.name))
+    def on_end(place, scenario):
+        verdicts.append(_report(place / scenario.name))
 
-    if given.simulate:
-        for each in scenarios:
-            simulate(each, given.seed, folder / each.name)
-            on_end(each)
-    else:
-        options = {"jobs": given.jobs, "time_limit": given.seconds + 900, "on_end": on_end}
-        trio.run(partial(run_all, scenarios, folder, given.seed, **options))
+    for seed in range(given.seed, given.seed + given.count):
+        place = folder / f"seed-{seed}"
+        print(f"{len(scenarios)} scenarios, seed {seed}. Histories and logs are in {place}", flush=True)
+        if given.simulate:
+            for each in scenarios:
+                simulate(each, seed, place / each.name)
+                on_end(place, each)
+        else:
+            options = {"jobs": given.jobs, "time_limit": given.seconds + 900, "on_end": partial(on_end, place)}
+            trio.run(partial(run_all, scenarios, place, seed, **options))
     print(f"{sum(verdicts)} of {len(verdicts)} scenarios passed")
     if all(verdicts) and not given.keep:
         shutil.rmtree(folder)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import time
+from contextlib import closing
 from datetime import UTC, datetime
 from functools import partial
 
@@ -11,6 +12,7 @@ import msgspec
 
 from actors.app import App, EnqueueFailed, current_job
 from actors.mq import open_kv_client
+from tests.acceptance._database import Database
 from tests.acceptance._entity_service import Account, EntityService
 from tests.acceptance._events import (
     ASYNC_JOB,
@@ -18,7 +20,6 @@ from tests.acceptance._events import (
     CRON_JOB,
     CRON_PERIOD,
     DEF_JOB,
-    GLOBAL_CONCURRENCY,
     LIMITED_JOB,
     SMALL_CAPACITY,
     SMALL_JOB,
@@ -26,6 +27,7 @@ from tests.acceptance._events import (
     Work,
 )
 from tests.acceptance._queue_service import Job
+from tests.acceptance._requests import serve
 
 NAME = "shop"
 
@@ -63,9 +65,7 @@ class AppService(EntityService):
         async def handle_small_job(job: Job) -> None:
             await handlers.run(job.checked_work())
 
-        @app.job(
-            name=LIMITED_JOB, concurrency=CONCURRENCY[LIMITED_JOB], global_concurrency=GLOBAL_CONCURRENCY[LIMITED_JOB]
-        )
+        @app.job(name=LIMITED_JOB, concurrency=CONCURRENCY[LIMITED_JOB], global_concurrency=config.global_concurrency)
         async def handle_limited_job(job: Job) -> None:
             await handlers.run(job.checked_work())
 
@@ -73,26 +73,49 @@ class AppService(EntityService):
         async def handle_tick() -> None:
             await handlers.run(Work(f"{CRON_JOB}-{current_job().scheduled_at.timestamp():.0f}", "job", CRON_JOB))
 
-        self._jobs = {each.name: each for each in (handle_job, handle_job_sync, handle_small_job, handle_limited_job)}
+        self.jobs = {each.name: each for each in (handle_job, handle_job_sync, handle_small_job, handle_limited_job)}
         self._known_failures = set()
-        app.entity(Account, handlers, lambda entity, work: entity.enqueue(self._jobs[work.target], Job.of(work)))
+        app.entity(Account, handlers, lambda entity, work: entity.enqueue(self.jobs[work.target], Job.of(work)))
         app.entity(self._types["Timer"], handlers)
 
     async def start(self, stack):
+        if self._application.config.has_database:
+            database = Database(self._addresses.entities, self._application.runtime)
+            self._application.handlers.database = stack.enter_context(closing(database))
         app = await stack.enter_async_context(self._entities.open(self._context))
         self._application.system = app.system
 
     async def call(self, work):
         if work.role == "host":
             return await super().call(work)
-        if work.batch:
-            return await self._entities.enqueue_many([self._job(each).prepare(Job.of(each)) for each in work.members])
-        return await self._job(work).enqueue(Job.of(work))
+        ids = await self.enqueue(work.members)
+        return ids if work.batch else ids[0]
 
-    def _job(self, work):
-        at = datetime.fromtimestamp(time.time() + work.after, UTC) if work.after else None
+    async def serve(self, request):
+        await serve(request, self, self._application.runtime, self._application.handlers.database)
+
+    async def enqueue(self, works):
+        """Enqueue one job or a batch, and return the IDs."""
+        if works[0].batch:
+            return await self._entities.enqueue_many([self._job(each).prepare(Job.of(each)) for each in works])
+        return [await self._job(works[0]).enqueue(Job.of(works[0]))]
+
+    def enqueue_sync(self, works, connection):
+        """Like `enqueue`, in the transaction of a blocking connection."""
+        if works[0].batch:
+            calls = [self._job(each, connection).prepare(Job.of(each)) for each in works]
+            return self._entities.enqueue_many_sync(calls)
+        return [self._job(works[0], connection).enqueue_sync(Job.of(works[0]))]
+
+    def _job(self, work, connection=None):
+        if work.at:
+            due = {"at": datetime.fromtimestamp(round(work.at + time.time() - time.monotonic()), UTC)}
+        elif work.uses_delay or not work.after:
+            due = {"delay": work.after or None}
+        else:
+            due = {"at": datetime.fromtimestamp(time.time() + work.after, UTC)}
         keys = {"lock": work.lock or None, "unique": work.unique or None}
-        return self._jobs[work.target].options(priority=work.priority, at=at, **keys)
+        return self.jobs[work.target].options(priority=work.priority, connection=connection, **due, **keys)
 
     def is_rejection(self, error):
         return not error.may_be_stored if isinstance(error, EnqueueFailed) else super().is_rejection(error)

@@ -11,7 +11,7 @@ import attrs
 import trio
 
 from actors import Child, one_for_one
-from tests.acceptance._events import Audited, Config, Event, Invoked, Logged, Ready, Returned, Work
+from tests.acceptance._events import Audited, Config, Event, Invoked, Logged, Ready, Request, Returned, Work
 from tests.acceptance._handlers import Handlers
 
 
@@ -27,11 +27,12 @@ class Addresses:
 
 @attrs.frozen
 class Command:
-    """Make the call `work`. Without one, audit the queues and these entities."""
+    """Make the call `work`, or serve `request`. Without either, audit the queues and these entities."""
 
     work: Work | None = None
     accounts: tuple[str, ...] = ()
     timers: tuple[str, ...] = ()
+    request: Request | None = None
 
 
 @attrs.define
@@ -92,7 +93,10 @@ class Application:
 
         async def read():
             async for command in self.runtime.commands:
-                calls.start_soon(*((self.call, command.work) if command.work else (self._audit, command)))
+                if command.request:
+                    calls.start_soon(self._services[0].serve, command.request)
+                else:
+                    calls.start_soon(*((self.call, command.work) if command.work else (self._audit, command)))
 
         async with trio.open_nursery() as calls, trio.open_nursery() as reader:
             reader.start_soon(read)

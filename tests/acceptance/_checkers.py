@@ -7,7 +7,7 @@ from math import inf
 import attrs
 
 from tests.acceptance._delay import STEP, delay
-from tests.acceptance._events import PLANNED_FAILURE, DeadLetter, Logged, Measured
+from tests.acceptance._events import PLANNED_FAILURE, Controlled, DeadLetter, Logged, Measured
 from tests.acceptance._excuses import (
     COMMIT_WITHIN,
     DATA_LOSS,
@@ -20,6 +20,7 @@ from tests.acceptance._excuses import (
 )
 from tests.acceptance._job_options import options
 from tests.acceptance._safety import safety
+from tests.acceptance._transactions import transactions
 
 ISOLATED_ATTEMPT = 3
 """A message runs alone after two crashes, and only then can a crash make it a dead letter."""
@@ -41,6 +42,8 @@ def once(history):
             if each.outcome == "ok" and (following is None or _is_later_tick(history, each, following)):
                 continue
             if each.outcome == "Retry" or (each.outcome == "ok" and excuses.was_enqueued_again(work)):
+                continue
+            if each.outcome == "Cancelled" and any(c.since < each.end for c in history.cancels_of.get(each.job_id, ())):
                 continue
             if not (_has_failed(each) or excuses.is_interrupted(each) or excuses.is_taken_over(each)):
                 what = "ran again after it succeeded" if each.outcome == "ok" else f"was aborted ({each.outcome})"
@@ -98,7 +101,10 @@ def isolation(history):
 def availability(history):
     """Calls fail and processes exit only during a fault that affects them."""
     excuses = Excuses(history)
-    for call in history.calls:
+    for each in history.all(Controlled):
+        if each.error:
+            yield f"a {each.kind} in {each.process} failed after {each.time - each.since:.1f} s: {each.error}"
+    for call in (each for each in history.calls if not each.work.transaction):  # `transactions` judges those.
         if call.outcome != "ok" and not _may_fail(history, excuses, call):
             what = f"failed after {call.end - call.start:.1f} s: {call.error}" if call.error else "never returned"
             yield f"{call.work.id} in {call.process.name} {what}"
@@ -198,7 +204,7 @@ def cost(history):
             yield f"{each.process} holds {each.value:g} connections to PostgreSQL"
 
 
-CHECKERS = (safety, once, attempts, isolation, delay, options, availability, diagnosis, cost)
+CHECKERS = (safety, once, attempts, isolation, delay, options, transactions, availability, diagnosis, cost)
 
 
 @attrs.frozen

@@ -7,8 +7,10 @@ from collections import defaultdict
 from itertools import groupby, pairwise
 from math import ceil, floor, inf
 
-from tests.acceptance._events import APP_JOBS, CONCURRENCY, GLOBAL_CONCURRENCY, SMALL_JOB
+from tests.acceptance._contention import HOLD, Contention
+from tests.acceptance._events import APP_JOBS, CONCURRENCY, GLOBAL_CONCURRENCY, PLANNED_FAILURE, SMALL_JOB, SNOOZE
 from tests.acceptance._excuses import COMMIT_WITHIN, RECOVERY, START_WITHIN, Excuses
+from tests.acceptance._limits import declared_limits
 
 STEP = 0.1
 """The resolution in seconds at which free slots are sampled."""
@@ -19,11 +21,15 @@ FIRST_BACKOFF = 1.2
 def delay(history):
     """Ready work starts within 2 s of a free slot, overtaking is bounded, and repeating reminders do not drift."""
     excuses = Excuses(history)
-    slots = _Slots(history, excuses)
+    slots, contention = _Slots(history, excuses), Contention(history)
     for work, caller, ready, end, what in _waits(history, excuses):
         if end - ready > START_WITHIN:
             holds = [each for each in excuses.holds(work, caller) if ready <= each.catches]
-            for start, stop in slots.free_periods(work, caller, holds, ready, end):
+            for free, stop in slots.free_periods(work, caller, holds, ready, end):
+                start = free
+                if work.unique and not caller:  # Transactions can join the job until a claim frees its key.
+                    freed = free + HOLD + START_WITHIN + history.slack(free, free + HOLD + START_WITHIN)
+                    start = max(free, contention.held_until(history.executions_of[work.id][0].job_id, freed))
                 if stop - start > START_WITHIN + history.slack(start, stop):
                     yield f"{work.id} waited {stop - start:.1f} s for {what} without a reason, from {history.at(start)}"
                     break
@@ -33,15 +39,20 @@ def delay(history):
 
 def _waits(history, excuses):
     """Yield the work, the waiting caller if any, the start and end of each wait, and what it was for."""
+    contention = Contention(history)
     for call in history.calls:
         work = call.work
         is_bounded = work.role == "host" or "capacity" not in call.process.config.channel_settings
-        # `availability` judges the other outcomes.
-        if call.outcome == "ok" and is_bounded and work.target != SMALL_JOB:
-            yield work, call.process, call.start, call.end, "its reply"
+        # `availability` judges the other outcomes, and `transactions` the calls in those.
+        if call.outcome == "ok" and is_bounded and work.target != SMALL_JOB and not work.transaction:
+            since = call.start if call.end - call.start < START_WITHIN else contention.blocked_until(call)
+            yield work, call.process, max(call.start, since), call.end, "its reply"
     for work, call in history.accepted_jobs():
-        ready = max(call.end + work.after, _key_is_free(history, work))
-        yield from _first_starts(history, excuses, work, ready)
+        due = max(call.end + work.after, work.at)
+        if work.at and call.process.config.is_old:  # 0.3.0 adds the time that the enqueue takes.
+            due += call.replied - call.start
+        yield from _first_starts(history, excuses, work, max(due, _key_is_free(history, work)))
+        yield from _retries(history, work)
     for call in history.accepted("transfer"):
         credit = call.work.derive("credit", "Account", call.work.to)
         if history.executions_of.get(credit.id):  # `safety` reports a lost one.
@@ -61,11 +72,22 @@ def _waits(history, excuses):
 
 
 def _key_is_free(history, work):
-    """Return when the last attempt with the lock key of `work` ended, before its own first one."""
+    """Return when the last attempt with the lock key of `work` ended, or a cancel freed it, before its first one."""
     if not (work.lock and (own := history.executions_of.get(work.id))):
         return -inf
     ends = (each.end for each in history.executions if each.work.lock == work.lock and each.start < own[0].start)
-    return max(ends, default=-inf)
+    others = (each.reply for each in history.calls if each.work.lock == work.lock)
+    cancels = (each.time for id in others for each in history.cancels_of.get(id, ()) if each.since < own[0].start)
+    return max([*ends, *cancels], default=-inf)
+
+
+def _retries(history, work):
+    """Yield the waits of a job of the `App` after each snooze, and after its first error."""
+    executions = history.executions_of.get(work.id, ()) if work.target in APP_JOBS else ()
+    for earlier, later in pairwise(executions):
+        if earlier.outcome == "Retry" or (earlier.outcome == PLANNED_FAILURE and earlier.attempt == 1):
+            due = earlier.end + (SNOOZE if earlier.outcome == "Retry" else FIRST_BACKOFF)
+            yield work, None, due, later.start, "its next attempt"
 
 
 def _first_starts(history, excuses, work, ready):
@@ -100,11 +122,13 @@ class _Slots:
             time = step * STEP
             if any(each.start <= time <= each.until for each in holds):
                 return False
-            limit = 1 if work.role == "host" else inf if caller else GLOBAL_CONCURRENCY.get(work.target, inf)
-            if self._running((work.target, work.key), time) >= limit:
+            if work.role == "host" and self._running((work.target, work.key), time):
+                return False
+            if not caller and any(pause.since <= time <= resume.time for pause, resume in pauses):
                 return False
             return caller is not None or any(self._has_slot(each, work, time) for each in processes)
 
+        pauses = self._history.pauses(work.target)
         processes = [each for each in self._history.processes.values() if work.role in each.config.roles]
         if work.role == "worker" and caller is None:
             own = [each for each in self._history.executions_of[work.id] if each.start < end]
@@ -123,6 +147,8 @@ class _Slots:
             and not process.config.script
             and work.target not in process.config.unserved
             and self._running((process, work.target), time) < CONCURRENCY.get(work.target, STORED_MESSAGES_PER_TYPE)
+            and self._running((work.target, ""), time)
+            < min(declared_limits(self._history, work.target, process, time, time))
             and not any(
                 each.process == process.name
                 and each.affects(work)
@@ -163,7 +189,7 @@ def _priorities(history, excuses):
         if history.executions_of.get(each.work.id)
     ]
     for call, start in jobs:
-        if call.work.lock or call.work.after:
+        if call.work.lock or call.work.after or call.work.at or (call.work.unique and call.reply in history.holders_of):
             continue
         work, margin = call.work, COMMIT_WITHIN + history.slack(call.end, start)
         if start - call.end < 2 * margin or any(call.end <= h.catches and h.start < start for h in excuses.holds(work)):

@@ -17,6 +17,7 @@ from tests.acceptance._events import (
     CRON_JOB,
     TUBE,
     Audited,
+    Completed,
     Config,
     DeadLetter,
     Exited,
@@ -58,6 +59,7 @@ class Driver:
         """The processes that the service manager keeps running."""
         self._unreachable = []
         self._numbers = count(1)
+        self._requests = set()
 
     @property
     def history(self):
@@ -105,7 +107,7 @@ class Driver:
     async def _launch(self, config, restart):
         name = f"{'script' if config.script else config.roles[-1]}-{len(self._programs) + 1}"
         self._programs[name] = None
-        program = self._programs[name] = await self.platform.spawn()
+        program = self._programs[name] = await self.platform.spawn(is_old=config.is_old)
         self.record(Launched, config, self.platform.deployment, process=name)
         if not config.script:
             self._serving.append(name)
@@ -249,6 +251,16 @@ class Driver:
 
         await self.require(lambda: all(map(has_returned, works)), f"the reply to {works[0].id}")
         return works
+
+    def request(self, request, via):
+        """Have a process of the `App` serve a request, concurrently with others."""
+        self._requests.add(request.id)
+        self._programs[via].send(Command(request=request))
+
+    async def completed(self, *requests):
+        """Wait for the end of these requests, or of all."""
+        ids = {each.id for each in requests} or self._requests
+        await self.require(lambda: ids <= {each.id for each in self.history.all(Completed)}, "the end of a request")
 
     def starts(self, *works):
         return sum(len(self.history.executions_of.get(each.id, ())) for each in works)

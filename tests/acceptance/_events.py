@@ -15,6 +15,8 @@ APP_JOBS = ("receipts", "exports", "archives", "renders", "heartbeat")
 ASYNC_JOB, DEF_JOB, SMALL_JOB, LIMITED_JOB, CRON_JOB = APP_JOBS
 SMALL_CAPACITY = 3
 GLOBAL_CONCURRENCY = {LIMITED_JOB: 3}
+ROWS = 4
+"""The number of the application's own rows, which its transactions and its jobs update."""
 SNOOZE = 0.1
 """The `after` of the action "snooze", which raises `Retry(counts=False)`."""
 CRON_PERIOD = 3
@@ -63,6 +65,14 @@ class Work:
     unique: str = ""
     batch: int = 0
     """If not 0, the caller passes this many jobs to `enqueue_many`."""
+    at: float = 0.0
+    """If not 0, the job's `at`, on the clock of the history. It is a whole second of UTC, so that jobs can share it."""
+    uses_delay: bool = False
+    """Whether `after` is passed as `delay`."""
+    row: int = 0
+    """If not 0, the application's row that the job updates."""
+    transaction: str = ""
+    """The ID of the request in whose transaction it is enqueued."""
 
     @property
     def members(self):
@@ -94,6 +104,33 @@ class Work:
 
 
 @attrs.frozen
+class Step:
+    """One step of a `Request`."""
+
+    kind: str
+    """One of "enqueue", "sleep", "cancel" (the job that was enqueued last), "pause" and "resume".
+
+    A transaction also has "update", "savepoint", "rollback to savepoint" and "rollback".
+    """
+    works: tuple[Work, ...] = ()
+    """The jobs to enqueue. Several make a batch."""
+    seconds: float = 0.0
+    row: int = 0
+    target: str = ""
+    """The job to pause or resume."""
+
+
+@attrs.frozen
+class Request:
+    """What a process of the `App` does for one client, step by step."""
+
+    id: str
+    steps: tuple[Step, ...]
+    is_transaction: bool = False
+    """Whether the steps run in one PostgreSQL transaction of the application, which then commits."""
+
+
+@attrs.frozen
 class Config:
     """What a process runs, and the settings in which it differs from the defaults."""
 
@@ -109,6 +146,12 @@ class Config:
     """Whether the process runs the application as an `App`."""
     unserved: tuple[str, ...] = ()
     """The jobs of the `App` that a worker does not serve."""
+    global_concurrency: int | None = GLOBAL_CONCURRENCY[LIMITED_JOB]
+    """What it declares for `LIMITED_JOB`."""
+    has_database: bool = False
+    """Whether the application has tables of its own in the store's PostgreSQL database."""
+    is_old: bool = False
+    """Whether it runs the code of Tenure 0.3.0."""
     plain_def: bool = False
     idle_channels: int = 0
     channel_settings: dict[str, int] = attrs.Factory(dict)
@@ -145,6 +188,13 @@ class Invoked(Event):
     work: Work
 
 
+class Pending(Event):
+    """An enqueue in a transaction returned this ID. Its `Returned` follows the commit or rollback."""
+
+    number: int
+    job_id: str
+
+
 class Returned(Event):
     number: int
     outcome: str
@@ -166,6 +216,37 @@ class Ended(Event):
     number: int
     outcome: str
     """Either "ok" or the name of an exception."""
+
+
+class Read(Event):
+    """An attempt began by reading the rows that transactions wrote for its job. Each has the ID of a call's work."""
+
+    job_id: str
+    rows: list[str]
+
+
+class Controlled(Event):
+    """A "cancel", "pause" or "resume" of the job `target` lasted from `since` to `time`."""
+
+    kind: str
+    since: float
+    target: str
+    job_id: str = ""
+    reply: bool | None = None
+    error: str = ""
+
+
+class Completed(Event):
+    """A request ended. `error` is what aborted its transaction."""
+
+    id: str
+    error: str = ""
+
+
+class Deadlock(Event):
+    """PostgreSQL logged a deadlock. Each of `sessions` is an `application_name` and the statement that waited."""
+
+    sessions: list[tuple[str, str]]
 
 
 class Fault(Event):
@@ -223,9 +304,14 @@ decode = msgspec.json.Decoder(
     | Terminated
     | Exited
     | Invoked
+    | Pending
     | Returned
     | Started
     | Ended
+    | Read
+    | Controlled
+    | Completed
+    | Deadlock
     | Fault
     | Stall
     | Logged

@@ -23,9 +23,12 @@ class Handlers:
     def __init__(self, runtime):
         self._runtime = runtime
         self._starts = Counter()
+        self.database = None
 
     async def run(self, work, follow_up=None):
         with self._execution(work) as action:
+            if self._uses_database(work):
+                await trio.to_thread.run_sync(self.database.run_job, work, actors.app.current_job().id)
             if action not in ("return", "block"):
                 try:
                     await trio.sleep(inf if action == "hang" else work.seconds)
@@ -41,7 +44,12 @@ class Handlers:
 
     def run_sync(self, work):
         with self._execution(work) as action:
+            if self._uses_database(work):
+                self.database.run_job(work, actors.app.current_job().id)
             self._finish(work, action)
+
+    def _uses_database(self, work):
+        return self.database is not None and (work.unique or work.transaction or work.row)
 
     def _finish(self, work, action):
         if action == "block":

@@ -10,10 +10,12 @@ import attrs
 from tests.acceptance._events import (
     CRON_JOB,
     Config,
+    Controlled,
     Ended,
     Exited,
     Invoked,
     Launched,
+    Pending,
     Ready,
     Returned,
     Stall,
@@ -49,6 +51,13 @@ class Call:
     outcome: str = "unknown"
     reply: object = None
     error: str = ""
+    pending: Pending | None = None
+    """In a transaction, what the enqueue itself returned. The call ends with the commit or rollback."""
+
+    @property
+    def replied(self):
+        """When the caller could go on."""
+        return self.pending.time if self.pending else self.end
 
 
 @attrs.define(eq=False)
@@ -76,6 +85,10 @@ class History:
         self.executions: list[Execution] = []
         self.calls_of: dict[str, list[Call]] = defaultdict(list)
         self.executions_of: dict[str, list[Execution]] = defaultdict(list)
+        self.holders_of: dict[str, list[Call]] = defaultdict(list)
+        """The enqueues in transactions that returned a job ID. Each keeps that job from starting until it ends."""
+        self.cancels_of: dict[str, list[Controlled]] = defaultdict(list)
+        """The calls that have cancelled a job ID, or may have."""
         self._events = defaultdict(list)
         self._open = {}
         for event in events:
@@ -103,6 +116,12 @@ class History:
                 call = self._open[process, event.number] = Call(process, event.work, event.time)
                 self.calls.append(call)
                 self.calls_of[event.work.id].append(call)
+            case Pending():
+                call = self._open[process, event.number]
+                call.pending = event
+                self.holders_of[event.job_id].append(call)
+            case Controlled(kind="cancel") if event.reply or event.error:
+                self.cancels_of[event.job_id].append(event)
             case Returned():
                 call = self._open.pop((process, event.number))
                 call.end, call.outcome, call.reply, call.error = event.time, event.outcome, event.reply, event.error
@@ -135,6 +154,11 @@ class History:
         in_turns = [(each.work.enqueued, each) for each in self.accepted("transfer") if each.work.enqueues]
         calls = (each for each in self.accepted("job") if not each.work.unique or self.executions_of.get(each.work.id))
         return [(each.work, each) for each in calls] + in_turns
+
+    def pauses(self, target):
+        """Return each pause of a job with its resume. The scenarios never overlap two pauses of one job."""
+        controls = [each for each in self.all(Controlled) if each.target == target and each.kind != "cancel"]
+        return list(zip(controls[::2], controls[1::2], strict=False))
 
     def has_succeeded(self, work):
         return any(each.outcome == "ok" for each in self.executions_of.get(work.id, ()))

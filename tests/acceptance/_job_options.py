@@ -2,27 +2,57 @@
 
 from __future__ import annotations
 
-from tests.acceptance._events import APP_JOBS, GLOBAL_CONCURRENCY, SNOOZE, DeadLetter
+from math import inf
+
+from tests.acceptance._contention import Contention
+from tests.acceptance._events import APP_JOBS, SNOOZE, Controlled, DeadLetter
 from tests.acceptance._excuses import Excuses
-from tests.actors.app.model._options import Enqueue, Run, violations
+from tests.acceptance._limits import declared_limits
+from tests.actors.app.model import _controls, _options
 
 
 def options(history):
-    """Lock keys, unique keys, global limits, start times and batches hold over all processes."""
-    excuses, failed = Excuses(history), {each.id for each in history.all(DeadLetter)}
+    """Lock keys, unique keys, global limits, start times, batches, cancels and pauses hold over all processes."""
+    excuses = Excuses(history)
+    enqueues = [*_enqueues(history, excuses)]
+    yield from _options.violations(enqueues, excuses.is_disturbed, history.slack)
+    yield from _controls.violations(enqueues, [*_bans(history)], excuses.is_disturbed, history.slack)
+
+
+def _enqueues(history, excuses):
+    failed, contention, times = {each.id for each in history.all(DeadLetter)}, Contention(history), {}
 
     def run_of(each):
         snoozed = SNOOZE if each.outcome == "Retry" else None
-        return Run(each.start, each.end, each.job_id, each.attempt, snoozed, excuses.dead_from(each))
+        claimed = each.start - _options.CLAIM_WITHIN - history.slack(each.start - _options.CLAIM_WITHIN, each.start)
+        limit = max(declared_limits(history, each.work.target, each.process, claimed, each.start))
+        return _options.Run(each.start, each.end, each.job_id, each.attempt, snoozed, excuses.dead_from(each), limit)
 
-    enqueues = []
     for call, *repeats in filter(None, history.calls_of.values()):
         work = call.work
         if work.target in APP_JOBS and not repeats:  # A repeated job enqueues its follow-up again.
             runs = [run_of(each) for each in history.executions_of.get(work.id, ())]
             batch, _, position = work.id.partition("+")
-            fields = work.lock, work.unique, work.after, batch if work.batch else "", int(position or 0)
-            enqueues.append(
-                Enqueue(work.id, work.target, call.start, call.end, call.reply, runs, work.id in failed, *fields)
+            fields = {"delay": work.after, "batch": batch if work.batch else "", "position": int(position or 0)}
+            if work.at and call.process.config.is_old:  # 0.3.0 turns `at` into a delay, which latency lengthens.
+                fields["delay"] = max(work.at - call.start, _options.CLOCK_ERROR)
+            elif work.at:  # Each is converted from a whole second, with an error of microseconds.
+                fields["at"] = next((each for each in times if abs(each - work.at) < 0.5), work.at)
+                times[fields["at"]] = None
+            yield _options.Enqueue(
+                *(work.id, work.target, call.start, call.end, call.reply, runs, work.id in failed),
+                *(work.lock, work.unique),
+                transaction=work.transaction,
+                is_cancelled=call.reply in history.cancels_of,
+                loses_key_at=contention.loses_key_at(call),
+                **fields,
             )
-    yield from violations(enqueues, GLOBAL_CONCURRENCY, excuses.is_disturbed, history.slack)
+
+
+def _bans(history):
+    for each in history.all(Controlled):
+        if each.kind == "cancel" and each.reply:
+            yield _controls.Ban("cancelled", each.job_id, each.time, inf)
+    for target in APP_JOBS:
+        for pause, resume in history.pauses(target):
+            yield _controls.Ban("paused", target, pause.time, resume.since)

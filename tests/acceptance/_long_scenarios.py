@@ -9,6 +9,7 @@ import trio
 from tests.acceptance._app_scenarios import KEYS, WORKER, ordinary_app_work, work_with_options
 from tests.acceptance._driver import ACCOUNTS
 from tests.acceptance._events import ASYNC_JOB, DEF_JOB, LIMITED_JOB, TUBE
+from tests.acceptance._option_mixture import mix_options
 from tests.acceptance._scenario import Scenario, servers_for
 
 ROLES = {"workers": ("worker",), "entities": ("host",), "both": ("worker", "host"), "app": WORKER}
@@ -27,6 +28,8 @@ UNMIXED_FAULTS = (
     ("postgresql", "postgresql", "restore", 5),
 )
 """The deployment, store, kind and seconds of the faults of workers that no mixture has."""
+MAX_OPTION_MIXTURE = 120
+"""Seconds. It makes ten times the calls of other mixtures, and the checkers compare pairs of calls."""
 RECOVERY = 25
 """Seconds of traffic after each step, in which nothing is excused any more."""
 
@@ -176,6 +179,9 @@ def long_scenarios(seconds, *, is_simulated=False):
                 alone.append(Scenario(f"{part}-{deployment}-{name}", run, part, deployment, 2))
             run = partial(run_steps, part=part, steps=list(steps.values()), seconds=seconds)
             mixtures.append(Scenario(f"{part}-{deployment}-mixture", run, part, deployment, 2))
+    for deployment in () if is_simulated else DEPLOYMENTS["app"]:
+        run = partial(mix_options, seconds=min(seconds, MAX_OPTION_MIXTURE))
+        mixtures.append(Scenario(f"app-{deployment}-option-mixture", run, "app", deployment, 3))
     for deployment, store, kind, length in () if is_simulated else UNMIXED_FAULTS:
         run = partial(run_steps, part="workers", steps=[partial(_store_fault, kind=kind, seconds=length, store=store)])
         alone.append(Scenario(f"workers-{deployment}-{kind.replace(' ', '-')}", run, "workers", deployment, 2))

@@ -1,6 +1,6 @@
 """The application as a real process: `tenure run tests.acceptance._program:workers`, `:entities`, `:both` or `:app`.
 
-After its imports, it prints a line and waits. Standard input then supplies one `Launch` and any number of commands,
+After its imports, it prints where Tenure is, and waits. Standard input then supplies one `Launch` and any commands,
 so the time at which a process joins does not depend on how long the imports take on a busy machine.
 """
 
@@ -15,6 +15,7 @@ import attrs
 import msgspec
 import trio
 
+import lifecycle
 from lifecycle import ServiceContext
 from tests.acceptance._application import Addresses, Application, Command, LogRecorder, Runtime
 from tests.acceptance._events import Config, encode
@@ -81,7 +82,7 @@ async def app(context: ServiceContext):
 
 
 async def _serve(system, *services):
-    print("imported", flush=True)
+    print(lifecycle.__file__, flush=True)
     commands = _Input()
     launch = await commands.read(Launch)
     history = os.open(launch.history, os.O_WRONLY | os.O_APPEND)

@@ -19,6 +19,7 @@ import trio
 from tests._missing import skip_or_fail
 from tests._ports import free_port
 from tests._postgres import require_postgres
+from tests._releases import release_with_tests
 from tests._subprocess import ROOT, environment
 from tests._temp_dirs import quick_place
 from tests.acceptance._application import Addresses
@@ -34,6 +35,7 @@ TENURE = str(Path(sys.executable).with_name("tenure"))
 SLOW_REPLY = 0.3
 SAMPLE_INTERVAL = 0.5
 MIN_STALL = 0.02
+OLD_RELEASE = "6c548342"
 # As in a container, the process gets its own loopback interface. The user namespace makes that possible without root.
 IN_CONTAINER = ("unshare", "-n" if os.geteuid() == 0 else "-rn", "sh", "-c", 'ip link set lo up && exec "$@"', "sh")
 
@@ -43,6 +45,8 @@ def require_programs(scenario):
     checks = {"postgresql": require_postgres, "etcd": lambda: require_etcd("default"), "redis": require_redis}
     for name in scenario.servers:
         checks[name]()
+    if scenario.old_processes:
+        release_with_tests(OLD_RELEASE)
     if scenario.deployment == "containers" and (not shutil.which("unshare") or run([*IN_CONTAINER, "true"]).returncode):
         skip_or_fail("cannot create a network namespace with unshare and ip")
 
@@ -116,7 +120,7 @@ class RealPlatform:
         self._scenario, self._folder, self._history, self._nursery = scenario, folder, history, nursery
         self._position = 0
         self._tubes = f"127.0.0.1:{free_port()}"
-        self._spares = []
+        self._spares = {False: [], True: []}
 
     def write(self, event):
         self._history.write(encode(event) + b"\n")
@@ -148,15 +152,18 @@ class RealPlatform:
             else {}
         )
 
-    async def prepare(self, count):
+    async def prepare(self):
         """Start processes that wait after their imports."""
-        for _ in range(count):
-            self._spares.append(await self._nursery.start(self._run_program))
+        for is_old in [False] * self._scenario.processes + [True] * self._scenario.old_processes:
+            self._spares[is_old].append(await self._nursery.start(self._run_program, is_old))
 
-    async def spawn(self):
-        return self._spares.pop() if self._spares else await self._nursery.start(self._run_program)
+    async def spawn(self, *, is_old):
+        spares = self._spares[is_old]
+        return spares.pop() if spares else await self._nursery.start(self._run_program, is_old)
 
-    async def _run_program(self, task_status):
+    async def _run_program(self, is_old, task_status):
+        commit = OLD_RELEASE if is_old else self._scenario.commit
+        root = release_with_tests(commit) if commit else ROOT
         page = free_port() if self._scenario.has_probes else None
         command = [TENURE, "run", f"tests.acceptance._program:{self._scenario.part}"]
         command += ["--page", f"127.0.0.1:{page}"] if page else []
@@ -169,15 +176,17 @@ class RealPlatform:
             with (self._folder / "stderr.log").open("ab") as log:
                 process = await trio.lowlevel.open_process(
                     [*(IN_CONTAINER if self.deployment == "containers" else ()), *command],
-                    cwd=ROOT,
-                    env=environment(),
+                    cwd=root,
+                    env=environment() | ({"PYTHONPATH": str(root)} if commit else {}),
                     stdin=PIPE,
                     stdout=PIPE,
                     stderr=log,
                     start_new_session=True,  # Otherwise a paused process gets SIGHUP when the invoking shell exits.
                 )
             try:
-                assert await process.stdout.receive_some(), f"the application did not start; see {log.name}"
+                imported = await process.stdout.receive_some()
+                assert imported, f"the application did not start; see {log.name}"
+                assert not commit or imported.startswith(bytes(root)), f"it imported {imported}, not {commit}"
                 program = Program(self, process, proxies, page)
                 task_status.started(program)
                 async with trio.open_nursery() as nursery:
@@ -249,4 +258,6 @@ async def open_platform(scenario, folder):
         options = {"with_sentinel": scenario.deployment == "sentinel", "with_pooler": scenario.has_pooler}
         await platform.stores.start(servers, scenario.servers, **options)
         yield platform
+        for each in platform.stores.deadlocks():
+            platform.write(each)
         nursery.cancel_scope.cancel()

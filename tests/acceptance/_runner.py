@@ -8,14 +8,19 @@ from itertools import chain, zip_longest
 
 import trio
 
-from tests.acceptance import _app_scenarios, _entity_scenarios, _worker_scenarios
+from tests.acceptance import _app_scenarios, _entity_scenarios, _option_mixture, _worker_scenarios
 from tests.acceptance._checkers import Violation, check
 from tests.acceptance._driver import drive
 from tests.acceptance._events import Stall, encode
 from tests.acceptance._history import History
 from tests.acceptance._real import MIN_STALL, open_platform
 
-_GROUPS = (_worker_scenarios.SCENARIOS, _entity_scenarios.SCENARIOS, _app_scenarios.SCENARIOS)
+_GROUPS = (
+    _worker_scenarios.SCENARIOS,
+    _entity_scenarios.SCENARIOS,
+    _app_scenarios.SCENARIOS,
+    _option_mixture.SCENARIOS,
+)
 SHORT_SCENARIOS = [*filter(None, chain(*zip_longest(*_GROUPS)))]
 
 HEARTBEAT = 0.05
@@ -32,7 +37,7 @@ async def run_all(scenarios, folder, seed, *, jobs, time_limit, on_end=lambda sc
         place.mkdir(parents=True)
         try:
             async with open_platform(scenario, place) as platform:
-                await platform.prepare(scenario.processes)
+                await platform.prepare()
                 task_status.started()
                 with trio.fail_after(time_limit):
                     await drive(scenario, platform, seed)

@@ -35,7 +35,8 @@ def unsettled(history):
     if audit.stored_jobs:
         yield f"{audit.stored_jobs} jobs are still stored"
     for work, call in history.accepted_jobs():
-        if not history.has_succeeded(work) and work.id not in dead and not _may_be_lost(history, call):
+        is_cancelled = work.target == call.work.target and call.reply in history.cancels_of
+        if not (history.has_succeeded(work) or work.id in dead or is_cancelled or _may_be_lost(history, call)):
             yield f"{work.id} was accepted, but is neither completed nor a dead letter"
     fired = Counter(audit.fired)
     for call in history.accepted("remind"):

@@ -12,6 +12,7 @@ import trio
 
 from actors.testing import eventually
 from tests._postgres import PostgresServer, sql, until
+from tests.acceptance._server_log import LOG_SETTINGS, deadlocks
 from tests.leases._etcd import EtcdServer
 from tests.leases.payload._redis import RedisServer, SentinelServer
 
@@ -37,6 +38,7 @@ class Stores:
         self.pooler = None
         """The endpoint of PgBouncer, if the processes connect through it."""
         self.sentinel = self._replica = self._stack = None
+        self._logs = []
 
     async def start(self, stack, names, *, with_sentinel, with_pooler):
         async def launch(server):
@@ -61,9 +63,14 @@ class Stores:
                 await self._wait_for_replica()
 
     async def _start_postgres(self, primary=None):
-        server = self._stack.push(await in_thread(partial(PostgresServer, primary=primary)))
+        server = self._stack.push(await in_thread(partial(PostgresServer, primary=primary, **LOG_SETTINGS)))
+        self._logs.append(server.place / "log")
         await in_thread(server.start)
         return server
+
+    def deadlocks(self):
+        """Return an event for each deadlock in the logs of the PostgreSQL servers."""
+        return [each for log in self._logs for each in deadlocks(log.read_text(errors="replace"))]
 
     def fault(self, kind, store):
         """Return a context manager for a fault of a whole store."""

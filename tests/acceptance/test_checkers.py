@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from itertools import count
-
 import attrs
 import pytest
 
@@ -14,98 +12,28 @@ from tests.acceptance._events import (
     CRON_PERIOD,
     DEF_JOB,
     LIMITED_JOB,
-    Audited,
     Config,
     DeadLetter,
-    Ended,
     Exited,
     Fault,
     Invoked,
     Launched,
     Logged,
     Measured,
-    Ready,
-    Returned,
     Stall,
-    Started,
     Terminated,
     Work,
-    decode,
-    encode,
 )
 from tests.acceptance._expected_failures import EXPECTED_FAILURES, RULES, ExpectedFailure, judge
 from tests.acceptance._history import History
 from tests.acceptance._runner import SHORT_SCENARIOS
+from tests.acceptance._story import END, Story
 
-END = 1000.0
 JOB = Work("job", "job", "images")
 APP_JOB = Work("job", "job", ASYNC_JOB)
 TRANSFER = Work("transfer", "transfer", "Account", "alice", to="alice")
 READ = Work("read", "read", "Account", "alice")
 REMINDER = Work("reminder", "remind", "Timer", "timer", after=1)
-
-
-class Story:
-    """Writes a history by hand. The processes "a" and "b" have every role, and stop cleanly unless they exit first."""
-
-    def __init__(self, deployment="sqlite", **config):
-        self.events, self.numbers, self.running = [], count(), ["a", "b"]
-        self.audit = {"accounts": {"alice": {}}}
-        for name in self.running:
-            self.add(0, name, Launched, Config(("web", "worker", "host"), **config), deployment)
-            self.add(0, name, Ready)
-
-    def add(self, time, process, event_type, *args):
-        self.events.append(event_type(*args, process=process, time=time))
-
-    def call(self, work, start, end=None, outcome="ok", reply=None, process="a"):
-        number = next(self.numbers)
-        self.add(start, process, Invoked, number, work)
-        self.add(end or start + 0.01, process, Returned, number, outcome, reply, "" if outcome == "ok" else "Error")
-
-    def run(self, work, start, end=None, outcome="ok", process="a", attempt=1):
-        number = next(self.numbers)
-        self.add(start, process, Started, number, work, work.id, attempt)
-        if outcome:
-            self.add(end or start + 0.005, process, Ended, number, outcome)
-
-    def job(self, work, put, start, *args, **options):
-        self.call(work, put, reply=work.id)
-        self.run(work, start, *args, **options)
-
-    def remind(self, work, *ticks):
-        self.call(work, 1)
-        self.run(work.derive("schedule", "Timer", work.key), 1)
-        for tick in ticks:
-            self.run(work, tick)
-        self.audit["fired"] = [work.id] * len(ticks)
-
-    def transfers(self, *ids, credits=None):
-        debits = [(each, "alice", "direct") for each in ids]
-        self.audit["accounts"] = {"alice": {"debits": debits, "credits": list(ids if credits is None else credits)}}
-
-    def exit(self, time, process, status):
-        self.running.remove(process)
-        self.add(time, process, Exited, status)
-
-    def kill(self, time, process):
-        self.add(time, process, Fault, "kill", time)
-        self.exit(time, process, -9)
-
-    def violations(self):
-        events = [*self.events, Audited(time=END, **self.audit)]
-        for name in self.running:
-            events += [Terminated(process=name, time=END), Exited(0, process=name, time=END + 1)]
-        events.sort(key=lambda each: each.time)
-        return check(History(decode(encode(each)) for each in events))
-
-    def passes(self):
-        assert self.violations() == []
-
-    def violates(self, checker, text):
-        found = self.violations()
-        assert {each.checker for each in found} == {checker}, found
-        assert all(text in each.text for each in found), found
 
 
 @pytest.fixture

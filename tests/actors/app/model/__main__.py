@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import argparse
+import subprocess
 import sys
 import time
 
 from actors.testing import SimulationFailed, run_simulation
+from tests._releases import release_with_tests
 
 from ._entities import check_entities
 from ._run import check_app
@@ -15,7 +17,11 @@ parser = argparse.ArgumentParser(description="Check the jobs of an App under sim
 parser.add_argument("--count", type=int, default=1, help="the number of seeds")
 parser.add_argument("--first", type=int, default=0, help="the first seed")
 parser.add_argument("--entities", action="store_true", help="check workflows, topics and outside calls instead")
+parser.add_argument("--release", metavar="COMMIT", help="check the code of a release instead")
 options = parser.parse_args()
+if options.release:  # `-m` looks in the working directory first.
+    arguments = [f"--count={options.count}", f"--first={options.first}", *["--entities"] * options.entities]
+    sys.exit(subprocess.call([sys.executable, "-m", __package__, *arguments], cwd=release_with_tests(options.release)))
 began, failed = time.process_time(), []
 for seed in range(options.first, options.first + options.count):
     try:

@@ -15,6 +15,7 @@ import attrs
 CLAIM_WITHIN = 1.0
 """Seconds from a claim to the start of its attempt, unless something disturbs it."""
 CLOCK_ERROR = 0.02
+STORE_TIMEOUT = 5.0
 
 
 @attrs.frozen(eq=False)
@@ -30,6 +31,8 @@ class Run:
     """The `after` of the `Retry(counts=False)` that it raised."""
     dead_from: float = inf
     """When its worker could first be taken for dead, and so lose the job, its key and its place under a limit."""
+    limit: float = inf
+    """The highest `global_concurrency` that can have applied to its claim."""
 
     @property
     def is_stale(self):
@@ -56,28 +59,53 @@ class Enqueue:
     lock: str = ""
     unique: str = ""
     delay: float = 0.0
-    """Seconds from `start` to its `at`."""
+    """Seconds from a moment of the call to its due time."""
     batch: str = ""
     position: int = 0
+    at: float = -inf
+    """Its `at`, which no latency changes. Two calls with the same `at` have exactly the same value."""
+    transaction: str = ""
+    """The application's transaction. The call then ends with that."""
+    is_cancelled: bool = False
+    """Whether the job that it names may have been cancelled."""
+    loses_key_at: float = inf
+    """When a transaction could first make its waiting job give up the unique key. It is -inf if it never had it."""
+
+    @property
+    def earliest_due(self):
+        return max(self.at, self.start + self.delay)
+
+    @property
+    def latest_due(self):
+        return max(self.at, self.end + self.delay)
 
 
-def violations(enqueues, limits, is_disturbed, slack=lambda start, end: 0):
+def violations(enqueues, is_disturbed, slack=lambda start, end: 0):
     """Yield a line for each violation.
 
-    `limits` has the `global_concurrency` of each type with one. `is_disturbed` says whether a fault or a shutdown had
-    an effect between two times, and `slack` by how many seconds the machine may have delayed a step between them.
+    `is_disturbed` says whether a fault or a shutdown had an effect between two times, and `slack` by how many seconds
+    the machine may have delayed a step between them.
     """
+    enqueues = [part for each in enqueues for part in _split_late_request(each, is_disturbed)]
     for key, jobs in _grouped(enqueues, lambda each: each.lock).items():
-        yield from _at_most(1, jobs, f"the lock key {key!r}")
+        yield from _at_most(lambda run: 1, jobs, f"the lock key {key!r}")
         yield from _lock_order(jobs)
-    for name, limit in limits.items():
-        yield from _at_most(limit, [each for each in enqueues if each.type == name], f"the limit of {name}")
+    for name, jobs in _grouped(enqueues, lambda each: each.type).items():
+        yield from _at_most(lambda run: run.limit, jobs, f"the limit of {name}")
     for calls in _grouped(enqueues, lambda each: each.unique and (each.type, each.unique)).values():
         yield from _unique(calls, is_disturbed, slack)
     for calls in _grouped(enqueues, lambda each: each.batch).values():
         yield from _all_or_none(calls)
     for each in enqueues:
         yield from _attempts(each, is_disturbed)
+
+
+def _split_late_request(call, is_disturbed):
+    """Return a call as two if its first request timed out, and arrived after its second had found a duplicate."""
+    has_both = call.unique and call.id and call.runs and call.runs[0].job_id != call.id
+    if has_both and call.end - call.start > STORE_TIMEOUT - CLOCK_ERROR and is_disturbed(call.start, call.end):
+        return [attrs.evolve(call, runs=[], has_failed=False), attrs.evolve(call, id=None, end=inf)]
+    return [call]
 
 
 def _grouped(items, key):
@@ -87,11 +115,11 @@ def _grouped(items, key):
     return groups
 
 
-def _at_most(limit, jobs, what):
+def _at_most(limit_of, jobs, what):
     runs = [(job, run) for job in jobs for run in job.runs]
-    for job, run in runs:
+    for job, run in (each for each in runs if limit_of(each[1]) < inf):
         others = [other.name for other, each in runs if each is not run and each.is_owner_at(run.start)]
-        if run.is_owner_at(run.start) and len(others) >= limit:
+        if run.is_owner_at(run.start) and len(others) >= limit_of(run):
             yield f"{job.name} started beside {', '.join(others)}, which {what} forbids"
 
 
@@ -106,10 +134,15 @@ def _lock_order(jobs):
 
 
 def _is_due_before(first, second):
-    if first.batch and first.batch == second.batch and not (first.delay or second.delay):
+    """Ties are in the order of the enqueues."""
+    is_tie = first.at == second.at and not (first.delay or second.delay)
+    if is_tie and first.batch and first.batch == second.batch:
         return first.position < second.position
-    error = CLOCK_ERROR if first.delay or second.delay else 0
-    return first.id is not None and first.end + first.delay + error < second.start + second.delay
+    if is_tie and first.transaction and first.transaction == second.transaction:
+        return first.start < second.start
+    if first.id is None:
+        return False
+    return first.end < second.start if is_tie else first.latest_due + CLOCK_ERROR < second.earliest_due
 
 
 def _unique(calls, is_disturbed, slack):
@@ -118,7 +151,7 @@ def _unique(calls, is_disturbed, slack):
     returns = _grouped(calls, lambda each: each.id)
     for id, same in returns.items():
         starts = [run.start for run in jobs[id].runs] if id in jobs else []
-        if not starts and any(each.has_failed and not each.runs for each in calls):
+        if same[0].is_cancelled or (not starts and any(each.has_failed and not each.runs for each in calls)):
             continue
         for call in same:
             if not any(call.start <= each for each in starts):
@@ -129,7 +162,8 @@ def _unique(calls, is_disturbed, slack):
         # A claim clears the key, even if a fault then keeps its attempt from starting.
         if all(
             stored + margin < job.runs[0].start
-            and not (job.start + job.delay <= stored and is_disturbed(job.start + job.delay, stored + margin))
+            and stored < job.loses_key_at
+            and not (job.earliest_due <= stored and is_disturbed(job.earliest_due, stored + margin))
             for job in map(jobs.get, pair)
         ):
             yield f"{jobs[pair[0]].name} and {jobs[pair[1]].name} both waited with one unique key"
@@ -137,7 +171,7 @@ def _unique(calls, is_disturbed, slack):
 
 def _all_or_none(calls):
     is_stored = any(each.id or each.runs or each.has_failed for each in calls)
-    missing = [each.name for each in calls if not (each.runs or each.has_failed or each.unique)]
+    missing = [each.name for each in calls if not (each.runs or each.has_failed or each.unique or each.is_cancelled)]
     if is_stored and missing:
         yield f"enqueue_many stored only part of the batch {calls[0].batch}, without {', '.join(missing)}"
 
@@ -146,8 +180,8 @@ def _attempts(job, is_disturbed):
     for run in job.runs:
         if job.id not in (None, run.job_id):
             yield f"{job.name} ran as {run.job_id}, but its enqueue returned {job.id}"
-        if run.start < job.start + job.delay - CLOCK_ERROR:
-            yield f"{job.name} started {job.start + job.delay - run.start:.2f} s before it was due"
+        if run.start < job.earliest_due - CLOCK_ERROR:
+            yield f"{job.name} started {job.earliest_due - run.start:.2f} s before it was due"
     for earlier, later in pairwise(job.runs):
         if earlier.snoozed is not None and not (earlier.is_stale or later.is_stale):
             if later.number != earlier.number:

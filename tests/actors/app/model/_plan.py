@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from math import inf
+from math import ceil, inf
 from random import Random
 
 import attrs
@@ -10,6 +10,7 @@ import attrs
 DURATION = 60.0
 """Seconds of enqueues, deploys and faults."""
 SNOOZE = 2.0
+MAX_BACKOFF = 2.0
 
 
 @attrs.frozen
@@ -41,7 +42,7 @@ class JobType:
     retries: int
     is_def: bool
     limit: int | None = None
-    """Its `global_concurrency`."""
+    """Its `global_concurrency`, except in the canary."""
 
 
 @attrs.define(eq=False)
@@ -52,6 +53,9 @@ class Process:
     concurrency: dict[str, int]
     seen: float
     """The last time at which it was alive, to within `_rules.TICK`."""
+    limits: dict[str, int | None] = attrs.Factory(dict)
+    """The `global_concurrency` that it declares for each type."""
+    launched: float = attrs.Factory(lambda self: self.seen, takes_self=True)
     ready: float = inf
     stopping: float = inf
     has_exited: bool = False
@@ -72,6 +76,32 @@ class Attempt:
 
 
 @attrs.define(eq=False)
+class Control:
+    """A call of `cancel`, `pause` or `resume`, which is planned for the time `at`. It ends only if it succeeds."""
+
+    at: float
+    start: float = inf
+    end: float = inf
+    result: bool | None = None
+
+
+@attrs.frozen
+class Pause:
+    type: JobType
+    pause: Control
+    resume: Control
+
+
+@attrs.frozen
+class Canary:
+    """A worker that declares other limits, and stops for good."""
+
+    at: float
+    seconds: float
+    limits: dict[str, int | None]
+
+
+@attrs.define(eq=False)
 class Job:
     number: int
     type: JobType
@@ -83,8 +113,10 @@ class Job:
     """The attempts that take the action. Later ones return."""
     priority: int
     delay: float
-    uses_at: bool = False
-    """Whether the delay is given as `at`."""
+    not_before: float | None = None
+    """Its `at`, which it has instead of a delay. It may be in the past, and jobs may share it."""
+    cancel: Control | None = None
+    """Its `at` is the seconds after the enqueue."""
     lock: str = ""
     unique: str = ""
     batch: int | None = None
@@ -105,7 +137,11 @@ class Job:
 
     @property
     def due(self):
-        return self.accepted + self.delay
+        return max(self.accepted + self.delay, self.not_before or 0)
+
+    @property
+    def earliest_due(self):
+        return max(self.enqueued + self.delay, self.not_before or 0)
 
 
 @attrs.frozen
@@ -116,6 +152,8 @@ class Plan:
     types: list[JobType]
     jobs: list[Job]
     """In the order of their enqueues."""
+    pauses: list[Pause] = attrs.Factory(list)
+    canary: Canary | None = None
 
 
 def draw_plan(seed):
@@ -139,21 +177,42 @@ def draw_plan(seed):
         )
         for number, at in enumerate(times)
     ]
+    pauses, canary = [], None
     if random.random() < 0.7:
         types = _draw_options(random, types, jobs)
+        pauses = [_draw_pause(random, each) for each in types if random.random() < 0.3]
+        if url.startswith("postgresql") and random.random() < 0.6:
+            limits = {each.name: random.choice([None, 1, 8]) for each in types}
+            canary = Canary(random.uniform(0, DURATION / 3), random.uniform(1, 10), limits)
     for job in jobs:
         job.seconds = min(job.seconds, 20 if job.action == "return" else 1)
+        if url.startswith("sqlite") and "clock_skew" in profile.outages:
+            job.delay, job.not_before = 0, None  # The host's clock is the store's, so its steps move due times.
     if profile.has_poison:
         poison = random.choice(jobs)
         poison.type, poison.action, poison.failures = types[0], "kill", inf
-    return Plan(profile, url, hosts, types, jobs)
+        if types[0].limit == 1:  # It competes for its place with a backlog.
+            poison.priority = 1
+            for job in jobs:
+                if job.type == types[0] and job.action == "return":
+                    job.seconds = 20
+    return Plan(profile, url, hosts, types, jobs, pauses, canary)
+
+
+def _draw_pause(random, job_type):
+    at = random.uniform(0, DURATION - 20)
+    return Pause(job_type, Control(at), Control(at + random.uniform(1, 20)))
 
 
 def _draw_options(random, types, jobs):
-    """Give keys to some jobs, and join some in batches. Return the types, some with a global limit."""
+    """Give keys and times to some jobs, cancel some, and join some in batches. Return the types, with their limits."""
     limited = {each: attrs.evolve(each, limit=random.choice([None, None, 1, 3])) for each in types}
     for job in jobs:
-        job.type, job.uses_at = limited[job.type], random.random() < 0.5
+        job.type = limited[job.type]
+        if random.random() < 0.5:
+            job.not_before, job.delay = random.choice([-60, *[ceil(job.at / 10 + 0.3) * 10] * 2]), 0
+        if random.random() < 0.1:
+            job.cancel = Control(random.choice([0, 0.5, 4]))
         job.lock, job.unique = random.choice(["", "", "a", "b"]), random.choice(["", "", "", "a", "a", "b"])
         if random.random() < 0.1:
             job.action, job.failures = "snooze", random.choice([1, 3])

@@ -1,0 +1,71 @@
+"""What open transactions may do to the calls and jobs that have their unique keys."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from math import inf
+
+KEY_WAIT = 0.25
+"""Seconds for which an enqueue waits for another's uncommitted call with its key. It then stores a second job."""
+HOLD = 1.0
+"""Seconds for which a job must be due before a claim that finds it held by a transaction frees its key."""
+_TOLERANCE = 0.8
+"""The share of those times that must have passed."""
+
+
+class Contention:
+    def __init__(self, history):
+        self._history = history
+        self._calls = defaultdict(list)
+        for each in history.calls:
+            if each.work.unique:
+                self._calls[each.work.target, each.work.unique].append(each)
+
+    def _rivals(self, call):
+        """Return the other callers' uncommitted calls that `call`, or the rest of its batch, can have met."""
+        batch = [each for each in self._history.calls if _batch_of(each) == _batch_of(call)]
+        return [
+            other
+            for each in batch
+            for other in self._calls.get((each.work.target, each.work.unique), ())
+            if _caller(other) != _caller(call) and other.start < call.replied and call.start < other.end
+        ]
+
+    def loses_key_at(self, call):
+        """Return `Enqueue.loses_key_at` for the call that stored a job."""
+        work = call.work
+        if not (work.unique and call.process.config.has_database and self._history.executions_of.get(work.id)):
+            return inf
+        if call.replied - call.start > KEY_WAIT * _TOLERANCE and self._rivals(call):
+            return -inf
+        overdue = max(work.at, call.start + work.after) + HOLD * _TOLERANCE
+        holders = (each for each in self._history.holders_of.get(call.reply, ()) if overdue < each.end)
+        return min((max(overdue, each.start) for each in holders if _caller(each) != _caller(call)), default=inf)
+
+    def held_until(self, job_id, time):
+        """Return the end of the transactions that had been given `job_id` by `time`. Its run waits for their rows."""
+        return max((each.end for each in self._history.holders_of.get(job_id, ()) if each.start <= time), default=-inf)
+
+    def blocked_until(self, call):
+        """Return until when `call` may wait because it or its rival comes from 0.3.0, whose keys block each other."""
+        if not any(each.config.is_old for each in self._history.processes.values()):
+            return -inf
+        # A call outside a transaction needs one of its process's few connections, which blocked calls occupy.
+        pooled = [each for each in self._history.calls if each.process is call.process and not each.work.transaction]
+        waiting = [call] if call.work.transaction else pooled
+        ends = (
+            min(each.replied, rival.end)
+            for each in waiting
+            if each.start <= call.replied and call.start <= each.replied
+            for rival in self._rivals(each)
+            if each.process.config.is_old or rival.process.config.is_old
+        )
+        return max(ends, default=-inf)
+
+
+def _batch_of(call):
+    return call.work.id.partition("+")[0]
+
+
+def _caller(call):
+    return call.work.transaction or _batch_of(call)
