@@ -6,6 +6,7 @@ from math import inf
 
 import attrs
 
+from tests.acceptance._contention import Contention
 from tests.acceptance._delay import STEP, delay
 from tests.acceptance._events import PLANNED_FAILURE, Controlled, DeadLetter, Logged, Measured
 from tests.acceptance._excuses import (
@@ -14,6 +15,7 @@ from tests.acceptance._excuses import (
     RECOVERY,
     REQUEST_TIMEOUT,
     START_WITHIN,
+    STORE_TIMEOUT,
     WORK_DEADLINE,
     Excuses,
     blocks_loop,
@@ -100,9 +102,11 @@ def isolation(history):
 
 def availability(history):
     """Calls fail and processes exit only during a fault that affects them."""
-    excuses = Excuses(history)
+    excuses, contention = Excuses(history), Contention(history)
     for each in history.all(Controlled):
-        if each.error:
+        # A cancel waits for the transactions that have been given the job's ID, and can time out.
+        is_held = contention.held_until(each.job_id, each.since + START_WITHIN) > each.since + STORE_TIMEOUT - 1
+        if each.error and not is_held:
             yield f"a {each.kind} in {each.process} failed after {each.time - each.since:.1f} s: {each.error}"
     for call in (each for each in history.calls if not each.work.transaction):  # `transactions` judges those.
         if call.outcome != "ok" and not _may_fail(history, excuses, call):

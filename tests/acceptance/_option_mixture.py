@@ -125,14 +125,20 @@ class Requests:
         return self._request(_enqueue(*jobs))
 
     def long_transaction(self, key):
-        """Add or repeat a key, and stay open."""
+        """Add a key of one job, repeat that of `waiting_job`, and stay open."""
         ending = [Step("rollback")] * (self.random.random() < 0.3)
-        jobs = self._job(target=DEF_JOB, unique=key, lock=""), self._job(unique="")
+        jobs = self._job(target=DEF_JOB, unique=key), self._job(target=ASYNC_JOB, unique=key), self._job(unique="")
         return self._transaction(*map(_enqueue, jobs), _sleep(LONG_TRANSACTION), *ending)
 
+    def waiting_job(self, key):
+        """Enqueue a job that becomes due while a long transaction holds it, and perhaps cancel it then."""
+        job = self._job(target=ASYNC_JOB, unique=key, after=1.5, uses_delay=True, at=0.0)
+        cancel = _sleep(self.random.choice([1, 3])), Step("cancel")
+        return self._request(_enqueue(job), *cancel * (self.random.random() < 0.5))
+
     def duplicate(self, key):
-        """Repeat the key of a long transaction."""
-        step = _enqueue(self._job(target=DEF_JOB, unique=key, lock=""))
+        """Repeat the key that a long transaction has added."""
+        step = _enqueue(self._job(target=DEF_JOB, unique=key))
         return self.random.choice([self._request, self._request, self._transaction])(step)
 
     def opposite_orders(self):
@@ -198,8 +204,8 @@ class _Mixture:
             await trio.sleep(draw.random.uniform(0, 3))
             if not self._has_time(LONG_TRANSACTION):
                 return
-            if draw.random.random() < 0.3:
-                self._send(draw, draw.duplicate(key))
+            self._send(draw, draw.waiting_job(key))
+            await trio.sleep(0.3)
             requests = self._send(draw, draw.long_transaction(key))
             await trio.sleep(0.5)
             self._send(draw, *(draw.duplicate(key) for _ in range(8)))

@@ -106,6 +106,14 @@ def test_one_transaction_may_hold_a_job_but_a_chain_of_them_may_not(app, count):
     judge(app, count > 1, "delay", "first waited")
 
 
+@pytest.mark.parametrize("committed", [1.5, 9])
+def test_a_cancel_may_fail_only_while_a_transaction_holds_its_job(app, committed):
+    app.job(evolve(UNIQUE, after=8), 1, 9.1)
+    app.call_in_transaction(DUPLICATE, 1.1, 1.2, committed, "first")
+    app.add(7, "a", Controlled, "cancel", 2, ASYNC_JOB, "first", None, "StoreUnavailable")
+    judge(app, committed < 2, "availability", "a cancel in a failed")
+
+
 @pytest.mark.parametrize(("holder", "replied"), [("a", 2.3), ("a", 8.01), ("old", 8.01), ("old", 11)])
 def test_only_the_open_key_of_an_old_process_may_stall_a_transaction(app, holder, replied):
     app.call_in_transaction(first := evolve(UNIQUE, transaction="long"), 1, 1.01, 8, process=holder)
