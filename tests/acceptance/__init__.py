@@ -18,7 +18,8 @@ worker and a producer of release 0.3.0, which excuse only this:
   other calls outside transactions.
 * A deadlock may involve a survey of 0.3.0, or an enqueue and a transaction of 0.3.0. It may abort its own victim.
 * The `at` of a 0.3.0 producer moves by the duration of the enqueue.
-* A 0.3.0 worker may obey the limit of the worker that started last.
+* A cancel in 0.3.0 may time out while a transaction holds its job.
+* A 0.3.0 worker obeys only the stored limit. If it is the live worker that started last, nobody repairs that limit.
 
 Checkers (`_checkers`; `_excuses` says what a fault excuses):
 

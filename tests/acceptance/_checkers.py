@@ -104,9 +104,9 @@ def availability(history):
     """Calls fail and processes exit only during a fault that affects them."""
     excuses, contention = Excuses(history), Contention(history)
     for each in history.all(Controlled):
-        # A cancel waits for the transactions that have been given the job's ID, and can time out.
+        # In 0.3.0, a cancel waits for the transactions that have been given the job's ID, and can time out.
         is_held = contention.held_until(each.job_id, each.since + START_WITHIN) > each.since + STORE_TIMEOUT - 1
-        if each.error and not is_held:
+        if each.error and not (is_held and history.processes[each.process].config.is_old):
             yield f"a {each.kind} in {each.process} failed after {each.time - each.since:.1f} s: {each.error}"
     for call in (each for each in history.calls if not each.work.transaction):  # `transactions` judges those.
         if call.outcome != "ok" and not _may_fail(history, excuses, call):

@@ -6,7 +6,10 @@ from collections import defaultdict
 from math import inf
 
 KEY_WAIT = 0.25
-"""Seconds for which an enqueue waits for another's uncommitted call with its key. It then stores a second job."""
+"""Seconds that a transaction waits, in all, for others' uncommitted calls with its keys. It then stores second jobs.
+
+An enqueue outside a transaction does so at once.
+"""
 HOLD = 1.0
 """Seconds for which a job must be due before a claim that finds it held by a transaction frees its key."""
 _TOLERANCE = 0.8
@@ -36,7 +39,10 @@ class Contention:
         work = call.work
         if not (work.unique and call.process.config.has_database and self._history.executions_of.get(work.id)):
             return inf
-        if call.replied - call.start > KEY_WAIT * _TOLERANCE and self._rivals(call):
+        earlier = (each for each in self._history.calls if _caller(each) == _caller(call) and each.start <= call.start)
+        waited = sum({_batch_of(each): each.replied - each.start for each in earlier}.values())
+        has_waited = not work.transaction or waited > KEY_WAIT * _TOLERANCE
+        if has_waited and any(each.work.transaction for each in self._rivals(call)):
             return -inf
         overdue = max(work.at, call.start + work.after) + HOLD * _TOLERANCE
         holders = (each for each in self._history.holders_of.get(call.reply, ()) if overdue < each.end)

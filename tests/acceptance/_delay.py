@@ -10,7 +10,7 @@ from math import ceil, floor, inf
 from tests.acceptance._contention import HOLD, Contention
 from tests.acceptance._events import APP_JOBS, CONCURRENCY, GLOBAL_CONCURRENCY, PLANNED_FAILURE, SMALL_JOB, SNOOZE
 from tests.acceptance._excuses import COMMIT_WITHIN, RECOVERY, START_WITHIN, Excuses
-from tests.acceptance._limits import declared_limits
+from tests.acceptance._limits import lowest_limit
 
 STEP = 0.1
 """The resolution in seconds at which free slots are sampled."""
@@ -124,6 +124,8 @@ class _Slots:
                 return False
             if work.role == "host" and self._running((work.target, work.key), time):
                 return False
+            if not caller and self._running((work.target, ""), time) >= lowest_limit(self._history, work.target, time):
+                return False
             if not caller and any(pause.since <= time <= resume.time for pause, resume in pauses):
                 return False
             return caller is not None or any(self._has_slot(each, work, time) for each in processes)
@@ -147,8 +149,6 @@ class _Slots:
             and not process.config.script
             and work.target not in process.config.unserved
             and self._running((process, work.target), time) < CONCURRENCY.get(work.target, STORED_MESSAGES_PER_TYPE)
-            and self._running((work.target, ""), time)
-            < min(declared_limits(self._history, work.target, process, time, time))
             and not any(
                 each.process == process.name
                 and each.affects(work)

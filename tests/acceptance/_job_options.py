@@ -7,7 +7,7 @@ from math import inf
 from tests.acceptance._contention import Contention
 from tests.acceptance._events import APP_JOBS, SNOOZE, Controlled, DeadLetter
 from tests.acceptance._excuses import Excuses
-from tests.acceptance._limits import declared_limits
+from tests.acceptance._limits import highest_limit
 from tests.actors.app.model import _controls, _options
 
 
@@ -25,7 +25,7 @@ def _enqueues(history, excuses):
     def run_of(each):
         snoozed = SNOOZE if each.outcome == "Retry" else None
         claimed = each.start - _options.CLAIM_WITHIN - history.slack(each.start - _options.CLAIM_WITHIN, each.start)
-        limit = max(declared_limits(history, each.work.target, each.process, claimed, each.start))
+        limit = highest_limit(history, each.work.target, each.process, claimed, each.start)
         return _options.Run(each.start, each.end, each.job_id, each.attempt, snoozed, excuses.dead_from(each), limit)
 
     for call, *repeats in filter(None, history.calls_of.values()):

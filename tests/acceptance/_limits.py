@@ -1,19 +1,52 @@
-"""Which `global_concurrency` applies while workers with different values come and go."""
+"""Which `global_concurrency` applies while workers with different values come and go.
+
+A claim obeys its worker's own limit and the stored one, which heartbeats set to that of the live worker that joined
+last. Release 0.3.0 obeys only the stored one, and sets it only when it starts.
+"""
 
 from __future__ import annotations
 
 from math import inf
 
 from tests.acceptance._events import LIMITED_JOB
+from tests.acceptance._excuses import APP_FAILOVER
+
+HEARTBEAT = 5.0
 
 
-def declared_limits(history, target, process, start, end):
-    """Return the limits that can apply to a claim of `process` between two times: those of the live workers."""
+def highest_limit(history, target, process, start, end):
+    """Return the highest limit that can apply to a claim of `process` between two times."""
     if target != LIMITED_JOB:
-        return {inf}
-    workers = [each for each in history.processes.values() if "worker" in each.config.roles and each.launched <= end]
-    relevant = [each for each in workers if start <= each.exited]
-    if process.config.is_old:  # 0.3.0 obeys the worker that started last, even after that has gone.
-        last = max((each.launched for each in workers if each.ready <= start), default=-inf)
-        relevant += [each for each in workers if each.launched >= last]
-    return {each.config.global_concurrency or inf for each in [process, *relevant]}
+        return inf
+    workers = _with_stored_limit(history, start, end) if process.config.is_old else []
+    return max(map(_limit, [process, *workers, *(each for each in _workers(history, end) if start <= each.exited)]))
+
+
+def lowest_limit(history, target, time):
+    """Return the number of running jobs that every worker must allow."""
+    if target != LIMITED_JOB:
+        return inf
+    return min(map(_limit, _with_stored_limit(history, time, time)), default=inf)
+
+
+def _with_stored_limit(history, start, end):
+    """Return the live workers, and those that have gone but whose limit can still be stored."""
+    workers = _workers(history, end)
+
+    def is_replaced(gone):
+        is_seen_at_once = gone.status == 0 or history.deployment == "sqlite"
+        repaired = gone.exited + HEARTBEAT + (0 if is_seen_at_once else APP_FAILOVER)
+        if any(gone.ready < each.launched and each.ready <= start for each in workers):
+            return gone.exited < start
+        others = [each for each in workers if each is not gone and start <= each.exited]
+        return repaired < start and not (others and max(others, key=lambda each: each.launched).config.is_old)
+
+    return [each for each in workers if not is_replaced(each)]
+
+
+def _workers(history, time):
+    return [each for each in history.processes.values() if "worker" in each.config.roles and each.launched <= time]
+
+
+def _limit(process):
+    return process.config.global_concurrency or inf

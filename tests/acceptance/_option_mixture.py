@@ -228,8 +228,8 @@ class _Mixture:
             # On PostgreSQL, the rescue of a dead worker's jobs takes longer than the short form.
             may_kill = not driver.config.has_database or self._has_time(60)
             await (driver.kill if may_kill and random.random() < 0.5 else driver.stop)(canary)
-            for _ in range(2):
-                await trio.sleep(2.5)
+            for seconds in 2, 4:  # A lower limit lasts until the next heartbeat.
+                await trio.sleep(seconds)
                 self._send(draw, draw.backlog())
 
 

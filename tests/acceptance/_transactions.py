@@ -52,9 +52,8 @@ def _is_victim(history, request, deadlocks):
 
 
 def _stalls(history):
-    contention = Contention(history)
+    contention, limit = Contention(history), START_WITHIN + KEY_WAIT
     for call in history.calls:
-        limit = START_WITHIN + KEY_WAIT * max(1, call.work.batch)
         if call.work.transaction and call.replied - call.start > limit:
             since = max(call.start, contention.blocked_until(call))
             if call.replied - since > limit + history.slack(since, call.replied):

@@ -49,7 +49,7 @@ def test_the_jobs_of_a_transaction_get_a_lock_key_in_its_order(app, starts):
     judge(app, starts[0] > starts[1], "options", "job-1 got the lock key before job-0")
 
 
-@pytest.mark.parametrize(("limit", "stopped"), [(None, 5), (None, 30), (1, 5), (1, 30)])
+@pytest.mark.parametrize(("limit", "stopped"), [(None, 8), (None, 30), (1, 4), (1, 30)])
 def test_another_limit_applies_only_while_its_worker_lives(app, limit, stopped):
     app.launch(1, "canary", global_concurrency=limit)
     app.stop(stopped, "canary")
@@ -57,6 +57,16 @@ def test_another_limit_applies_only_while_its_worker_lives(app, limit, stopped):
         start = 10.1 if limit is None else 10.1 + 3 * number
         app.job(Work(f"job-{number}", "job", LIMITED_JOB), 10, start, start + 2.9, process="ab"[number % 2])
     judge(app, stopped < 10, *(("options", "the limit of renders") if limit is None else ("delay", "waited")))
+
+
+@pytest.mark.parametrize("is_old", [False, True])
+def test_only_an_old_worker_leaves_a_lower_limit_unrepaired(app, is_old):
+    app.launch(1, "last", is_old=is_old)
+    app.launch(2, "canary", global_concurrency=1)
+    app.stop(3, "canary")
+    for number in range(2):
+        app.job(Work(f"job-{number}", "job", LIMITED_JOB), 10, 10.1 + 3 * number, 13 + 3 * number)
+    judge(app, not is_old, "delay", "job-1 waited")
 
 
 @pytest.mark.parametrize(("reply", "start"), [(True, None), (False, None), (True, 5.1)])
@@ -106,12 +116,12 @@ def test_one_transaction_may_hold_a_job_but_a_chain_of_them_may_not(app, count):
     judge(app, count > 1, "delay", "first waited")
 
 
-@pytest.mark.parametrize("committed", [1.5, 9])
-def test_a_cancel_may_fail_only_while_a_transaction_holds_its_job(app, committed):
+@pytest.mark.parametrize(("process", "committed"), [("old", 1.5), ("old", 9), ("a", 9)])
+def test_only_an_old_cancel_may_wait_for_a_transaction_that_holds_its_job(app, process, committed):
     app.job(evolve(UNIQUE, after=8), 1, 9.1)
     app.call_in_transaction(DUPLICATE, 1.1, 1.2, committed, "first")
-    app.add(7, "a", Controlled, "cancel", 2, ASYNC_JOB, "first", None, "StoreUnavailable")
-    judge(app, committed < 2, "availability", "a cancel in a failed")
+    app.add(7, process, Controlled, "cancel", 2, ASYNC_JOB, "first", None, "StoreUnavailable")
+    judge(app, committed < 2 or process == "a", "availability", f"a cancel in {process} failed")
 
 
 @pytest.mark.parametrize(("holder", "replied"), [("a", 2.3), ("a", 8.01), ("old", 8.01), ("old", 11)])

@@ -13,6 +13,8 @@ TICK = 0.5
 WRITE_WITHIN = 1.0
 START_WITHIN = 2.0
 ISOLATED_ATTEMPT = 3
+HEARTBEAT = 5.0
+"""Seconds for which the lower limit of a worker that has stopped can still apply."""
 SILENCE = 15.0
 """Seconds without contact after which a process can be taken for dead: the TTL, less one heartbeat."""
 RECOVERY = 8.0
@@ -167,14 +169,18 @@ def _free_slots(job_type, ready, start, plan, processes):
     """Yield a line for each time between `ready` and `start` from which a process could have started an attempt."""
     everywhere = [each for job in plan.jobs if job.type == job_type for each in job.attempts]
     pauses = [(each.pause.start, each.resume.end) for each in plan.pauses if each.type == job_type]
-    changes = [*(each.end for each in everywhere), *(end for _, end in pauses), *(p.seen + 2 * TICK for p in processes)]
+    changes = [
+        *(each.end for each in everywhere),
+        *(end for _, end in pauses),
+        *(p.seen + HEARTBEAT + 2 * TICK for p in processes),
+    ]
     for process in processes:
         own = [each for each in everywhere if each.process is process]
         begin, end = max(ready, process.ready), min(start, process.stopping, process.seen)
         for since in (each for each in (begin, *changes) if begin <= each < end - START_WITHIN):
             until = since + START_WITHIN
             times = since, *(each.start for each in everywhere if since < each.start < until)
-            limit = min(_limits(job_type, processes, since, until))
+            limit = min(_limits(job_type, processes, since - HEARTBEAT, until))
             is_free = all(_running(own, time) < process.concurrency[job_type.name] for time in times)
             is_free &= all(_running(everywhere, time) < limit for time in times)
             if is_free and not any(paused <= until and since < resumed for paused, resumed in pauses):
