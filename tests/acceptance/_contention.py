@@ -34,16 +34,23 @@ class Contention:
             if _caller(other) != _caller(call) and other.start < call.replied and call.start < other.end
         ]
 
-    def loses_key_at(self, call):
-        """Return `Enqueue.loses_key_at` for the call that stored a job."""
-        work = call.work
-        if not (work.unique and call.process.config.has_database and self._history.executions_of.get(work.id)):
-            return inf
+    def _has_added_key(self, call):
+        """Return whether an enqueue in a transaction may have stored a job, and did not just find a committed one."""
+        same = self._calls[call.work.target, call.work.unique]
+        return not (call.pending and any(each.reply == call.pending.job_id and each.end < call.start for each in same))
+
+    def may_be_extra(self, call):
+        """Return whether a call may have stored a second job, because it met a transaction's uncommitted one."""
+        if not (call.work.unique and call.process.config.has_database) or call.process.config.is_old:
+            return False
         earlier = (each for each in self._history.calls if _caller(each) == _caller(call) and each.start <= call.start)
         waited = sum({_batch_of(each): each.replied - each.start for each in earlier}.values())
-        has_waited = not work.transaction or waited > KEY_WAIT * _TOLERANCE
-        if has_waited and any(each.work.transaction for each in self._rivals(call)):
-            return -inf
+        has_waited = not call.work.transaction or waited > KEY_WAIT * _TOLERANCE
+        return has_waited and any(each.work.transaction and self._has_added_key(each) for each in self._rivals(call))
+
+    def loses_key_at(self, call):
+        """Return when a claim could first free the key of the job that `call` stored, because a transaction held it."""
+        work = call.work
         overdue = max(work.at, call.start + work.after) + HOLD * _TOLERANCE
         holders = (each for each in self._history.holders_of.get(call.reply, ()) if overdue < each.end)
         return min((max(overdue, each.start) for each in holders if _caller(each) != _caller(call)), default=inf)

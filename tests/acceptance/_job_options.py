@@ -45,6 +45,8 @@ def _enqueues(history, excuses):
                 transaction=work.transaction,
                 is_cancelled=call.reply in history.cancels_of,
                 loses_key_at=contention.loses_key_at(call),
+                may_be_extra=bool(runs) and contention.may_be_extra(call),
+                misses_extras=call.process.config.is_old,
                 **fields,
             )
 

@@ -143,6 +143,16 @@ def test_only_a_wait_for_an_uncommitted_call_permits_a_second_job(app, committed
     judge(app, (committed, replied) != (3, 2.3), "options", "both waited")
 
 
+@pytest.mark.parametrize("producer", ["b", "old"])
+def test_only_an_old_producer_may_miss_an_extra_job(app, producer):
+    app.call_in_transaction(evolve(UNIQUE, transaction="one"), 1, 1.01, 3)
+    app.run(evolve(UNIQUE, transaction="one"), 3.1)
+    app.job(evolve(UNIQUE, id="extra", after=9), 2, 11.1)
+    app.call(third := evolve(UNIQUE, id="third", after=9), 4, reply="third", process=producer)
+    app.run(third, 13.1)
+    judge(app, producer == "b", "options", "both waited")
+
+
 @pytest.mark.parametrize("enqueued", [1.3, 2.5])
 def test_a_held_job_gives_up_its_key_only_after_a_second(app, enqueued):
     app.job(UNIQUE, 1, 6.1)

@@ -69,7 +69,11 @@ class Enqueue:
     is_cancelled: bool = False
     """Whether the job that it names may have been cancelled."""
     loses_key_at: float = inf
-    """When a transaction could first make its waiting job give up the unique key. It is -inf if it never had it."""
+    """When a transaction could first make its waiting job give up the unique key."""
+    may_be_extra: bool = False
+    """Whether it met an uncommitted call with its unique key, and so may have stored a second job."""
+    misses_extras: bool = False
+    """Whether it cannot find such a job, as in release 0.3.0."""
 
     @property
     def earliest_due(self):
@@ -159,6 +163,9 @@ def _unique(calls, is_disturbed, slack):
     for pair in combinations([id for id in jobs if id in returns], 2):
         stored = max(min(each.end for each in returns[id]) for id in pair)
         margin = CLAIM_WITHIN + slack(stored, stored + 2 * CLAIM_WITHIN)
+        orders = permutations(map(jobs.get, pair))
+        if any(one.may_be_extra and (other.start < one.end or other.misses_extras) for one, other in orders):
+            continue
         # A claim clears the key, even if a fault then keeps its attempt from starting.
         if all(
             stored + margin < job.runs[0].start
