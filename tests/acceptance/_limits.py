@@ -15,11 +15,13 @@ HEARTBEAT = 5.0
 
 
 def highest_limit(history, target, process, start, end):
-    """Return the highest limit that can apply to a claim of `process` between two times."""
+    """Return the highest limit that can apply between two times. Other claims can overtake one of `process`."""
     if target != LIMITED_JOB:
         return inf
-    workers = _with_stored_limit(history, start, end) if process.config.is_old else []
-    return max(map(_limit, [process, *workers, *(each for each in _workers(history, end) if start <= each.exited)]))
+    workers = [process, *(each for each in _workers(history, end) if start <= each.exited)]
+    if any(each.config.is_old for each in workers):
+        workers += _with_stored_limit(history, start, end)
+    return max(map(_limit, workers))
 
 
 def lowest_limit(history, target, time):
