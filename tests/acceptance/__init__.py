@@ -41,7 +41,7 @@ Checkers (`_checkers`; `_excuses` says what a fault excuses):
 On real processes, a scenario with entities ends with an export and an import, which must restore every row.
 
 Machine stalls extend the time limits by up to 10 s. The driver measures them with a heartbeat, and by how long each
-process waits for a CPU.
+process waits for a CPU. They excuse no stalled transaction or held job while the process's other calls return for 4 s.
 
 Running it:
 

@@ -26,11 +26,13 @@ def delay(history):
         if end - ready > START_WITHIN:
             holds = [each for each in excuses.holds(work, caller) if ready <= each.catches]
             for free, stop in slots.free_periods(work, caller, holds, ready, end):
-                start = free
+                start, responsive = free, 0
                 if work.unique and not caller:  # Transactions can join the job until a claim frees its key.
-                    freed = free + HOLD + START_WITHIN + history.slack(free, free + HOLD + START_WITHIN)
-                    start = max(free, contention.held_until(history.executions_of[work.id][0].job_id, freed))
-                if stop - start > START_WITHIN + history.slack(start, stop):
+                    first, freed = history.executions_of[work.id][0], free + HOLD + START_WITHIN
+                    freed += min(history.slack(free, freed), START_WITHIN)
+                    start = max(free, contention.held_until(first.job_id, freed))
+                    responsive = history.responsive_seconds(first.process, start, stop) if start > free else 0
+                if responsive > 2 * START_WITHIN or stop - start > START_WITHIN + history.slack(start, stop):
                     yield f"{work.id} waited {stop - start:.1f} s for {what} without a reason, from {history.at(start)}"
                     break
     yield from _overtaking(history, excuses)

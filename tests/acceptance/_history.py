@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
+from itertools import pairwise
 from math import inf
 
 import attrs
@@ -27,6 +28,8 @@ from tests.acceptance._events import (
 
 MAX_SLACK = 10.0
 """No load may hide a violation that exceeds its limit by more than this many seconds."""
+MAX_REPLY_GAP = 0.6
+"""The most seconds between two replies that count as responsive."""
 
 
 @attrs.define(eq=False)
@@ -167,6 +170,11 @@ class History:
         """Return the seconds by which machine stalls extend a time limit."""
         stalled = sum(max(0, min(end, each.time) - max(start, each.time - each.seconds)) for each in self.all(Stall))
         return min(2 * stalled, MAX_SLACK)  # The servers and other threads stall too, and are not measured.
+
+    def responsive_seconds(self, process, start, end):
+        """Return for how long calls of `process` kept returning. No load on the machine explains that time."""
+        times = sorted(each.replied for each in self.calls if each.process is process and start < each.replied < end)
+        return sum(min(later - earlier, MAX_REPLY_GAP) for earlier, later in pairwise(times))
 
     def at(self, time):
         """Format a time for a report."""

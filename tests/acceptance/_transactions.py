@@ -56,7 +56,8 @@ def _stalls(history):
     for call in history.calls:
         if call.work.transaction and call.replied - call.start > limit:
             since = max(call.start, contention.blocked_until(call))
-            if call.replied - since > limit + history.slack(since, call.replied):
+            is_late = call.replied - since > limit + history.slack(since, call.replied)
+            if is_late or history.responsive_seconds(call.process, since, call.replied) > 2 * START_WITHIN:
                 waited = f"{call.replied - since:.1f} s, from {history.at(since)}"
                 yield f"the enqueue of {call.work.id} stalled {call.work.transaction} for {waited}"
 

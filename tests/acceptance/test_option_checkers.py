@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from attrs import evolve
 
-from tests.acceptance._events import ASYNC_JOB, LIMITED_JOB, Completed, Controlled, Deadlock, Read, Work
+from tests.acceptance._events import ASYNC_JOB, LIMITED_JOB, Completed, Controlled, Deadlock, Read, Stall, Work
 from tests.acceptance._server_log import deadlocks
 from tests.acceptance._story import Story
 
@@ -131,6 +131,16 @@ def test_only_the_open_key_of_an_old_process_may_stall_a_transaction(app, holder
     app.call_in_transaction(DUPLICATE, 2, replied, replied + 0.01)
     app.run(DUPLICATE, replied + 0.2)
     judge(app, (holder, replied) in [("a", 8.01), ("old", 11)], "transactions", "stalled other")
+
+
+@pytest.mark.parametrize("others", [1, 12])
+def test_a_loaded_machine_excuses_a_stall_only_if_other_enqueues_stall_too(app, others):
+    app.call_in_transaction(DUPLICATE, 2, 9, 9.01)
+    app.run(DUPLICATE, 9.1)
+    app.add(9, "a", Stall, 2.5)
+    for number in range(others):
+        app.job(evolve(JOB, id=f"job-{number}"), 2.5 + number / 2, 2.6 + number / 2)
+    judge(app, others > 1, "transactions", "stalled other")
 
 
 @pytest.mark.parametrize(("committed", "replied"), [(3, 2.3), (3, 2.01), (1.5, 2.3)])
