@@ -183,7 +183,7 @@ class PostgresJobs:
         if not jobs:
             await self.pool.waits.checkpoint()
             return Inserted([])
-        if full_queue := self._refused_at and await self._first_full(jobs):
+        if self._refused_at and (full_queue := await self._first_full(jobs)):
             result = Inserted([], full_queue)
         else:
             arguments = insert_all_arguments(self._app, jobs, self.pool.random())[1:]
