@@ -192,8 +192,8 @@ class App:
             loop: The event loop of an `async def`. Defaults to the app's.
             process: Run a `def` in a child process that imports the app. At `timeout` it gets a `TimeoutError`, and 5 s
                 later it is killed. If the child dies, only that attempt fails.
-            global_concurrency: The most attempts that all processes together run at a time. The worker that started
-                last sets it for all. It needs PostgreSQL, SQLite or `embedded:`.
+            global_concurrency: The most attempts that all processes together run at a time. A worker also obeys that
+                of the live worker that started last. It needs PostgreSQL, SQLite or `embedded:`.
             keep_result: Seconds for which a job that has succeeded keeps its return value, for `Job.result`, and its
                 arguments. A value that does not match the return annotation, or has over 1 MB, fails the job without
                 a retry. It needs one of those stores too. By default the value is discarded.

@@ -105,8 +105,9 @@ class Job(Generic[P, R_co]):
             delay: Seconds until the job may start (default 0).
             priority: From -1000 to 1000 (default 0). Among the waiting calls of this job, the highest starts first.
             at: The time, with a time zone, from which the job may start, instead of `delay`. A past time means now.
+                Except on etcd, the store's clock decides, and calls with the same time keep their order.
             unique: A key. If a call of this job with the same key has not started yet, enqueueing returns that call's
-                id and changes nothing. An entity cannot use this option.
+                id and changes nothing. An open transaction can cause an extra run. An entity cannot use this option.
             lock: A key. Of all the app's jobs with the same key, one runs at a time, in the order in which they became
                 due. One that waits for a retry keeps the lock.
             connection: Store the job in this connection's transaction, so that it commits or rolls back with that.
