@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from math import inf
 from typing import TYPE_CHECKING, Final, Literal
 
 import trio
@@ -45,6 +46,15 @@ class Attempt(Struct, eq=False):
     """What the handler has returned, if its job keeps that."""
     stack: Callable[[], tuple[str, ...]] | None = None
     """Returns the handler's stack, if that is neither in its task nor in its thread."""
+    # The rest is for the jobs of an app. Times are those of `time.monotonic`, like that of a signal.
+    started_at: float = inf
+    failed_at: float = inf
+    signalled_at: float = -inf
+    """When a stop signal is known to have reached its child process or one of its programs."""
+    is_shown: bool = False
+    """Whether the hooks have seen its failure."""
+    is_announced: bool = False
+    """Whether its failure has been announced as final."""
 
 
 class ProcessJobs:

@@ -27,6 +27,7 @@ from lifecycle._util._logs import get_logger
 
 from ._around_run import holding
 from ._attempt._attempts import Runner, job_handler, prepare
+from ._attempt._stop_signals import noting_stop_signals
 from ._channels._adapter import ChannelJobs
 from ._client._route import RunningApp
 from ._cron._scheduler import Scheduler
@@ -69,6 +70,8 @@ async def serve(
         text = "App %r has no jobs, schedules, entities or actors. Import the modules that register them."
         _log.warning(text, registry.name)
     async with AsyncExitStack() as stack:
+        if registry.served_jobs(served):
+            stack.enter_context(noting_stop_signals())
         # The hooks are left last, so that a slow one cannot keep the results of jobs from being written.
         hooks = registry.hooks
         entries = [await stack.enter_async_context(holding(system, hook, hooks.loop)) for hook in hooks.around_run]

@@ -27,14 +27,14 @@ from actors._errors import InvalidSetting
 from actors._workers._handler import JobHandler, timeout_error
 from actors._workers._process import Attempt
 from leases._jobs._manual import ManualStore
-from leases._jobs._values import Settlement
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._fresh_context import fresh_context
 from lifecycle._util._validation import is_number
 from lifecycle._util._wall_clock import WallClock
 
-from ._attempt._attempts import arguments_of, job_handler, prepare, settlement_after
+from ._attempt._attempts import StoredCall, announcement_for, arguments_of, job_handler, prepare, read_arguments
 from ._attempt._django_connections import django_connections
+from ._attempt._outcome import decide, settlement_of
 from ._client._on_demand import ManualClient
 from ._client._route import Override
 from ._registry._definition import CRON_PREFIX
@@ -142,21 +142,24 @@ class JobTester:
         return self._store.claim()
 
     def _attempt(self, job: ClaimedJob, raises: bool) -> None:
-        definition, kept = self._registry.jobs[job.queue.removeprefix(CRON_PREFIX)], list[bytes]()
+        definition, attempt = self._registry.jobs[job.queue.removeprefix(CRON_PREFIX)], Attempt()
+        described = job.id, job.failures, job.scheduled_at
         try:
-            described = definition, job.id, job.failures, job.scheduled_at
-            call = prepare(*described, arguments_of, job.arguments, job.headers, kept.append)
+            call = prepare(definition, *described, arguments_of, job.arguments, job.headers, attempt)
             if isinstance(call, Exception):
                 raise call
             fresh_context().run(self._call, definition, call)
         except BaseException as error:  # noqa: ASYNC103 (nothing is awaited)
-            self._store.settle(settlement := settlement_after(error, definition, job, self._random))
-            is_failure = settlement.outcome == "failed" or not is_retry(error)
-            if (raises and is_failure) or not isinstance(error, (Exception, SystemExit)):  # as from pytest.fail
-                raise
-        else:
-            keep = definition.keep_result
-            self._store.settle(Settlement(job.id, job.runs, "succeeded", result=b"".join(kept), keep=keep))
+            attempt.error = error
+        outcome = decide(definition, job.failures, attempt.error)
+        stored = StoredCall(*described, read_arguments(arguments_of, job.arguments), job.headers)
+        if (announcement := announcement_for(definition, stored, attempt, outcome)) is not None:
+            fresh_context().run(announcement.make, definition)
+        self._store.settle(settlement_of(outcome, definition, job, attempt, self._random))
+        if attempt.error is not None:
+            is_failure = outcome == "failed" or not is_retry(attempt.error)
+            if (raises and is_failure) or not isinstance(attempt.error, (Exception, SystemExit)):  # as from pytest.fail
+                raise attempt.error
 
     def _call(self, job: JobDefinition, call: Callable[[], object]) -> None:
         if job.is_async:

@@ -5,7 +5,9 @@ from __future__ import annotations
 import json
 import os
 import socket
+import sys
 from contextlib import suppress
+from contextvars import ContextVar
 from dataclasses import replace
 from datetime import UTC, datetime
 from traceback import format_exception
@@ -16,9 +18,8 @@ from django.utils import timezone
 from django.utils.module_loading import import_string
 
 from actors import DoNotRetry
-from actors._workers._failures import is_permanent
 from actors.app import Retry, current_job
-from actors.app._retry import is_snooze
+from actors.app._framework import Framework
 from leases import LeasesError
 from lifecycle._util._logs import get_logger
 
@@ -35,6 +36,8 @@ DEPLOY_TIME: Final = 600.0
 """Seconds after it is due for which a task that a worker cannot import is left for one with newer code."""
 
 _STATUSES: Final = {"running": "RUNNING", "succeeded": "SUCCESSFUL", "failed": "FAILED", "cancelled": "FAILED"}
+
+_RUNNING: Final[ContextVar[TaskResult | None]] = ContextVar("tenure_task_result", default=None)
 
 _log: Final = get_logger("tenure.app")
 
@@ -59,21 +62,29 @@ def run_task(
         raise Retry(after=max(1.0, age / 2), counts=False) from None
     found: Task = cast("Any", result).task
     sender = type(found.get_backend())
+    Framework.job_packages.add(task.partition(".")[0])
     _start(result, job.attempt)
-    try:
-        signals.task_started.send_robust(sender, task_result=result)
-        context = [base.TaskContext(task_result=result)] if found.takes_context else []
-        value = as_json(found.call(*context, *args, **kwargs))
-    except BaseException as error:
-        if not (is_snooze(error) or isinstance(error, KeyboardInterrupt)) and (job.is_last or is_permanent(error)):
-            path = f"{type(error).__module__}.{type(error).__qualname__}"
-            result.errors.append(base.TaskError(exception_class_path=path, traceback="".join(format_exception(error))))
-            _update(result, status=base.TaskResultStatus.FAILED, finished_at=timezone.now())
-            signals.task_finished.send_robust(sender, task_result=result)  # Receivers read `sys.exc_info()`.
-        raise
+    _RUNNING.set(result)
+    signals.task_started.send_robust(sender, task_result=result)
+    context = [base.TaskContext(task_result=result)] if found.takes_context else []
+    value = as_json(found.call(*context, *args, **kwargs))
     _update(result, status=base.TaskResultStatus.SUCCESSFUL, finished_at=timezone.now(), _return_value=value)
     signals.task_finished.send_robust(sender, task_result=result)
     return value
+
+
+def _announce_failure(*args: Any, **kwargs: Any) -> None:
+    """Send `task_finished` for the current job, with the arguments of `run_task`. Receivers read `sys.exc_info()`."""
+    job, error = current_job(), sys.exception()
+    if (result := _RUNNING.get()) is None or result.id != job.id:  # It has not run in this thread.
+        _start(result := stored_result(job.id, job.name, *args, **kwargs), job.attempt)
+    path = f"{type(error).__module__}.{type(error).__qualname__}"
+    result.errors.append(base.TaskError(exception_class_path=path, traceback="".join(format_exception(error))))
+    _update(result, status=base.TaskResultStatus.FAILED, finished_at=timezone.now())
+    signals.task_finished.send_robust(type(cast("Any", result).task.get_backend()), task_result=result)
+
+
+vars(run_task)["on_failure_"] = _announce_failure
 
 
 def _start(result: TaskResult, attempt: int) -> None:

@@ -78,6 +78,7 @@ class ChannelWorker(QueueWorkerBase[Message]):
     """
 
     _logs_standby: ClassVar[bool] = True
+    _receives_crashed: ClassVar[bool] = False
 
     @overload
     def __init__(
@@ -135,12 +136,6 @@ class ChannelWorker(QueueWorkerBase[Message]):
     def _label(self, job: Message) -> str:
         return f"message {job.id} of channel {self._channel!r}"
 
-    def _describe_attempt(self, message: Message, outcome: str) -> str:
-        return f"delivery {message.deliveries}; {outcome}"
-
-    def _retry_delay(self, run: WorkerRun, message: Message, error: BaseException) -> float:
-        return self._backoff.delay(message.deliveries, run.context.system.random)
-
     async def _serve(self, run: WorkerRun) -> None:
         retry, stopper = StoreRetry(self._client.stores, repr(self._channel), "consume messages"), _Stopper(run)
         try:
@@ -183,6 +178,7 @@ class ChannelWorker(QueueWorkerBase[Message]):
             joins_in_caller=True,
             delays_shutdown=True,
             makes_last_attempt=True,
+            delivers_crashed=self._receives_crashed,
             logs_failures=True,
             remembers_results=True,
             waits_for_lagging_commits=True,
@@ -203,7 +199,7 @@ class ChannelWorker(QueueWorkerBase[Message]):
                         lost.adopt_(message)  # it came back after a rejoin, while its handler is still running
                         continue
                     running[key] = message
-                    await self._process(run, message, key)
+                    await self._process(run, message, key, Attempt())
                     if running.get(key) is message:
                         del running[key]
             except ChannelClosed as error:  # raised after the other handlers have finished
@@ -215,12 +211,11 @@ class ChannelWorker(QueueWorkerBase[Message]):
         if closed and not run.is_stopping:
             raise closed[0]
 
-    async def _process(self, run: WorkerRun, message: Message, key: str) -> None:
+    async def _process(self, run: WorkerRun, message: Message, key: str, attempt: Attempt) -> None:
         if run.process.attempts and (earlier := await run.process.earlier_result(key)) is not None:
             run.process.attempts.pop(key, None)
             await self._settle(run, message, earlier)
             return
-        attempt = Attempt()
         try:
             await self._handle(run, message, attempt)
         finally:
@@ -234,19 +229,23 @@ class ChannelWorker(QueueWorkerBase[Message]):
         if message.is_settled_:
             pass
         elif not message.is_in_flight:
-            run.process.remember(message.id, attempt)
+            self._remember(run, message, attempt)
             outcome = "the consumer had lost it"
-            text = "Cannot settle %s, which may run again in another process unless it was purged. Cause: %s"
-            cause = f"{self._channel} delivery lost"
-            self._client.stores.warnings.warning(cause, text, self._label(message), message.feed.lost)
         elif error is None:
             await message.ack()
         else:
-            delay = self._retry_delay(run, message, error)
+            delay = self._backoff.delay(message.deliveries, run.context.system.random)
             await message.nack(delay, error=error)
             outcome = "final, now a dead letter" if message.is_dead_letter_ else f"retrying in {delay:.1f} s"
         if error is not None:
-            self._report_failure(run, message, attempt, self._describe_attempt(message, outcome))
+            self._report_failure(run, message, attempt, f"delivery {message.deliveries}; {outcome}")
+
+    def _remember(self, run: WorkerRun, message: Message, attempt: Attempt) -> None:
+        """Keep the result of a delivery that was lost, in case its message comes back to this process."""
+        run.process.remember(message.id, attempt)
+        text = "Cannot settle %s, which may run again in another process unless it was purged. Cause: %s"
+        cause = f"{self._channel} delivery lost"
+        self._client.stores.warnings.warning(cause, text, self._label(message), message.feed.lost)
 
 
 class _Stopper:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 import pickle
+import subprocess
 import sys
 from pathlib import Path
 from typing import final
@@ -69,7 +70,7 @@ class WorkerProcess:
             theirs = (their_requests, their_replies, their_lifeline)
             owned = [requests, replies, lifeline]  # ChildProcess.start closes the others
             # -P keeps the script's directory out of sys.path.
-            command = [sys.executable, "-P", str(_PROGRAM), *map(str, theirs)]
+            command = [sys.executable, *_interpreter_options(), "-P", str(_PROGRAM), *map(str, theirs)]
             process = await ChildProcess.start(command, (*theirs, *inherited))
         except BaseException:
             for fd in owned:
@@ -129,6 +130,13 @@ class WorkerProcess:
             await self._replies.aclose()
             await self._lifeline.aclose()
         return status
+
+
+def _interpreter_options() -> list[str]:
+    """Return this interpreter's options, such as -O, -W and -X. The function of `multiprocessing` omits most of -X."""
+    options: list[str] = vars(subprocess)["_args_from_interpreter_flags"]()
+    extra: dict[str, object] = vars(sys)["_xoptions"]
+    return [*options, *(f"-X{name}" if value is True else f"-X{name}={value}" for name, value in extra.items())]
 
 
 def encode_call(module: str, qualname: str, args: tuple[object, ...]) -> bytes:

@@ -1,56 +1,47 @@
-"""One attempt at a job, whichever store it came from: decode the arguments, call the function, and judge the result."""
+"""One attempt at a job, whichever store it came from: decode the arguments, and call the function and hooks."""
 
 from __future__ import annotations
 
+import time
+from contextlib import suppress
 from functools import partial
 from inspect import isawaitable
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias, TypeVar
 
+import attrs
 import msgspec
 
-from actors import ActorStopped, SystemStopped
-from actors._workers._failures import is_permanent
 from actors._workers._handler import JobHandler
+from actors._workers._process import Attempt
 from actors.app._current import CURRENT, JobAttempt, call_as
 from actors.app._info import utc_time
-from actors.app._queues import EnqueueFailed
-from actors.app._retry import is_snooze, retry_delay
 from actors.mq import PayloadDamaged
-from leases._jobs._values import Failure, Settlement
 from lifecycle import leaves
-from lifecycle._util._exceptions import clear_locals
-from lifecycle._util._logs import get_logger
-from lifecycle._util._text import MAX_DESCRIPTION, describe_error, error_text, printable, printable_lines
-from lifecycle._util._tracebacks import application_line, with_traceback_text, without_callers
+from lifecycle._util._text import error_text
 from transport.wire._values import UnknownFields
 
 from ._django_connections import call_with_connections
-from ._hooked_call import HOOKED, HookedCall
+from ._hooked_call import HookedCall
+from ._outcome import decide, follows_signal, is_shutdown_error
+from ._stop_signals import check_handlers, last_stop_signal, program_signalled_at
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
-    from random import Random
 
     from actors._workers._base import WorkerRun
-    from actors._workers._process import Attempt
     from actors.app._registry._definition import JobDefinition
     from actors.app._registry._origin import OtherFunction
-    from leases._jobs._values import ClaimedJob
+
+    from ._outcome import Outcome
 
 J = TypeVar("J")
 
 Call: TypeAlias = "Callable[[], object] | Exception"
 """The function with its arguments, or the reason that they are unreadable, which the attempt then raises."""
 
-FINAL: Final = "final, kept as a failed job"
-
 MIN_PASS_DELAY: Final = 0.2
 MAX_PASS_DELAY: Final = 30.0
 """Seconds that a job waits after a worker could not take it. The delay is a tenth of its age, within these limits."""
-
-_SHUTDOWN_ERRORS: Final = (ActorStopped, SystemStopped, EnqueueFailed)
-
-_log: Final = get_logger("tenure.app")
 
 _WRONG_LOOP: Final = {
     "trio": (
@@ -64,10 +55,63 @@ _WRONG_LOOP: Final = {
 }
 """By the job's loop: parts of the errors that the other library's code causes there, and the advice."""
 
-MAX_TRACEBACK: Final = 8000
-"""Characters that are stored for each failed attempt."""
-
 _decode: Final = msgspec.msgpack.Decoder(dict[str, bytes]).decode
+
+
+class StoredCall(NamedTuple):
+    """A call as its store has it. `arguments` is the exception if they cannot be read."""
+
+    id: str
+    failures: int
+    scheduled_at: float
+    arguments: Mapping[str, bytes] | Exception
+    headers: str
+
+
+def read_arguments(read: Callable[[J], Mapping[str, bytes]], stored: J) -> Mapping[str, bytes] | Exception:
+    """Return the value of `StoredCall.arguments`."""
+    try:
+        return dict(read(stored))
+    except Exception as error:
+        return error
+
+
+class Announcement(NamedTuple):
+    """A failure that its attempt has not shown to the hooks, or not announced to the web framework as final."""
+
+    call: StoredCall
+    error: BaseException
+    to_hooks: bool
+    to_framework: bool
+    is_final: bool
+
+    def make(self, job: JobDefinition) -> None:
+        """Raise the error in place of the job's function, in this thread. Nothing can change the outcome."""
+        call, error, traceback = self.call, self.error, self.error.__traceback__
+
+        def fail() -> None:
+            try:
+                raise error
+            finally:
+                if self.to_framework and job.on_failure is not None and not isinstance(call.arguments, Exception):
+                    with suppress(Exception):
+                        args, kwargs = job.arguments.decode(call.arguments)
+                        job.on_failure(*args, **kwargs)
+
+        attempt = attrs.evolve(describe(job, *call[:3]), is_last=self.is_final)
+        function = HookedCall(job, attempt, call.headers, fail, Attempt()).call if self.to_hooks else fail
+        with suppress(BaseException):
+            call_with_connections(job.name, partial(call_as, attempt, function))
+        BaseException.with_traceback(error, traceback)
+
+
+def announcement_for(job: JobDefinition, call: StoredCall, attempt: Attempt, outcome: Outcome) -> Announcement | None:
+    """Return what is left to announce about an attempt."""
+    to_hooks, is_final = job.hooks.wrap_attempts and not attempt.is_shown, outcome == "failed"
+    to_framework = is_final and job.on_failure is not None and not attempt.is_announced
+    if attempt.error is None or outcome not in ("retrying", "failed") or not (to_hooks or to_framework):
+        return None
+    return Announcement(call, attempt.error, to_hooks, to_framework, is_final)
 
 
 class Runner(NamedTuple):
@@ -76,23 +120,30 @@ class Runner(NamedTuple):
     prepare: Callable[..., Call]
     handler: Callable[[JobDefinition, Callable[[Any], Call]], JobHandler[Any]]
     is_in_child: bool = False
+    announce: Callable[[JobDefinition, Announcement], Awaitable[bool]] | None = None
+    """Makes an announcement in a child process, or returns False."""
 
 
 def prepare(
     job: JobDefinition, id: str, failures: int, scheduled_at: float, read: Callable[[J], Mapping[str, bytes]],
-    stored: J, headers: str = "", keep: Callable[[bytes], None] | None = None,
+    stored: J, headers: str, record: Attempt,
 ) -> Call:  # fmt: skip
     """Return the call of an attempt, with its hooks and span. `headers` are those that were stored with the job.
 
-    `keep` receives the result of a job that keeps it. Raises `UnknownFields` if this version cannot take the job.
+    `record` receives the result of a job that keeps it. Raises `UnknownFields` if this version cannot take the job.
     """
-    is_hooked = job.hooks.around_attempt or job.hooks.tracing.tracer() is not None
+    is_hooked, record.started_at = job.hooks.wrap_attempts, time.monotonic()
+    check_handlers(record.started_at)
     function: Callable[[], object]
     try:
         args, kwargs = job.arguments.decode(read(stored))
         function = partial(job.function, *args, **kwargs)
-        if job.result is not None and keep is not None:
-            function = partial(job.result.call, function, keep)
+        if job.result is not None:
+            function = partial(job.result.call, function, partial(setattr, record, "result"))
+        if job.on_failure is not None:
+            function = partial(
+                _call_or_announce, job, failures, record, function, partial(job.on_failure, *args, **kwargs)
+            )
     except UnknownFields:
         raise
     except Exception as error:
@@ -101,7 +152,23 @@ def prepare(
         function = partial(_raise, error)
     attempt = describe(job, id, failures, scheduled_at)
     call = _call_in_own_context if job.is_async and job.loop == "trio" else call_as
-    return partial(call, attempt, HookedCall(job, attempt, headers, function) if is_hooked else function)
+    return partial(call, attempt, HookedCall(job, attempt, headers, function, record) if is_hooked else function)
+
+
+def _call_or_announce(
+    job: JobDefinition, failures: int, record: Attempt, function: Callable[[], object], announce: Callable[[], object]
+) -> object:
+    """Announce a failure that is certain to be final. Only the worker knows whether it is stopping."""
+    try:
+        return function()
+    except BaseException as error:
+        signalled_at = max(last_stop_signal(), program_signalled_at(error))
+        may_return = is_shutdown_error(error) or follows_signal(job, record, signalled_at, time.monotonic())
+        if decide(job, failures, error, is_cut_short=may_return) == "failed":
+            record.is_announced = True
+            with suppress(Exception):
+                announce()
+        raise
 
 
 def _call_in_own_context(attempt: JobAttempt, function: Callable[[], object]) -> object:
@@ -160,40 +227,6 @@ async def _await(
         raise
 
 
-def note_job(attempt: Attempt, described: JobAttempt) -> None:
-    """Make the report of a failed attempt a log record of its job."""
-    assert attempt.variables is not None
-    call = attempt.variables.get(HOOKED)
-    attempt.variables = (attempt.variables if call is None or call.variables is None else call.variables).copy()
-    attempt.variables.run(CURRENT.set, described)
-
-
-def report_retry(attempt: Attempt, label: str, outcome: str) -> None:
-    """Log an attempt that has raised `Retry` and will get it. That is no error, so it has no traceback."""
-    error, variables = attempt.error, attempt.variables
-    assert error is not None
-    assert variables is not None
-    if is_snooze(error):
-        variables.run(_log.debug, "Snoozing %s (%s).", label, outcome)
-    else:
-        cause = "" if error.__cause__ is None else f" Cause: {describe_error(error.__cause__, MAX_DESCRIPTION)}"
-        variables.run(_log.info, "Retry requested by %s (%s).%s", label, outcome, cause)
-    clear_locals(error)
-
-
-def cut_short(run: WorkerRun, error: BaseException | None) -> str | None:
-    """Return the rest of a warning if the shutdown caused `error`, which is then no failure of the job.
-
-    Near the deadline, the entities and other actors stop before the last jobs do.
-    """
-    if error is None or not run.context.system.stopping.is_set():
-        return None
-    if not all(isinstance(one, _SHUTDOWN_ERRORS) for one in leaves(error)):
-        return None
-    cause = describe_error(error, MAX_DESCRIPTION)
-    return f"was cut short by the shutdown, so the job returns to its queue. Cause: {cause}"
-
-
 def still_running(job: JobDefinition) -> TimeoutError:
     """Return the error of an attempt whose overdue thread was abandoned."""
     return TimeoutError(f"{job.name} had exceeded timeout={job.timeout:g} s, and was still running at shutdown")
@@ -229,22 +262,3 @@ def arguments_of(data: bytes) -> dict[str, bytes]:
         return _decode(data)
     except msgspec.MsgspecError as error:
         raise PayloadDamaged(f"it is not a job; only enqueue() may write to a job's queue ({error})") from None
-
-
-def failure_of(error: BaseException) -> Failure:
-    cls = type(error)
-    return Failure(
-        error_type=printable(f"{cls.__module__}.{cls.__qualname__}"),
-        error=describe_error(error, MAX_DESCRIPTION),
-        location=application_line(error) or "",
-        traceback=printable_lines(without_callers(with_traceback_text(error)[1]), MAX_TRACEBACK),
-    )
-
-
-def settlement_after(error: BaseException, definition: JobDefinition, job: ClaimedJob, random: Random) -> Settlement:
-    """Return whether a job whose attempt has raised `error` fails permanently, or else when it runs again."""
-    failure = None if is_snooze(error) else failure_of(error)
-    if failure is not None and (job.failures >= definition.retries or is_permanent(error)):
-        return Settlement(job.id, job.runs, "failed", failure=failure)
-    delay = retry_delay(error, definition.backoff.delay(job.failures + 1, random))
-    return Settlement(job.id, job.runs, "waiting", delay, failure)

@@ -20,6 +20,7 @@ from lifecycle._util._logs import get_logger
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
+    from actors._workers._process import Attempt
     from actors.app._current import JobAttempt
     from actors.app._registry._definition import JobDefinition
 
@@ -38,13 +39,16 @@ class HookedCall:
     It is a class, because `contextmanager` would replace an exception that is frozen with an error of its own.
     """
 
-    def __init__(self, job: JobDefinition, attempt: JobAttempt, headers: str, function: Callable[[], Any]) -> None:
+    def __init__(
+        self, job: JobDefinition, attempt: JobAttempt, headers: str, function: Callable[[], Any], record: Attempt
+    ) -> None:
         self.variables: Context | None = None
         """The context variables after a failure, where an error tracker notes what it has already reported."""
         self._job = job
         self._attempt = attempt
         self._headers = headers
         self._function = function
+        self._record = record
         self._interruption: BaseException | None = None
 
     def __call__(self) -> object:
@@ -52,12 +56,25 @@ class HookedCall:
         HOOKED.set(self)
         if self._job.is_async:
             return self._await(self._function)
+        result = self.call()
+        # The hooks cannot stay open from this thread to the task that awaits the result, so they run there again.
+        return self._await(lambda: result) if inspect.isawaitable(result) else result
+
+    def call(self) -> object:
+        """Make the call in this thread, without awaiting its result."""
         result = None
         with ExitStack() as stack:
             self._enter(stack)
-            result = self._function()
-        # The hooks cannot stay open from this thread to the task that awaits the result, so they run there again.
-        return self._await(lambda: result) if inspect.isawaitable(result) else result
+            try:
+                result = self._function()
+            except TimeoutError as error:
+                if not vars(error).get("is_cancellation_"):
+                    raise
+                import asyncio
+
+                # It is a `TimeoutError` only for the job's own code. To the hooks, a cancellation is no failure.
+                raise asyncio.CancelledError(str(error)) from error
+        return result
 
     async def _await(self, function: Callable[[], Awaitable[object] | object]) -> None:
         with ExitStack() as stack:
@@ -111,6 +128,8 @@ class HookedCall:
 
     def _end(self, span: Span | None, _type: object, error: BaseException | None, _traceback: object) -> None:
         if error is not None:  # Before the span ends, so that the failure is logged in its trace.
+            # The worker may record another error in place of a task's cancellation, such as an exit in a callback.
+            self._record.is_shown = not (self._job.is_async and type(error).__name__ == "CancelledError")
             self.variables = copy_context()
             self.variables.run(HOOKED.set, None)  # or it would be a reference cycle
         if span is not None:

@@ -3,25 +3,15 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from functools import partial
 from typing import TYPE_CHECKING, Any, ClassVar, Final, cast, final
 
 import trio
 
-from actors.app._attempt._attempts import (
-    FINAL,
-    cut_short,
-    describe,
-    flag_cancelled,
-    leave_for_another,
-    note_job,
-    report_retry,
-    still_running,
-)
-from actors.app._current import call_as
+from actors.app._attempt._attempts import StoredCall, flag_cancelled, leave_for_another, read_arguments, still_running
+from actors.app._attempt._outcome import delay_after
+from actors.app._attempt._worker import AttemptWorker, worker_died
 from actors.app._registry._origin import Origins, OtherFunction
-from actors.app._retry import is_retry, is_snooze, retry_delay
-from actors.mq import ChannelNotFound, PayloadDamaged
+from actors.mq import ChannelNotFound, Message, PayloadDamaged
 from actors.mq._jobs._conversion import ID_HEADER, ORIGIN_HEADER, TIME_HEADER, TRACE_HEADER
 from actors.mq._worker import ChannelWorker
 from lifecycle._util._background import running
@@ -35,17 +25,18 @@ if TYPE_CHECKING:
     from actors._workers._process import Attempt
     from actors.app._attempt._attempts import Call, Runner
     from actors.app._registry._definition import JobDefinition
-    from actors.mq import ChannelClient, Message
+    from actors.mq import ChannelClient
 
 REPORT_AFTER: Final = 0.5
 """Seconds after which a job that has not ended is written to the store as running, for operators."""
 
 
 @final
-class JobWorker(ChannelWorker):
+class JobWorker(AttemptWorker[Message], ChannelWorker):
     """Serves one job of one running app."""
 
     _logs_standby: ClassVar[bool] = False  # All processes but one stand by for a schedule.
+    _receives_crashed: ClassVar[bool] = True
 
     def __init__(self, client: ChannelClient, job: JobDefinition, runner: Runner) -> None:
         options = channel_options(client, job.channel, job.capacity)
@@ -54,28 +45,17 @@ class JobWorker(ChannelWorker):
         self._job = job
         self._origins = Origins(job.name, job.origin)
         self._running: dict[Message, Call] = {}
-        self._prepare, self._handler = runner.prepare, runner.handler(job, self._running.__getitem__)
+        self._failures: dict[Message, int] = {}
+        """The earlier failures of each message in flight. A settlement changes its own count."""
+        self._runner, self._handler = runner, runner.handler(job, self._running.__getitem__)
         self._has_started = trio.Event()
 
     def _label(self, job: Message) -> str:
         return f"job {self._job.name} {_id_of(job)}"
 
-    def _warn(self, run: WorkerRun, job: Message, cause: str, text: str) -> None:
-        described = describe(self._job, _id_of(job), job.failures_, _scheduled_time(job))
-        call_as(described, partial(super()._warn, run, job, cause, text))  # for the fields of the log record
-
-    def _describe_attempt(self, message: Message, outcome: str) -> str:
-        outcome = FINAL if message.is_dead_letter_ else outcome
-        return f"attempt {message.failures_ + (not message.is_settled_)} of {self._job.retries + 1}; {outcome}"
-
-    def _retry_delay(self, run: WorkerRun, message: Message, error: BaseException) -> float:
-        return retry_delay(error, super()._retry_delay(run, message, error))
-
-    def _report_failure(self, run: WorkerRun, job: Message, attempt: Attempt, outcome: str) -> None:
-        if attempt.error is not None and is_retry(attempt.error) and not job.is_dead_letter_:
-            report_retry(attempt, self._label(job), outcome)
-        else:
-            super()._report_failure(run, job, attempt, outcome)
+    def _stored(self, job: Message) -> StoredCall:
+        arguments = read_arguments(_arguments_of, job)
+        return StoredCall(_id_of(job), self._failures.get(job, 0), _scheduled_time(job), arguments, _headers_of(job))
 
     async def _consume(self, run: WorkerRun, retry: StoreRetry) -> None:
         with run.until_stopping(), suppress(ChannelNotFound):
@@ -94,23 +74,41 @@ class JobWorker(ChannelWorker):
                 feed.backlog.report_progress()
                 feed.settled()
 
-    async def _process(self, run: WorkerRun, message: Message, key: str) -> None:
-        at, headers = _scheduled_time(message), str(message.headers.get(TRACE_HEADER, ""))
+    async def _process(self, run: WorkerRun, message: Message, key: str, attempt: Attempt) -> None:
+        at, self._failures[message] = _scheduled_time(message), message.failures_
         try:
-            self._origins.check(str(message.headers.get(ORIGIN_HEADER, "")))
-            self._running[message] = self._prepare(
-                self._job, _id_of(message), message.failures_, at, _arguments_of, message, headers
-            )
-        except (UnknownFields, OtherFunction) as error:
-            delay = leave_for_another(run, self._label(message), error, self._client.stores.clock.now() - at)
-            if message.is_in_flight:
-                message.pass_on_(delay)
-            return
-        self._has_started.set()
-        try:
-            await super()._process(run, message, key)
+            if message.is_crashed_:
+                await self._fail_after_crashes(message)
+                return
+            try:
+                self._origins.check(str(message.headers.get(ORIGIN_HEADER, "")))
+                self._running[message] = self._runner.prepare(
+                    self._job,
+                    _id_of(message),
+                    message.failures_,
+                    at,
+                    _arguments_of,
+                    message,
+                    _headers_of(message),
+                    attempt,
+                )
+            except (UnknownFields, OtherFunction) as error:
+                delay = leave_for_another(run, self._label(message), error, self._client.stores.clock.now() - at)
+                if message.is_in_flight:
+                    message.pass_on_(delay)
+                return
+            self._has_started.set()
+            await super()._process(run, message, key, attempt)
         finally:
-            del self._running[message]
+            self._running.pop(message, None)
+            del self._failures[message]
+
+    async def _fail_after_crashes(self, message: Message) -> None:
+        self._failures[message] -= 1  # They include the last attempt.
+        if message.is_in_flight:
+            await message.nack()
+            if await message.feed.flush():  # A hook may be what kills the process, so the failure is written first.
+                await self._give_up(message, worker_died(self._job, message.failures_))
 
     async def _handle(self, run: WorkerRun, job: Message, attempt: Attempt) -> None:
         try:
@@ -121,24 +119,35 @@ class JobWorker(ChannelWorker):
                 if attempt.is_overdue and job.is_in_flight:  # Otherwise it would come first after every restart.
                     delay = self._backoff.delay(job.deliveries, run.context.system.random)
                     await job.nack(delay, error=still_running(self._job))  # noqa: ASYNC102 (not a checkpoint)
+                    if job.is_dead_letter_:
+                        await self._give_up(job, still_running(self._job), is_at_deadline=True)  # noqa: ASYNC102
 
     async def _settle(self, run: WorkerRun, message: Message, attempt: Attempt) -> None:
-        if (error := attempt.error) is not None:
-            note_job(attempt, describe(self._job, _id_of(message), message.failures_, _scheduled_time(message)))
-        if (text := cut_short(run, error)) is not None and message.is_in_flight:
-            self._warn(run, message, "interrupted", text)
-            message.put_back()
-        elif error is not None and is_snooze(error) and message.is_in_flight:
-            number, delay = message.failures_ + 1, self._retry_delay(run, message, error)
-            message.pass_on_(delay)
-            text = f"attempt {number} of {self._job.retries + 1}; retrying in {delay:.1f} s"
-            report_retry(attempt, self._label(message), text)
-        else:
+        if (error := attempt.error) is None:
             await super()._settle(run, message, attempt)
+            return
+        try:
+            await self._conclude(run, message, attempt, is_wanted=message.is_in_flight)
+        finally:
+            outcome = self._decide(run, message, attempt)
+            delay = delay_after(outcome, self._job, message.failures_, error, run.context.system.random)
+            if is_lost := not message.is_in_flight:
+                self._remember(run, message, attempt)
+            elif outcome in ("retrying", "failed"):  # The channel has the same limit on failures.
+                await message.nack(delay, error=error)  # noqa: ASYNC102 (not a checkpoint)
+            elif delay:
+                message.pass_on_(delay)
+            else:
+                message.put_back()
+            self._report(run, message, attempt, outcome, delay, is_lost=is_lost)
 
 
 def _id_of(message: Message) -> str:
     return str(message.headers.get(ID_HEADER) or message.id)
+
+
+def _headers_of(message: Message) -> str:
+    return str(message.headers.get(TRACE_HEADER, ""))
 
 
 def _scheduled_time(message: Message) -> float:

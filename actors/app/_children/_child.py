@@ -1,49 +1,60 @@
-"""The functions that a worker calls in its child process: `load`, then `attempt` or `show_death`, then `finish`."""
+"""The functions that a worker calls in its child process: `load`, then `attempt` or `announce`, then `finish`."""
 
 from __future__ import annotations
 
 import atexit
 import faulthandler
+import gc
 import inspect
+import logging
 import os
 import signal
 import sys
 import threading
-import time
 from contextlib import suppress
 from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path
-from types import ModuleType
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, Never, cast
+from types import FunctionType, ModuleType
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
 from actors._workers._handler import timeout_error
+from actors._workers._process import Attempt
 from actors.app._attempt._attempts import prepare
 from actors.app._attempt._django_connections import call_with_connections
+from actors.app._attempt._stop_signals import STOP_SIGNALS, last_stop_signal, note_stop_signal, program_signalled_at
 from actors.app._client._on_demand import on_demand
 from actors.app._current import CURRENT
+from actors.app._framework import Framework
 from actors.app._registry._imports import APPS, MAIN, MAIN_ALIAS, Imports
 from lifecycle._util._callables import name_of
 from lifecycle._util._parse import backend_of
+from lifecycle._util._tracebacks import TENURE
 from transport.wire._values import UnknownFields
 
 from ._calls import WorkerClient
 from ._errors import ErrorReport, report_error
-from ._logs import send_records
+from ._interruption import Interruption
+from ._log_sender import RecordSender
 
 if TYPE_CHECKING:
+    from types import FrameType
+
+    from actors.app._attempt._attempts import Announcement, StoredCall
     from actors.app._client._route import Route
     from actors.app._registry._definition import JobDefinition, Registry
 
+    from ._log_settings import LogSettings
+
+PROTOCOL: Final = 2
+"""Raise it with any change to these functions or their types. An upgrade can replace Tenure under a running worker."""
+
 TIMEOUT_SIGNAL: Final[int] = getattr(signal, "SIGRTMAX", signal.SIGUSR2 + 5) - 5
+CANCEL_SIGNAL: Final[int] = getattr(signal, "SIGRTMAX", signal.SIGXCPU + 6) - 6
 """Jobs and their libraries use SIGALRM and SIGUSR1 themselves."""
 
 THREAD_TIMEOUT: Final = 1.0
 """Seconds for which the threads that jobs have left running may delay the exit handlers."""
-
-_TIMER_LEAD: Final = 2.0
-
-_STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM)
 
 
 class Setup(NamedTuple):
@@ -54,43 +65,52 @@ class Setup(NamedTuple):
     script: tuple[str, str | None] | None
     store: str
     argv: list[str]
-    log_levels: dict[str, int]
+    protocol: int
+    logs: LogSettings | None = None
 
 
 class Contents(NamedTuple):
-    """The names of an app's jobs and `around_attempt` hooks."""
+    """The jobs of an app that have `process=True`, and the names of its `around_attempt` hooks."""
 
-    jobs: list[str]
+    jobs: dict[str, object]
+    """By name, the options on which a worker and its child must agree."""
     hooks: list[str]
 
     @staticmethod
     def of(registry: Registry) -> Contents:
         """Return those of an app in this process."""
-        return Contents([*registry.jobs], [name_of(each) for each in registry.hooks.around_attempt])
+        jobs = [job for job in registry.jobs.values() if job.process]
+        options: dict[str, object] = {job.name: (job.retries, job.timeout, job.result is None) for job in jobs}
+        return Contents(options, [name_of(each) for each in registry.hooks.around_attempt])
 
 
-class Outcome(NamedTuple):
-    """The end of an attempt. It has succeeded unless it has one of the first two."""
+class Reply(NamedTuple):
+    """The end of an attempt, with some fields of its `Attempt`. It has succeeded unless it has one of the first two."""
 
     error: ErrorReport | None = None
     lacks: str = ""
     """What the child's code lacks, if the job could not start for that reason."""
-    was_told_to_stop: bool = False
     result: bytes = b""
+    signalled_at: float = 0.0
+    is_shown: bool = False
+    is_announced: bool = False
 
 
 class _State:
     jobs: dict[str, JobDefinition] = {}  # noqa: RUF012
+    packages: set[str] = set()  # noqa: RUF012
+    logs: RecordSender
     running: JobDefinition | None = None
     timeout: float | None = None
-    began = 0.0
-    has_timed_out = False
-    """It stays True, because the worker gives such a child no further attempt."""
-    was_told_to_stop = False
+    signal = 0
+    """The one that has ended an attempt. It stays, because the worker gives such a child no further attempt."""
+    interruption: Interruption | None = None
 
 
 def load(setup: Setup, log_fd: int, calls_fd: int) -> Contents | ErrorReport:
     """Import the app, and return what it has or why that failed."""
+    if setup.protocol != PROTOCOL or setup.logs is None:
+        return report_error(RuntimeError("another version of Tenure has been installed. Restart the worker."))
     os.set_inheritable(log_fd, False)
     os.set_inheritable(calls_fd, False)
     _handle_signals()
@@ -112,13 +132,15 @@ def load(setup: Setup, log_fd: int, calls_fd: int) -> Contents | ErrorReport:
     finally:
         Imports.is_in_child = False
     _handle_signals()  # The app's modules may have installed handlers that are meant for the worker.
-    send_records(log_fd, setup.log_levels)
+    _State.logs = RecordSender(log_fd, setup.logs)
     if (app := APPS.get(setup.key)) is None:
-        return Contents([], [])
+        return Contents({}, [])
     route: Route = app.route_
     registry, url = route.registry, setup.store
     route.fallback = WorkerClient(registry, url, calls_fd) if backend_of(url) == "memory" else on_demand(registry, url)
     _State.jobs = registry.jobs
+    modules = [setup.key[0], *(job.origin.partition(":")[0] for job in registry.jobs.values())]
+    _State.packages = {name.partition(".")[0] for name in modules} - TENURE - sys.stdlib_module_names
     return Contents.of(registry)
 
 
@@ -137,57 +159,66 @@ def _import_script(path: str, package: str | None) -> None:
     module.__file__, module.__package__ = path, package
     if package:
         import_module(package)
+    # The alias only keeps the script from running its program. Loggers and joblib need the name that the worker has.
+    get_logger = logging.root.manager.getLogger
+
+    def get_workers_logger(name: str) -> logging.Logger:
+        return get_logger(name.replace(MAIN_ALIAS, MAIN))
+
+    vars(logging.root.manager)["getLogger"] = get_workers_logger
     exec(compile(Path(path).read_bytes(), path, "exec", dont_inherit=True), vars(module))
+    module.__name__ = MAIN
+    for each in gc.get_objects():
+        if issubclass(type(each), (FunctionType, type)) and getattr(each, "__module__", None) == MAIN_ALIAS:
+            each.__module__ = MAIN
 
 
 def _handle_signals() -> None:
     """Leave the shutdown to the worker. Unlike SIG_IGN, a handler does not pass to the programs that a job starts."""
-    for number in _STOP_SIGNALS:
-        signal.signal(number, _on_stop)
+    for number in STOP_SIGNALS:
+        signal.signal(number, note_stop_signal)
         signal.siginterrupt(number, False)
-    signal.signal(TIMEOUT_SIGNAL, _on_timeout)
-    signal.pthread_sigmask(signal.SIG_UNBLOCK, [TIMEOUT_SIGNAL])
+    for ending in (TIMEOUT_SIGNAL, CANCEL_SIGNAL):
+        signal.signal(ending, _interrupt)
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, [TIMEOUT_SIGNAL, CANCEL_SIGNAL])
 
 
 def _restore_signals() -> None:
-    for number in _STOP_SIGNALS:
-        if signal.getsignal(number) is _on_stop:
+    for number in STOP_SIGNALS:
+        if signal.getsignal(number) is note_stop_signal:
             signal.signal(number, signal.SIG_DFL)
 
 
-def _on_stop(*_: object) -> None:
-    _State.was_told_to_stop = True
-
-
-def _on_timeout(*_: object) -> None:
-    _State.has_timed_out = True
+def _interrupt(number: int, frame: FrameType | None) -> None:
+    _State.signal = number
     if (job := _State.running) is not None:
         _State.running = None
         if (described := CURRENT.get()) is not None:
             described.cancel_()
-        # The worker's timer starts a little earlier, and sends the same signal for a cancellation.
-        if _State.timeout is None or time.monotonic() < _State.began + _State.timeout - _TIMER_LEAD:
-            raise TimeoutError(f"{job.name} was cancelled")
-        raise timeout_error(job.name, _State.timeout)
+        if number == CANCEL_SIGNAL or _State.timeout is None:
+            vars(error := TimeoutError(f"{job.name} was cancelled"))["is_cancellation_"] = True
+        else:
+            error = timeout_error(job.name, _State.timeout)
+        _State.interruption = Interruption(error, _State.packages | Framework.job_packages)
+        _State.interruption.raise_in(frame, attempt.__code__)
 
 
-def attempt(
-    name: str, timeout: float | None, id: str, failures: int, at: float, arguments: dict[str, bytes], headers: str
-) -> Outcome | None:
-    """Run an attempt, and return None if it has succeeded without a result to keep."""
-    if (job := _State.jobs.get(name)) is None:
-        return Outcome(lacks="that job")
-    pid, _State.timeout, _State.was_told_to_stop = os.getpid(), timeout, False
-    _State.began, kept = time.monotonic(), list[bytes]()
+def attempt(name: str, timeout: float | None, stored: StoredCall, logs: LogSettings | None) -> Reply | None:
+    """Run an attempt, and return None if it has succeeded without a result to keep. `logs` is None if unchanged."""
+    job, record, pid, _State.timeout = _State.jobs[name], Attempt(), os.getpid(), timeout
+    if logs is not None:
+        _State.logs.adopt(logs)
     try:
         try:
             _State.running = job
-            if _State.has_timed_out:
-                _on_timeout()
+            if _State.signal:
+                _interrupt(_State.signal, None)
             try:
-                call = prepare(job, id, failures, at, dict[str, bytes], arguments, headers, kept.append)
+                call = prepare(
+                    job, *stored[:3], dict[str, bytes], cast("Any", stored.arguments), stored.headers, record
+                )
             except UnknownFields as error:
-                return Outcome(lacks=", ".join(map(repr, error.paths)))
+                return Reply(lacks=", ".join(map(repr, error.paths)))
             if isinstance(call, Exception):
                 raise call
             result = call_with_connections(name, call)
@@ -199,21 +230,17 @@ def attempt(
     except BaseException as error:  # noqa: ASYNC103 (there is no Trio in this process)
         if os.getpid() != pid:  # The exception ends a forked child.
             raise
-        return Outcome(report_error(error), was_told_to_stop=_State.was_told_to_stop)  # noqa: ASYNC104
+        report = report_error(error if _State.interruption is None else _State.interruption.unwrap(error))
+        signalled_at = max(last_stop_signal(), program_signalled_at(error))
+        return Reply(report, "", b"", signalled_at, record.is_shown, record.is_announced)  # noqa: ASYNC104
     finally:
         _flush()
-    return Outcome(result=kept[0]) if kept else None
+    return Reply(result=record.result) if record.result else None
 
 
-def show_death(name: str, error: Exception, id: str, failures: int, at: float, headers: str) -> None:
-    """Raise `error` inside the hooks and the span of an attempt whose own process has died."""
-
-    def fail(_: None) -> Never:
-        raise error
-
-    with suppress(Exception):
-        if callable(call := prepare(_State.jobs[name], id, failures, at, fail, None, headers)):
-            call()
+def announce(name: str, announcement: Announcement) -> None:
+    """Announce the failure of an attempt whose own process has died."""
+    announcement.make(_State.jobs[name])
     _flush()
 
 

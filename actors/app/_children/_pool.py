@@ -36,7 +36,8 @@ from . import _child
 from ._calls import serve_calls
 from ._child import Contents, Setup
 from ._errors import ErrorReport, copy_error, describe_exit
-from ._logs import levels, receive_records
+from ._log_receiver import RecordReceiver
+from ._log_settings import LogSettings, log_settings
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -53,9 +54,10 @@ START_AGAIN_AFTER: Final = 5.0
 IDLE_TIMEOUT: Final = 90.0
 EXIT_TIMEOUT: Final = 5.0
 LOG_TIMEOUT: Final = 1.0
-"""A program that has left the child's process group can keep the socket of the log open."""
+"""For the last log records of a child. Their thread then continues without it."""
 
 MAX_STARTING: Final = max(2, min(8, os.cpu_count() or 1))
+MAX_LOG_THREADS: Final = 100
 MAX_REPLY_BYTES: Final = 16_000_000
 
 
@@ -67,9 +69,10 @@ class NoChild(Exception):
 class ChildProcess:
     """A child that runs attempts."""
 
-    def __init__(self, worker: WorkerProcess) -> None:
+    def __init__(self, worker: WorkerProcess, logs: RecordReceiver) -> None:
         self.worker: WorkerProcess = worker
-        self.contents: Contents = Contents([], [])
+        self.logs: RecordReceiver = logs
+        self.contents: Contents = Contents({}, [])
         self.started_at: float = trio.current_time()
         self.attempts: int = 0
         self.is_busy: bool = True
@@ -77,6 +80,12 @@ class ChildProcess:
         """Cancelling it ends the child."""
         self.was_killed_by_pool: bool = False
         self.ended: trio.Event = trio.Event()
+        self._log_settings: LogSettings | None = None
+
+    def new_log_settings(self) -> LogSettings | None:
+        """Return this process's configuration of logging, or None if the child has been sent the same."""
+        sent, self._log_settings = self._log_settings, log_settings()
+        return None if sent == self._log_settings else self._log_settings
 
     async def call(self, function: Callable[..., object], *args: object) -> Any:
         """Call a function of `_child`. Raises `trio.BrokenResourceError` if the process is lost."""
@@ -104,7 +113,10 @@ class ChildPool:
         if backend_of(store := app.url) == "sqlite":  # A job may change its working directory.
             url = SqliteUrl.parse(store)
             store = f"sqlite:{url.path}?timeout={url.timeout}"
-        self._setup = Setup(imports.key, imports.for_child(), imports.script, store, [*sys.argv], {})
+        self._setup = Setup(imports.key, imports.for_child(), imports.script, store, [*sys.argv], _child.PROTOCOL)
+        self._first: Contents | None = None
+        """What the first child has found. The worker's own options can depend on more than the code."""
+        self._log_threads = trio.CapacityLimiter(MAX_LOG_THREADS)
         self._nursery: trio.Nursery | None = None
         self._idle: list[ChildProcess] = []
         self._waiters: deque[trio.Event] = deque()
@@ -181,6 +193,13 @@ class ChildPool:
         child.is_busy, child.in_service.deadline = True, inf
         return child
 
+    def lacks(self, child: ChildProcess, job: str) -> str:
+        """Return why a child that has started after a deploy must not run a job for this worker, or nothing."""
+        if job not in child.contents.jobs:
+            return "that job with process=True"
+        is_same = self._first is None or child.contents.jobs[job] == self._first.jobs.get(job)
+        return "" if is_same else "its retries, timeout or keep_result"
+
     def count_attempt(self, child: ChildProcess) -> None:
         """Record that an attempt begins. During a child's last one, its replacement starts."""
         child.attempts += 1
@@ -243,10 +262,11 @@ class ChildPool:
                 for each in (their_log, their_calls):
                     each.settimeout(None)  # The application may have set a default.
                 theirs = their_log.detach(), their_calls.detach()
-                child = ChildProcess(await WorkerProcess.start(*theirs))
+                logs = RecordReceiver(log, self._log_threads)
+                child = ChildProcess(await WorkerProcess.start(*theirs), logs)
                 async with trio.open_nursery() as nursery:
                     reading = trio.CancelScope(shield=True)
-                    nursery.start_soon(_read_log, log, reading)
+                    nursery.start_soon(logs.run, reading)
                     nursery.start_soon(serve_calls, self._jobs, calls)
                     nursery.start_soon(self._watch, child)
                     try:
@@ -254,8 +274,12 @@ class ChildPool:
                             with child.in_service:
                                 await trio.sleep_forever()
                     finally:
-                        await self._end(child)  # noqa: ASYNC102 (shielded)
-                        reading.deadline = trio.current_time() + LOG_TIMEOUT
+                        try:
+                            await self._end(child)  # noqa: ASYNC102 (shielded)
+                        finally:
+                            with trio.CancelScope(relative_deadline=LOG_TIMEOUT, shield=True):
+                                await logs.drain()
+                            reading.cancel()
                     nursery.cancel_scope.cancel()
         except OSError as error:
             advice = "Check the limits on processes, memory and files."
@@ -267,12 +291,12 @@ class ChildPool:
         problem, cause = f"took over {START_TIMEOUT:g} s", None
         with start:
             try:
-                result = await child.call(_child.load, self._setup._replace(log_levels=levels()), *fds)
+                result = await child.call(_child.load, self._setup._replace(logs=child.new_log_settings()), *fds)
             except trio.BrokenResourceError as error:
                 problem, cause = describe_exit(await child.worker.kill_and_wait()), error.__cause__  # noqa: ASYNC120
             else:
                 if not isinstance(result, ErrorReport):
-                    child.contents = result
+                    child.contents, self._first = result, self._first or result
                     self.release(child)
                     self._end_start(start)
                     return True
@@ -298,8 +322,3 @@ class ChildPool:
         finally:
             await child.worker.kill_and_wait()  # noqa: ASYNC102 (shielded)
             child.ended.set()
-
-
-async def _read_log(log: socket.socket, scope: trio.CancelScope) -> None:
-    with scope, trio.socket.from_stdlib_socket(log) as own, suppress(trio.BrokenResourceError):
-        await receive_records(trio.SocketStream(own))

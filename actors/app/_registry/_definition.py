@@ -92,6 +92,9 @@ class JobDefinition:
     result: ResultCodec | None = attrs.field(init=False)
     arguments: ArgumentCodec = attrs.field(init=False)
     is_async: bool = attrs.field(init=False)
+    on_failure: Callable[..., object] | None = attrs.field(init=False)
+    """The attribute `on_failure_` of a web framework's function. It is called with the arguments of a call that has
+    failed for good, while the error is being handled."""
 
     def __attrs_post_init__(self) -> None:
         if not self.is_request:
@@ -109,6 +112,7 @@ class JobDefinition:
             raise InvalidSetting(f"Job {self.name} is a generator function, so it would not run. Remove its `yield`.")
         object.__setattr__(self, "arguments", ArgumentCodec(self.name, self.function))
         object.__setattr__(self, "is_async", wraps_async(self.function))
+        object.__setattr__(self, "on_failure", getattr(self.function, "on_failure_", None))
         object.__setattr__(self, "origin", origin_of(self.function, self.name))
         object.__setattr__(self, "result", None if self.keep_result is None else self._result_codec())
         self._require(type(self.process) is bool, "process", "True or False")

@@ -52,6 +52,11 @@ class Hooks:
         """That of the `around_run` hooks."""
         self.tracing: Tracing = Tracing()
 
+    @property
+    def wrap_attempts(self) -> bool:
+        """Whether there is an `around_attempt` hook or a tracer."""
+        return bool(self.around_attempt) or self.tracing.tracer() is not None
+
     def add_around_attempt(self, hook: Any) -> None:
         """Register a hook of `App.around_attempt`. Raises `InvalidSetting`."""
         _check_call("around_attempt", hook, "one argument, the JobAttempt", None)

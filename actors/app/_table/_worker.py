@@ -9,30 +9,22 @@ from typing import TYPE_CHECKING, Final, Never, final
 import trio
 
 from actors._core._inbox import Inbox
-from actors._workers._base import QueueWorkerBase, WorkerRun
+from actors._workers._base import WorkerRun
 from actors._workers._process import RUNS_ISOLATED, Attempt
 from actors.app._attempt._attempts import (
-    FINAL,
-    MAX_TRACEBACK,
+    StoredCall,
     arguments_of,
-    cut_short,
-    describe,
-    failure_of,
     flag_cancelled,
     leave_for_another,
-    note_job,
     other_code_note,
-    report_retry,
-    settlement_after,
+    read_arguments,
     still_running,
 )
-from actors.app._current import call_as
+from actors.app._attempt._outcome import MAX_TRACEBACK, failure_of, settlement_of
+from actors.app._attempt._worker import AttemptWorker, worker_died
 from actors.app._registry._origin import Origins, OtherFunction
-from actors.app._retry import is_retry, is_snooze
 from leases._jobs._values import ISOLATE_AFTER, Failure, Settlement
-from lifecycle._util._exceptions import clear_locals
 from lifecycle._util._fresh_context import template_context
-from lifecycle._util._logs import get_logger
 from lifecycle._util._text import printable, printable_lines
 from transport.wire._values import UnknownFields
 
@@ -55,18 +47,16 @@ EXIT_TIME: Final = 1.0
 BEHIND_OTHERS: Final = 0.001
 """A delay that puts a job behind those that are waiting."""
 
-_log = get_logger("tenure.mq")
-
 
 @final
-class JobWorker(QueueWorkerBase[Claim]):
+class JobWorker(AttemptWorker[Claim]):
     """An actor body that serves one job of one running app. It has tasks only while it has jobs."""
 
     def __init__(
         self, job: JobDefinition, fetcher: Fetcher, stores: StoreContext, counters: Counters, runner: Runner
     ) -> None:
         super().__init__(runner.handler(job, attrgetter("call")), job.concurrency, job.backoff)
-        self._prepare = runner.prepare
+        self._runner = runner
         self._job = job
         self._origins = Origins(job.name, job.origin)
         self._fetcher = fetcher
@@ -105,6 +95,12 @@ class JobWorker(QueueWorkerBase[Claim]):
     def _label(self, job: Claim) -> str:
         return f"job {self._job.name} {job.job.id}"
 
+    def _stored(self, job: Claim) -> StoredCall:
+        row = job.job
+        return StoredCall(
+            row.id, row.failures, row.scheduled_at, read_arguments(arguments_of, row.arguments), row.headers
+        )
+
     def stack_of(self, id: str) -> tuple[str, ...]:
         """Return the stack of a job that is running here, or nothing."""
         jobs = () if self._run is None else self._run.jobs.values()
@@ -134,10 +130,8 @@ class JobWorker(QueueWorkerBase[Claim]):
                 fetcher.set_aside(claim)
 
     def _warn(self, run: WorkerRun, job: Claim, cause: str, text: str) -> None:
-        if cause == "interrupted" and job.cancellation is not None:
-            return
-        described = describe(self._job, job.job.id, job.job.failures, job.job.scheduled_at)
-        call_as(described, partial(super()._warn, run, job, cause, text))  # for the fields of the log record
+        if cause != "interrupted" or job.cancellation is None:
+            super()._warn(run, job, cause, text)
 
     async def _serve(self, run: WorkerRun) -> None:
         """Fill one slot until no claimed job is waiting."""
@@ -169,8 +163,10 @@ class JobWorker(QueueWorkerBase[Claim]):
                 attempt = earlier
                 run.process.attempts.pop(key, None)
             elif fetcher.owns(claim) and not fetcher.stopping.is_set() and claim.cancellation is None:
-                is_settled = self._decline(run, claim, attempt)
-                if not is_settled:
+                if job.crashes > ISOLATE_AFTER and job.crashes + job.failures > self._job.retries:
+                    is_settled = True
+                    await self._fail_after_crashes(claim)
+                elif not (is_settled := self._decline(run, claim, attempt)):
                     claim.attempt = attempt
                     self._counts.got += 1
                     await self._handle(run, claim, attempt)
@@ -180,18 +176,22 @@ class JobWorker(QueueWorkerBase[Claim]):
         finally:
             if attempt.is_overdue and attempt is claim.attempt:
                 fetcher.take_back(claim)
-            if attempt.state == "done":
-                self._settle(run, claim, attempt)
-            elif not is_settled:
-                if attempt.state == "running":  # in an abandoned thread
-                    run.process.remember(key, attempt)
-                if attempt is claim.attempt and fetcher.owns(claim):
-                    self._interrupt(run, claim, attempt)
-                else:
-                    fetcher.put_back(claim)
-            claim.scope = None
+            try:
+                if attempt.state == "done" and attempt.error is None:
+                    self._succeed(run, claim, attempt)
+                elif attempt.state == "done":
+                    await self._settle_error(run, claim, attempt)  # noqa: ASYNC102 (it settles if it is cancelled)
+                elif not is_settled:
+                    if attempt.state == "running":  # in an abandoned thread
+                        run.process.remember(key, attempt)
+                    if attempt is claim.attempt and fetcher.owns(claim):
+                        await self._interrupt(run, claim, attempt)  # noqa: ASYNC102 (shielded)
+                    else:
+                        fetcher.put_back(claim)
+            finally:
+                claim.scope = None
 
-    def _interrupt(self, run: WorkerRun, claim: Claim, attempt: Attempt) -> None:
+    async def _interrupt(self, run: WorkerRun, claim: Claim, attempt: Attempt) -> None:
         """Return a job whose attempt was cut off, so that one that hangs does not come first after every restart."""
         job, system, delay = claim.job, run.context.system, 0.0
         if is_running := attempt.state == "running":
@@ -199,7 +199,8 @@ class JobWorker(QueueWorkerBase[Claim]):
             if job.has_lock and system.stopping.is_set():
                 delay = max(0.0, system.deadline.end - trio.current_time()) + EXIT_TIME
         if claim.cancellation is not None:
-            self._end_cancelled(claim, claim.cancellation)
+            self._log_cancellation(claim)
+            self._fetcher.settle(claim, Settlement(job.id, job.runs, "failed", failure=claim.cancellation))
         elif not (is_running and attempt.is_overdue):
             if job.runs - job.failures - job.crashes > 1 and self._job.cron is None:
                 delay = max(delay, BEHIND_OTHERS)
@@ -207,24 +208,23 @@ class JobWorker(QueueWorkerBase[Claim]):
         elif job.crashes < ISOLATE_AFTER:
             self._fetcher.settle(claim, Settlement(job.id, job.runs, "crashed", delay))
         else:
-            text = "Job %s %s is now a failed job, because %d attempts never ended, and the last exceeded its timeout."
-            _log.error(text, self._job.name, job.id, job.crashes + 1)
             self._finish(claim, Settlement(job.id, job.runs, "failed", failure=failure_of(still_running(self._job))))
+            await self._give_up(claim, still_running(self._job), is_at_deadline=True)
+
+    async def _fail_after_crashes(self, claim: Claim) -> None:
+        self._finish(claim, Settlement(claim.job.id, claim.job.runs, "failed"))
+        while self._fetcher.owns(claim):  # A hook may be what kills the process, so the failure is written first.
+            await self._fetcher.next_exchange()
+        await self._give_up(claim, worker_died(self._job, claim.job.crashes))
 
     def _decline(self, run: WorkerRun, claim: Claim, attempt: Attempt) -> bool:
         """Settle a job that must not run here and return True, or else prepare its call."""
         job = claim.job
-        if job.crashes > ISOLATE_AFTER and job.crashes + job.failures > self._job.retries:
-            text = "Job %s %s is now a failed job, because its process died during %d attempts, the last in isolation."
-            _log.error(text, self._job.name, job.id, job.crashes)
-            self._finish(claim, Settlement(job.id, job.runs, "failed"))
-            return True
         try:
             if job.module != self._origins.own:
                 self._origins.check(job.module)
-            keep = None if self._job.result is None else partial(setattr, attempt, "result")
-            claim.call = self._prepare(
-                self._job, job.id, job.failures, job.scheduled_at, arguments_of, job.arguments, job.headers, keep
+            claim.call = self._runner.prepare(
+                self._job, job.id, job.failures, job.scheduled_at, arguments_of, job.arguments, job.headers, attempt
             )
         except (UnknownFields, OtherFunction) as error:
             delay = leave_for_another(run, self._label(claim), error, self._stores.clock.now() - job.scheduled_at)
@@ -237,45 +237,21 @@ class JobWorker(QueueWorkerBase[Claim]):
             self._stores.warnings.warning(f"isolated {job.id}", text, self._label(claim))
         return False
 
-    def _settle(self, run: WorkerRun, claim: Claim, attempt: Attempt) -> None:
-        job, error = claim.job, attempt.error
-        if error is None:
-            if not self._fetcher.owns(claim):
-                run.process.remember((self._stores.cluster, job.id), attempt)
-            keep = self._job.keep_result
-            self._finish(claim, Settlement(job.id, job.runs, "succeeded", 0.0, None, attempt.result, keep))
-            return
-        if claim.cancellation is not None:
-            self._end_cancelled(claim, failure_of(error))
-            clear_locals(error)
-            return
-        if (text := cut_short(run, error)) is not None:
-            self._warn(run, claim, "interrupted", text)
-            self._fetcher.put_back(claim)
-            return
-        number, attempts = job.failures + 1, self._job.retries + 1
-        self._counts.failed += not is_snooze(error)
-        settlement = settlement_after(error, self._job, job, run.context.system.random)
+    def _succeed(self, run: WorkerRun, claim: Claim, attempt: Attempt) -> None:
         if not self._fetcher.owns(claim):
-            outcome = "this process had lost it"
-        elif settlement.outcome == "failed":
-            outcome = FINAL
-            self._finish(claim, settlement)
-        else:
-            outcome = f"retrying in {settlement.delay:.1f} s"
-            self._fetcher.settle(claim, settlement)
-        note_job(attempt, describe(self._job, job.id, job.failures, job.scheduled_at))
-        text = f"attempt {number} of {attempts}; {outcome}"
-        if outcome != FINAL and is_retry(error):
-            report_retry(attempt, self._label(claim), text)
-        else:
-            self._report_failure(run, claim, attempt, text)
+            run.process.remember((self._stores.cluster, claim.job.id), attempt)
+        self._finish(claim, settlement_of("succeeded", self._job, claim.job, attempt, run.context.system.random))
 
-    def _end_cancelled(self, claim: Claim, failure: Failure) -> None:
-        job = claim.job
-        described = describe(self._job, job.id, job.failures, job.scheduled_at)
-        call_as(described, partial(_log.info, "Job %s %s was cancelled.", self._job.name, job.id))
-        self._fetcher.settle(claim, Settlement(job.id, job.runs, "failed", failure=failure))
+    async def _settle_error(self, run: WorkerRun, claim: Claim, attempt: Attempt) -> None:
+        fetcher = self._fetcher
+        try:
+            await self._conclude(run, claim, attempt, is_wanted=fetcher.owns(claim) and claim.cancellation is None)
+        finally:
+            outcome = self._decide(run, claim, attempt, is_cancelled=claim.cancellation is not None)
+            settlement = settlement_of(outcome, self._job, claim.job, attempt, run.context.system.random)
+            self._counts.failed += outcome in ("retrying", "failed")
+            (self._finish if outcome == "failed" else fetcher.settle)(claim, settlement)
+            self._report(run, claim, attempt, outcome, settlement.delay, is_lost=not fetcher.owns(claim))
 
     def _finish(self, claim: Claim, settlement: Settlement) -> None:
         if self._fetcher.owns(claim):

@@ -75,6 +75,7 @@ class BacklogLimits:
     max_deliveries: int = 10
     resident: int = 1024
     makes_last_attempt: bool = False
+    delivers_crashed: bool = False
     logs_failures: bool = False
     backoff: Callable[[int], float] | None = None
     handled: Container[Hashable] = ()
@@ -210,8 +211,10 @@ class Backlog:
         """Return whether a message with a history can be delivered now. If not, dead-letter it or postpone it."""
         limits, count = self.limits, item.failed_deliveries
         if item.crashes > 1 and count >= limits.max_deliveries:
-            item.reason, item.is_crashed = f"{_failed(count)}, and the process died during the last", True
-            self._done(item)
+            item.is_crashed = True
+            if limits.delivers_crashed:
+                return True
+            self._end_crashed(item)
         elif item.failures >= limits.max_deliveries and not limits.makes_last_attempt:
             item.reason = _failed(count)
             self._done(item)
@@ -221,6 +224,10 @@ class Backlog:
         else:
             return True
         return False
+
+    def _end_crashed(self, item: UnackedMessage) -> None:
+        item.reason = f"{_failed(item.failed_deliveries)}, and the process died during the last"
+        self._done(item)
 
     def _page_reached(self) -> None:
         self.has_skipped = True
@@ -241,10 +248,13 @@ class Backlog:
         self, item: UnackedMessage, now: float, delay: float = 0.0, error: str = "", *, is_final: bool = False
     ) -> None:
         """Record a failed delivery. Requeue the message after `delay` seconds, or dead-letter it with `error`."""
-        self._fail(item)
+        if not item.is_crashed:
+            self._fail(item)
         count = item.failed_deliveries
         if item.entry.is_gone:
             self._done(item)
+        elif item.is_crashed:
+            self._end_crashed(item)
         elif is_final or count >= self.limits.max_deliveries:
             item.reason = "its handler raised DoNotRetry" if is_final else _failed(count)
             item.error = error

@@ -162,6 +162,11 @@ class Message:
         """Whether settling it has made it a dead letter."""
         return bool(self._item.reason)
 
+    @property
+    def is_crashed_(self) -> bool:
+        """Whether it must not be handled, because crashes have used up its deliveries; see `delivers_crashed`."""
+        return self._item.is_crashed
+
     def adopt_(self, redelivery: Message) -> None:
         """Continue a lost delivery as `redelivery`, so that the handler that is still running can settle it."""
         self._feed, self._item, self._attempt = redelivery._feed, redelivery._item, redelivery._attempt

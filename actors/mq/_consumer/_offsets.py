@@ -326,7 +326,8 @@ class OffsetWriter:
         self._dead_limit.written += [keys.batch(DEAD, member, self._dead.pop(item)) for item in changes.dead]
         self._dead_limit.logs_drops = backlog.limits.logs_failures
         for item in changes.dead:
-            self._log_dead_letter(item, logs_failures=backlog.limits.logs_failures)
+            if not (item.is_crashed and backlog.limits.delivers_crashed):
+                self._log_dead_letter(item, logs_failures=backlog.limits.logs_failures)
         if moves is not None:
             self._moves.committed(moves)
             backlog.settlements.freed.count += moves.freed.count

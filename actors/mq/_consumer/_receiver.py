@@ -61,6 +61,8 @@ class ConsumerOptions:
     """Whether a shutdown waits for its messages in flight even if nothing else needs the client."""
     makes_last_attempt: bool = False
     """Whether a message found at `max_deliveries` failures is still delivered, so that its dead letter has an error."""
+    delivers_crashed: bool = False
+    """Whether a message that crashes make a dead letter is delivered first. Its `nack` does that, and is not logged."""
     logs_failures: bool = False
     """Whether to log messages that crashes have isolated, and dead letters that have no error or are dropped."""
     remembers_results: bool = False
@@ -124,6 +126,7 @@ class MessageReceiver:
             membership.meta.max_deliveries,
             resident,
             makes_last_attempt=options.makes_last_attempt,
+            delivers_crashed=options.delivers_crashed,
             logs_failures=options.logs_failures,
             backoff=options.backoff,
             handled=self._process.attempts if options.remembers_results else (),

@@ -1,0 +1,89 @@
+"""What becomes of a job whose attempt has ended. Both engines, child processes and `JobTester` ask `decide`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, Literal, TypeAlias
+
+from actors import ActorStopped, SystemStopped
+from actors._workers._failures import is_permanent
+from actors.app._queues import EnqueueFailed
+from actors.app._retry import is_snooze, retry_delay
+from leases._jobs._values import Failure, Settlement
+from lifecycle import leaves
+from lifecycle._util._text import MAX_DESCRIPTION, describe_error, printable, printable_lines
+from lifecycle._util._tracebacks import application_line, with_traceback_text, without_callers
+
+from ._stop_signals import STOP_WINDOW
+
+if TYPE_CHECKING:
+    from random import Random
+
+    from actors._workers._process import Attempt
+    from actors.app._registry._definition import JobDefinition
+    from leases._jobs._values import ClaimedJob
+
+Outcome: TypeAlias = Literal["succeeded", "cancelled", "snoozed", "interrupted", "retrying", "failed"]
+"""Only the last two use an attempt. A job that was "interrupted" by a stop returns to its queue."""
+
+MAX_TRACEBACK: Final = 8000
+"""Characters that are stored for each failed attempt."""
+
+_SHUTDOWN_ERRORS: Final = (ActorStopped, SystemStopped, EnqueueFailed)
+
+
+def decide(
+    job: JobDefinition, failures: int, error: BaseException | None, *, is_cancelled: bool = False,
+    is_cut_short: bool = False,
+) -> Outcome:  # fmt: skip
+    """Return the outcome of an attempt that follows `failures` others. `is_cut_short` blames a stop for `error`."""
+    if error is None:
+        return "succeeded"
+    if is_cancelled:
+        return "cancelled"
+    if is_snooze(error):
+        return "snoozed"
+    if is_permanent(error):
+        return "failed"
+    if is_cut_short:
+        return "interrupted"
+    return "failed" if failures >= job.retries else "retrying"
+
+
+def follows_signal(job: JobDefinition, attempt: Attempt, signalled_at: float, now: float) -> bool:
+    """Return whether an attempt that has failed `now` did so just after a stop signal, and within its timeout."""
+    is_in_time = job.timeout is None or now < attempt.started_at + job.timeout
+    return is_in_time and signalled_at >= max(attempt.started_at, now - STOP_WINDOW)
+
+
+def is_shutdown_error(error: BaseException) -> bool:
+    """Return whether a shutdown can cause `error`. Near its deadline, entities and actors stop before the last jobs."""
+    return all(isinstance(one, _SHUTDOWN_ERRORS) for one in leaves(error))
+
+
+def delay_after(outcome: Outcome, job: JobDefinition, failures: int, error: BaseException, random: Random) -> float:
+    """Return the seconds until the next attempt."""
+    if outcome in ("cancelled", "failed"):
+        return 0.0
+    return retry_delay(error, 0.0 if outcome == "interrupted" else job.backoff.delay(failures + 1, random))
+
+
+def settlement_of(
+    outcome: Outcome, job: JobDefinition, row: ClaimedJob, attempt: Attempt, random: Random
+) -> Settlement:
+    """Return how the job table records an outcome. It turns that of a cancelled job into the cancellation."""
+    if (error := attempt.error) is None:
+        return Settlement(row.id, row.runs, "succeeded", 0.0, None, attempt.result, job.keep_result)
+    delay = delay_after(outcome, job, row.failures, error, random)
+    failure = None if outcome in ("snoozed", "interrupted") else failure_of(error)
+    return Settlement(row.id, row.runs, "failed" if outcome in ("cancelled", "failed") else "waiting", delay, failure)
+
+
+def failure_of(error: BaseException) -> Failure:
+    """Return the stored form of an attempt's error."""
+    cls = type(error)
+    return Failure(
+        error_type=printable(f"{cls.__module__}.{cls.__qualname__}"),
+        error=describe_error(error, MAX_DESCRIPTION),
+        location=application_line(error) or "",
+        traceback=printable_lines(without_callers(with_traceback_text(error)[1]), MAX_TRACEBACK),
+    )

@@ -1,0 +1,159 @@
+"""What the workers of both engines do between the end of an attempt and its settlement.
+
+Invariants:
+- A failure that uses an attempt has passed the hooks, and a final one has reached the web framework, once each.
+- A failure that has been announced as final stays final.
+
+Design: the attempt itself announces what it can, so that the hooks see the original exception in its context. It
+records that in its `Attempt`, and the worker announces the rest, such as a death.
+"""
+
+from __future__ import annotations
+
+import time
+from abc import abstractmethod
+from contextlib import suppress
+from functools import partial
+from math import inf
+from typing import TYPE_CHECKING, Final, TypeVar
+
+import trio
+
+from actors._workers._base import QueueWorkerBase
+from actors._workers._process import Attempt
+from actors.app._current import CURRENT, call_as
+from actors.app._retry import is_retry
+from lifecycle._util._exceptions import clear_locals
+from lifecycle._util._fresh_context import fresh_context
+from lifecycle._util._logs import get_logger
+from lifecycle._util._text import MAX_DESCRIPTION, describe_error
+
+from ._attempts import announcement_for, describe
+from ._hooked_call import HOOKED
+from ._outcome import decide, follows_signal, is_shutdown_error
+from ._stop_signals import STOP_WINDOW, last_stop_signal, program_signalled_at
+
+if TYPE_CHECKING:
+    from actors._workers._base import WorkerRun
+    from actors.app._current import JobAttempt
+    from actors.app._registry._definition import JobDefinition
+
+    from ._attempts import Announcement, Runner, StoredCall
+    from ._outcome import Outcome
+
+J = TypeVar("J")
+
+FINAL: Final = "final, kept as a failed job"
+
+# All in seconds.
+ANNOUNCE_TIMEOUT: Final = 30.0
+LAST_ANNOUNCE_TIMEOUT: Final = 0.2
+"""At the shutdown deadline, the rest of the time is for writing the results."""
+POLL_INTERVAL: Final = 0.05
+
+_log: Final = get_logger("tenure.app")
+_failure_log: Final = get_logger("tenure.actors")
+
+
+class AttemptWorker(QueueWorkerBase[J]):
+    """The worker of one job of an app. Its subclass sets `_job` and `_runner`."""
+
+    _job: JobDefinition
+    _runner: Runner
+
+    @abstractmethod
+    def _stored(self, job: J) -> StoredCall:
+        """Return what the store has about a call."""
+
+    def _described(self, job: J) -> JobAttempt:
+        return describe(self._job, *self._stored(job)[:3])
+
+    def _warn(self, run: WorkerRun, job: J, cause: str, text: str) -> None:
+        call_as(self._described(job), partial(super()._warn, run, job, cause, text))  # for the fields of the log record
+
+    def _decide(self, run: WorkerRun, job: J, attempt: Attempt, *, is_cancelled: bool = False) -> Outcome:
+        """Return the outcome of an attempt that has raised. Call `_conclude` first."""
+        error, is_stopping = attempt.error, run.context.system.stopping.is_set()
+        assert error is not None
+        signalled_at = last_stop_signal()
+        if is_stopping or signalled_at >= attempt.started_at:  # Otherwise a signal was meant only for its program.
+            signalled_at = max(signalled_at, attempt.signalled_at)
+        is_cut_short = not attempt.is_announced and (
+            follows_signal(self._job, attempt, signalled_at, attempt.failed_at)
+            or (is_stopping and (is_shutdown_error(error) or trio.current_effective_deadline() == -inf))
+        )
+        failures = self._stored(job).failures
+        return decide(self._job, failures, error, is_cancelled=is_cancelled, is_cut_short=is_cut_short)
+
+    async def _conclude(self, run: WorkerRun, job: J, attempt: Attempt, *, is_wanted: bool) -> None:
+        """Announce the failure of an attempt, unless its job was cancelled or lost, which `is_wanted` denies."""
+        assert attempt.error is not None
+        attempt.signalled_at = max(attempt.signalled_at, program_signalled_at(attempt.error))
+        attempt.failed_at = min(attempt.failed_at, time.monotonic())
+        if not is_wanted:
+            return
+        is_signalled = follows_signal(self._job, attempt, attempt.signalled_at, attempt.failed_at)
+        if decide(self._job, 0, attempt.error, is_cut_short=is_signalled) == "interrupted":
+            with trio.move_on_after(STOP_WINDOW):  # The signal can reach a program before this process.
+                while self._decide(run, job, attempt) != "interrupted":  # noqa: ASYNC110
+                    await trio.sleep(POLL_INTERVAL)
+        outcome = self._decide(run, job, attempt)
+        if (announcement := announcement_for(self._job, self._stored(job), attempt, outcome)) is not None:
+            await self._announce(announcement, ANNOUNCE_TIMEOUT)
+            attempt.is_shown, attempt.is_announced = True, announcement.is_final
+
+    async def _give_up(self, job: J, error: Exception, *, is_at_deadline: bool = False) -> None:
+        """Log and announce the final failure of a job whose last attempt never ended."""
+        text = "Job %s %s is now a failed job: %s"
+        described = self._described(job)
+        call_as(described, partial(_failure_log.error, text, self._job.name, described.id, error))
+        if (
+            announcement := announcement_for(self._job, self._stored(job), Attempt("done", error), "failed")
+        ) is not None:
+            with trio.CancelScope(shield=is_at_deadline):
+                await self._announce(announcement, LAST_ANNOUNCE_TIMEOUT if is_at_deadline else ANNOUNCE_TIMEOUT)
+
+    async def _announce(self, announcement: Announcement, seconds: float) -> None:
+        with trio.move_on_after(seconds):
+            if self._runner.announce is None or not await self._runner.announce(self._job, announcement):
+                make, limiter = partial(fresh_context().run, announcement.make, self._job), trio.CapacityLimiter(1)
+                with suppress(RuntimeError):  # There is no thread for it. The failure is still logged and stored.
+                    await trio.to_thread.run_sync(make, limiter=limiter, abandon_on_cancel=True)
+
+    def _report(
+        self, run: WorkerRun, job: J, attempt: Attempt, outcome: Outcome, delay: float, *, is_lost: bool
+    ) -> None:
+        """Log an attempt that has raised, as a record of its job."""
+        error, variables, described = attempt.error, attempt.variables, self._described(job)
+        assert error is not None
+        assert variables is not None
+        if (call := variables.get(HOOKED)) is not None and call.variables is not None:
+            variables = call.variables
+        attempt.variables = variables = variables.copy()
+        variables.run(CURRENT.set, described)
+        result = (
+            "this process had lost it" if is_lost else FINAL if outcome == "failed" else f"retrying in {delay:.1f} s"
+        )
+        text, label = f"attempt {described.attempt} of {self._job.retries + 1}; {result}", self._label(job)
+        if outcome == "cancelled":
+            self._log_cancellation(job)
+        elif outcome == "interrupted":
+            text = "was cut short by the shutdown, so the job returns to its queue. Cause:"
+            self._warn(run, job, "interrupted", f"{text} {describe_error(error, MAX_DESCRIPTION)}")
+        elif outcome == "snoozed":
+            variables.run(_log.debug, "Snoozing %s (%s).", label, text)
+        elif result != FINAL and is_retry(error):  # That is no error, so it has no traceback.
+            cause = "" if error.__cause__ is None else f" Cause: {describe_error(error.__cause__, MAX_DESCRIPTION)}"
+            variables.run(_log.info, "Retry requested by %s (%s).%s", label, text, cause)
+        else:
+            self._report_failure(run, job, attempt, text)
+        clear_locals(error)
+
+    def _log_cancellation(self, job: J) -> None:
+        described = self._described(job)
+        call_as(described, partial(_log.info, "Job %s %s was cancelled.", self._job.name, described.id))
+
+
+def worker_died(job: JobDefinition, crashes: int) -> Exception:
+    """Return the error of a job that has been given up because it kills its workers."""
+    return RuntimeError(f"The process of job {job.name} died during {crashes} attempts, the last in isolation")

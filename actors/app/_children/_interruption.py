@@ -1,0 +1,94 @@
+"""Interrupt a job in a child process, so that its own code sees a `TimeoutError` and no library does.
+
+`TimeoutError` is an `OSError`. Libraries catch those, and then return early or repeat their request.
+
+Invariants:
+- In the frames that are on the stack at the signal, the job's code sees only the `TimeoutError`, and a library sees
+  only `_Unwind`. That includes a library around the job's code, such as a retry decorator.
+- If a library swallows or replaces `_Unwind`, the job's code still gets the `TimeoutError`, as soon as it resumes.
+
+Design: each frame that has called code of the other kind gets a trace function, whose exception replaces the one that
+is passing. Python then turns tracing off, so a profile function turns it on again, or gives it back to the debugger or
+coverage tool. Nothing is traced before the signal.
+
+Rejected: `sys.monitoring` is not in Python 3.11. Refusing an interrupted job's success would leave its side effects.
+"""
+
+from __future__ import annotations
+
+import sys
+from typing import TYPE_CHECKING, Any, Never, final
+
+from lifecycle._util._tracebacks import TENURE, is_library, module_of
+
+if TYPE_CHECKING:
+    from types import CodeType, FrameType
+
+
+class _Unwind(SystemExit):
+    """asyncio swallows any other class in its callbacks, except `KeyboardInterrupt`, on which libraries act."""
+
+
+@final
+class Interruption:
+    """The delivery of `error`. The code of `packages` is the job's own, even if they are installed like libraries."""
+
+    def __init__(self, error: TimeoutError, packages: set[str]) -> None:
+        self._error = error
+        self._packages = packages
+        self._is_hidden = True
+        self._borders: dict[FrameType, tuple[bool, Any]] = {}
+        """The traced frames, innermost first: whether each is the job's own, and its earlier trace function."""
+        self._tracer: Any = sys.gettrace()
+        self._profiler: Any = sys.getprofile()
+
+    def raise_in(self, frame: FrameType | None, outermost: CodeType) -> Never:
+        """Raise the exception, in a signal handler that has interrupted `frame` below a call of `outermost`."""
+        frames: list[FrameType] = []
+        while frame is not None and not (frames and frames[-1].f_code is outermost):
+            frames.append(frame)
+            frame = frame.f_back
+        # Tenure's frames around the job pass the error to the hooks. A library in C has no frame.
+        inside = max((n for n, each in enumerate(frames) if _package_of(each) not in TENURE), default=-1)
+        is_callee_own = False
+        for number, each in enumerate(frames):
+            if module_of(each) == "contextlib":  # It only passes the error on, possibly to the job's own manager.
+                continue
+            if (is_own := number > inside or self._is_own(each)) != is_callee_own:
+                self._borders[each], is_callee_own = (is_own, each.f_trace), is_own
+                each.f_trace, each.f_trace_opcodes = self._trace, is_own
+        if not self._borders:
+            raise self._error
+        sys.settrace(_trace_no_call)
+        raise _Unwind(str(self._error))
+
+    def unwrap(self, error: BaseException) -> BaseException:
+        """Return the exception to record for an attempt that has raised `error`."""
+        is_for_hooks = error.__cause__ is self._error and not isinstance(error, Exception)
+        return self._error if is_for_hooks or isinstance(error, _Unwind) else error
+
+    def _is_own(self, frame: FrameType) -> bool:
+        is_installed = is_library(frame) or "-packages" in frame.f_code.co_filename
+        return not is_installed or _package_of(frame) in self._packages
+
+    def _trace(self, frame: FrameType, event: str, details: Any) -> Any:
+        is_own, passing = self._borders[frame][0], details[1] if event == "exception" else None
+        if not (self._is_hidden if is_own else passing is self._error):
+            return self._trace
+        self._is_hidden = not is_own
+        error = self._error if is_own else _Unwind(str(self._error))
+        sys.setprofile(lambda *_: self._resume(frame))
+        raise error.with_traceback(details[2] if event == "exception" else None)
+
+    def _resume(self, passed: FrameType) -> None:
+        sys.setprofile(self._profiler if callable(self._profiler) else None)
+        passed.f_trace, passed.f_trace_opcodes = self._borders[passed][1], False
+        sys.settrace(self._tracer if passed is next(reversed(self._borders)) else _trace_no_call)
+
+
+def _trace_no_call(*_: object) -> None:
+    """Frames are traced only while there is a global trace function."""
+
+
+def _package_of(frame: FrameType) -> str:
+    return module_of(frame).partition(".")[0]

@@ -1,0 +1,155 @@
+"""In the worker, handle the log records of a child process in a thread.
+
+Nothing more is read while the handlers are busy, so a child that logs faster than they write blocks on its socket.
+"""
+
+from __future__ import annotations
+
+import io
+import logging
+import pickle
+import sys
+from base64 import b64decode
+from collections import deque
+from contextlib import suppress
+from contextvars import Context
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, final
+
+import trio
+
+from actors.app._current import CURRENT
+from lifecycle._lanes._worker_process import RemoteTraceback
+from lifecycle._util._text import try_format
+
+from ._errors import copy_error
+from ._log_settings import chain, code_key, handler_key, without
+
+if TYPE_CHECKING:
+    import socket
+
+    from actors.app._current import JobAttempt
+
+    from ._errors import ErrorReport
+
+MAX_RECORD_BYTES: Final = 32_000_000
+RECEIVE_BYTES: Final = 1 << 16
+MAX_RECEIVES: Final = 16
+"""Together they are more than the socket holds."""
+
+
+class SentRecord(NamedTuple):
+    """A log record, and the keys of the filters and handlers that the child has called itself."""
+
+    fields: dict[str, Any]
+    message: str
+    error: ErrorReport | None
+    job: JobAttempt | None
+    filters: tuple[str, ...]
+    handlers: dict[str, list[str]]
+
+
+@final
+class RecordReceiver:
+    """The worker's end of one child's socket."""
+
+    def __init__(self, connection: socket.socket, threads: trio.CapacityLimiter) -> None:
+        connection.setblocking(False)
+        self._socket = connection
+        self._threads = threads
+        self._partial = bytearray()
+        self._lines: deque[bytearray] = deque()
+        self._handling = trio.Lock()
+        self._is_open = True
+
+    async def run(self, scope: trio.CancelScope) -> None:
+        """Handle records until the socket is closed or `scope` is cancelled."""
+        with scope:
+            while self._is_open:
+                await trio.lowlevel.wait_readable(self._socket)
+                await self.drain()
+
+    async def drain(self) -> None:
+        """Handle the records that have been sent so far. After a cancellation, a thread that has started continues."""
+        self._receive()
+        if self._lines or self._handling.locked():
+            async with self._handling:
+                while self._lines:
+                    try:
+                        await trio.to_thread.run_sync(self._handle_all, limiter=self._threads, abandon_on_cancel=True)
+                    except RuntimeError:  # The operating system has no thread for it.
+                        await trio.sleep(1)
+
+    def _receive(self) -> None:
+        for _ in range(MAX_RECEIVES):
+            try:
+                data = self._socket.recv(RECEIVE_BYTES)
+            except BlockingIOError:
+                return
+            except OSError:
+                data = b""
+            if not data:
+                self._is_open = False
+                return
+            self._partial += data
+            if b"\n" in data:
+                *lines, self._partial = self._partial.split(b"\n")
+                self._lines += filter(None, lines)
+            elif len(self._partial) > MAX_RECORD_BYTES:
+                self._partial.clear()
+
+    def _handle_all(self) -> None:
+        while self._lines:
+            with suppress(BaseException):  # Neither a partial record nor a broken handler may end the jobs.
+                Context().run(_handle, pickle.loads(b64decode(self._lines.popleft())))
+
+
+def _handle(sent: SentRecord) -> None:
+    """Do what `Logger.handle` does, without the child's part. The child has checked the levels of the loggers."""
+    CURRENT.set(sent.job)
+    record = logging.makeLogRecord(sent.fields)
+    if try_format(logging.LogRecord.getMessage, record) is None:
+        record.msg, record.args = sent.message, ()
+    if sent.error is not None:
+        error = sent.fields["exc_info"]
+        if isinstance(error, BaseException):
+            BaseException.__setattr__(error, "__cause__", RemoteTraceback(sent.error.traceback))
+        else:
+            error = copy_error(sent.error)
+        record.exc_info = type(error), error, None
+        record.exc_text = record.exc_text or sent.error.traceback.removesuffix("\n")
+    logger, filters = logging.getLogger(record.name), logging.Filterer()
+    filters.filters = without(logger.filters, code_key, sent.filters)
+    passed: object = filters.filter(record)
+    if logger.disabled or logger.manager.disable >= record.levelno or not passed:
+        return
+    record = passed if isinstance(passed, logging.LogRecord) else record  # Since Python 3.12, a filter can replace it.
+    loggers = [*chain(logger)]
+    handlers = [
+        one for each in loggers for one in without(each.handlers, handler_key, sent.handlers.get(each.name, ()))
+    ]
+    if not any(each.handlers for each in loggers) and logging.lastResort is not None:
+        handlers = [logging.lastResort]
+    for handler in handlers:
+        if record.levelno >= handler.level:
+            handler.handle(record)
+
+
+def unpack(data: bytes, text: str, representation: str) -> object:
+    """Return a value of a record, or its text if it cannot be loaded or would be shown differently."""
+    with suppress(Exception):
+        if str(value := _Unpickler(io.BytesIO(data)).load()) == text or " at 0x" in text or isinstance(value, set):
+            return value  # pyright: ignore[reportUnknownVariableType]
+    vars(shown := _Text(text))["representation"] = representation
+    return shown
+
+
+class _Text(str):
+    def __repr__(self) -> str:
+        return str(vars(self)["representation"])
+
+
+class _Unpickler(pickle.Unpickler):
+    def find_class(self, module: str, name: str) -> Any:
+        if module not in sys.modules and module.partition(".")[0] not in sys.stdlib_module_names:
+            raise ImportError(module)  # After a deploy, its import would mix new code into the worker.
+        return super().find_class(module, name)

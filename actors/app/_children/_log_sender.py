@@ -1,0 +1,115 @@
+"""In a child process, pass log records to the worker, for the filters and handlers that only the worker has.
+
+`tenure run`, servers and test runners configure logging outside the app's modules, so a child cannot repeat that.
+
+Invariants:
+- Each filter and handler gets a record once: here if importing the app has created the same one, or else in the worker.
+- No handler gets a record before the worker's filters on its logger have.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import pickle
+from base64 import b64encode
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Final, cast, final
+
+from actors.app._current import CURRENT
+from lifecycle._util._text import try_format
+
+from ._errors import report_error
+from ._log_receiver import SentRecord, unpack
+from ._log_settings import LoggerSettings, all_loggers, chain, filter_keys, handler_key, without
+
+if TYPE_CHECKING:
+    from ._log_settings import LogSettings
+
+MAX_DEPTH: Final = 10
+MAX_VALUE_BYTES: Final = 1_000_000
+
+
+@final
+class RecordSender(logging.Handler):
+    """Creating it takes over the logging of this process. It is a handler for the sake of the lock."""
+
+    def __init__(self, fd: int, settings: LogSettings) -> None:
+        super().__init__()
+        self._fd = fd
+        self._loggers: dict[str, LoggerSettings] = {}
+        self._imported = {logger: [*logger.handlers] for logger in all_loggers() if logger.handlers}
+        self.adopt(settings)
+        # Without these, `logging` would write to standard error what no handler of this process takes.
+        logging.root.addHandler(logging.NullHandler())
+        logging.lastResort = logging.NullHandler()
+        call_handlers = logging.Logger.callHandlers
+
+        def dispatch(logger: logging.Logger, record: logging.LogRecord) -> None:
+            filters, handlers = filter_keys(logger), dict[str, list[str]]()
+            if not without(self._of(logger).filters, str, filters):
+                call_handlers(logger, record)
+                handlers = {each.name: [*map(handler_key, each.handlers)] for each in chain(logger)}
+            theirs = [(self._of(each).handlers, handlers.get(each.name, ())) for each in chain(logger)]
+            if not any(all for all, _ in theirs) or any(without(all, str, done) for all, done in theirs):
+                self._send(_pack(record, filters, handlers))
+
+        setattr(logging.Logger, "callHandlers", dispatch)  # noqa: B010 (type checkers refuse the assignment)
+
+    def _of(self, logger: logging.Logger) -> LoggerSettings:
+        return self._loggers.get(logger.name, LoggerSettings())
+
+    def adopt(self, settings: LogSettings) -> None:
+        """Apply the worker's levels, and drop the handlers that it has replaced or changed since its own import."""
+        logging.disable(settings.disable)
+        names, self._loggers = {"root", *self._loggers, *settings.loggers}, settings.loggers
+        for logger in map(logging.getLogger, names):
+            level, logger.disabled, logger.propagate, *_ = self._of(logger)
+            logger.setLevel(level)
+        for logger, handlers in self._imported.items():
+            for handler in without(handlers, handler_key, self._of(logger).handlers):
+                logger.removeHandler(handler)
+
+    def _send(self, record: SentRecord) -> None:
+        # The first newline ends a record that a timeout has cut short.
+        left = memoryview(b"\n%b\n" % b64encode(pickle.dumps(record)))
+        with cast("Any", self.lock):
+            while left:
+                left = left[os.write(self._fd, left) :]
+
+
+def _pack(record: logging.LogRecord, filters: tuple[str, ...], handlers: dict[str, list[str]]) -> SentRecord:
+    if (message := try_format(logging.LogRecord.getMessage, record)) is None:
+        message = f"{record.msg} (its arguments cannot be formatted)"
+    error = record.exc_info[1] if record.exc_info else None
+    fields = _portable(vars(record) | {"exc_info": error}, MAX_DEPTH)
+    return SentRecord(fields, message, None if error is None else report_error(error), CURRENT.get(), filters, handlers)
+
+
+def _portable(value: Any, depth: int, parents: tuple[int, ...] = ()) -> Any:
+    """Return a copy that can be pickled, and of which the worker loses only the parts that it cannot load."""
+    kind: Any = type(value)  # pyright: ignore[reportUnknownVariableType]
+    if value is None or kind in (str, int, float, bool, bytes):
+        return value
+    if kind not in (dict, list, tuple) or not depth or id(value) in parents:
+        return _Packed(value)
+    parents = (*parents, id(value))
+    if kind is dict:
+        return {_portable(key, depth - 1): _portable(each, depth - 1, parents) for key, each in [*value.items()]}
+    return kind(_portable(each, depth - 1, parents) for each in value)
+
+
+@final
+class _Packed:
+    """It is unpickled as its value, or else as the text of that."""
+
+    def __init__(self, value: object) -> None:
+        self._data = b""
+        # Pickling a Django query set fetches all of its rows, and the finalizer of a copy could remove a file.
+        if not any(cls.__name__ == "QuerySet" or "__del__" in vars(cls) for cls in type(value).__mro__):
+            with suppress(Exception):
+                self._data = data if len(data := pickle.dumps(value)) <= MAX_VALUE_BYTES else b""
+        self._texts = [try_format(show, value) or object.__repr__(value) for show in (str, repr)]
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return unpack, (self._data, *self._texts)
