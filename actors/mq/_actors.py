@@ -7,6 +7,7 @@ each handler through an async wrapper that returns only when the operation behin
 
 from __future__ import annotations
 
+from math import inf
 from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 
 import attrs
@@ -210,6 +211,9 @@ class ConsumerActor(EndpointActor[GetMessage]):
         system = self.context.system
         if system.stopping.is_set() and self.subscriber.closed is None and self.subscriber.has_deliveries:
             self.subscriber.defer_close(system.deadline)
+        elif self.subscriber.delays_shutdown and system.deadline.return_by_(inf) < inf:
+            self.subscriber.defer_close(system.deadline)  # A second signal has left this hook no time of its own.
+            await self.subscriber.close_deferred()
         else:
             await self.subscriber.close("it was closed")
 

@@ -23,6 +23,9 @@ MAX_CLEANUP_SECONDS = 1.0
 MAX_CLEANUP_FRACTION = 0.1
 """Maximum fraction of the shutdown timeout reserved for cleanup."""
 
+FORCED_RETURN_SECONDS = 0.3
+"""Seconds after a second signal in which workers can return their jobs. The runtime waits a little longer."""
+
 _log = get_logger("tenure.lifecycle")
 
 
@@ -38,11 +41,12 @@ class ShutdownDeadline:
     pass the current time as `now`.
     """
 
-    __slots__ = ("_end", "_killed", "_next", "_reason", "_subscribers", "_work")
+    __slots__ = ("_end", "_forced_at", "_killed", "_next", "_reason", "_subscribers", "_work")
 
     def __init__(self) -> None:
         self._end = inf
         self._work = inf
+        self._forced_at = inf
         self._killed = False
         self._reason: str | None = None
         self._next = 0
@@ -67,6 +71,10 @@ class ShutdownDeadline:
     def frozen(self) -> bool:
         """Whether `freeze` has been called."""
         return self._reason is not None
+
+    def return_by_(self, limit: float) -> float:
+        """Return the time until which to return jobs to their store: `limit`, or a moment after `expire`."""
+        return limit if self._forced_at == inf else self._forced_at + FORCED_RETURN_SECONDS
 
     def remaining(self, now: float) -> float:
         """Return the seconds from `now` until `end`, at least 0. Infinite until set."""
@@ -105,6 +113,7 @@ class ShutdownDeadline:
         """Tighten to the current deadlines of `other`, inheriting a `kill`. Return whether either moved."""
         if other._killed and other._work < self._work:
             self._killed = True
+        self._forced_at = min(self._forced_at, other._forced_at)
         return self._move(other._work, other._end)
 
     def kill(self, now: float) -> bool:
@@ -117,6 +126,7 @@ class ShutdownDeadline:
     def expire(self, now: float) -> bool:
         """Move both deadlines to `now`. Return whether either moved."""
         _refuse_nan(now)
+        self._forced_at = min(self._forced_at, now)
         return self._move(now, now)
 
     def subscribe(self, callback: Callable[[], object]) -> Callable[[], None]:

@@ -147,7 +147,8 @@ class Engine:
         system, fetcher, began = self._system, self.fetcher, trio.current_time()
 
         def limit() -> float:
-            last = (system.deadline.work + system.deadline.end) / 2  # The rest is for closing the store.
+            # The rest is for closing the store.
+            last = system.deadline.return_by_((system.deadline.work + system.deadline.end) / 2)
             has_results = fetcher is not None and fetcher.has_claims and system.stopping.is_set()
             return last if has_results else min(last, began + LEAVE_TIMEOUT)
 

@@ -84,7 +84,7 @@ class Fetcher:
         self._process = process_jobs()
         self._epoch = 0
         self._must_join = True
-        self._is_closing = False
+        self._is_closing = self._has_abandoned = False
         self._claims: dict[str, Claim] = {}
         self._settlements: list[Settlement] = []
         self._isolated: Claim | None = None
@@ -201,6 +201,11 @@ class Fetcher:
         """Return a job to its place in the queue, without counting an attempt."""
         self.settle(claim, Settlement(claim.job.id, claim.job.runs, "waiting"))
 
+    def abandon(self, claim: Claim) -> None:
+        """At shutdown, leave a job running in the store until another worker finds that this one is gone."""
+        self._forget(claim.job.id)
+        self._has_abandoned = True
+
     def return_waiting(self, slots: Slots) -> None:
         """Put back the jobs of a queue that no task has taken."""
         while slots.waiting:
@@ -211,7 +216,7 @@ class Fetcher:
         self._is_closing = True
         while self._settlements:
             await (self._join() if self._must_join else self._exchange({}, None))
-        if self._epoch:
+        if self._epoch and not self._has_abandoned:
             await self._session.leave(self._counters.take_finished())
             self._drop(list(self._claims))
             self._epoch = 0

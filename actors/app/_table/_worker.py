@@ -42,7 +42,7 @@ YIELD_AFTER: Final = 0.005
 """Seconds for which a task may run one job after another without a checkpoint."""
 
 EXIT_TIME: Final = 1.0
-"""Seconds after the shutdown deadline for which a job keeps its lock key unused, because its thread may still run."""
+"""Seconds after the shutdown deadline for which a locked or limited job waits, because its thread may still run."""
 
 BEHIND_OTHERS: Final = 0.001
 """A delay that puts a job behind those that are waiting."""
@@ -196,11 +196,14 @@ class JobWorker(AttemptWorker[Claim]):
         job, system, delay = claim.job, run.context.system, 0.0
         if is_running := attempt.state == "running":
             flag_cancelled(claim.call)
-            if job.has_lock and system.stopping.is_set():
+            if (job.has_lock or self._slots.has_shared_limit) and system.stopping.is_set():
                 delay = max(0.0, system.deadline.end - trio.current_time()) + EXIT_TIME
         if claim.cancellation is not None:
             self._log_cancellation(claim)
-            self._fetcher.settle(claim, Settlement(job.id, job.runs, "failed", failure=claim.cancellation))
+            if delay:  # Any settlement would free its lock key and its place at once.
+                self._fetcher.abandon(claim)
+            else:
+                self._fetcher.settle(claim, Settlement(job.id, job.runs, "failed", failure=claim.cancellation))
         elif not (is_running and attempt.is_overdue):
             if job.runs - job.failures - job.crashes > 1 and self._job.cron is None:
                 delay = max(delay, BEHIND_OTHERS)

@@ -94,7 +94,7 @@ class ConsumerEngine(EndpointEngine):
     async def close_deferred(self) -> None:
         """Close if `defer_close` was called. Shielded until the end of the shutdown; after that the lease expires."""
         if (deadline := self._deferred_until) is not None:
-            with trio.CancelScope(shield=True), scope_until(deadline, lambda: deadline.end):
+            with trio.CancelScope(shield=True), scope_until(deadline, lambda: deadline.return_by_(deadline.end)):
                 async with self._closing:
                     if not self.is_closed:
                         await self.close("it was closed")

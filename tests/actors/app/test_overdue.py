@@ -28,6 +28,21 @@ def hanging(store, starts, **options):
     return app, call
 
 
+def watch(app):
+    """Return the list of the final failures that a hook sees."""
+    seen = []
+
+    @app.around_attempt
+    def report(job):
+        try:
+            yield
+        except Exception as error:
+            seen.extend([f"{type(error).__name__}: {error}"] if job.is_last else [])
+            raise
+
+    return seen
+
+
 async def run_for(simulation, app, seconds, name):
     host = await start(simulation, name, app)
     await trio.sleep(seconds)
@@ -88,6 +103,7 @@ async def test_a_thread_learns_that_it_should_end(simulation, store, cause):
 @STORES
 async def test_overdue_threads_do_not_block_their_queue_after_a_restart(simulation, store):
     app, call = hanging(store, starts := [], timeout=1, retries=0)
+    seen = watch(app)
     async with app.open(jobs="none"):
         for host in ("silent", "silent", "healthy"):
             await call.enqueue(host)
@@ -95,10 +111,12 @@ async def test_overdue_threads_do_not_block_their_queue_after_a_restart(simulati
     assert starts == ["silent", "silent"]
     await run_for(simulation, app, 30, "second")
     assert "healthy" in starts[2:4]
+    assert len(seen) == len(await failed_jobs(store, "call")) == (0 if store == SIMULATED else 2)
 
 
 async def test_the_third_shutdown_fails_a_job_whose_thread_is_overdue(simulation):
     app, call = hanging(SIMULATED, starts := [], timeout=1)
+    seen = watch(app)
     async with app.open(jobs="none"):
         await app.enqueue_many([call.prepare("silent")] * 2)
     for number in range(4):
@@ -106,6 +124,7 @@ async def test_the_third_shutdown_fails_a_job_whose_thread_is_overdue(simulation
     assert starts == ["silent"] * 6
     error = "TimeoutError: call had exceeded timeout=1 s, and was still running at shutdown"
     assert [job.fate.error for job in await failed_jobs(SIMULATED, "call")] == [error] * 2
+    assert seen == [error] * 2
 
 
 async def test_a_thread_keeps_its_lock_key_until_its_process_has_exited(simulation):
@@ -117,6 +136,29 @@ async def test_a_thread_keeps_its_lock_key_until_its_process_has_exited(simulati
     await trio.sleep(0.8)
     assert starts == ["silent"]
     await until(lambda: len(starts) == 2, 10)
+
+
+@pytest.mark.parametrize(("case", "successor"), [("limited", "silent"), ("cancelled", "healthy")])
+async def test_a_limited_or_cancelled_thread_has_no_successor_until_its_process_has_exited(simulation, case, successor):
+    app, call = hanging(SIMULATED, starts := [], global_concurrency=1 if case == "limited" else None)
+
+    async def enqueue():
+        id = await call.options(lock="a" if case == "cancelled" else None).enqueue("silent")
+        await until(lambda: starts)
+        if case == "cancelled":
+            await call.options(lock="a").enqueue("healthy")
+            await call.cancel(id)
+
+    east = await start(simulation, "east", app, enqueue)
+    await until(lambda: starts)
+    await start(simulation, "west", app)
+    await trio.sleep(3)
+    await east.stop()
+    await trio.sleep(0.8)
+    assert starts == ["silent"]
+    await until(lambda: len(starts) == 2, 40)
+    await trio.sleep(60)
+    assert starts == ["silent", successor]
 
 
 async def test_a_job_that_shutdowns_keep_cutting_off_goes_behind_the_others_and_never_fails(simulation):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import runpy
 import signal
+import time
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from types import SimpleNamespace
@@ -125,7 +126,7 @@ def test_an_attempt_ends_alike_in_each_kind_of_job(load, store, ending):
 
 @pytest.mark.system
 @pytest.mark.parametrize("ending", ["stop signal", "second signal"])
-def test_a_stop_uses_no_attempt_and_is_no_crash(load, store, ending):
+def test_a_stop_uses_no_attempt(load, store, ending):
     jobs = load(ending, store).JOBS
     ids = {job: job.enqueue_sync(ending) for job in jobs}
     with worker() as process:
@@ -136,12 +137,11 @@ def test_a_stop_uses_no_attempt_and_is_no_crash(load, store, ending):
             wait_for(lambda: "shutdown requested" in "".join(process.errors))
             process.signal(signal.SIGINT)
         process.finish()
-    if not store.startswith("etcd"):
+    if ending == "stop signal" and not store.startswith("etcd"):  # A loaded machine can miss the other's time limit.
         found = [job.get_sync(ids[job]) for job in jobs]
         assert [(each.state, each.attempts) for each in found] == [("waiting", ())] * len(jobs)
     with worker() as process:
         finish(process, ending, jobs, ids, store)
-    assert "after its consumer died" not in "".join(process.errors)
 
 
 @pytest.mark.system
@@ -165,6 +165,33 @@ def test_an_attempt_ends_alike_in_the_tester(load, ending):
         for _ in range(3):
             tester.run(advance=1, raises=False)
         assert results(jobs, lambda job: job.get_sync(ids[job]).state) == expected(ending, jobs)
+
+
+@pytest.mark.tenure_simulation(seeds=2, time_limit=86_400)
+@pytest.mark.parametrize("url", [SIMULATED, "etcd://store:2379"], ids=["table", "channels"])
+@pytest.mark.parametrize("kind", ["def", "async"])
+async def test_a_second_signal_is_no_crash(simulation, url, kind):
+    """Three crashes would fail the job."""
+    app, starts = App("shop", url), []
+
+    def in_thread():
+        starts.append(current_job().attempt)
+        time.sleep(50_000)
+
+    async def on_trio():
+        starts.append(current_job().attempt)
+        await trio.sleep_forever()
+
+    job = app.job(name="work", retries=0)(in_thread if kind == "def" else on_trio)
+    async with app.open(jobs="none"):
+        await job.enqueue()
+    for number in range(1, 6):
+        host = await start(simulation, f"host{number}", app)
+        await until(lambda number=number: len(starts) == number, 5)
+        for _ in range(2):
+            with trio.move_on_after(1):
+                await host.stop()
+    assert starts == [1] * 5
 
 
 @pytest.mark.tenure_simulation(seeds=1, time_limit=86_400)
