@@ -89,6 +89,7 @@ def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "consistency: quick, and runs in `make check` instead of `make test`")
     config.addinivalue_line("markers", "parameter_group(*key): `--parameter-sets` samples each group separately")
     config.addinivalue_line("markers", "slow: takes many seconds; starts first, and implies `system`")
+    config.addinivalue_line("markers", "smoke: a system test that `.ci/smoke` also runs, if it lists the file")
     config.addinivalue_line("markers", "system: runs in `make test-system` instead of `make test`")
 
 

@@ -326,6 +326,7 @@ class App:
 
         What leaves the hooks is the attempt's result: they can suppress an error, or raise another, such as `Retry`.
         They see a timeout as `TimeoutError`. They cannot suppress or replace the cancellation of a shutdown.
+        After the death of a job's process, they run once more to see the error, and cannot change the result.
 
         Raises `InvalidSetting` if `hook` is async or takes other arguments.
         """
@@ -463,8 +464,9 @@ class App:
         """Run the app for the duration of an `async with` block, on Trio or asyncio.
 
         Leaving the block waits for the running jobs, up to `shutdown_within`; waiting ones stay in the store. An
-        exception or a cancellation cancels the running jobs, which return to their queues. It installs no signal
-        handlers, unless `context` is that of a `lifecycle` runtime that has them.
+        exception or a cancellation cancels the running jobs, which return to their queues. Signals do not stop it,
+        unless `context` is that of a `lifecycle` runtime that handles them. It wraps existing handlers of SIGINT and
+        SIGTERM only to note the time, because a job that fails just after such a signal returns to its queue.
 
         The keyword arguments override both those of the constructor and the environment variables.
 

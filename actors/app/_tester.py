@@ -153,7 +153,8 @@ class JobTester:
             attempt.error = error
         outcome = decide(definition, job.failures, attempt.error)
         stored = StoredCall(*described, read_arguments(arguments_of, job.arguments), job.headers)
-        if (announcement := announcement_for(definition, stored, attempt, outcome)) is not None:
+        announcement = announcement_for(definition, stored, attempt, outcome)
+        if announcement is not None and not isinstance(attempt.error, KeyboardInterrupt):
             fresh_context().run(announcement.make, definition)
         self._store.settle(settlement_of(outcome, definition, job, attempt, self._random))
         if attempt.error is not None:

@@ -164,7 +164,7 @@ def _call_or_announce(
     except BaseException as error:
         signalled_at = max(last_stop_signal(), program_signalled_at(error))
         may_return = is_shutdown_error(error) or follows_signal(job, record, signalled_at, time.monotonic())
-        if decide(job, failures, error, is_cut_short=may_return) == "failed":
+        if decide(job, failures, error, is_cut_short=may_return or isinstance(error, KeyboardInterrupt)) == "failed":
             record.is_announced = True
             with suppress(Exception):
                 announce()

@@ -48,13 +48,14 @@ class Interruption:
         while frame is not None and not (frames and frames[-1].f_code is outermost):
             frames.append(frame)
             frame = frame.f_back
-        # Tenure's frames around the job pass the error to the hooks. A library in C has no frame.
-        inside = max((n for n, each in enumerate(frames) if _package_of(each) not in TENURE), default=-1)
-        is_callee_own = False
-        for number, each in enumerate(frames):
-            if module_of(each) == "contextlib":  # It only passes the error on, possibly to the job's own manager.
-                continue
-            if (is_own := number > inside or self._is_own(each)) != is_callee_own:
+        # Tenure's frames around the job pass the error to the hooks, and `contextlib` to the managers of its caller.
+        are_own, is_inside = [True], False
+        for each in reversed(frames):
+            is_inside = is_inside or _package_of(each) not in TENURE
+            are_own.append(self._is_own(each) if is_inside and module_of(each) != "contextlib" else are_own[-1])
+        is_callee_own = False  # A library in C has no frame.
+        for each, is_own in zip(frames, reversed(are_own), strict=False):
+            if is_own != is_callee_own:
                 self._borders[each], is_callee_own = (is_own, each.f_trace), is_own
                 each.f_trace, each.f_trace_opcodes = self._trace, is_own
         if not self._borders:

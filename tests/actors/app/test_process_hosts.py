@@ -178,7 +178,14 @@ def test_a_job_that_the_shutdown_cuts_short_uses_no_attempt(how):
 
 @pytest.mark.parametrize(
     ("code", "warning"),
-    [("raise ImportError('half a deploy')", "raised ImportError: half a deploy"), ("", "code on disk lacks that job")],
+    [
+        ("raise ImportError('half a deploy')", "raised ImportError: half a deploy"),
+        ("", "code on disk lacks that job"),
+        ("@app.job\nasync def work(): ...", "code on disk lacks that job with process=True"),
+        ("@app.job\ndef work(): app.system", "code on disk lacks that job with process=True"),
+        ("@app.job(process=True, retries=1)\ndef work(): 1 / 0", "code on disk lacks its retries, timeout or"),
+        ("@app.job(process=True, retries=0, timeout=9)\ndef work(): 1 / 0", "code on disk lacks its retries, timeout"),
+    ],
 )
 def test_code_that_a_deploy_has_replaced_uses_no_attempt(code, warning):
     Path("shop/jobs.py").write_text(JOBS.replace('.db")', '.db", recycle_after=1)'))
@@ -195,6 +202,42 @@ def test_code_that_a_deploy_has_replaced_uses_no_attempt(code, warning):
     Path("shop/tasks.py").write_text(FILES["shop/tasks.py"])
     with worker("shop.tasks:app"):
         wait_for(lambda: len(notes()) == 3)
+
+
+def test_options_that_differ_in_a_child_without_a_deploy_hold_up_no_job():
+    Path("varied.py").write_text(JOBS + WORK.replace("retries=0", "timeout=1000 + os.getpid()"))
+    enqueue("varied", "work.enqueue_sync()")
+    with worker("varied:app"):
+        wait_for(notes)
+
+
+def test_a_child_has_the_interpreter_options_and_the_module_name_of_its_worker():
+    """joblib sends a function of `__main__` by value, and one of any other module by its name."""
+    work = """
+import logging, os, sys
+
+log = logging.getLogger(__name__)
+
+class Model:
+    def fit(self): ...
+
+@app.job(process=True, retries=0)
+def work() -> None:
+    note(__debug__, sys.get_int_max_str_digits(), *sys.warnoptions, Model.__module__, Model.fit.__module__, log.name)
+"""
+    Path("options.py").write_text(JOBS + work + GUARDED)
+    with python("-O", "-X", "int_max_str_digits=700", "options.py") as script:
+        assert script.finish() == (0, "", "")
+    assert notes() == [["False", "700", "error", "default", *["__main__"] * 3]]
+
+
+def test_a_hook_that_kills_its_child_does_not_kill_the_worker():
+    Path("deadly.py").write_text(JOBS + WORK + HOOK.replace('os.environ["HOOKED"] = "hooked"', "os._exit(3)"))
+    enqueue("deadly", "work.enqueue_sync()")
+    with worker("deadly:app") as process:
+        wait_for(lambda: "kept as a failed job" in "".join(process.errors))
+        process.signal(signal.SIGTERM)
+        assert process.finish()[0] == 0
 
 
 TELEMETRY = """
@@ -228,25 +271,39 @@ def work() -> None:
     note("ran")
 """
 REPORTING = """
-import os
+import os, signal, time
 from sentry_sdk.integrations.logging import LoggingIntegration
+from actors import DoNotRetry
 
 class Unbuffered(sentry_sdk.transport.Transport):
     def capture_envelope(self, envelope):
         if event := envelope.get_event():
-            note("event", event["exception"]["values"][-1]["type"])
+            note("event", event["exception"]["values"][-1]["type"] if "exception" in event else "log")
 
 def init(**options):
-    logs = LoggingIntegration(event_level=40)
-    sentry_sdk.init(transport=Unbuffered(), auto_enabling_integrations=False, integrations=[logs], **options)
+    logs = [LoggingIntegration(event_level=40)] if os.environ.get("LOGS") else []
+    sentry_sdk.init(transport=Unbuffered(), auto_enabling_integrations=False, integrations=logs, **options)
 
 RECIPE
 
-@app.job(process=True, retries=0, concurrency=1)
 def fail(how: str) -> None:
-    if how == "exit":
+    note("start", how)
+    if how == "generator":
+        return (each for each in ())
+    if how == "exit late":
+        while not os.path.exists("go"):
+            time.sleep(0.02)
+    if how.startswith("exit"):
         os._exit(3)
-    raise {"retry": Retry, "raise": KeyError, "sys.exit": SystemExit}[how]
+    if how == "deaf":
+        signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
+    if how in ("sleep", "deaf"):
+        time.sleep(600)
+    raise {"retry": Retry, "raise": KeyError, "sys.exit": SystemExit, "permanent": DoNotRetry}[how]
+
+child = app.job(name="child", process=True, retries=0)(fail)
+limited = app.job(name="limited", process=True, retries=0, timeout=1)(fail)
+thread = app.job(name="thread", retries=0)(fail)
 """
 
 
@@ -262,15 +319,51 @@ def test_buffered_spans_and_sentry_events_are_sent_when_the_worker_stops():
     assert ["event", "hello"] in notes()
 
 
-def test_the_hook_of_the_manual_reports_each_failure_once_and_a_death_has_a_span():
+@pytest.fixture(params=["", "1"], ids=["default", "LoggingIntegration"])
+def reported(request, monkeypatch):
+    """Write the module `reported` with the manual's recipe, and return a function that lists Sentry's events."""
+    monkeypatch.setenv("LOGS", request.param)
     page = (ROOT / "docs/howto/job-hooks.md").read_text()
     recipe = page.rpartition("```python\n")[2].partition("```")[0].replace("sentry_sdk.init(", "init(")
-    Path("reported.py").write_text(JOBS + TELEMETRY + REPORTING.replace("RECIPE", recipe))
-    enqueue("reported", "app.enqueue_many_sync(map(reported.fail.prepare, ['exit', 'raise', 'retry', 'sys.exit']))")
+    telemetry = TELEMETRY.replace("Batch", "Simple").replace(", schedule_delay_millis=600_000", "")  # Children die.
+    Path("reported.py").write_text(JOBS + telemetry + REPORTING.replace("RECIPE", recipe))
+    return lambda: sorted(each[1] for each in notes() if each[0] == "event")
+
+
+def test_the_hook_of_the_manual_reports_each_failure_once_and_a_death_has_a_span(reported):
+    errors = {"raise": "KeyError", "retry": "Retry", "sys.exit": "SystemExit", "permanent": "DoNotRetry"}
+    calls = {(job, how): error for job in ("child", "thread") for how, error in errors.items()}
+    calls |= {("child", "exit"): "ChildProcessError", ("thread", "generator"): "TypeError"}
+    calls |= {("limited", "sleep"): "TimeoutError", ("limited", "deaf"): "TimeoutError"}
+    enqueue("reported", f"app.enqueue_many_sync([getattr(reported, job).prepare(how) for job, how in {[*calls]}])")
     with worker("reported:app") as process:
-        wait_for(lambda: "".join(process.errors).count("kept as a failed job") == 4)
+        wait_for(lambda: "".join(process.errors).count("kept as a failed job") == len(calls))
         process.signal(signal.SIGTERM)
         process.finish()
-    events = sorted(each[1] for each in notes() if each[0] == "event")
-    assert events == ["ChildProcessError", "KeyError", "Retry", "SystemExit"]
-    assert [each[1] for each in notes() if each[0] == "span"] == ["CONSUMER"] * 4
+    assert reported() == sorted(calls.values())
+    # The span of the call that has returned a generator had ended before that failed.
+    assert [each[1] for each in notes() if each[0] == "span"] == ["CONSUMER"] * (len(calls) + 1)
+
+
+def test_the_hook_of_the_manual_reports_a_job_that_kills_its_workers_once(reported):
+    enqueue("reported", "thread.enqueue_sync('exit')")
+    for _ in range(3):
+        with worker("reported:app", TENURE_JOBS="thread") as process:
+            assert process.finish()[0] == 3
+    with worker("reported:app", TENURE_JOBS="thread") as process:
+        wait_for(lambda: "is now a failed job" in "".join(process.errors))
+        process.signal(signal.SIGTERM)
+        process.finish()
+    assert reported() == ["RuntimeError"]
+
+
+def test_the_hook_of_the_manual_reports_a_death_late_in_a_shutdown_once(reported):
+    enqueue("reported", "child.enqueue_sync('exit late')")
+    with worker("reported:app") as process:
+        wait_for(notes)
+        process.signal(signal.SIGTERM)
+        wait_for(lambda: "shutdown requested" in "".join(process.errors))
+        time.sleep(5.5)
+        Path("go").touch()
+        assert "kept as a failed job" in process.finish()[2]
+    assert reported() == ["ChildProcessError"]

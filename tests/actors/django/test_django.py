@@ -156,6 +156,88 @@ def test_a_worker_serves_the_selected_queues_of_the_default_app_also_in_a_child_
     assert project.shell(code).strip() == "FAILED RuntimeError: The task was cancelled"
 
 
+ENDINGS = """
+import signal, subprocess, sys
+from shop.jobs import app
+
+def finished(task_result, **_):
+    error = task_result.errors[-1].exception_class_path if task_result.errors else None
+    with open("finished", "a") as file:
+        print(*task_result.args, task_result.status, error, type(sys.exception()).__name__, file=file)
+
+import_module(PACKAGE + ".signals").task_finished.connect(finished)
+
+@app.around_attempt
+def refuse(job):
+    if job.name == "django.refused":
+        raise PermissionError
+    yield
+
+@task
+def end(how):
+    if how == "deaf":
+        signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
+    if how in ("deaf", "slow"):
+        time.sleep(600)
+    if how in ("killed", "poison"):
+        os.kill(os.getpid(), signal.SIGKILL)
+    if how == "terminated":
+        subprocess.run("kill $$", shell=True, check=True)
+    if how == "stopped" and not os.path.exists("stopped"):
+        open("stopped", "w").close()
+        os.kill(os.getpid(), signal.SIGTERM)
+        time.sleep(0.5)
+        raise OSError
+    if how == "raises":
+        raise KeyError
+"""
+
+
+@on_sqlite
+@pytest.mark.system
+def test_task_finished_is_sent_once_however_a_task_ends(project):
+    options = {"heavy": {"process": True}, "limited": {"process": True, "timeout": 2}}
+    project.settings["TASKS"] = {
+        "default": {
+            "BACKEND": "actors.django.TaskBackend",
+            "QUEUES": ["default", "refused", *options],
+            "OPTIONS": {"app": "shop.jobs.app", "queues": options},
+        }
+    }
+    with (project.folder / "shop/tasks.py").open("a") as file:
+        file.write(ENDINGS)
+    project.manage("migrate")
+    (finished := project.folder / "finished").touch()
+    for how, deaths in ("stopped", 1), ("poison", 3):
+        project.shell(f"tasks.end.using(queue_name='default').enqueue({how!r})")
+        for _ in range(deaths):
+            with project.start("tenure_worker", "--queues", "default") as worker:
+                worker.finish()
+        if how == "stopped":
+            assert finished.read_text() == ""
+            with project.start("tenure_worker", "--queues", "default") as worker:
+                wait_for(finished.read_text)
+                worker.signal(signal.SIGTERM)
+                worker.finish()
+    calls = [
+        ("default", "raises", "builtins.KeyError"),
+        ("default", "terminated", "subprocess.CalledProcessError"),
+        ("refused", "refused", "builtins.PermissionError"),
+        ("heavy", "raises", "builtins.KeyError"),
+        ("heavy", "killed", "builtins.ChildProcessError"),
+        ("limited", "slow", "builtins.TimeoutError"),
+        ("limited", "deaf", "builtins.TimeoutError"),
+    ]
+    project.shell(f"[tasks.end.using(queue_name=queue).enqueue(how) for queue, how, _ in {calls}]")
+    calls.append(("default", "poison", "builtins.RuntimeError"))
+    with project.start("tenure_worker") as worker:
+        wait_for(lambda: len(finished.read_text().splitlines()) > len(calls), describe=finished.read_text)
+        worker.signal(signal.SIGTERM)
+        worker.finish()
+    expected = [f"{how} FAILED {error} {error.rpartition('.')[2]}" for _, how, error in calls]
+    assert sorted(finished.read_text().splitlines()) == sorted([*expected, "stopped SUCCESSFUL None NoneType"])
+
+
 @on_sqlite
 @pytest.mark.system
 def test_mistakes_are_named(project):

@@ -91,7 +91,9 @@ def store(request):
 @contextmanager
 def worker(*options):
     command = ["-W", "default", "-m", "actors.cli", "run", f"{_endings.__name__}:app", *options]
-    with Child(*command, cwd=Path.cwd(), env=environment() | {"PYTHONPATH": str(ROOT)}, start_new_session=True) as child:
+    with Child(
+        *command, cwd=Path.cwd(), env=environment() | {"PYTHONPATH": str(ROOT)}, start_new_session=True
+    ) as child:
         yield child
 
 
