@@ -14,6 +14,7 @@ import trio
 from actors._workers._handler import JobHandler, timeout_error
 from actors.app._attempt._attempts import MAX_PASS_DELAY, MIN_PASS_DELAY, Runner, StoredCall, read_arguments
 from actors.app._attempt._stop_signals import check_handlers
+from actors.app._attempt._worker import ANNOUNCE_TIMEOUT
 from actors.app._retry import Retry
 from lifecycle._util._background import running
 from lifecycle._util._environment import wall_time
@@ -59,8 +60,9 @@ async def _announce(pool: ChildPool, job: JobDefinition, announcement: Announcem
     if type(announcement.error) not in (ChildProcessError, TimeoutError, RuntimeError):
         return False
     try:
-        child = await pool.acquire()
-    except NoChild:
+        with trio.fail_after(ANNOUNCE_TIMEOUT / 2):
+            child = await pool.acquire()
+    except (NoChild, trio.TooSlowError):
         return False
     has_job, child.worker.began = job.name in child.contents.jobs, False
     try:

@@ -72,10 +72,12 @@ class Interruption:
         is_installed = is_library(frame) or "-packages" in frame.f_code.co_filename
         return not is_installed or _package_of(frame) in self._packages
 
-    def _trace(self, frame: FrameType, event: str, details: Any) -> Any:
+    def _trace(self, frame: FrameType, event: str, details: Any) -> None:
         is_own, passing = self._borders[frame][0], details[1] if event == "exception" else None
+        if is_own and not self._is_hidden:  # Code below it has caught the error, and tracing would slow the rest.
+            self._resume(frame)
         if not (self._is_hidden if is_own else passing is self._error):
-            return self._trace
+            return
         self._is_hidden = not is_own
         error = self._error if is_own else _Unwind(str(self._error))
         sys.setprofile(lambda *_: self._resume(frame))

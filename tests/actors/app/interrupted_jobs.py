@@ -96,7 +96,7 @@ def block(function=None):
 
 
 def join():
-    (process := multiprocessing.get_context("fork").Process(target=time.sleep, args=[600])).start()
+    (process := multiprocessing.get_context("fork").Process(target=time.sleep, args=[600], daemon=True)).start()
     block(process.join)()
 
 
