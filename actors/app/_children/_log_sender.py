@@ -12,8 +12,10 @@ from __future__ import annotations
 import logging
 import os
 import pickle
+import threading
 from base64 import b64encode
 from contextlib import suppress
+from logging.handlers import QueueHandler
 from typing import TYPE_CHECKING, Any, Final, cast, final
 
 from actors.app._current import CURRENT
@@ -38,6 +40,9 @@ class RecordSender(logging.Handler):
         super().__init__()
         self._fd = fd
         self._loggers: dict[str, LoggerSettings] = {}
+        if not any(each.name.endswith("(_monitor)") for each in threading.enumerate()):  # No `QueueListener` runs here.
+            for logger in all_loggers():
+                logger.handlers = [each for each in logger.handlers if not isinstance(each, QueueHandler)]
         self._imported = {logger: [*logger.handlers] for logger in all_loggers() if logger.handlers}
         self.adopt(settings)
         # Without these, `logging` would write to standard error what no handler of this process takes.

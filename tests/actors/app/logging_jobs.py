@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import logging
+import queue
 import threading
 from contextvars import ContextVar
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from decimal import Decimal
+from logging.handlers import QueueHandler
 from pathlib import Path
 
 from actors.app import App
@@ -30,6 +32,7 @@ class Notes(logging.Handler):
 
 imported.addFilter(add_tenant)
 imported.addHandler(Notes())
+log.addHandler(QueueHandler(QUEUE := queue.SimpleQueue()))
 
 
 @dataclass

@@ -14,7 +14,7 @@ from actors.app import current_job
 from tests._subprocess import TIMEOUT
 
 from ._support import notes, until
-from .logging_jobs import JOBS, Card, app, imported, log
+from .logging_jobs import JOBS, QUEUE, Card, app, imported, log
 
 pytestmark = pytest.mark.system
 URL = "sqlite:app.db"
@@ -103,6 +103,14 @@ async def test_a_filter_of_the_worker_also_protects_a_handler_from_the_import(ke
     async with app.open(store=URL):
         await run("imported")
     assert (notes(), kept.take()) == ([["acme:", "key=***"]], ["acme: key=***"])
+
+
+async def test_a_queue_from_the_import_that_only_the_worker_reads_gets_the_records(kept, run):
+    while not QUEUE.empty():
+        QUEUE.get()
+    async with app.open(store=URL):
+        await run("levels")
+    assert [QUEUE.get_nowait().getMessage() for _ in range(QUEUE.qsize())] == ["30", "40"]
 
 
 async def test_a_slow_handler_holds_up_only_its_job_and_loses_nothing(kept, run):
