@@ -51,6 +51,8 @@ class Attempt(Struct, eq=False):
     failed_at: float = inf
     signalled_at: float = -inf
     """When a stop signal is known to have reached its child process or one of its programs."""
+    note: str = ""
+    """What operators see while its job waits for other code."""
     is_shown: bool = False
     """Whether the hooks have seen its failure."""
     is_announced: bool = False

@@ -75,7 +75,9 @@ def settlement_of(
         return Settlement(row.id, row.runs, "succeeded", 0.0, None, attempt.result, job.keep_result)
     delay = delay_after(outcome, job, row.failures, error, random)
     failure = None if outcome in ("snoozed", "interrupted") else failure_of(error)
-    return Settlement(row.id, row.runs, "failed" if outcome in ("cancelled", "failed") else "waiting", delay, failure)
+    if outcome in ("cancelled", "failed"):
+        return Settlement(row.id, row.runs, "failed", failure=failure)
+    return Settlement(row.id, row.runs, "waiting", delay, failure, printable(attempt.note).encode())
 
 
 def failure_of(error: BaseException) -> Failure:

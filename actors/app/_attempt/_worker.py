@@ -24,7 +24,6 @@ from actors._workers._process import Attempt
 from actors.app._current import CURRENT, call_as
 from actors.app._retry import is_retry
 from lifecycle._util._exceptions import clear_locals
-from lifecycle._util._fresh_context import fresh_context
 from lifecycle._util._logs import get_logger
 from lifecycle._util._text import MAX_DESCRIPTION, describe_error
 
@@ -116,9 +115,9 @@ class AttemptWorker(QueueWorkerBase[J]):
     async def _announce(self, announcement: Announcement, seconds: float) -> None:
         with trio.move_on_after(seconds):
             if self._runner.announce is None or not await self._runner.announce(self._job, announcement):
-                make, limiter = partial(fresh_context().run, announcement.make, self._job), trio.CapacityLimiter(1)
+                make = partial(announcement.make, self._job)
                 with suppress(RuntimeError):  # There is no thread for it. The failure is still logged and stored.
-                    await trio.to_thread.run_sync(make, limiter=limiter, abandon_on_cancel=True)
+                    await trio.to_thread.run_sync(make, limiter=trio.CapacityLimiter(1), abandon_on_cancel=True)
 
     def _report(
         self, run: WorkerRun, job: J, attempt: Attempt, outcome: Outcome, delay: float, *, is_lost: bool

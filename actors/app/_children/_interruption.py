@@ -17,6 +17,7 @@ Rejected: `sys.monitoring` is not in Python 3.11. Refusing an interrupted job's 
 from __future__ import annotations
 
 import sys
+from functools import partial
 from typing import TYPE_CHECKING, Any, Never, final
 
 from lifecycle._util._tracebacks import TENURE, is_library, module_of
@@ -80,10 +81,10 @@ class Interruption:
             return
         self._is_hidden = not is_own
         error = self._error if is_own else _Unwind(str(self._error))
-        sys.setprofile(lambda *_: self._resume(frame))
+        sys.setprofile(partial(self._resume, frame))
         raise error.with_traceback(details[2] if event == "exception" else None)
 
-    def _resume(self, passed: FrameType) -> None:
+    def _resume(self, passed: FrameType, *_: object) -> None:
         sys.setprofile(self._profiler if callable(self._profiler) else None)
         passed.f_trace, passed.f_trace_opcodes = self._borders[passed][1], False
         sys.settrace(self._tracer if passed is next(reversed(self._borders)) else _trace_no_call)

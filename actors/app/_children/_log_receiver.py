@@ -13,7 +13,7 @@ from base64 import b64decode
 from collections import deque
 from contextlib import suppress
 from contextvars import Context
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast, final
 
 import trio
 
@@ -119,7 +119,7 @@ def _handle(sent: SentRecord) -> None:
         record.exc_text = record.exc_text or sent.error.traceback.removesuffix("\n")
     logger, filters = logging.getLogger(record.name), logging.Filterer()
     filters.filters = without(logger.filters, code_key, sent.filters)
-    passed: object = filters.filter(record)
+    passed = cast("object", filters.filter(record))
     if logger.disabled or logger.manager.disable >= record.levelno or not passed:
         return
     record = passed if isinstance(passed, logging.LogRecord) else record  # Since Python 3.12, a filter can replace it.

@@ -101,7 +101,8 @@ def _portable(value: Any, depth: int, parents: tuple[int, ...] = ()) -> Any:
     parents = (*parents, id(value))
     if kind is dict:
         return {_portable(key, depth - 1): _portable(each, depth - 1, parents) for key, each in [*value.items()]}
-    return kind(_portable(each, depth - 1, parents) for each in value)
+    items = [_portable(each, depth - 1, parents) for each in value]
+    return items if kind is list else tuple(items)
 
 
 @final

@@ -101,6 +101,11 @@ def worker(target="jobs:app", **variables):
         yield process
 
 
+def waiting_jobs():
+    with python("-m", "actors.cli", "jobs", "shop.old:app", "--list", "waiting", "--json") as process:
+        return process.finish()[1]
+
+
 def enqueue(module, call):
     with python("-c", f"import {module}; {module}.{call}") as process:
         assert process.finish()[0] == 0
@@ -197,6 +202,8 @@ def test_code_that_a_deploy_has_replaced_uses_no_attempt(code, warning):
         for _ in range(2):  # The spare may still have the old code.
             enqueue("shop.old", "work.enqueue_sync()")
         wait_for(lambda: warning in "".join(process.errors))
+        if "on disk" in warning:
+            wait_for(lambda: "newer_code" in waiting_jobs())
         process.signal(signal.SIGTERM)
         process.finish()
     Path("shop/tasks.py").write_text(FILES["shop/tasks.py"])
