@@ -6,7 +6,6 @@ import time
 from contextlib import suppress
 from functools import partial
 from inspect import isawaitable
-from math import inf
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias, TypeVar
 
 import attrs
@@ -18,7 +17,6 @@ from actors.app._current import CURRENT, JobAttempt, call_as
 from actors.app._info import utc_time
 from actors.mq import PayloadDamaged
 from lifecycle import leaves
-from lifecycle._util._exceptions import is_from_signal
 from lifecycle._util._text import error_text
 from transport.wire._values import UnknownFields
 
@@ -226,12 +224,6 @@ async def _await(
         texts = [error_text(one) for one in leaves(error) if type(one) in (RuntimeError, TypeError)]
         if any(sign in text for text in texts for sign in signs):
             raise RuntimeError(f"Job {job.name} {advice}") from error
-        raise
-    except (KeyboardInterrupt, BaseExceptionGroup) as error:
-        others = [one for one in leaves(error) if not isinstance(one, Exception)]
-        is_raised = all(type(one) is KeyboardInterrupt and not is_from_signal(one) for one in others)
-        if others and is_raised and last_stop_signal() == -inf:
-            raise RuntimeError(f"Job {job.name} raised KeyboardInterrupt, although there was no signal") from error
         raise
 
 

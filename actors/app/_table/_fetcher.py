@@ -54,6 +54,9 @@ MAX_PAUSE: Final = 0.02
 """After an exchange that has emptied its queues, the next waits, so that a stream of jobs is claimed in batches."""
 CANCEL_POLL: Final = 1.0
 """A process that has jobs asks this often whether they have been cancelled."""
+HEAD_START: Final = 0.1
+HEAD_START_FOR: Final = 60.0
+"""After declining a job, a process lets the others look first when jobs of that queue come due. Hints do not wait."""
 
 
 @final
@@ -185,6 +188,8 @@ class Fetcher:
             self._start_before = min(self._start_before, now + MAX_UNWRITTEN)
             self._settle_at = min(self._settle_at, now + SETTLE_DELAY)
             self._wake_at(self._settle_at)
+        if settlement.result and settlement.outcome == "waiting":
+            claim.slots.declined_at = trio.current_time()
         if claim.job.unique_key and claim.attempt is None and settlement.outcome == "waiting":
             settlement = replace(settlement, unique_key=claim.job.unique_key)
         self._settlements.append(settlement)
@@ -241,7 +246,9 @@ class Fetcher:
 
     async def _survey(self) -> None:
         retry, checked_at = CallRetry(self._stores, "look for jobs"), -inf
+        deferred: list[str] = []
         while True:
+            may_defer = not (self._survey_wanted.is_set() or deferred)
             self._survey_wanted = trio.Event()
             try:
                 survey = await self._session.survey()
@@ -249,8 +256,12 @@ class Fetcher:
                 await retry.wait(error)
                 continue
             retry.reset()
+            deferred, since = [], trio.current_time() - HEAD_START_FOR
             for queue in survey.ready:
-                self.hint(queue)
+                if may_defer and queue in self.queues and self.queues[queue].declined_at > since:
+                    deferred.append(queue)
+                else:
+                    self.hint(queue)
             self._surveyed_suspects = [self.queues[each] for each in survey.suspect if each in self.queues]
             self._suspect = dict.fromkeys(self._surveyed_suspects)
             if self._suspect:
@@ -259,7 +270,7 @@ class Fetcher:
             if self._claims and now + survey.wait > checked_at + CANCEL_POLL:  # The next survey would be too late.
                 checked_at = now
                 await self._check_cancellations()
-            with trio.move_on_at(now + survey.wait):
+            with trio.move_on_at(now + (min(survey.wait, HEAD_START) if deferred else survey.wait)):
                 await self._survey_wanted.wait()
                 # While jobs are waiting, surveys find little that the exchanges do not.
                 await trio.sleep_until(max(self._pause_until, now + (MAX_PAUSE if self._ready else PAUSE_PER_JOB)))

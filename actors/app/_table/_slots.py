@@ -74,6 +74,8 @@ class Slots:
         self.used: int = 0
         self.waiting: deque[Claim] = deque()
         """The claims that no task has taken."""
+        self.declined_at: float = -inf
+        """When a job was last left for a process with other code."""
         self._duration = inf
 
     @property

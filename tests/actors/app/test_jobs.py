@@ -297,7 +297,7 @@ async def test_a_deploy_can_rename_a_job_and_add_a_parameter_with_a_default(simu
     await until(lambda: calls == [("new", "tea", False, False, 1)])
 
 
-@pytest.mark.tenure_simulation(seeds=scaled(1, 3), check_replay=False)
+@pytest.mark.tenure_simulation(seeds=scaled(1, 6), check_replay=False)
 async def test_a_worker_leaves_a_job_whose_arguments_it_lacks_for_one_that_has_them(simulation, store):
     calls = []
     for name in ("old-1", "old-2", "old-3"):

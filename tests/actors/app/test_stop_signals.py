@@ -153,20 +153,6 @@ def test_a_signal_that_reaches_the_program_first_is_excused_only_if_the_worker_g
     assert states(shop) == [("waiting", 0) if stops else ("failed", 1)]
 
 
-@pytest.mark.parametrize("loop", ["trio", "asyncio"])
-async def test_a_keyboard_interrupt_without_a_signal_fails_only_its_job(loop):
-    app = App("shop", "embedded:")
-
-    @app.job(retries=0, loop=loop)
-    async def fail() -> None:
-        raise KeyboardInterrupt
-
-    async with app.open():
-        await fail.enqueue()
-        [failed] = await until(lambda: fail.list("failed"))
-    assert "raised KeyboardInterrupt, although there was no signal" in failed.attempts[0].error
-
-
 async def test_the_end_of_a_block_excuses_no_failure_and_restores_the_handlers(tmp_path):
     app, started = App("shop", f"sqlite:{tmp_path}/app.db"), threading.Event()
 
