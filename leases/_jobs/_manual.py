@@ -45,9 +45,10 @@ class ManualStore:
         self.control: JobControl = self.jobs.control
         self._app = app
         self._lock = threading.RLock()
-        self._run("join", _workers.join, _WORKER, "", _EPOCH, dict[str, int]())
+        self.run_now("join", _workers.join, _WORKER, "", _EPOCH, dict[str, int]())
 
-    def _run(self, operation: str, function: Callable[[JobTransaction, *Ts], T], /, *args: *Ts) -> T:
+    def run_now(self, operation: str, function: Callable[[JobTransaction, *Ts], T], /, *args: *Ts) -> T:
+        """Call a function in a transaction, in this thread."""
         with self._lock:
             transaction = JobTransaction(self._tables.connection, self._app, time.time() + self.ahead, 0.0, "")
             return self._tables.run(operation, transaction, lambda tx: function(tx, *args))
@@ -55,20 +56,20 @@ class ManualStore:
     def advance(self, seconds: float) -> None:
         """Move the clock, and make the jobs that are due by then ready. Nothing else does that."""
         self.ahead += seconds
-        self._run("survey", _promote_all)
+        self.run_now("survey", _promote_all)
 
     def claim(self) -> ClaimedJob | None:
         """Claim a ready job. Among the first of each queue, it is the one that has been due longest."""
-        return self._run("exchange", _claim_oldest)
+        return self.run_now("exchange", _claim_oldest)
 
     def next_due(self) -> float:
         """Return the time for which the first of the ready jobs was meant, or infinity."""
-        heads = self._run("survey", _heads)
+        heads = self.run_now("survey", _heads)
         return min((job.at if job.failures else job.scheduled_at for job in heads), default=inf)
 
     def settle(self, settlement: Settlement) -> None:
         """End a claim."""
-        self._run("exchange", _claims.exchange, _WORKER, _EPOCH, [settlement], (), None)
+        self.run_now("exchange", _claims.exchange, _WORKER, _EPOCH, [settlement], (), None)
 
     # ---------------------------------------------------------------- as a `BlockingStore`
 
@@ -76,7 +77,7 @@ class ManualStore:
         return not self.insert_all([job], deadline).full_queue
 
     def insert_all(self, jobs: Sequence[NewJob], deadline: float) -> Inserted:
-        return self._run("enqueue", _insert.insert_all, jobs)
+        return self.run_now("enqueue", _insert.insert_all, jobs)
 
     def close(self) -> None:
         pass
@@ -87,13 +88,13 @@ class ManualStore:
     # ---------------------------------------------------------------- as an `Executor`
 
     async def read(self, operation: str, function: Callable[[JobTransaction, *Ts], T], /, *args: *Ts) -> T:
-        return self._run(operation, function, *args)
+        return self.run_now(operation, function, *args)
 
     async def write(
         self, operation: str, function: Callable[[JobTransaction, *Ts], T], /, *args: *Ts, is_durable: bool = True,
         size: int = 0,
     ) -> T:  # fmt: skip
-        return self._run(operation, function, *args)
+        return self.run_now(operation, function, *args)
 
     async def insert_alone(self, job: NewJob) -> bool:
         return False
