@@ -136,6 +136,86 @@ BEGIN
     END IF;
     COMMIT;
 END $$;
+CREATE PROCEDURE tenure_entity_commit_with_jobs_0a66c625(INOUT stale json, names text[], epochs bigint[], number bigint, is_recorded boolean,
+    state_kinds text[], state_keys bytea[], state_versions bigint[], state_data bytea[],
+    deleted_kinds text[], deleted_keys bytea[],
+    reply_kinds text[], reply_keys bytea[], reply_ids bytea[], reply_types text[], reply_ttls float8[],
+    reply_data bytea[],
+    consumed_ids bytea[],
+    updated_ids bytea[], updated_due float8[], updated_attempts bigint[], updated_errors text[],
+    updated_unfinished bigint[], updated_scheduled float8[],
+    added_ids bytea[], added_partitions text[], added_kinds text[], added_keys bytea[], added_types text[],
+    added_data bytea[], added_due float8[], added_reminders bytea[], added_every float8[], added_attempts bigint[],
+    added_errors text[], added_unfinished bigint[], added_scheduled float8[],
+    app_ text, ids text[], queues text[], ranks bigint[], delays float8[], times float8[], secrets text[], data bytea[], modules text[], header_texts text[], lock_keys text[], entities bytea[], dues float8[], capacities bigint[], lock_timeout tenure_entity_lock_timeout) LANGUAGE plpgsql AS $$
+DECLARE
+    settings text; applied bigint; change record;
+BEGIN
+    IF NOT (current_setting('transaction_isolation') = 'read committed'
+        AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
+        COMMIT;
+        SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+        PERFORM set_config('client_min_messages', 'warning', true),
+        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true);
+    END IF;
+    settings := set_config('lock_timeout', lock_timeout::text, true);
+    settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true);
+    IF is_recorded THEN
+        SELECT json_agg(name) FILTER (WHERE latest IS NULL), max(latest) INTO stale, applied
+        FROM (SELECT f.name, (SELECT last_commit FROM tenure_entity_partitions WHERE name = f.name AND epoch = f.epoch AND run = pg_postmaster_start_time() FOR NO KEY UPDATE) AS latest FROM (SELECT unnest(names), unnest(epochs)) f (name, epoch) OFFSET 0) locked;
+    ELSE
+        SELECT json_agg(name) FILTER (WHERE latest IS NULL), max(latest) INTO stale, applied
+        FROM (SELECT f.name, (SELECT last_commit FROM tenure_entity_partitions WHERE name = f.name AND epoch = f.epoch AND run = pg_postmaster_start_time() FOR SHARE) AS latest FROM (SELECT unnest(names), unnest(epochs)) f (name, epoch) OFFSET 0) locked;
+    END IF;
+    IF stale IS NOT NULL THEN
+        ROLLBACK;
+        RETURN;
+    END IF;
+    IF is_recorded THEN
+        UPDATE tenure_entity_partitions SET last_commit = greatest(last_commit, number) WHERE name = ANY (names);
+    END IF;
+    IF applied >= number THEN
+        COMMIT;
+        RETURN;
+    END IF;
+    IF state_keys IS NOT NULL THEN
+        INSERT INTO tenure_entity_states
+        SELECT unnest(state_kinds), unnest(state_keys), unnest(state_versions), unnest(state_data)
+        ON CONFLICT (kind, key) DO UPDATE SET version = excluded.version, data = excluded.data;
+    END IF;
+    IF deleted_keys IS NOT NULL THEN
+        FOR i IN 1 .. cardinality(deleted_keys) LOOP
+            DELETE FROM tenure_entity_states WHERE kind = deleted_kinds[i] AND key = deleted_keys[i];
+        END LOOP;
+    END IF;
+    IF reply_ids IS NOT NULL THEN
+        INSERT INTO tenure_entity_replies
+        SELECT unnest(reply_kinds), unnest(reply_keys), unnest(reply_ids), unnest(reply_types),
+            date_part('epoch', now()) + unnest(reply_ttls), unnest(reply_data)
+        ON CONFLICT (kind, key, request_id)
+        DO UPDATE SET message_type = excluded.message_type, expires = excluded.expires, data = excluded.data;
+    END IF;
+    IF consumed_ids IS NOT NULL THEN
+        DELETE FROM tenure_entity_messages WHERE id = ANY (consumed_ids);
+    END IF;
+    IF updated_ids IS NOT NULL THEN
+        FOR change IN SELECT * FROM unnest(
+            updated_ids, updated_due, updated_attempts, updated_errors, updated_unfinished, updated_scheduled
+        ) u (id, due, attempts, error, unfinished, scheduled) LOOP
+            UPDATE tenure_entity_messages SET due = change.due, attempts = change.attempts, error = change.error,
+                unfinished = change.unfinished, scheduled = change.scheduled WHERE id = change.id;
+        END LOOP;
+    END IF;
+    IF added_ids IS NOT NULL THEN
+        INSERT INTO tenure_entity_messages (id, partition, kind, key, message_type, data, due, reminder, every, attempts, error, unfinished, scheduled)
+        SELECT unnest(added_ids), unnest(added_partitions), unnest(added_kinds), unnest(added_keys),
+            unnest(added_types), unnest(added_data), unnest(added_due), unnest(added_reminders), unnest(added_every),
+            unnest(added_attempts), unnest(added_errors), unnest(added_unfinished), unnest(added_scheduled)
+        ON CONFLICT (id) DO NOTHING;
+    END IF;
+    settings := tenure_job_admit_1af650a1(app_, ids, queues, ranks, delays, times, secrets, data, modules, header_texts, lock_keys, entities, dues, capacities);
+    COMMIT;
+END $$;
 CREATE FUNCTION tenure_entity_check_epochs(names text[], epochs bigint[]) RETURNS TABLE (stale json) LANGUAGE plpgsql STABLE
     SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 #variable_conflict use_column
@@ -210,7 +290,7 @@ FOR command IN
         SELECT 'TABLE tenure_entity_hosts', relowner, relacl FROM pg_class WHERE oid = 'tenure_entity_states'::regclass
         UNION ALL
         SELECT 'ROUTINE ' || added.oid::regprocedure, proowner, coalesce(proacl, acldefault('f', proowner))
-        FROM pg_proc, (SELECT oid FROM pg_proc WHERE proname IN ('tenure_entity_lock_timeout', 'tenure_entity_renew', 'tenure_entity_commit_batch', 'tenure_entity_check_epochs', 'tenure_entity_load', 'tenure_entity_due', 'tenure_entity_backlog')
+        FROM pg_proc, (SELECT oid FROM pg_proc WHERE proname IN ('tenure_entity_lock_timeout', 'tenure_entity_renew', 'tenure_entity_commit_batch', 'tenure_entity_commit_with_jobs_0a66c625', 'tenure_entity_check_epochs', 'tenure_entity_load', 'tenure_entity_due', 'tenure_entity_backlog')
     AND pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = 'tenure_entity_meta'::regclass)) added WHERE pg_proc.oid = 'tenure_entity_acquire'::regproc
     )
     SELECT format('ALTER %s OWNER TO %s', object, owner::regrole) FROM copies

@@ -21,12 +21,14 @@ from lifecycle._util._validation import is_integer, is_number
 from ._client import _commands
 from ._client._base import async_caller
 from ._current import CURRENT, JobAttempt, call_as
-from ._queues import EXTENDED_FORMAT, JobRequest
+from ._queues import JobRequest
 from ._retry import MAX_DELAY
 
 if TYPE_CHECKING:
     import builtins
     from collections.abc import Awaitable
+
+    from leases._jobs._values import NewJob
 
     from ._client._route import Route
     from ._info import JobInfo, JobState
@@ -258,15 +260,8 @@ class Job(Generic[P, R_co]):
 
     # ---------------------------------------------------------------- for the rest of Tenure
 
-    @property
-    def outbox_(self) -> str:
-        """The name of its app's outbox."""
-        return self._route.registry.outbox
-
-    def for_outbox_(
-        self, args: tuple[Any, ...], kwargs: dict[str, Any], now: float, entity: str
-    ) -> tuple[str, bytes, bytes]:
-        """Return a new job's id, and its key and data in the outbox. `entity` is as in `NewJob`."""
+    def for_turn_(self, args: tuple[Any, ...], kwargs: dict[str, Any], now: float, entity: str) -> NewJob:
+        """Return a new job for the commit of an entity's turn. `entity` is as in `NewJob`."""
         if self._options.connection is not None:
             raise InvalidSetting(f"An entity cannot enqueue {self.name} with connection=. It commits with the turn.")
         if self._options.unique:
@@ -275,10 +270,8 @@ class Job(Generic[P, R_co]):
                 "Record in the entity's state that the job is pending."
             )
         request = self.request_(self._definition.arguments.encode(args, kwargs))
-        request.at = now + request.delay if request.at is None else request.at
-        request.entity = entity or msgspec.UNSET
-        request.format = EXTENDED_FORMAT if request.lock or entity else request.format
-        return request.id, request.channel.encode(), msgspec.msgpack.encode(request)
+        request.entity = entity
+        return request.row(self._route.registry, now)
 
     def request_(self, arguments: dict[str, bytes]) -> JobRequest:
         """Return a new job with serialized arguments."""

@@ -171,9 +171,11 @@ async def _hosting_entities(
     from actors.entities._for_app import AppServices, host_entities
 
     from ._entities._topic_relay import TopicRelay
+    from ._entities._turn_jobs import TurnJobs
 
+    jobs = None if engine is None or app.jobs is None else TurnJobs(registry, app.jobs, engine.queues)
     relays = {registry.topic_outbox: TopicRelay(app.queues.client.stores)} if registry.topics else {}
-    services, types = AppServices(app.bridge, {registry.outbox: app.queues}, relays), registry.entities.values()
+    services, types = AppServices(app.bridge, jobs, relays), registry.entities.values()
     async with host_entities(app.system, types, app.url, cluster, {}, settings.entities, services) as entities:
         if app.jobs is not None:
             app.jobs.report_ends_to(partial(app.bridge.call_soon, entities.add_job_end_))

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Protocol, TypeVar
 
 import attrs
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping, Sequence
+
+    from leases._jobs._values import NewJob
 
     from ._stores._protocol import StoredMessage
 
@@ -22,13 +24,31 @@ class Bridge(Protocol):
     def call_blocking(self, function: Callable[[], Awaitable[T]], /) -> T: ...
 
 
-class OutboxTarget(Protocol):
-    """An app's job queues. They drop a repeat of a job for at least a minute after it was stored."""
+class JobTable(Protocol):
+    """An app's job table. It is in the database of the entities, whose commits insert its jobs."""
 
-    def deserialize_(self, data: bytes, headers: Any, /) -> Any: ...
+    @property
+    def app(self) -> str: ...
 
-    async def put_some(self, items: Any, /) -> Sequence[int]:
-        """Store at least one item, and return the indexes of those that are stored."""
+    @property
+    def outbox(self) -> str:
+        """The name of the outbox in which releases up to 0.3.0 store the jobs of entities."""
+        ...
+
+    def from_outbox(self, data: bytes, /) -> NewJob:
+        """Read a job of that outbox. Raises `ActorError`."""
+        ...
+
+    def admit_in_memory(self, jobs: Sequence[NewJob], /) -> None:
+        """Insert the jobs of a commit to an entity store in memory. Raises `StoreError`."""
+        ...
+
+    def on_committed(self, jobs: Sequence[NewJob], /) -> None:
+        """Note jobs that a commit has inserted."""
+        ...
+
+    async def wake_workers(self) -> None:
+        """Until cancelled, tell workers of those jobs. That can take a round trip, for which no commit should wait."""
         ...
 
 
@@ -46,8 +66,8 @@ class Relay(Protocol):
 
 @attrs.frozen
 class AppServices:
-    """The keys of the mappings are the names of outboxes."""
+    """The keys of `relays` are the names of outboxes."""
 
     bridge: Bridge
-    targets: Mapping[str, OutboxTarget]
+    jobs: JobTable | None
     relays: Mapping[str, Relay]

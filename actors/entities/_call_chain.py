@@ -8,8 +8,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from trio.lowlevel import current_task
+from trio.lowlevel import current_task, in_trio_task
 
+from actors._core._current import current_cell
 from actors._core._deadlock import must_await
 
 from ._runtime._activation import EntityActor
@@ -18,6 +19,12 @@ if TYPE_CHECKING:
     from actors._core._cell import Cell
 
     from ._runtime._activation import Activation
+
+
+def calling_turn() -> Activation | None:
+    """Like `waiting_turn`, for the current task, or for a thread that an entity's handler has started."""
+    cell = current_cell()
+    return waiting_turn(cell) if cell is not None and (isinstance(cell.target, EntityActor) or in_trio_task()) else None
 
 
 def waiting_turn(asker: Cell) -> Activation | None:

@@ -134,7 +134,8 @@ class Entity(Generic[M_contra, S]):
     def enqueue(self, job: Job[P, Any], /, *args: P.args, **kwargs: P.kwargs) -> str:
         """Enqueue a job of this entity's `App` if and when this turn commits, and return the job's id.
 
-        If this entity handles `actors.app.JobEnded`, it gets that message when the job ends.
+        The turn's commit inserts the job, even if its queue is at its `capacity`. So the caller and this entity's later
+        turns can find and cancel it. If this entity handles `actors.app.JobEnded`, it gets that when the job ends.
 
         Raises `TypeError` for invalid arguments, `InvalidSetting` for a job of another app, and `ValueError` above 1 MB
         or the per-turn limits of `tell`.

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from ._app_services import AppServices as AppServices, FencedWrite as FencedWrite
+    from ._call_chain import calling_turn as calling_turn
     from ._entities import (
         decode_reply as decode_reply,
         encode_request_id as encode_request_id,

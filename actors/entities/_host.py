@@ -106,6 +106,8 @@ class EntityHost(Actor[Never]):
             nursery.start_soon(_require, gateway)
         for component in (local.loader, local.request_index, local.isolation, self._committer, local, dispatcher):
             nursery.start_soon(component.run)
+        if shared.jobs is not None:
+            nursery.start_soon(shared.jobs.wake_workers)
         await nursery.start(ownership.run)
         nursery.start_soon(maintain, shared)
         return ownership

@@ -148,6 +148,9 @@ class _MemoryExecutor:
         effect = self._effect(operation, lambda tx: function(tx, *args))
         return await self._network.call(SimulatedRequest("commit", effect, write=True, may_be_late=True))
 
+    def run_now(self, operation: str, function: Callable[[JobTransaction, *Ts], T], /, *args: *Ts) -> T:
+        return self._effect(operation, lambda tx: function(tx, *args))(0.0)  # Only workers read the uptime.
+
     def _effect(self, operation: str, function: Callable[[JobTransaction], T]) -> Callable[[float], T]:
         def effect(uptime: float) -> T:
             now = WallClock.of_run().now() if self._connection is None else self._connection.server_time()

@@ -80,6 +80,17 @@ class JobStore(Protocol):
         """Connect a table in memory to its entity store. `add` runs at each commit that ends a job, in its thread."""
         ...
 
+    def admit_in_memory(self, jobs: Sequence[NewJob]) -> None:
+        """Do at once for a table in memory what a database's `admit` does in the commit of its entities.
+
+        That is like `insert`, but ignores the capacity, because a refusal would fail the turns of unrelated entities.
+        """
+        ...
+
+    async def announce_admitted(self, hints: Collection[str | None]) -> None:
+        """Give workers hints, as in `WorkerSession.listen`, after a commit of entities. Never raises."""
+        ...
+
     # ---------------------------------------------------------------- producers and workers
 
     async def declare(self, queues: Sequence[QueueDeclaration]) -> None:

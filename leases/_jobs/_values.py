@@ -114,6 +114,11 @@ class NewJob(NamedTuple):
         """Whether workers need a survey to find it."""
         return self.delay > 0 or self.due is not None
 
+    @property
+    def hint(self) -> str | None:
+        """Its queue if it is certainly ready after its insert, and otherwise None, which asks for a survey."""
+        return None if self.may_be_delayed or self.lock_key else self.queue
+
 
 class Inserted(NamedTuple):
     """The result of `JobStore.insert_all`."""

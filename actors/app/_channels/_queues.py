@@ -28,7 +28,7 @@ from actors.app._queues import (
     refusal_on_etcd,
 )
 from actors.app._registry._definition import CRON_PREFIX
-from actors.mq import ChannelError, ChannelSettings, ClientClosed, Outgoing, PutInterrupted, open_channels
+from actors.mq import ChannelError, ChannelSettings, ClientClosed, PutInterrupted, open_channels
 from actors.mq._jobs._conversion import ID_HEADER, ORIGIN_HEADER, TIME_HEADER, TRACE_HEADER
 from actors.mq._payload._codec import SECRET_HEADER
 from leases import LeasesError, StoreUnavailable
@@ -102,17 +102,6 @@ class ChannelQueues(JobQueues):
 
     async def enqueue_all(self, requests: Sequence[JobRequest]) -> list[str]:
         raise refusal_on_etcd(requests[0])
-
-    async def put_some(self, requests: Sequence[JobRequest]) -> Sequence[int]:
-        producer, now = await self._producer(requests[0].channel), self.client.stores.clock.now()
-        scheduled = [(each, *_schedule(each, now)) for each in requests]
-        await producer.put_many(
-            [
-                Outgoing(each.arguments, headers, delay=delay, priority=each.priority)
-                for each, headers, delay in scheduled
-            ]
-        )
-        return range(len(requests))
 
     async def _producer(self, channel: str) -> Producer:
         """Return an open producer, retrying through outages. Raises channel errors and permanent store errors."""

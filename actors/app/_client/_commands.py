@@ -38,8 +38,8 @@ MAX_POLL: Final = 0.5
 """`result` looks again after a tenth of the time that it has waited, within these limits."""
 MIN_CALL_TIME: Final = 1.0
 """A look gets this long even if the timeout is closer, so that `timeout=0` returns a result that exists."""
-OUTBOX_TIME: Final = 30.0
-"""An unknown id that is younger than this may be that of a job which an entity's outbox is about to store."""
+OUTBOX_TIME: Final = 5.0
+"""In a rolling deploy, an unknown id that is younger than this may be that of a job in the outbox of release 0.3.0."""
 
 
 async def get(job: JobDefinition, id: str, control: JobControl) -> JobInfo | None:
@@ -100,6 +100,7 @@ async def result(route: Route, job: JobDefinition, id: str, within: float | time
     feature, clock = f"{job.name}.result()", caller.clock
     began, with_arguments = clock(), False
     deadline = inf if seconds is None else began + seconds
+    await route.wait_for_earlier_turns(caller)
     while True:
         problem: Exception | None = None
         look = partial(_find, job, id, with_arguments)

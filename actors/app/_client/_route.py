@@ -185,12 +185,22 @@ class Route:
     async def run(self, method: str, command: Command[T]) -> T:
         """Await a command from Trio or asyncio. `method` names the caller for errors."""
         client = self.client()
+        await self.wait_for_earlier_turns(async_caller())
         return await client.call(partial(client.run, f"{method}()", command))
 
     def run_blocking(self, method: str, command: Command[T]) -> T:
         """Like `run`, but block. `method` is the name of the caller's async twin."""
         client = self.blocking_client(method)
+        run_blocking(self.wait_for_earlier_turns, BLOCKING)
         return client.call_blocking(partial(client.run, f"{method}()", command))
+
+    async def wait_for_earlier_turns(self, caller: Caller) -> None:
+        """In an entity's turn, wait until its earlier turns have committed, so that their jobs exist."""
+        if current_cell() is not None and (running := self.running()) is not None and running.entities is not None:
+            from actors.entities._for_app import calling_turn
+
+            if (turn := calling_turn()) is not None:
+                await caller.call(running, turn.wait_committed)
 
     async def enqueue(self, requests: Sequence[JobRequest], connection: object, *, is_batch: bool) -> list[str]:
         """Store one job or a batch, from Trio or asyncio, and return the ids. Raises like `Job.enqueue`."""

@@ -197,7 +197,7 @@ class Registry:
     def __init__(self, name: str) -> None:
         self.name: str = check_name("app", name)
         self.outbox: str = f"{name} jobs"
-        """The name under which entities store jobs in their outbox."""
+        """The name of the outbox in which releases up to 0.3.0 store the jobs of entities."""
         self.topic_outbox: str = f"{name} topics"
         self.topics: list[str] = []
         self.jobs: dict[str, JobDefinition] = {}

@@ -64,7 +64,8 @@ class Engine:
         queues: Enqueuer,
         importer_of: Callable[[Sequence[JobDefinition], Callable[[str, bool], None]], Importer],
     ) -> None:
-        self._queues, self._counters, self._importer_of = queues, queues.counters, importer_of
+        self.queues: Enqueuer = queues
+        self._counters, self._importer_of = queues.counters, importer_of
         self.fetcher: Fetcher | None = None
         self.importer: Importer | None = None
         self._system = system
@@ -119,7 +120,7 @@ class Engine:
         worker = WorkerDeclaration(id_random().getrandbits(62) + 1, self._stores.instance, names, most, limits)
         session = await stack.enter_async_context(self._jobs.worker(worker))
         self.fetcher = fetcher = Fetcher(self._system, self._stores, session, slots, threads, self._counters)
-        self._queues.on_stored = fetcher.hint
+        self.queues.on_stored = fetcher.hint
         for name in names:
             self._counters.add_consumer(name)
         heartbeat = Heartbeat(self._stores, self._jobs, session, fetcher, self._counters)

@@ -12,8 +12,7 @@ from typing import TYPE_CHECKING, Final, final
 
 import trio
 
-from actors._store_retry import CallRetry
-from actors.app._queues import ENQUEUE_BACKOFF, ENQUEUE_TIMEOUT, EnqueueRetry, JobQueues
+from actors.app._queues import ENQUEUE_TIMEOUT, EnqueueRetry, JobQueues
 from leases import LeasesError
 from leases._jobs._values import Inserted
 
@@ -117,24 +116,6 @@ class Enqueuer(JobQueues):
             self._report(row for row, id in zip(rows, inserted.ids, strict=True) if row.id == id)
         return inserted
 
-    async def put_some(self, requests: Sequence[JobRequest]) -> Sequence[int]:
-        now, retry, tries = self._stores.clock.now(), CallRetry(self._stores, "enqueue the jobs of entities"), 0
-        rows = [each.row(self._registry, now) for each in requests]
-        batch = rows[: _batch_length(rows)]
-        while True:
-            try:
-                refused = await self._insert(batch)
-            except LeasesError as error:
-                if error.is_permanent_:
-                    raise
-                await retry.wait(error)
-                continue
-            if stored := [index for index, each in enumerate(batch) if each.id not in refused]:
-                return stored
-            text = "Jobs of entities are waiting in their outbox, because the queue of %s is full."
-            self._stores.warnings.warning(f"{batch[0].queue} full", text, batch[0].queue)
-            await trio.sleep(ENQUEUE_BACKOFF.delay(tries := tries + 1, self._stores.random))
-
     async def _store(self, entry: _Entry) -> bool:
         """Return whether the queue had room, retrying through outages with other callers. Raises `EnqueueFailed`."""
         while True:
@@ -187,10 +168,14 @@ class Enqueuer(JobQueues):
 
     def _report(self, stored: Iterable[NewJob]) -> None:
         for row in stored:
-            counts = self.counters.of(row.queue)
-            counts.put += 1
-            counts.put_bytes += len(row.arguments)
+            self.count(row)
             self.on_stored(None if row.may_be_delayed else row.queue)
+
+    def count(self, stored: NewJob) -> None:
+        """Add a job to the metrics."""
+        counts = self.counters.of(stored.queue)
+        counts.put += 1
+        counts.put_bytes += len(stored.arguments)
 
 
 def _batch_length(rows: Sequence[NewJob]) -> int:

@@ -407,7 +407,7 @@ class Activation:
             instance.state = self._type.new_state()
         else:
             instance.state = self._type.decode_state(self.entity, self._baseline)
-        instance.effects_ = effects = TurnEffects(context, self._type, self.entity[1], self._reminders, [], [])
+        instance.effects_ = effects = TurnEffects(context, self._type, self.entity[1], self._reminders, [], [], [])
         if call.stored is not None:
             effects.consume(call.stored)
         return message_type, instance, message
@@ -464,7 +464,7 @@ class Activation:
 
     def _accept(self, turn: Turn, effects: TurnEffects, state: bytes, result: bytes) -> None:
         """Make a successful turn the basis for the next one. Nothing here can fail."""
-        turn.result, turn.added, turn.consumed = result, effects.added, effects.consumed
+        turn.result, turn.added, turn.consumed, turn.jobs = result, effects.added, effects.consumed, effects.jobs
         turn.size = effects.size + len(result)
         self._reminders = effects.reminders
         if state != self._baseline or effects.default_state is not None:

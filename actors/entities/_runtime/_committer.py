@@ -7,6 +7,7 @@ Invariants:
 - Every commit names the epochs of its partitions, and the store applies all of it or nothing. A group without writes
   still has its epochs checked.
 - A turn whose activation or partition has closed is dropped, because it may depend on a write that was lost.
+- The jobs of a turn are inserted by its commit, in the order of the turns, so they exist when it replies.
 - Each submitted turn gets exactly one call of `on_end`, even if the host stops.
 
 Design: A group is whatever arrived during the previous commit, up to `MAX_BATCH_TURNS` and about `MAX_BATCH_BYTES`. It
@@ -26,6 +27,7 @@ Rejected:
 
 - One transaction per turn. Each would pay for its own round trip and fsync.
 - A timer that collects a group. It would delay a lone turn, and under load the previous commit already collects one.
+- Refusing a job because its queue is full. That would fail the whole group, or need a second, unbounded queue.
 - Closing the partitions after every store error. A brief outage would then run handlers again and reload every entity.
 """
 
@@ -49,6 +51,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from actors.entities._stores._protocol import StoredMessage, StoredReply, StoredState
+    from leases._jobs._values import NewJob
 
     from ._call import Call, Result
     from ._context import EntityContext
@@ -86,13 +89,14 @@ class Turn(Struct):
     updated: Sequence[StoredMessage] = ()
     failed: Sequence[StoredMessage] = ()
     """Like `updated`, but logged after the commit."""
+    jobs: Sequence[NewJob] = ()
     size: int = 0
     """The approximate bytes to write."""
 
     @property
     def has_effects(self) -> bool:
         """Whether running the turn twice would differ from running it once."""
-        return self.writes_state or bool(self.added or self.consumed)
+        return self.writes_state or bool(self.added or self.consumed or self.jobs)
 
     def add_to(self, batch: WriteBatch) -> None:
         """Merge the writes into `batch`, replacing those of earlier turns."""
@@ -146,15 +150,18 @@ class GroupCommitter:
         updated: Sequence[StoredMessage] = (),
         failed: Sequence[StoredMessage] = (),
         consumed: Sequence[bytes] = (),
+        jobs: Sequence[NewJob] = (),
     ) -> bool:
-        """Update and delete stored messages in the next group, and return whether that committed."""
+        """Update and delete stored messages and insert jobs in the next group, and return whether that committed."""
         done, failures = trio.Event(), list[object]()
 
         def on_end(_turn: Turn, failure: object) -> None:
             failures.append(failure)
             done.set()
 
-        self.submit(Turn(None, partition, partition, on_end, consumed=consumed, updated=updated, failed=failed))
+        turn = Turn(None, partition, partition, on_end, consumed=consumed, updated=updated, failed=failed, jobs=jobs)
+        turn.size = sum(len(job.arguments) for job in jobs)
+        self.submit(turn)
         await done.wait()
         return failures == [None]
 
@@ -193,11 +200,14 @@ class GroupCommitter:
         context, number, is_unknown = self._context, next(self._context.commit_numbers), False
         while self._drop_closed(is_unknown):
             batch, epochs = WriteBatch({}, {}, {}, {}, [], number), dict[str, int]()
+            jobs: list[NewJob] = []
             for turn in self._writing:
                 epochs[turn.partition.name] = turn.partition.epoch
                 turn.add_to(batch)
-            # Other writes can be applied twice, but an added message may have been consumed in between.
-            batch.is_recorded = is_unknown or bool(batch.added)
+                jobs += turn.jobs
+            batch.jobs, batch.job_table = jobs, context.jobs
+            # Other writes can be applied twice, but an added message or a job may have been deleted in between.
+            batch.is_recorded = is_unknown or bool(batch.added or jobs)
             started, self._is_in_flight = trio.current_time(), True
             try:
                 stale = await context.store.commit(epochs, batch)
@@ -235,6 +245,8 @@ class GroupCommitter:
         if batch.added:
             for callback in self.on_messages:
                 callback(list(batch.added.values()))
+        if batch.jobs and context.jobs is not None:
+            context.jobs.on_committed(batch.jobs)
 
     def _log_failed_delivery(self, message: StoredMessage) -> None:
         details = message.message_type, path_of((message.kind, message.key)), message.attempts, message.error

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
     from actors._core._system import System
-    from actors.entities._app_services import AppServices, Bridge, OutboxTarget, Relay
+    from actors.entities._app_services import AppServices, Bridge, JobTable, Relay
     from actors.entities._entities import Entities
     from actors.entities._entity_type import EntityType
     from actors.entities._settings import EntitySettings
@@ -93,12 +93,10 @@ class EntityContext:
         self.types: dict[str, EntityType] = {each.name: each for each in types}
         self._by_class: dict[object, EntityType] = {each.cls: each for each in types}
         self.channels: dict[str, Producer] = {CHANNEL_PREFIX + name: producer for name, producer in channels.items()}
-        self.targets: dict[str, OutboxTarget] = {}
-        self.relays: dict[str, Relay] = {}
-        if app is not None:
-            self.targets |= {CHANNEL_PREFIX + name: target for name, target in app.targets.items()}
-            self.relays |= {CHANNEL_PREFIX + name: relay for name, relay in app.relays.items()}
-        self.kinds: tuple[str, ...] = (*self.types, *self.channels, *self.targets, *self.relays)
+        self.jobs: JobTable | None = None if app is None else app.jobs
+        self.relays: dict[str, Relay] = {} if app is None else {CHANNEL_PREFIX + k: v for k, v in app.relays.items()}
+        job_outbox = () if self.jobs is None else (CHANNEL_PREFIX + self.jobs.outbox,)
+        self.kinds: tuple[str, ...] = (*self.types, *self.channels, *job_outbox, *self.relays)
         self.partition_names: dict[str, str] = {
             name: kind for kind in self.kinds for name in partitions_of(kind, settings.partitions)
         }

@@ -21,12 +21,14 @@ from lifecycle._util._text import describe_error
 
 from ._attempts import SUSPECT, failed, started
 from ._call import Call
+from ._committer import MAX_BATCH_BYTES
 from ._wakeup import Wakeup
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Sequence
 
     from actors.entities._stores._protocol import StoredMessage
+    from leases._jobs._values import NewJob
 
     from ._activations import ActivationTable
     from ._call import Result
@@ -37,10 +39,6 @@ if TYPE_CHECKING:
 ID_HEADER: Final = "message_id"
 HANDOVER_DELAY: Final = 2.0
 """The seconds for which a full or unavailable channel can delay a handover or shutdown."""
-JOB_RELAY_TIME: Final = 30.0
-"""Seconds after a check of the epoch for which jobs may be inserted. A successor's copy of a job outlasts that, so it
-keeps a relay that was paused or cut off from inserting the job again. For the same reason, a job leaves the outbox as
-soon as it is stored, and not with the rest of its group, for which a full queue may lack room for hours."""
 
 
 @final
@@ -66,14 +64,16 @@ class Deliveries:
         if first.kind in context.relays:
             with self._holding(partition):
                 return await context.relays[first.kind](messages, partial(self._committer.write, partition))
-        if first.kind in context.channels or first.kind in context.targets:
-            deadline = trio.current_time() + JOB_RELAY_TIME if first.kind in context.targets else inf
+        if first.kind in context.channels:
             with self._holding(partition):
                 # A write confirms that a standby has the messages, so a failover cannot undo the turn that sent them.
                 if not await self._committer.write(partition, updated=[first]):
                     return False
-                rejected, accepted = await relay(context, messages, deadline, lambda: not self._may_start(partition))
+                rejected, accepted = await relay(context, messages, lambda: not self._may_start(partition))
                 return await self._committer.write(partition, failed=rejected, consumed=accepted)
+        if first.kind not in context.types:
+            with self._holding(partition):
+                return await self._move_jobs(partition, messages)
         if first.unfinished < SUSPECT:
             return await self._run(partition, [*takewhile(lambda each: each.unfinished < SUSPECT, messages)])
         if first.unfinished > SUSPECT:
@@ -89,6 +89,20 @@ class Deliveries:
                 return await self._run(partition, [first])
             finally:
                 self._partitions.exclusive_message = None
+
+    async def _move_jobs(self, partition: Partition, messages: Sequence[StoredMessage]) -> bool:
+        """Move jobs from the outbox of an earlier release or its export into their table, with one commit."""
+        context, jobs, size = self._context, dict[bytes, "NewJob"](), 0
+        rejected: list[StoredMessage] = []
+        assert context.jobs is not None
+        for message in messages:
+            try:
+                jobs[message.id] = context.jobs.from_outbox(message.data)
+            except ActorError as error:
+                rejected.append(_rejected(context, message, error))
+            if (size := size + len(message.data)) >= MAX_BATCH_BYTES:
+                break
+        return await self._committer.write(partition, failed=rejected, consumed=[*jobs], jobs=[*jobs.values()])
 
     def _may_start(self, partition: Partition) -> bool:
         return partition.is_serving and not self._partitions.is_leaving
@@ -145,29 +159,25 @@ class _Turns:
     retry = finish  # Unless the turn committed, the message is still stored and will be read again.
 
 
+def _rejected(context: EntityContext, message: StoredMessage, error: Exception) -> StoredMessage:
+    return failed(started(message), describe_error(error), context.clock.now(), context.settings.max_attempts)
+
+
 async def relay(
-    context: EntityContext, messages: Sequence[StoredMessage], deadline: float, must_stop: Callable[[], bool]
+    context: EntityContext, messages: Sequence[StoredMessage], must_stop: Callable[[], bool]
 ) -> tuple[list[StoredMessage], list[bytes]]:
     """Put the messages of one channel. Return those that it rejected, and the IDs of those that it accepted."""
-    kind, rejected, accepted = messages[0].kind, list["StoredMessage"](), list[bytes]()
-
-    async def store(group: Sequence[StoredMessage]) -> Sequence[StoredMessage]:
-        if (jobs := context.targets.get(kind)) is not None:
-            return [group[index] for index in await jobs.put_some([jobs.deserialize_(one.data, {}) for one in group])]
-        producer = context.channels[kind]
-        await producer.put_many([producer.deserialize_(each.data, {ID_HEADER: each.id.hex()}) for each in group])
-        return group
+    producer, rejected, accepted = context.channels[messages[0].kind], list["StoredMessage"](), list[bytes]()
 
     async def put(group: Sequence[StoredMessage]) -> None:
         try:
-            stored = await store(group)
+            await producer.put_many([producer.deserialize_(each.data, {ID_HEADER: each.id.hex()}) for each in group])
         except (ActorError, LeasesError) as error:
             if len(group) == 1:
-                limit = context.settings.max_attempts
-                rejected.append(failed(started(group[0]), describe_error(error), context.clock.now(), limit))
+                rejected.append(_rejected(context, group[0], error))
                 return
         else:
-            accepted.extend(each.id for each in stored)
+            accepted.extend(each.id for each in group)
             return
         for each in group:  # Isolate the messages that the channel rejects.
             await put([each])
@@ -179,7 +189,6 @@ async def relay(
         nursery.cancel_scope.cancel()
 
     async with trio.open_nursery() as nursery:
-        nursery.cancel_scope.deadline = deadline
         nursery.start_soon(give_up)
         await put(messages)
         nursery.cancel_scope.cancel()

@@ -1,4 +1,4 @@
-"""Collect the reminders and outgoing messages of a running turn. Nothing here is visible until the turn succeeds."""
+"""Collect the reminders, outgoing messages and jobs of a running turn. Nothing is visible until the turn succeeds."""
 
 from __future__ import annotations
 
@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from actors.app import AppTopic, Job
     from actors.entities._entity_type import EntityType
     from actors.mq import Payload
+    from leases._jobs._values import NewJob
 
     from ._context import EntityContext
 
@@ -37,7 +38,7 @@ MAX_REMINDERS: Final = 1000
 MAX_TURN_MESSAGES: Final = 10_000
 MAX_TURN_BYTES: Final = 16_000_000
 ROW_BYTES: Final = 200
-"""The size that a stored message counts as, in addition to its data."""
+"""The size that a stored message or a job counts as, in addition to its data."""
 
 
 class TurnEffects(Struct):
@@ -50,6 +51,7 @@ class TurnEffects(Struct):
     """The message ID of each reminder, by name. Copied on write, so that a failed turn leaves the original intact."""
     added: list[StoredMessage]
     consumed: list[bytes]
+    jobs: list[NewJob]
     size: int = 0
     default_state: bytes | None = None
     """The serialized state right after `delete`, or None if it was not called."""
@@ -120,19 +122,19 @@ class TurnEffects(Struct):
         self._add(self._message(kind, topic.name.encode(), type(msg).__name__, topic.for_outbox_(encoded, msg)))
 
     def enqueue(self, job: Job[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any]) -> str:
-        if not hasattr(job, "outbox_"):
+        if not hasattr(job, "for_turn_"):
             raise TypeError(f"An entity can enqueue only a function with @app.job (got {type(job).__name__})")
-        kind = f"{CHANNEL_PREFIX}{job.outbox_}"
-        if kind not in self.context.targets:
+        if (table := self.context.jobs) is None or table.app != job.route_.registry.name:
             name = self.entity_type.cls.__name__
             raise InvalidSetting(f"{name} cannot enqueue {job.name}. Register it with entity() of that job's App.")
         is_told = JOB_ENDED in self.entity_type.messages
         entity = Recipient(hash_of(self.key), self.entity_type.name, self.key).encode() if is_told else ""
-        job_id, key, data = job.for_outbox_(args, kwargs, self.context.clock.now(), entity)
-        if len(data) > MAX_VALUE_BYTES:
-            raise ValueError(f"In a turn, a job's arguments must be at most {MAX_VALUE_BYTES} bytes (got {len(data)})")
-        self._add(self._message(kind, key, job.name, data))
-        return job_id
+        row = job.for_turn_(args, kwargs, self.context.clock.now(), entity)
+        if (size := len(row.arguments)) > MAX_VALUE_BYTES:
+            raise ValueError(f"In a turn, a job's arguments must be at most {MAX_VALUE_BYTES} bytes (got {size})")
+        self._count(size)
+        self.jobs.append(row)
+        return row.id
 
     def delete(self) -> Any:
         """Delete the entity, and return its new default state."""
@@ -147,10 +149,13 @@ class TurnEffects(Struct):
         return StoredMessage(self.context.new_id(), partition, kind, key, message_type, data)
 
     def _add(self, message: StoredMessage) -> None:
-        size = self.size + len(message.data) + ROW_BYTES
-        if len(self.added) >= MAX_TURN_MESSAGES or size > MAX_TURN_BYTES:
-            raise ValueError(f"One turn can send at most {MAX_TURN_MESSAGES} messages and {MAX_TURN_BYTES} bytes")
+        self._count(len(message.data))
         self.added.append(message)
+
+    def _count(self, data_bytes: int) -> None:
+        size = self.size + data_bytes + ROW_BYTES
+        if len(self.added) + len(self.jobs) >= MAX_TURN_MESSAGES or size > MAX_TURN_BYTES:
+            raise ValueError(f"One turn can send at most {MAX_TURN_MESSAGES} messages and {MAX_TURN_BYTES} bytes")
         self.size = size
 
     def _set_reminder(self, name: bytes, message: StoredMessage) -> None:

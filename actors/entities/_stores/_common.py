@@ -38,7 +38,7 @@ def single_state(epochs: Mapping[str, int], batch: WriteBatch) -> tuple[str, int
 def without_skipped_channels(partitions: Sequence[str], skip: Collection[EntityId]) -> Sequence[str]:
     """Omit the partitions of skipped channels, so that the backlog of an unavailable channel is never scanned.
 
-    An app's outbox has a key for each queue, so its partition stays: one full queue must not hold up the others.
+    An app's outboxes have a key for each topic or queue, so their partitions stay.
     """
     channels = {kind for kind, key in skip if kind.startswith(CHANNEL_PREFIX) and not key}
     return [name for name in partitions if name.rpartition("/")[0] not in channels] if channels else partitions

@@ -239,6 +239,8 @@ class MemoryTables:
             return stale
         if any(self._last_commits[name] >= batch.number for name in epochs):
             return []
+        if batch.jobs and batch.job_table is not None:  # First, because only this can fail.
+            batch.job_table.admit_in_memory(batch.jobs)
         if batch.is_recorded:
             self._last_commits |= dict.fromkeys(epochs, batch.number)
         for entity, state in batch.states.items():

@@ -9,6 +9,9 @@ from lifecycle._util._struct import Struct
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Mapping, Sequence
 
+    from actors.entities._app_services import JobTable
+    from leases._jobs._values import NewJob
+
     from ._memory import Changes
 
 EntityId: TypeAlias = tuple[str, bytes]
@@ -88,6 +91,9 @@ class WriteBatch(Struct):
     """Ascends with each batch of a host, and is the same in all attempts to commit one batch."""
     is_recorded: bool = False
     """Whether the commit raises `last_commit` of its partitions to `number`, so that no other attempt applies."""
+    jobs: Sequence[NewJob] = ()
+    """Jobs to insert into `job_table` in this order, whatever its capacities. A batch that has any is recorded."""
+    job_table: JobTable | None = None
 
 
 class Renewal(Struct):

@@ -48,7 +48,10 @@ class Hints:
 
     def words(self, jobs: Iterable[NewJob]) -> Collection[bytes]:
         """Return what an insert must announce."""
-        queues = {None if job.may_be_delayed or job.lock_key else job.queue for job in jobs}
+        return self.words_for({job.hint for job in jobs})
+
+    def words_for(self, queues: Collection[str | None]) -> Collection[bytes]:
+        """Return the words for values of `NewJob.hint`."""
         if len(queues) > _MAX_WORDS:
             return [self.survey]
         return [self.survey if queue is None else self.word(queue) for queue in queues]

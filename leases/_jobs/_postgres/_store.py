@@ -120,6 +120,12 @@ class PostgresJobs:
     def report_ends_to(self, add: Callable[[EndMessage], None]) -> None:
         """Do nothing, because the entities are in the same database."""
 
+    def admit_in_memory(self, jobs: Sequence[NewJob]) -> None:
+        raise AssertionError("the entities are in the same database")
+
+    async def announce_admitted(self, hints: Collection[str | None]) -> None:
+        await self.announce(self.hints.words_for(hints))
+
     # ---------------------------------------------------------------- hints
 
     async def announce(self, words: Collection[bytes]) -> None:

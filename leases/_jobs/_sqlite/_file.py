@@ -51,7 +51,8 @@ async def open_file_jobs(file: SqliteStore, path: Path, app: str, *, create: boo
             return None
         await file.run_sql_("open", create_tables, file.uid, write=True)
     await file.repair_(SCHEMA, BEFORE_REPAIR)
-    return SqliteJobStore(_FileExecutor(file, path, app))
+    executor = _FileExecutor(file, path, app)
+    return SqliteJobStore(executor, send=executor.send)
 
 
 def begin(connection: Connection, uid: str, app: str) -> JobTransaction:
@@ -88,7 +89,7 @@ class _FileExecutor:
             operation, self._run, function, args, write=True, is_durable=is_durable, size=size
         )
         if hints:
-            self._send(hints)
+            self.send(hints)
         return result
 
     def _run(
@@ -97,18 +98,21 @@ class _FileExecutor:
         transaction = begin(connection, self._file.uid, self._app)
         return function(transaction, *args), transaction.hints
 
+    def run_now(self, operation: str, function: Callable[[JobTransaction, *Ts], T], /, *args: *Ts) -> T:
+        raise AssertionError("only the store's thread uses the file")
+
     async def insert_alone(self, job: NewJob) -> bool:
         if len(job.arguments) <= MAX_STATEMENT_BYTES:
             now = time.time()
             if await self._file.write_sql_("enqueue", *insert_statement(self._app, job, now, now)):
-                self._send([hint_for(job)])
+                self.send([hint_for(job)])
                 return True
         return False
 
     def hold_presence(self) -> AbstractContextManager[Presence | None]:
         return hold_presence_lock(str(self._path))
 
-    def _send(self, hints: Iterable[str | None]) -> None:
+    def send(self, hints: Iterable[str | None]) -> None:
         """Signal other processes. Own listeners get the hints themselves, which saves them a survey."""
         had_signal = [receiver is not None and take_signals(receiver) for _, receiver in self._listeners]
         send_signal(self._path)

@@ -47,16 +47,29 @@ _MAX_HINT_PAUSE: Final = 0.05
 
 @final
 class SqliteJobStore:
-    """A `JobStore`, whose docstrings apply."""
+    """A `JobStore`, whose docstrings apply. It has either `tables` in memory, or `send` for the hints of a file."""
 
-    def __init__(self, executor: Executor, tables: MemoryTables | None = None) -> None:
+    def __init__(
+        self,
+        executor: Executor,
+        tables: MemoryTables | None = None,
+        send: Callable[[Collection[str | None]], None] | None = None,
+    ) -> None:
         self.control: SqliteControl = SqliteControl(executor)
         self._executor = executor
         self._tables = tables
+        self._send = send
 
     def report_ends_to(self, add: Callable[[EndMessage], None]) -> None:
         if self._tables is not None:
             self._tables.on_end = add
+
+    def admit_in_memory(self, jobs: Sequence[NewJob]) -> None:
+        self._executor.run_now("enqueue", _insert.admit, jobs)
+
+    async def announce_admitted(self, hints: Collection[str | None]) -> None:
+        if self._send is not None:
+            self._send(hints)
 
     async def declare(self, queues: Sequence[QueueDeclaration]) -> None:
         if differing := await self._executor.read("declare", _insert.differing, [*queues]):

@@ -100,6 +100,10 @@ class Executor(Runner, Protocol):
     poll_interval: float
     """The most seconds between surveys."""
 
+    def run_now(self, operation: str, function: Callable[[JobTransaction, *Ts], T], /, *args: *Ts) -> T:
+        """Like `write`, but at once and in this thread. Only a table in memory can do that."""
+        ...
+
     async def insert_alone(self, job: NewJob) -> bool:
         """Try to store a job with a single statement, which is faster than `write`. Return whether that stored it."""
         ...

@@ -1,13 +1,20 @@
-"""The stored functions and procedures, which cache their plans. Changing one requires a new format.
+"""The stored functions and procedures, which cache their plans.
 
-Writers lock partitions in array order, and callers sort the array, so they cannot deadlock.
+Every release of this format calls those that have a plain name, so they must never change. The name of any other ends
+in a checksum, and opening a store adds it.
+
+Writers lock partitions in array order, and callers sort the array, so they cannot deadlock. Jobs are inserted last.
+They have new ids and no unique keys, and the job table's writers lock no partition.
 """
 
 from __future__ import annotations
 
+from functools import cache
 from typing import Final
 
 from actors.entities._stores._common import MESSAGE_COLUMNS
+from leases._jobs._postgres._insert import ADMIT, ADMIT_PARAMETERS
+from leases._jobs._postgres._sql import define
 from leases.postgres._sequences import IdentityColumn
 from leases.postgres._settings import (
     HAS_SAFE_DEFAULTS,
@@ -32,15 +39,22 @@ ROUTINES: Final = {DOMAIN: lock_timeout_domain(DOMAIN)}
 """The definitions of the routines and their domain, by name."""
 
 
-def _procedure(name: str, parameters: str, variables: str, body: str) -> str:
+def _define(name: str, definition: str, has_checksum: bool) -> str:
+    if has_checksum:
+        return define(name, definition, ROUTINES)
+    ROUTINES[name] = definition
+    return name
+
+
+def _procedure(name: str, parameters: str, variables: str, body: str, *, has_checksum: bool = False) -> str:
     """Define a write, and return the statement that calls it. Its first parameter is its result."""
-    ROUTINES[name] = write_procedure(name, parameters, variables, f"\n    settings := {SET_PLANNER};{body}", DOMAIN)
-    return f"CALL {name}(NULL, {placeholders(parameters)})"
+    definition = write_procedure(name, parameters, variables, f"\n    settings := {SET_PLANNER};{body}", DOMAIN)
+    return f"CALL {_define(name, definition, has_checksum)}(NULL, {placeholders(parameters)})"
 
 
-def _function(name: str, parameters: str, columns: str, query: str) -> str:
+def _function(name: str, parameters: str, columns: str, query: str, *, has_checksum: bool = False) -> str:
     """Define a read, and return the statement that calls it. A proxy can switch to a standby at any time."""
-    ROUTINES[name] = f"""CREATE FUNCTION {name}({parameters}) RETURNS TABLE ({columns}) LANGUAGE plpgsql STABLE
+    definition = f"""CREATE FUNCTION {name}({parameters}) RETURNS TABLE ({columns}) LANGUAGE plpgsql STABLE
     {PLANNER_CLAUSE} AS $$
 #variable_conflict use_column
 BEGIN
@@ -50,7 +64,7 @@ BEGIN
     RETURN QUERY {query};
 END $$;
 """
-    return f"SELECT * FROM {name}({placeholders(parameters)})"
+    return f"SELECT * FROM {_define(name, definition, has_checksum)}({placeholders(parameters)})"
 
 
 # An eviction skips a locked host, which is renewing or being evicted. Waiting for it could deadlock. Epochs follow the
@@ -99,10 +113,7 @@ _REPLACE_REPLY: Final = """ON CONFLICT (kind, key, request_id)
 _LOCK_FENCES: Final = f"""SELECT json_agg(name) FILTER (WHERE latest IS NULL), max(latest) INTO stale, applied
         FROM (SELECT f.name, (SELECT last_commit {_CURRENT} FOR {{}}) AS latest FROM {_FENCES} OFFSET 0) locked"""
 
-# A recorded commit writes its partitions even if it finds itself applied, so that it waits for a synchronous standby.
-COMMIT_BATCH: Final = _procedure(
-    "tenure_entity_commit_batch",
-    """INOUT stale json, names text[], epochs bigint[], number bigint, is_recorded boolean,
+_BATCH_PARAMETERS: Final = """INOUT stale json, names text[], epochs bigint[], number bigint, is_recorded boolean,
     state_kinds text[], state_keys bytea[], state_versions bigint[], state_data bytea[],
     deleted_kinds text[], deleted_keys bytea[],
     reply_kinds text[], reply_keys bytea[], reply_ids bytea[], reply_types text[], reply_ttls float8[],
@@ -112,9 +123,10 @@ COMMIT_BATCH: Final = _procedure(
     updated_unfinished bigint[], updated_scheduled float8[],
     added_ids bytea[], added_partitions text[], added_kinds text[], added_keys bytea[], added_types text[],
     added_data bytea[], added_due float8[], added_reminders bytea[], added_every float8[], added_attempts bigint[],
-    added_errors text[], added_unfinished bigint[], added_scheduled float8[]""",
-    "applied bigint; change record;",
-    f"""
+    added_errors text[], added_unfinished bigint[], added_scheduled float8[]"""
+_BATCH_VARIABLES: Final = "applied bigint; change record;"
+# A recorded commit writes its partitions even if it finds itself applied, so that it waits for a synchronous standby.
+_WRITE_BATCH: Final = f"""
     IF is_recorded THEN
         {_LOCK_FENCES.format("NO KEY UPDATE")};
     ELSE
@@ -164,7 +176,14 @@ COMMIT_BATCH: Final = _procedure(
             unnest(added_types), unnest(added_data), unnest(added_due), unnest(added_reminders), unnest(added_every),
             unnest(added_attempts), unnest(added_errors), unnest(added_unfinished), unnest(added_scheduled)
         ON CONFLICT (id) DO NOTHING;
-    END IF;""",
+    END IF;"""
+COMMIT_BATCH: Final = _procedure("tenure_entity_commit_batch", _BATCH_PARAMETERS, _BATCH_VARIABLES, _WRITE_BATCH)
+COMMIT_WITH_JOBS: Final = _procedure(
+    "tenure_entity_commit_with_jobs",
+    f"{_BATCH_PARAMETERS},\n    {ADMIT_PARAMETERS}",
+    _BATCH_VARIABLES,
+    f"{_WRITE_BATCH}\n    settings := {ADMIT};",
+    has_checksum=True,
 )
 
 # `seq` orders the messages of a partition that have the same due time. That matters for those that are due immediately,
@@ -187,9 +206,13 @@ MESSAGE_ORDER: Final = IdentityColumn(
     renumber="UPDATE tenure_entity_messages SET seq = seq - (highest - following + 1);",
 )
 
-# Unless one more argument is from a check of `MESSAGE_ORDER` in this database, it reports every partition as stale.
-_IS_CHECKED: Final = MESSAGE_ORDER.is_checked(f"${COMMIT_BATCH.count('$') + 1}")
-COMMIT_WITH_MESSAGES: Final = COMMIT_BATCH.replace("$2,", f"CASE WHEN {_IS_CHECKED} THEN $2::bigint[] END,")
+
+@cache
+def with_messages(commit: str) -> str:
+    """Return a commit whose partitions all look stale unless one more argument is from a check of `MESSAGE_ORDER`."""
+    is_checked = MESSAGE_ORDER.is_checked(f"${commit.count('$') + 1}")
+    return commit.replace("$2,", f"CASE WHEN {is_checked} THEN $2::bigint[] END,")
+
 
 # For one state and at most one reply, these plain statements take about a quarter less CPU than the procedure. If they
 # write no row, the procedure decides.

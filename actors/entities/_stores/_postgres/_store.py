@@ -14,6 +14,7 @@ from actors.entities._stores._common import is_empty, single_state, without_skip
 from actors.entities._stores._metadata import FORMAT, SELECT_METADATA, check_metadata
 from actors.entities._stores._protocol import IMMEDIATELY, Owners, StoredEntity, StoredMessage, StoredReply, StoredState
 from leases import NotAStore, PermissionRefused
+from leases._jobs._postgres._insert import counting_arguments
 from leases.postgres._binary import (
     bigint,
     bigint_array,
@@ -41,6 +42,8 @@ if TYPE_CHECKING:
 
 
 _ONE_PACKET_BYTES: Final = 1000
+_TIME_PER_JOB: Final = 0.001
+"""Seconds that each job adds to the timeout of its commit, which would otherwise be repeated forever."""
 
 
 @asynccontextmanager
@@ -150,16 +153,20 @@ class PostgresEntityStore:
             result = await self._pool.run("commit", _routines.CHECK_EPOCHS, fence)
         else:
             attempt = bigint(batch.number), boolean(batch.is_recorded)
-            parameters = [*fence, *attempt, *batch_arrays(batch), self._lock_timeout]
-            if batch.added:
-                result = await self._commit_with_messages(parameters)
-            else:
-                result = await self._pool.run("commit", _routines.COMMIT_BATCH, parameters, write=True)
+            result = await self._write(batch, [*fence, *attempt, *batch_arrays(batch)])
         stale = result.get_value(0, 0)
         return [] if stale is None else json.decode(stale, type=list[str])
 
-    async def _commit_with_messages(self, parameters: Sequence[bytes | None]) -> PGresult:
-        commit, checked = partial(self._pool.run, "commit", _routines.COMMIT_WITH_MESSAGES), self._checked_copy
+    async def _write(self, batch: WriteBatch, parameters: list[bytes | None]) -> PGresult:
+        call, extra_time = _routines.COMMIT_BATCH, len(batch.jobs) * _TIME_PER_JOB
+        if batch.jobs and batch.job_table is not None:
+            call = _routines.COMMIT_WITH_JOBS
+            parameters += counting_arguments(batch.job_table.app, batch.jobs)
+        parameters.append(self._lock_timeout)
+        if not batch.added:
+            return await self._pool.run("commit", call, parameters, write=True, extra_time=extra_time)
+        commit = partial(self._pool.run, "commit", _routines.with_messages(call), extra_time=extra_time)
+        checked = self._checked_copy
         result = await commit([*parameters, checked], write=True)
         if result.get_value(0, 0) is not None:  # The partitions also look stale if the address leads to a new database.
             await self._check_message_order("commit")

@@ -15,6 +15,8 @@ from msgspec import json
 from actors.entities._stores._common import MESSAGE_COLUMNS
 from actors.entities._stores._metadata import FORMAT, SELECT_METADATA
 from actors.entities._stores._protocol import IMMEDIATELY, Owners, StoredEntity, StoredMessage, StoredReply, StoredState
+from leases._jobs._sqlite._file import begin
+from leases._jobs._sqlite._insert import admit
 from leases.sqlite._clock import uptime
 
 if TYPE_CHECKING:
@@ -22,6 +24,7 @@ if TYPE_CHECKING:
     from sqlite3 import Connection
 
     from actors.entities._stores._protocol import EntityId, Renewal, RequestKey, WriteBatch
+    from leases._jobs._values import NewJob
 
 Rows: TypeAlias = "Sequence[tuple[Any, ...]]"
 
@@ -138,7 +141,7 @@ def request_ids(connection: Connection, limits: Mapping[EntityId, int]) -> dict[
 def plan_writes(batch: WriteBatch) -> tuple[list[tuple[str, Rows]], int]:
     """Return the statements that a batch needs with their rows, and the bytes of its values. Does not block."""
     writes: list[tuple[str, Rows]] = []
-    size = 0
+    size = sum([len(job.arguments) for job in batch.jobs]) if batch.jobs else 0
     if batch.states:
         states = [(kind, key, s.version, s.data) for (kind, key), s in batch.states.items() if s is not None]
         size += sum([len(row[3]) for row in states])
@@ -161,8 +164,17 @@ def plan_writes(batch: WriteBatch) -> tuple[list[tuple[str, Rows]], int]:
     return writes, size
 
 
-def commit(connection: Connection, epochs: Rows, number: int, writes: Sequence[tuple[str, Rows]]) -> list[str]:
-    """`number` is 0 unless the batch is recorded. No other batch checks it, because attempts run in order."""
+def commit(
+    connection: Connection,
+    epochs: Rows,
+    number: int,
+    writes: Sequence[tuple[str, Rows]],
+    jobs: tuple[str, str, Sequence[NewJob]] | None,
+) -> list[str]:
+    """`number` is 0 unless the batch is recorded. No other batch checks it, because attempts run in order.
+
+    `jobs` has the store's uid, the app and its jobs.
+    """
     if stale := _execute(connection, _STALE, epochs):
         return [name for (name,) in stale]
     if number:
@@ -172,6 +184,9 @@ def commit(connection: Connection, epochs: Rows, number: int, writes: Sequence[t
             return []
     for template, rows in writes:
         _execute(connection, template, rows)
+    if jobs is not None:
+        uid, app, new_jobs = jobs
+        admit(begin(connection, uid, app), new_jobs)
     return []
 
 

@@ -70,8 +70,9 @@ class SqliteEntityStore:
             return [] if await self._file.write_sql_("commit", _queries.PUT_ONE_STATE, row) else [row[0]]
         writes, size = _queries.plan_writes(batch)
         number = batch.number if batch.is_recorded else 0
+        jobs = (self.uid, batch.job_table.app, [*batch.jobs]) if batch.jobs and batch.job_table is not None else None
         return await self._file.run_sql_(
-            "commit", _queries.commit, [*epochs.items()], number, writes, write=bool(writes or number), size=size
+            "commit", _queries.commit, [*epochs.items()], number, writes, jobs, write=bool(writes or number), size=size
         )
 
     async def due(

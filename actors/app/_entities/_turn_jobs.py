@@ -1,0 +1,62 @@
+"""Connect an app's job table to the commits of its entities."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, final
+
+import msgspec
+import trio
+
+from actors.app._queues import JobRequest
+from actors.mq import PayloadDamaged
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from actors.app._registry._definition import Registry
+    from actors.app._table._enqueuer import Enqueuer
+    from leases._jobs._protocol import JobStore
+    from leases._jobs._values import NewJob
+
+OUTBOX_FORMATS: Final = (1, 2)
+"""A job of format 2 can have a lock key and an entity."""
+
+
+@final
+class TurnJobs:
+    """The `JobTable` of an app's entities, whose docstrings apply."""
+
+    def __init__(self, registry: Registry, jobs: JobStore, enqueuer: Enqueuer) -> None:
+        self.app: str = registry.name
+        self.outbox: str = registry.outbox
+        self._registry = registry
+        self._jobs = jobs
+        self._enqueuer = enqueuer
+        self._hints: dict[str | None, None] = {}
+        self._has_hints = trio.Event()
+
+    def from_outbox(self, data: bytes, /) -> NewJob:
+        try:
+            request = msgspec.msgpack.decode(data, type=JobRequest)
+        except msgspec.MsgspecError as error:
+            raise PayloadDamaged(f"it is not a job ({error})") from error
+        if request.format not in OUTBOX_FORMATS:
+            raise PayloadDamaged(f"the job has format {request.format}, which needs a newer Tenure", request.format)
+        return request.row(self._registry, self._enqueuer.client.stores.clock.now())
+
+    def admit_in_memory(self, jobs: Sequence[NewJob], /) -> None:
+        self._jobs.admit_in_memory(jobs)
+
+    def on_committed(self, jobs: Sequence[NewJob], /) -> None:
+        for job in jobs:
+            self._enqueuer.count(job)
+            self._hints[job.hint] = None
+        self._has_hints.set()
+
+    async def wake_workers(self) -> None:
+        while True:
+            await self._has_hints.wait()
+            hints, self._hints, self._has_hints = self._hints, {}, trio.Event()
+            for hint in hints:
+                self._enqueuer.on_stored(hint)
+            await self._jobs.announce_admitted(hints)
